@@ -140,13 +140,16 @@ func (p *Pair) Primary() (primary, mirror *Host, err error) {
 }
 
 // Probe reports whether the agent's HTTP endpoint returns 200, like a load balancer's health check.
-func (h *Host) Probe(path string) bool {
+func (h *Host) Probe(path string) bool { return h.ProbeStatus(path) == http.StatusOK }
+
+// ProbeStatus returns the status code of the agent's HTTP endpoint, or 0 if it does not respond in time.
+func (h *Host) ProbeStatus(path string) int {
 	r, err := h.httpGet(path)
 	if err != nil {
-		return false
+		return 0
 	}
 	_ = r.Body.Close()
-	return r.StatusCode == http.StatusOK
+	return r.StatusCode
 }
 
 // Metrics returns the agent's Prometheus metrics.

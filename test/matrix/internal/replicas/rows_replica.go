@@ -1,6 +1,8 @@
 package replicas
 
 import (
+	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -62,7 +64,9 @@ func failOverBehindReplica(r *run) {
 		delete(ahead, row)
 	}
 	r.expect(len(ahead) > 0, "the replica was not ahead, so nothing was tested")
-	r.await("north3 returns 503", func() bool { return !r.north3.Probe("/replica?lag=1m") })
+	r.await("north3 returns 503", func() bool {
+		return r.north3.ProbeStatus("/replica?lag=1m") == http.StatusServiceUnavailable
+	})
 	r.await("north3 returns 200", func() bool { return r.north3.Probe("/replica?lag=1m") })
 	rows := r.readRows(r.north3)
 	for row := range ahead {
@@ -108,12 +112,12 @@ func probeReadEndpoint(r *run) {
 	if r.engine == "postgres" { // MariaDB's positions are not in bytes
 		paths = append(paths, "/replica?lag=16MB")
 	}
-	awaitStatus := func(goal string, ok bool) {
+	awaitStatus := func(status int) {
 		for _, path := range paths {
-			r.await(path+" returns "+goal, func() bool { return r.south1.Probe(path) == ok })
+			r.await(fmt.Sprint(path, " returns ", status), func() bool { return r.south1.ProbeStatus(path) == status })
 		}
 	}
-	awaitStatus("200", true)
+	awaitStatus(http.StatusOK)
 	r.expect(!r.south1.Probe("/primary") && !r.north1.Probe(paths[0]), "a host returns 200 for the other role")
 	r.South.SetIsolated(true)
 	began, stalest := time.Now(), time.Duration(0)
@@ -127,7 +131,7 @@ func probeReadEndpoint(r *run) {
 	}
 	r.expect(stalest <= lag, "200 although a commit from %v ago was missing", stalest)
 	r.addFigure("largest true lag with status 200", stalest, lag)
-	awaitStatus("503", false)
+	awaitStatus(http.StatusServiceUnavailable)
 	r.South.SetIsolated(false)
-	awaitStatus("200 again", true)
+	awaitStatus(http.StatusOK)
 }

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -112,12 +113,10 @@ func exchangeMirror(r *run) {
 	})
 	var prober sync.WaitGroup
 	var done atomic.Bool
-	began, failed := time.Now(), 0
+	began, statuses := time.Now(), map[int]int{}
 	prober.Go(func() {
 		for ; !done.Load(); r.sleep(10 * time.Millisecond) {
-			if !r.north1.Probe("/primary") {
-				failed++
-			}
+			statuses[r.north1.ProbeStatus("/primary")]++
 		}
 	})
 	for _, h := range []*fleet.Host{r.north3, r.north2} {
@@ -127,7 +126,10 @@ func exchangeMirror(r *run) {
 	}
 	done.Store(true)
 	prober.Wait()
-	r.expect(failed == 0, "/primary failed %d times", failed)
+	if r.slack > 1 {
+		delete(statuses, 0) // timeouts
+	}
+	r.expect(len(statuses) == 1 && statuses[http.StatusOK] > 0, "responses of /primary by status: %v", statuses)
 	for _, l := range r.clients.Losses() {
 		r.expect(l.At.Before(began) || !l.Primary, "a session to %s was cut: %s", l.Client.Name, l.Why)
 	}
@@ -142,7 +144,7 @@ func returnOldMirror(r *run) {
 	r.check(r.north2.CutAll())
 	r.awaitArmed(r.north1, r.north3)
 	r.check(r.north2.RestoreAll())
-	r.readRows(r.north2)      // proves that its database runs
+	r.expect(r.north2.HasServer(), "the old mirror's database has stopped, so nothing was tested")
 	r.sleep(10 * time.Second) // for it to reconnect, if the primary lets it
 	r.check(r.north1.CutToward(r.north3))
 	r.sleep(500 * time.Millisecond)

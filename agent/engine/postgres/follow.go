@@ -137,14 +137,17 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 	if data != engine.DataEmpty {
 		if why := f.corruptionReason(ctx); why != "" {
+			up.Close(ctx)
 			return f.replaceCorrupt(ctx, why)
 		}
 	}
+	if data == engine.DataPresent {
+		return f.rejoin(ctx, up)
+	}
+	up.Close(ctx) // It would occupy a WAL sender throughout a clone.
 	switch {
 	case data == engine.DataEmpty:
 		return f.clonePrimary(ctx, "the data directory is empty")
-	case data == engine.DataPresent:
-		return f.rejoin(ctx, up)
 	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
 		return f.resumeIncomplete(ctx, up)
 	default:

@@ -26,7 +26,7 @@ const insertSQL = "insert into t values (1)"
 func TestReplicaExchangeAndRemoval(t *testing.T) {
 	t.Parallel()
 	g, a, b, c := newGroup(t)
-	if s := c.observeState(); !s.Async || s.MaxReplicas != 6 || b.observeState().Async {
+	if s := c.observeState(); !s.Async || s.MaxReplicas != 4 || b.observeState().Async {
 		t.Errorf("the replica reports %+v", s)
 	}
 	const receiverSQL = "select pid from pg_stat_wal_receiver"

@@ -10,8 +10,8 @@ func TestCapacity(t *testing.T) {
 		senders, slots, foreign, want int
 		limit                         string
 	}{
-		{10, 10, 0, 6, "max_wal_senders is 10"},
-		{10, 10, 2, 4, "max_wal_senders is 10"},
+		{10, 10, 0, 4, "max_wal_senders is 10"},
+		{10, 10, 2, 3, "max_wal_senders is 10"},
 		{20, 10, 1, 7, "max_replication_slots is 10"},
 		{10, 1, 0, 0, "max_replication_slots is 1"},
 	} {

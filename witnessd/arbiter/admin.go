@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -157,6 +158,9 @@ func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) (bad *pair.Refusal
 		return t.reserveDrill(ps)
 	case pair.CommandRequest:
 		if b, ok := wish.Body.(pair.ReplaceMirror); ok {
+			if known, _ := ps.record.Host(b.Member.Host); ps.record.Replicas != nil {
+				b.Member.Instance = cmp.Or(b.Member.Instance, known.Instance) // a repeated exchange must not pick another
+			}
 			if bad := t.chooseInstance(&b.Member); bad != nil {
 				return bad
 			}

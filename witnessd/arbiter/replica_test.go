@@ -49,6 +49,7 @@ func newPairWithSpare(t *testing.T) (c *leader, o *arbiter.Term, a, b, s *agent)
 	c.raiseFormatLevel()
 	s = c.newAgent(o, "s", "id-s", "1")
 	s.pairReport.Member.ServiceAddress, s.pairReport.HearsPartner, s.pairReport.PrimaryPosition = "s:5432", true, 1
+	s.pairReport.Lag.Replayed = time.Second
 	for _, host := range []*agent{a, b, s} {
 		runAndSettle(func() { host.sendHeartbeat(supportReplicas) })
 	}
@@ -198,6 +199,21 @@ func TestAdoptionWaitsForReplicaSupport(t *testing.T) {
 		reportFor(2*time.Second, a, b, s)
 		if r := c.readPair(o, "sales").Record; r.Stage != pair.StageReady || r.Primary != "s" || !r.IsReplica("a") {
 			t.Errorf("adopted as %+v", r)
+		}
+	})
+}
+
+// TestRepeatedExchangeKeepsInstance: the second request names a host that is already the mirror.
+func TestRepeatedExchangeKeepsInstance(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, _, _ := newPairWithSpare(t)
+		runAndSettle(func() {
+			a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
+		})
+		_, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales",
+			Wish: pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "b"}}}})
+		if m, _ := c.readPair(o, "sales").Record.Member("b"); err != nil || m.Instance != "db" {
+			t.Errorf("the mirror is %+v: %v", m, err)
 		}
 	})
 }

@@ -211,7 +211,7 @@ func (d *database) currentState() engine.State {
 		return st
 	}
 	st.Run = fmt.Sprint("run-", d.run)
-	st.Role = engine.RoleMirror
+	st.Role, st.Replayed = engine.RoleMirror, st.Position
 	st.Following = d.receiver != nil && d.receiver.live
 	if d.primary {
 		st.Role, st.Following, st.Commits = engine.RolePrimary, false, engine.CommitsAlone

@@ -115,7 +115,9 @@ func (c *quickTerm) seedPairs(f testing.TB) []byte {
 		case "gone":
 			bodies = []pair.Body{spec, pair.Remove{Cause: "test"}}
 		case "copies":
-			bodies = append(bodies, pair.SetReplica{Replica: pair.Replica{Member: pair.Member{Host: "c", Instance: name}}})
+			spec.Primary, spec.Members[0].Host, spec.Members[1].Host = "x", "x", "y"
+			bodies = []pair.Body{spec, pair.Begin{},
+				pair.SetReplica{Replica: pair.Replica{Member: pair.Member{Host: "c", Instance: name}}}}
 		case "busy":
 			bodies = append(bodies, pair.StartProcedure{Procedure: pair.Procedure{ID: "p1", Kind: pair.KindSwitchover,
 				Step: pair.StepRelease, Epoch: 1, Target: "b", Timeout: time.Minute}})

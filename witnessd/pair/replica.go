@@ -209,9 +209,12 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 	})
 	known := rep.HearsPartner && rep.PrimaryPosition > 0
 	near := rep.PrimaryPosition <= rep.Engine.Position+maxSpareBehind && rep.Lag.Replayed <= maxSpareLag
-	q.require(known && near, "replica has caught up", ReasonReplicaBehind, func() string {
+	q.require(known && near && rep.Lag.Replayed > 0, "replica has caught up", ReasonReplicaBehind, func() string {
 		if !known {
 			return fmt.Sprintf("the lag of %s is unknown, because it cannot reach the agent of %s", h, r.Primary)
+		}
+		if rep.Lag.Replayed == 0 {
+			return fmt.Sprintf("the lag of %s is unknown, because it has not caught up since its agent started", h)
 		}
 		return fmt.Sprintf("%s is %s 16 MB or %v behind", h, either(near, "not more than", "more than"), maxSpareLag)
 	})

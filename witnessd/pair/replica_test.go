@@ -13,6 +13,7 @@ import (
 func withReplicaFields(r *pair.Report) {
 	r.KnowsReplicas, r.StopsIfFrozen, r.Sole, r.Followed, r.PrimaryPosition = true, true, true, r.Epoch, 100
 	r.Engine.MaxReplicas, r.Engine.Position, r.Engine.Run = pair.MaximumReplicas, 100, "1"
+	r.Lag.Replayed = time.Second
 	if r.Member.Place = "site=north"; r.Host == "s" {
 		r.Member.Place = "site=south"
 	}
@@ -92,6 +93,7 @@ func TestExchangeRefusals(t *testing.T) {
 		"bytes behind":   {func(r *pair.Report) { r.PrimaryPosition += 17 << 20 }, pair.ReasonReplicaBehind},
 		"seconds behind": {func(r *pair.Report) { r.Lag.Replayed = time.Minute }, pair.ReasonReplicaBehind},
 		"lag unknown":    {func(r *pair.Report) { r.HearsPartner = false }, pair.ReasonReplicaBehind},
+		"replay unknown": {func(r *pair.Report) { r.Lag.Replayed = 0 }, pair.ReasonReplicaBehind},
 		"drained":        {func(r *pair.Report) { r.Drained = true }, pair.ReasonNotPromotable},
 	} {
 		t.Run(name, func(t *testing.T) {

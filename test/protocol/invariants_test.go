@@ -50,12 +50,14 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 			w.violate("I2: armed although %s lacks acknowledged writes", before.Mirror)
 		}
 	case pair.ExchangeMirror:
+		w.moves[moveCause(before)]++
 		c, _ := before.Replicas.Find(b.Host)
 		local := c.Place.Site() == before.SiteOf(before.Primary) || c.Place.Site() == before.SiteOf(before.Mirror)
 		if c.Delay > 0 || before.Procedure == nil && !(c.Spare && local && before.Mode == pair.ModeAutomatic) {
 			w.violate("R20: %s must not become the mirror", b.Host)
 		}
 	case pair.PromoteReplica:
+		w.moves[moveCause(before)]++
 		db := w.hosts[string(b.To)].db
 		lost := w.missingWrites(db)
 		if before.Procedure.Kind == pair.KindSiteFailover && len(lost) > 0 && db.data {
@@ -65,6 +67,16 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 		}
 		w.acceptLoss(lost)
 	}
+}
+
+// moveCauses is the number of different results of moveCause.
+const moveCauses = 4
+
+func moveCause(r *pair.Record) string {
+	if r.Procedure == nil {
+		return "spare"
+	}
+	return r.Procedure.Kind.String()
 }
 
 // checkFollow checks the agent's part of invariant I5. A replica that connects before the new primary has prepared its

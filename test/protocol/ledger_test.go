@@ -20,6 +20,7 @@ type ledger struct {
 	released      map[pair.Epoch]bool // by its primary; true: with everything on the mirror
 	lease         grant               // the longest that the witness has granted for the newest epoch
 	strictInForce bool                // see trackStrict
+	moves         map[string]int      // how often a replica became a member, by cause
 }
 
 // grant is a lease with its expiry on the simulation's clock.

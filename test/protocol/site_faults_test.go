@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,11 +13,25 @@ import (
 
 // TestRandomSiteFaults is TestRandomFaults for a pair with five hosts in two sites.
 func TestRandomSiteFaults(t *testing.T) {
-	play := func(seed uint64, traced bool) Outcome { return newSiteSchedule(seed, traced).runPlan(seed, nil) }
+	var mu sync.Mutex
+	moves := map[string]int{}
+	play := func(seed uint64, traced bool) Outcome {
+		s := newSiteSchedule(seed, traced)
+		o := s.runPlan(seed, nil)
+		mu.Lock()
+		defer mu.Unlock()
+		for cause, n := range s.pairs[0].moves {
+			moves[cause] += n
+		}
+		return o
+	}
 	failOnViolation(t, playAll(t, max(1, *seeds/8), play), func(o Outcome) string {
 		faults, reduced := reduce(o.Seed, func() *schedule { return newSiteSchedule(o.Seed, false) })
 		return fmt.Sprintf("reduced to these faults, which end in %v:\n%s", reduced.Violations, strings.Join(faults, "\n"))
 	})
+	if t.Logf("replicas became members: %v", moves); *seed == 0 && *seeds >= 500 && len(moves) < moveCauses {
+		t.Error("too little has happened")
+	}
 }
 
 // TestSitePredictions is TestPredictions for such a pair.

@@ -143,8 +143,12 @@ func (s *State) saveFollowed(o *out) {
 }
 
 // isFollowing reports whether the database replicates. A diverged PostgreSQL standby also streams for a moment, so a
-// replica counts only once its WAL was compared with the primary's in this epoch.
+// replica counts only once its WAL was compared with the primary's in this epoch. A new mirror counts only once it
+// has reconnected as the mirror, or a handover would not find it.
 func (s *State) isFollowing() bool {
+	if s.File.Hosts != nil && s.engine.Async && !s.IsReplica() {
+		return false
+	}
 	return s.engine.Following && (!s.IsReplica() || s.File.Followed == s.File.Epoch)
 }
 

@@ -130,8 +130,10 @@ func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Cam
 		s.Pairs = append(s.Pairs, campaign.Pair{Record: record, Watch: r.leaders[i].watch, Drained: away})
 	}
 	for _, step := range c.Steps {
-		a := f.s.agentOf(string(step.Host))
-		if step.Pair == "" && step.State == campaign.Begun && a.alive && !a.frozen && !f.s.linkCut(a.name, "w") {
+		if step.Pair != "" || step.State != campaign.Begun {
+			continue
+		}
+		if a := f.s.agentOf(string(step.Host)); a.alive && !a.frozen && !f.s.linkCut(a.name, "w") {
 			s.Programs[step.Host] = a.programStatus(c.ID)
 		}
 	}

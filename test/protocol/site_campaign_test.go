@@ -51,6 +51,11 @@ func TestSiteSwitchCampaign(t *testing.T) {
 	}
 	runSiteScenarios(t, pair.Protection{}, []scenario{
 		{"armed", thereAndBack(time.Second)},
+		{"paused", func(t *testing.T, w *world) {
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.run(time.Second)
+			thereAndBack(time.Second)(t, w)
+		}},
 		{"long report interval", func(t *testing.T, w *world) {
 			w.useLongInterval(t)
 			thereAndBack(time.Second)(t, w)
@@ -113,7 +118,6 @@ func TestSiteFailoverCampaign(t *testing.T) {
 			w.loseNorth()
 			from := w.now
 			w.startSiteCampaign(campaign.SiteFailover, "south")
-			w.fleet.all[0].Steps[0].Host = "s" // buildView needs a host; the campaign chooses its own
 			meanwhile(w)
 			if c := w.waitForCampaign(t, limit); !c.Outcome.Done || c.Steps[0].Toll == nil {
 				t.Fatalf("it ends with %+v and %+v", c.Outcome, c.Steps[0])

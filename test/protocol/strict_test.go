@@ -20,6 +20,9 @@ func TestStrict(t *testing.T) {
 			}
 			w.armedAgain(t)
 			w.servedBy(t, "a", from, spareAfter+2*time.Second)
+			if c, gap := w.record.Cost, w.longestGap(from); c == nil || (c.Outage-gap).Abs() > 500*time.Millisecond {
+				t.Errorf("recorded %+v after %v without writes", c, gap)
+			}
 		}},
 		{"ready until commits wait", func(t *testing.T, w *world) {
 			for _, want := range []pair.Fate{pair.FateMoves, pair.FateDown} {

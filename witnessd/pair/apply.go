@@ -197,6 +197,9 @@ func (r *Record) applyExpose(b Expose) (Fact, *Refusal) {
 		return Fact{}, r.refuseBusy()
 	}
 	r.Right = RightSole
+	if r.Policy.Strict && (r.Procedure == nil || r.Procedure.Kind != KindRemove) {
+		return r.newFact(FactExposed, b.Host, "not armed; commits of %s still need a mirror: %s", b.Host, b.Cause), nil
+	}
 	return r.newFact(FactExposed, b.Host, "%s serves alone: %s", b.Host, b.Cause), nil
 }
 

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -26,6 +27,8 @@ type outageWatch struct {
 	expected bool
 	reported bool // FactPrimaryDown was proposed
 	ended    Note // the note that awaits recording, if any
+
+	waitingSince Instant // since when the commits of a strict pair wait for a mirror; 0: they do not
 }
 
 // trackOutage detects gaps in the primary's service. It must run before the report replaces the host's previous
@@ -49,6 +52,7 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 		return w
 	}
 	o.partnerLost = false
+	trackCommitWait(&r, &w, e)
 	restarted := o.run != "" && report.Engine.Run != "" && report.Engine.Run != o.run
 	if !o.open && (!report.Serving || restarted) {
 		o.open, o.since, o.more = true, later(w.outageStart(r), o.alive), w.lastServed(r) == 0
@@ -59,9 +63,27 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 		o.cause = orElse(outageCause(r, w, e, restarted), o.cause)
 	}
 	if report.Serving && (!o.open || o.ended.Kind == "") {
-		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e.Receipt)}
+		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e.Receipt), waitingSince: o.waitingSince}
 	}
 	return w
+}
+
+// trackCommitWait records the wait of a strict pair's commits as an outage, if it is longer than that of any other
+// pair. The duration is a lower bound, because the primary may take the mirror timeout to notice.
+func trackCommitWait(r *Record, w *Watch, e *ReportReceived) {
+	o, end := &w.outage, e.Receipt
+	if e.Report.CommitsWait {
+		o.waitingSince = cmp.Or(o.waitingSince, e.Receipt)
+		return
+	}
+	if !e.Report.Serving {
+		end = w.served // the rest belongs to the next outage
+	}
+	if waited := end.Sub(o.waitingSince); o.waitingSince != 0 && waited > r.Policy.MirrorTimeout {
+		o.ended = Note{Kind: FactOutage, Host: r.Primary, Toll: &Toll{Outage: waited, OutageMore: true},
+			Cause: fmt.Sprintf("commits waited at least %v for a mirror, because the pair is strict", round(waited))}
+	}
+	o.waitingSince = 0
 }
 
 // outageStart returns when clients could last write. A hung primary is reported as serving until its agent stops it, so

@@ -15,6 +15,9 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 		if r.Procedure != nil || w.Pending.Active {
 			return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 		}
+		if !w.lastReport(r, h).Report.HearsPartner { // the pair is about to be disarmed, or its outage has begun
+			return unknownFate(ReasonPrimarySilent, fmt.Sprintf("site standby %s cannot reach %s", h, r.Primary))
+		}
 		return Prediction{
 			Fate: FateMoves, To: h, Outage: r.Policy.SiteLimit + w.lastReport(r, h).Report.Engine.ServeIn + time.Second,
 			Detail: fmt.Sprintf("site failover to %s, which loses at most %v of commits", h, r.Policy.SiteLimit),

@@ -103,7 +103,11 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 	case !r.IsReplica(req.Target):
 		return nil, r.refuseNoReplica(req.Target)
 	}
-	if _, serves := servingReport(r, &w, now); serves {
+	switch primary, serves := servingReport(r, &w, now); {
+	case serves && primary.CommitsWait:
+		return nil, refuse(ReasonPrimaryHeard, fmt.Sprintf("witnessctl pair replace-mirror %s --host %s loses nothing",
+			r.Name, req.Target), "%s is running, and its commits wait for a mirror", r.Primary)
+	case serves:
 		return nil, refuse(ReasonPrimaryHeard, fmt.Sprintf("witnessctl pair switchover %s --to %s loses nothing", r.Name,
 			req.Target), "%s accepts writes: %s", r.Primary, w.reportAgeText(r, r.Primary, now))
 	}

@@ -59,17 +59,20 @@ func (l *replayLag) dropDensestSample() {
 	l.samples = slices.Delete(l.samples, densest, densest+1)
 }
 
-func (s primarySample) isReplayed(e *hold.Observation) bool {
-	return e.Role == hold.RoleMirror && e.Timeline >= s.timeline && e.Replayed >= s.position
+// isReplayed reports whether the database has passed sample n, on its timeline or a later one. Only the samples tell
+// which is later: MariaDB picks a random timeline at each start of the primary.
+func (l *replayLag) isReplayed(n int, e *hold.Observation) bool {
+	return n < len(l.samples) && e.Role == hold.RoleMirror && e.Replayed >= l.samples[n].position &&
+		slices.ContainsFunc(l.samples[n:], func(s primarySample) bool { return s.timeline == e.Timeline })
 }
 
 // advanceReplay drops the samples that the database has passed, and returns an instant before which its readers see
 // every commit; 0: unknown.
 func (l *replayLag) advanceReplay(e *hold.Observation) hold.Instant {
-	for len(l.samples) > 1 && l.samples[1].isReplayed(e) {
+	for l.isReplayed(1, e) {
 		l.samples = l.samples[1:]
 	}
-	if len(l.samples) == 0 || !l.samples[0].isReplayed(e) {
+	if !l.isReplayed(0, e) {
 		return 0
 	}
 	return l.samples[0].covers

@@ -51,6 +51,21 @@ func TestReplayLag(t *testing.T) {
 	check("on the new timeline", copyAt(2, 200), 49, 0)
 }
 
+// MariaDB picks a random timeline at each start of the primary.
+func TestLagAfterAChangeToALowerTimeline(t *testing.T) {
+	var l replayLag
+	l.addResponse(primaryAt(900, 100), atSecond(10), atSecond(10))
+	l.addResponse(primaryAt(900, 200), atSecond(20), atSecond(20))
+	l.addResponse(primaryAt(7, 300), atSecond(30), atSecond(30))
+	ahead := l
+	if got := ahead.advanceReplay(copyAt(900, 300)); got != atSecond(19) {
+		t.Errorf("a copy on the former timeline has replayed until %v, want 19s", got.Sub(0))
+	}
+	if got := l.advanceReplay(copyAt(7, 300)); got != atSecond(29) {
+		t.Errorf("a copy that has caught up has replayed until %v, want 29s", got.Sub(0))
+	}
+}
+
 func TestLagOfADelayedReplica(t *testing.T) {
 	const delay = 3600 // seconds, in each of which the primary writes one byte
 	var l replayLag

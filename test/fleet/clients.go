@@ -92,7 +92,7 @@ type Clients struct {
 	ended  sync.WaitGroup
 
 	paused   atomic.Bool
-	inFlight atomic.Int32 // statements
+	inFlight map[string]*atomic.Int32 // statements, by Client.Name
 
 	mu       sync.Mutex
 	answers  []Answer
@@ -197,7 +197,10 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	all := &Clients{pair: p, cancel: cancel, refusals: map[*Client]int{}}
+	all := &Clients{pair: p, cancel: cancel, refusals: map[*Client]int{}, inFlight: map[string]*atomic.Int32{}}
+	for _, one := range clients {
+		all.inFlight[one.Name] = new(atomic.Int32)
+	}
 	for _, one := range clients {
 		one.outside = primary.fleet.outside
 		all.ended.Go(func() { all.runClient(ctx, one) })
@@ -235,14 +238,15 @@ func (c *Clients) Pause() { c.paused.Store(true) }
 // Resume undoes Pause.
 func (c *Clients) Resume() { c.paused.Store(false) }
 
-// InFlight returns how many statements await a response.
-func (c *Clients) InFlight() int { return int(c.inFlight.Load()) }
+// InFlight returns how many statements await a response from a host that has direct clients.
+func (c *Clients) InFlight(h *Host) int { return int(c.inFlight[h.Name].Load()) }
 
 // beginStatement waits for the end of a pause. It counts the statement first, so that none is sent after InFlight has
 // returned 0 during a pause.
-func (c *Clients) beginStatement(ctx context.Context) {
-	for c.inFlight.Add(1); c.paused.Load() && ctx.Err() == nil; c.inFlight.Add(1) {
-		c.inFlight.Add(-1)
+func (c *Clients) beginStatement(ctx context.Context, client *Client) {
+	count := c.inFlight[client.Name]
+	for count.Add(1); c.paused.Load() && ctx.Err() == nil; count.Add(1) {
+		count.Add(-1)
 		_ = clock.Sleep(ctx, retryDelay)
 	}
 }
@@ -317,12 +321,12 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 	// A session that connects late sends one statement even if it is parked by then: a resumed old primary must
 	// not answer it.
 	for first := true; ctx.Err() == nil && (first || !s.parked.Load()); first = false {
-		c.beginStatement(ctx)
+		c.beginStatement(ctx, client)
 		sent := time.Now()
 		until := sent.Add(answerTimeout)
 		s.busy.Store(&until)
 		a, err := c.runStatement(ctx, conn, client)
-		c.inFlight.Add(-1)
+		c.inFlight[client.Name].Add(-1)
 		s.busy.Store(nil)
 		if errors.Is(err, errRefused) {
 			// A mirror rejects a commit but keeps the session open.

@@ -13,7 +13,7 @@ const SiteRoundTrip = 40 * time.Millisecond
 // TwoSites is a fleet with one pair, named sales. Its primary north1 and its mirror north2 are in one site, and the
 // spares south1 and south2 in another. Each site has a witness node, and a third site has the last one.
 //
-// In namespaces, the sites are [SiteRoundTrip] apart and the agents are supervised as by the packaged systemd unit.
+// In namespaces, the agents are supervised as by the packaged systemd unit.
 type TwoSites struct {
 	*Fleet
 	Pair                *Pair
@@ -81,6 +81,12 @@ func (t *TwoSites) createHosts(layout Layout) error {
 	}
 	t.Pair = &Pair{Name: "sales", Hosts: [2]*Host(t.hosts), Replicas: slices.Clone(t.hosts[2:])}
 	t.Pairs = append(t.Pairs, t.Pair)
+	return nil
+}
+
+// SpreadSites puts the sites [SiteRoundTrip] apart, unless they are on loopback. The first clones are much faster
+// before that.
+func (t *TwoSites) SpreadSites() error {
 	if t.network == nil {
 		return nil
 	}

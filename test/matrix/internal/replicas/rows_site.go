@@ -98,7 +98,7 @@ func forceAfterLoss(r *run, primary *fleet.Host) {
 	site.SetIsolated(true)
 	r.awaitCommit(primary, time.Now().Add(time.Second))
 	r.clients.Pause()
-	r.await("no commit is in flight", func() bool { return r.clients.InFlight() == 0 })
+	r.await("no commit is in flight", func() bool { return r.clients.InFlight(primary) == 0 })
 	site.Kill()
 	r.clients.Resume()
 	r.loss = lossRule{allowed: true, required: true, exact: true}

@@ -57,6 +57,7 @@ func (r *run) formPair(policy []string) {
 	}
 	r.moveLeader(r.North)
 	r.awaitHealthy()
+	r.check(r.SpreadSites())
 	if policy != nil {
 		r.runCommand(append([]string{"pair", "set", r.Pair.Name}, policy...)...)
 	}

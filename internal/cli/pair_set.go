@@ -65,6 +65,9 @@ func (r *runner) pairSet() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := checkSafeguardsSet(q.GetPolicy(), a.GetPair().GetPolicy()); err != nil {
+			return err
+		}
 		err = r.printResponse(a, func(v view.View) string {
 			return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n"
 		})

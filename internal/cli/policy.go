@@ -93,6 +93,15 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 	return p
 }
 
+// checkSafeguardsSet detects a leader of an earlier release, which ignores unknown settings and reports success.
+func checkSafeguardsSet(want, got *witnessv1.Policy) error {
+	if want.GetStrict() && !got.GetStrict() || want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil {
+		return errors.New("the witness is too old for --strict and --site-failover, and has ignored them: " +
+			"upgrade all nodes, and repeat the command")
+	}
+	return nil
+}
+
 // durationOrOff is a flag value such as 30s or off. It rejects zero, which could be meant as "immediately".
 type durationOrOff struct {
 	text  string

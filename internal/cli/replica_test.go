@@ -150,6 +150,15 @@ func TestSetSafeguards(t *testing.T) {
 	})
 }
 
+func TestSetSafeguardsOnAnOlderWitness(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: nodetest.Pair("sales")})
+		c.expect("pair set sales --strict", exitFailed, "upgrade all nodes")
+		c.expect("pair set sales --site-failover 30s", exitFailed, "upgrade all nodes")
+		c.expect("pair set sales --strict=false --site-failover off", exitDone)
+	})
+}
+
 func TestExitCodesWithReplicas(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.changePairAfter(time.Second, withReplicas(nodetest.Silent("db5", time.Hour)), withReplicas(nodetest.CommitsWait))

@@ -31,12 +31,13 @@ func (p *scenarioRun) addSpare() *host {
 	return c
 }
 
-// untilSpare waits until sales is armed and a host could replace its mirror.
+// untilSpare waits until sales is armed and its one replica, whose lag is known, could replace its mirror.
 func (p *scenarioRun) untilSpare(h *host) {
 	p.t.Helper()
 	p.waitUntil(h.name+" is the next spare", 30*time.Second, func() bool {
 		time.Sleep(checkInterval)
-		return p.armedRecord("sales").GetNextSpare() == h.name
+		m := p.armedRecord("sales")
+		return m.GetNextSpare() == h.name && m.GetReplicas()[0].GetLag() != nil
 	})
 }
 

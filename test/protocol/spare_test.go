@@ -219,3 +219,17 @@ func TestRestoredWithReplicas(t *testing.T) {
 	w.wantRoles(t, "c", "b")
 	w.wantSteady(t, from, w.record.Epoch)
 }
+
+// TestRestoredWithoutMembers promotes a replica that the backup does not list.
+func TestRestoredWithoutMembers(t *testing.T) {
+	w := sitesWorld(t)
+	backup := w.record
+	w.mustSubmit(t, w.replicaRequest("s", true, 0))
+	w.mustSubmit(t, pair.SwitchoverRequest{})
+	w.wantRecovery(t)
+	w.restore(backup, w.term)
+	w.run(time.Second)
+	w.loseNorth()
+	w.forceSouth(t)
+	w.wantRecovery(t)
+}

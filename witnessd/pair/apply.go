@@ -180,11 +180,17 @@ func (r *Record) applyArm(b Arm) (Fact, *Refusal) {
 		return Fact{}, refuse(ReasonNotPrimary, "", "%s is not the primary of pair %s", b.Host, r.Name)
 	case r.Mode != ModeAutomatic:
 		return Fact{}, refuse(ReasonNotAutomatic, "resume the pair first", "pair %s is in mode %v", r.Name, r.Mode)
-	case r.Procedure != nil && r.Procedure.Step != StepPromote:
+	case r.procedureBlocksArming():
 		return Fact{}, r.refuseBusy()
 	}
 	r.Right = RightLeased
 	return r.newFact(FactArmed, b.Host, "%s is synchronized; armed", r.Mirror), nil
+}
+
+// procedureBlocksArming exempts the restart of a replica, for which nothing may wait (rule R19).
+func (r *Record) procedureBlocksArming() bool {
+	p := r.Procedure
+	return p != nil && p.Step != StepPromote && !(p.Step == StepRestart && r.IsReplica(p.Target))
 }
 
 // applyExpose refuses while a forced failover waits for the primary's leases to expire, because a sole right
@@ -197,7 +203,7 @@ func (r *Record) applyExpose(b Expose) (Fact, *Refusal) {
 		return Fact{}, r.refuseBusy()
 	}
 	r.Right = RightSole
-	if r.Policy.Strict && (r.Procedure == nil || r.Procedure.Kind != KindRemove) {
+	if r.keepsCommitsHeld() {
 		return r.newFact(FactExposed, b.Host, "not armed; commits of %s still need a mirror: %s", b.Host, b.Cause), nil
 	}
 	return r.newFact(FactExposed, b.Host, "%s serves alone: %s", b.Host, b.Cause), nil

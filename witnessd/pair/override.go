@@ -34,6 +34,12 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
 	}
+	// A host that has become a replica lacks everything since, so a mirror that is in use overrules it too.
+	mirrorInUse := w.Fresh(r, r.Mirror, now) && (r.Right == RightLeased || w.lastReport(r, r.Mirror).Report.HearsPartner)
+	if r.Stage == StageReady && r.IsReplica(a.Primary) && mirrorInUse {
+		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
+			"what %[2]s committed alone is saved there when it rejoins", partner, host, r.Mirror)
+	}
 	return propose(r, w, a, 0, nil)
 }
 

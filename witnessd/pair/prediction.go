@@ -102,7 +102,9 @@ func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 // first prediction that fails this check, or else the prediction for the loss of the primary, which is FateMoves.
 // A strict pair's commits wait after any such loss by its owner's choice, so that counts only if they wait now.
 func PredictNextFault(r Record, w Watch, now Instant) Prediction {
-	r.Policy.Strict = r.Policy.Strict && w.lastReport(r, r.Primary).Report.CommitsWait
+	if !w.lastReport(r, r.Primary).Report.CommitsWait && outdatedMember(&r, &w) == "" {
+		r.Policy.Strict = false
+	}
 	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {
 		return p
 	}

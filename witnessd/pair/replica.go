@@ -127,11 +127,12 @@ func planReplica(r Record, w Watch, req AddReplicaRequest) (Body, *Refusal) {
 }
 
 // checkMembersSupport requires that both members could feed that many replicas. An older agent would drop their
-// slots and ignore rule R22. A mirror that has not reported was checked when the first replica was added.
+// slots and ignore rule R22. A mirror that has not reported was checked when the pair got its first replica, or became
+// strict.
 func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
 		switch s := w.lastReport(r, h); {
-		case !s.Heard && (h == r.Primary || r.Replicas == nil):
+		case !s.Heard && (h == r.Primary || r.Replicas == nil && !r.Policy.Strict):
 			return refuse(ReasonHostSilent, "bring its agent back, or replace the mirror first",
 				"%s has not reported whether its agent supports replicas", h)
 		case !s.Heard:
@@ -145,6 +146,14 @@ func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 		}
 	}
 	return nil
+}
+
+// ignoresStrict reports whether an agent was downgraded to a release that would release a strict pair's commits.
+func ignoresStrict(r *Record, rep *Report) bool { return r.keepsCommitsHeld() && !rep.KnowsReplicas }
+
+// keepsCommitsHeld reports whether the pair is strict and is not being removed (rule R26).
+func (r *Record) keepsCommitsHeld() bool {
+	return r.Policy.Strict && (r.Procedure == nil || r.Procedure.Kind != KindRemove)
 }
 
 func refuseOldAgent(h HostID) *Refusal {

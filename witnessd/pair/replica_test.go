@@ -145,6 +145,43 @@ func TestReplicaTakesNoPartInDrills(t *testing.T) {
 	}
 }
 
+func TestStrictPairGetsItsFirstReplicaWithoutAMirror(t *testing.T) {
+	l := formedLeader(t)
+	l.sendAllReports()
+	l.mustSubmit(l.protectionRequest(pair.Protection{Strict: true}))
+	l.startTerm()
+	l.sendReport("a", withReplicaFields)
+	l.mustSubmit(l.spareRequest("c"))
+}
+
+func TestStrictPairWithADowngradedAgent(t *testing.T) {
+	l := armedLeader(t)
+	l.sendAllReports()
+	l.mustSubmit(l.protectionRequest(pair.Protection{Strict: true}))
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, l.r.Revision })
+	if blocked := pair.FailoverBlocker(l.r, l.w, l.now); !l.r.Armed() || blocked == nil {
+		t.Errorf("right is %v; not ready because of %v", l.r.Right, blocked)
+	}
+}
+
+func TestReplicaRestartHoldsNothingUp(t *testing.T) {
+	l := leaderWithSpare(t, "c")
+	l.mustSubmit(pair.RestartRequest{Replica: "c"})
+	l.sendReport("a", func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestArm, l.r.Revision })
+	l.sendReport("a", func(r *pair.Report) { r.AskSwitchover = true })
+	if p := l.r.Procedure; !l.r.Armed() || p == nil || p.Kind != pair.KindSwitchover {
+		t.Errorf("right is %v, procedure %+v", l.r.Right, p)
+	}
+}
+
+func TestOldBreakGlassOfAReplicaIsOverruled(t *testing.T) {
+	l := leaderWithSpare(t, "c")
+	l.after(4 * time.Second)
+	l.sendReport("b", withReplicaFields)
+	l.sendReport("c", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "c" })
+	l.wantEpoch("a", 1001)
+}
+
 // tickUntilProposal ticks for at most one lease. leader.step checks that no tick acts before Due.
 func tickUntilProposal[T pair.Body](l *leader) {
 	l.t.Helper()

@@ -57,6 +57,8 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
 	case r.IsReplica(p.Target) && restarted && s.Report.Engine.Following:
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("replica %s has restarted and is replicating", p.Target))
+	case r.IsReplica(p.Target) && needsRoleChange(r, w, now):
+		return proposeEnd(r, w, false, ReasonAborted, "the pair needs another primary or mirror first")
 	case w.epochReleased(r):
 		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d", r.Primary, r.Epoch))
 	case w.isUnreachable(r, r.Primary, now) && now >= w.LeaseUntil:
@@ -72,6 +74,12 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 			fmt.Sprintf("the database of %s did not restart within %v", p.Target, p.Timeout))
 	}
 	return w, nil
+}
+
+// needsRoleChange reports whether the witness would start a switchover or use a spare if no procedure were running.
+func needsRoleChange(r Record, w Watch, now Instant) bool {
+	_, spare := planSpare(r, w, now)
+	return spare || w.lastReport(r, r.Primary).Report.AskSwitchover
 }
 
 // RestartOf returns the run of a host's database that must be stopped now, or "".

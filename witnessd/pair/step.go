@@ -144,9 +144,9 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 		return nil, false
 	}
 	if rep.Request == RequestExpose {
-		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r)
+		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r) && !ignoresStrict(&r, &rep)
 	}
-	armable := r.Mode == ModeAutomatic && (r.Procedure == nil || r.Procedure.Step == StepPromote)
+	armable := r.Mode == ModeAutomatic && !r.procedureBlocksArming()
 	return Arm{Host: rep.Host}, armable
 }
 
@@ -319,6 +319,9 @@ func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
 		if awaitsAdoption(r, w) {
 			if c, ok := unlistedHost(r, &w); ok {
 				return propose(r, w, SetReplica{Replica: c}, 0, nil)
+			}
+			if m, ok := unannouncedReplica(r, &w); ok {
+				return propose(r, w, Announce{Member: m}, 0, nil)
 			}
 			if a, v := planAdoption(r, w, now); v.OK() {
 				return propose(r, w, a, 0, nil)

@@ -144,6 +144,18 @@ func unlistedHost(r Record, w *Watch) (Replica, bool) {
 	return Replica{}, false
 }
 
+// unannouncedReplica returns the addresses of a host that unlistedHost has added. After the adoption they would wait
+// for the primary (see announceReplica), which may be lost, and the host could not be promoted without them.
+func unannouncedReplica(r Record, w *Watch) (Member, bool) {
+	for _, c := range r.Replicas.All() {
+		rep := &w.lastReport(r, c.Host).Report
+		if m := rep.Member; c.LinkAddress == "" && m.LinkAddress != "" && m.Instance == c.Instance && rep.Followed > 0 {
+			return m, true
+		}
+	}
+	return Member{}, false
+}
+
 func busyText(s LastReport) string {
 	if s.Heard && s.Report.OtherRight {
 		return "is still primary of another pair, or has granted a lease in it; remove that pair first"

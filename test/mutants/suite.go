@@ -31,10 +31,11 @@ const (
 	wholeSuite    = "whole"
 )
 
-const randomFaults = "^TestRandomFaults$" // the test that the sim suite runs
+const randomFaults = "^TestRandom(Site)?Faults$" // the tests that the sim suite runs
 
 func simArgs(seeds int) []string {
-	return []string{"-test.run=" + randomFaults, "-seeds=" + strconv.Itoa(seeds), "-test.cpu=1", "-test.timeout=1h"}
+	return []string{"-test.run=" + randomFaults, "-seeds=" + strconv.Itoa(seeds), "-test.cpu=1", "-test.timeout=1h",
+		"-test.failfast"}
 }
 
 func allSuites() []suite {

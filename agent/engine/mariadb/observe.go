@@ -228,6 +228,13 @@ func (e *Engine) observeReceivers(
 ) (err error) {
 	who := sqlconn.BinlogReadersIn(all, e.accounts())
 	why := who.DescribeForeign(status.Clients)
+	if who.Former > 0 && status.Clients > uint64(len(who.Own)) {
+		// This is normal for a moment after an exchange. If it lasts, observeAdmission reports why.
+		if state.Commits == engine.CommitsHeld {
+			state.Commits = engine.CommitsUnknown
+		}
+		return nil
+	}
 	if why != "" { // The mirror may have connected between the two queries.
 		if why, err = e.pollConn.FindForeign(ctx, e.accounts()); err != nil {
 			return err

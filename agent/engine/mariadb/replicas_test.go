@@ -182,8 +182,8 @@ func TestOnlyMirrorAcknowledges(t *testing.T) {
 	check(t, a.Engine.Close())
 	a.openEngine()
 	r.assignRoles(a, b)
-	if got := a.mustObserve(); got.Mirror.Attached {
-		t.Errorf("the former mirror counts as the mirror: %+v", got)
+	if got := a.mustObserve(); got.Mirror.Attached || hasWarning(got, "foreign_semi_sync_replica") {
+		t.Errorf("the former mirror counts as the mirror or as a foreign server: %+v", got)
 	}
 	a.becomePrimary(b)
 	c.assertExcluded(a)

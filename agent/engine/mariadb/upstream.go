@@ -59,6 +59,17 @@ func (f *rejoin) queryPrimary(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
 	defer cancel()
+	err := f.readUpstream(ctx)
+	if errors.Is(err, sqlconn.ErrNotReady) { // A primary that gets another mirror terminates these sessions once.
+		err = f.readUpstream(ctx)
+	}
+	if err == nil {
+		f.setStep(step.String())
+	}
+	return err
+}
+
+func (f *rejoin) readUpstream(ctx context.Context) error {
 	s, err := f.inst.ConnectPartner(ctx, f.peer)
 	if err != nil {
 		return err
@@ -89,7 +100,6 @@ func (f *rejoin) queryPrimary(ctx context.Context) error {
 	case f.up.readOnly:
 		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
 	}
-	f.setStep(step.String())
 	return nil
 }
 

@@ -47,6 +47,8 @@ func (s *Session) SemiSyncStatus(ctx context.Context) (SemiSyncStatus, error) {
 type BinlogReaders struct {
 	Own    []string // host:port, with the mirror's account
 	Others []string // user at host:port, the pair's asynchronous replicas included
+	// Former counts the connections of former mirrors, and those of any mirror that are being terminated.
+	Former int
 }
 
 // FindForeign returns DescribeForeign for the present readers. It counts before and after it lists them, so that a
@@ -65,9 +67,14 @@ func (s *Session) FindForeign(ctx context.Context, accounts conf.Accounts) (stri
 func BinlogReadersIn(sessions []Row, accounts conf.Accounts) (r BinlogReaders) {
 	for _, found := range sessions {
 		switch {
+		case found["command"] == "Killed" && (accounts.IsDedicated(found["user"]) || found["user"] == accounts.Shared):
+			r.Former++
 		case !found.IsBinlogDump():
 		case accounts.IsMirror(found["user"]):
 			r.Own = append(r.Own, found["host"])
+		case accounts.IsDedicated(found["user"]):
+			r.Former++
+			fallthrough
 		default:
 			r.Others = append(r.Others, found["user"]+" at "+found["host"])
 		}

@@ -61,8 +61,9 @@ func mirrorRemedy(p *witnessv1.Pair) string {
 func lostPrimaryRemedy(p *witnessv1.Pair) string {
 	primary, m := p.GetPrimary(), findHost(p, p.GetMirror())
 	switch {
-	case primaryContact(p) != "":
-		return fmt.Sprintf("repair the connection from %s to the witness: %s still reaches it", primary, primaryContact(p))
+	case hostReachingPrimary(p) != "":
+		return fmt.Sprintf("repair the connection from %s to the witness: %s still reaches it", primary,
+			hostReachingPrimary(p))
 	case !m.GetFresh():
 		return fmt.Sprintf("start %s and its agent; %s is unreachable too", primary, p.GetMirror())
 	case betterReplicaRemedy(p) != "":

@@ -52,7 +52,7 @@ func lostSiteRemedy(p *witnessv1.Pair) string {
 	}
 	best := furthestReplica(p)
 	switch {
-	case best == nil, primaryContact(p) != "":
+	case best == nil, hostReachingPrimary(p) != "":
 		return ""
 	case p.GetSiteFailoverReady():
 		return fmt.Sprintf("wait: %s takes over automatically about %v after its last contact with %s",
@@ -76,8 +76,8 @@ func dryRunAdvice(p *witnessv1.Pair, replica *witnessv1.HostState) string {
 		replica.GetHost(), p.GetName())
 }
 
-// primaryContact returns a host that reaches the primary's agent, or "".
-func primaryContact(p *witnessv1.Pair) string {
+// hostReachingPrimary returns a host that reaches the primary's agent, or "".
+func hostReachingPrimary(p *witnessv1.Pair) string {
 	for _, h := range AllHosts(p) {
 		if h.GetHost() != p.GetPrimary() && h.GetFresh() && h.GetReport().GetHearsPartner() {
 			return h.GetHost()

@@ -10,8 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// defaultSpareDelay is what a zero Policy.spare_after stands for.
-const defaultSpareDelay = 5 * time.Minute
+// defaultSpareTimeout is what a zero Policy.spare_after stands for.
+const defaultSpareTimeout = 5 * time.Minute
 
 const waitingText = "commits wait for a mirror, because the pair is strict"
 
@@ -29,9 +29,9 @@ func waitingState(p *witnessv1.Pair) State {
 	return State{"commits wait", Outage, "the pair is strict and has no synchronous standby: " + cause}
 }
 
-// spareDelay returns how long the mirror may be gone before a spare replaces it; negative: forever.
-func spareDelay(p *witnessv1.Pair) time.Duration {
-	return cmp.Or(p.GetPolicy().GetSpareAfter().AsDuration(), defaultSpareDelay)
+// spareTimeout returns how long the mirror may be gone before a spare replaces it; negative: forever.
+func spareTimeout(p *witnessv1.Pair) time.Duration {
+	return cmp.Or(p.GetPolicy().GetSpareAfter().AsDuration(), defaultSpareTimeout)
 }
 
 func siteLimit(p *witnessv1.Pair) time.Duration { return p.GetPolicy().GetSiteFailover().AsDuration() }
@@ -59,7 +59,7 @@ func spareStatus(p *witnessv1.Pair) table.Cell {
 	switch {
 	case !slices.ContainsFunc(p.GetReplicas(), isSpare):
 		return table.Cell{}
-	case spareDelay(p) < 0:
+	case spareTimeout(p) < 0:
 		return table.Cell{Text: "off: only an operator replaces the mirror"}
 	case p.GetAsOf().GetStale():
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
@@ -69,7 +69,7 @@ func spareStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: spareCountdown(p), Style: table.Warn}
 	case p.GetNextSpare() != "":
 		return table.Cell{Style: table.Good,
-			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %v", p.GetNextSpare(), spareDelay(p))}
+			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %v", p.GetNextSpare(), spareTimeout(p))}
 	}
 	for _, c := range p.GetReplicas() {
 		if isSpare(c) && !isRemote(p, c) {
@@ -118,9 +118,9 @@ func safeguardSettings(p *witnessv1.Pair) (text string) {
 	if p.GetPolicy().GetStrict() {
 		text += ", strict"
 	}
-	if d := spareDelay(p); d < 0 {
+	if d := spareTimeout(p); d < 0 {
 		text += ", spare after off"
-	} else if d != defaultSpareDelay || slices.ContainsFunc(p.GetReplicas(), isSpare) {
+	} else if d != defaultSpareTimeout || slices.ContainsFunc(p.GetReplicas(), isSpare) {
 		text += ", spare after " + d.String()
 	}
 	if siteLimit(p) > 0 {
@@ -142,7 +142,7 @@ func (v View) PolicyCost(p *witnessv1.Pair, change *witnessv1.Policy) (text stri
 		relief := "No spare is ready, so a lost host stops writes until it returns or you intervene."
 		if p.GetNextSpare() != "" {
 			relief = fmt.Sprintf("A lost host stops writes until it returns, or until spare %s replaces it after %v "+
-				"(--spare-after).", p.GetNextSpare(), spareDelay(p))
+				"(--spare-after).", p.GetNextSpare(), spareTimeout(p))
 		}
 		text += v.renderParagraph("note: commits now wait whenever there is no synchronous standby, also after a failover "+
 			"and while the mirror restarts. "+relief, "  ", table.Warn)

@@ -15,8 +15,7 @@ import (
 
 func (r *runner) pairCommand() *cobra.Command {
 	return groupCommand("pair", "create, inspect, configure and switch over pairs",
-		"A pair is one database service on two hosts: a primary and "+
-			"its mirror (a synchronous standby).",
+		"A pair is one database service: a primary, its mirror (a synchronous standby) and any replicas.",
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
 		r.pairSwitchover(), r.pairDrill(), r.pairFailover(), r.pairPause(), r.pairResume(), r.pairRemove(),
 		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt())

@@ -21,11 +21,11 @@ func (r *runner) pairConfigure() *cobra.Command {
 	var set []string
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "configure NAME", Short: "change settings and pg_hba.conf rules on both hosts",
-		Long: `Change database settings and pg_hba.conf rules on both hosts. Changes that need only a reload are in
+		Use: "configure NAME", Short: "change settings and pg_hba.conf rules on every host",
+		Long: `Change database settings and pg_hba.conf rules on every host. Changes that need only a reload are in
 effect when the command returns. Settings that need a restart are listed: see "witnessctl pair restart". If
-either host rejects any part, the whole change is rolled back. An unreachable host applies the change when it
-returns. Replicas get the change too; one that rejects it is reported, but rolls nothing back.
+the primary or the mirror rejects any part, the whole change is rolled back; a replica that does is only
+reported. An unreachable host applies the change when it returns.
 
 PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset restores the previous value. A
 rule is appended to pg_hba.conf, after each host's own rules. The command warns if another setting or rule
@@ -53,9 +53,9 @@ both hosts, and archive_mode, if both have an archive_command.`,
 		return r.configurePair(ctx, args[0], q, e, noWait)
 	})
 	flags := cmd.Flags()
-	flags.StringArrayVar(&set, "set", nil, "set `SETTING=VALUE` on both hosts (repeatable)")
+	flags.StringArrayVar(&set, "set", nil, "set `SETTING=VALUE` on every host (repeatable)")
 	flags.StringArrayVar(&q.Unset, "unset", nil, "reset this `setting` (repeatable)")
-	flags.StringArrayVar(&q.Allow, "allow", nil, "add this pg_hba.conf `rule` on both hosts (repeatable)")
+	flags.StringArrayVar(&q.Allow, "allow", nil, "add this pg_hba.conf `rule` on every host (repeatable)")
 	flags.StringArrayVar(&q.Disallow, "disallow", nil, "remove a `rule` that --allow added (repeatable)")
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
@@ -64,8 +64,8 @@ both hosts, and archive_mode, if both have an archive_command.`,
 
 func (r *runner) pairReload() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reload NAME", Short: "reload the database configuration on both hosts",
-		Long: `Reload the database configuration on both hosts after you have edited files there. Settings that need a
+		Use: "reload NAME", Short: "reload the database configuration on every host",
+		Long: `Reload the database configuration on every host after you have edited files there. Settings that need a
 restart are listed.`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}

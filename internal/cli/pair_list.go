@@ -16,7 +16,7 @@ func (r *runner) pairList() *cobra.Command {
 		Long: `List all pairs. Those that need attention come first and are marked "!".
 
 STATE is the most serious condition of a pair:
-  TWO PRIMARIES        split brain: both hosts accept writes; stop one now
+  TWO PRIMARIES        split brain: two hosts accept writes; stop one now
   no primary serving   the primary's agent is reporting, but clients cannot write
   primary unreachable  the primary's agent is not reporting to the witness
   commits wait         the pair is strict and has no synchronous standby, so clients cannot commit

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -15,7 +14,7 @@ import (
 
 // Keep names the slot with which every host of a pair that has replicas retains WAL for all others. Nothing streams
 // from it, so it has no xmin that would hold back vacuum after a promotion.
-const Keep = pgconf.ReceiverPrefix + "keep"
+const Keep = "witness_keep"
 
 // Create creates the named slot unless it is valid already. It starts at the position of [Keep], if that exists.
 func Create(ctx context.Context, ask sqlconn.QueryFunc, name string) error {

@@ -16,7 +16,7 @@ site has a witness node, and a third site has one more. The sites are %d ms apar
 the primary's. Where a row uses them, ` + "`spare-after` is %g s and `site-failover` %g s" + `.
 
 Every machine is a network namespace. Clients try to write to all hosts throughout, whatever their roles. A run passes
-if no two hosts act as primary at once, all hosts rejoin by themselves and end up with the same rows, and no time is
+if no two hosts act as primary at once, all hosts rejoin within %g s and end up with the same rows, and no time is
 above its limit. Only the promotion of a replica may lose acknowledged rows, and the old primary must report them when
 it returns. Its report also counts commits that were still in flight.
 
@@ -25,7 +25,8 @@ it returns. Its report also counts commits that were still in flight.
 // renderPage renders the manual's page from the results alone. It allows no slack.
 func renderPage(all []result) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, pageHead, fleet.SiteRoundTrip.Milliseconds(), spareAfter.Seconds(), siteLimit.Seconds())
+	fmt.Fprintf(&b, pageHead, fleet.SiteRoundTrip.Milliseconds(), spareAfter.Seconds(), siteLimit.Seconds(),
+		recoveryLimit.Seconds())
 	if n := len(all); n > 0 {
 		fmt.Fprintf(&b, "Measured %s with `make matrix-replicas` on %d cores. Each time is the longest of the runs.\n\n",
 			all[n-1].At.Format(time.DateOnly), all[n-1].Cores)

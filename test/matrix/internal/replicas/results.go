@@ -26,6 +26,8 @@ type result struct {
 	Cores   int           `json:"cores"`
 	Faults  string        `json:"faults,omitempty"` // what was drawn
 	Figures []figure      `json:"figures,omitempty"`
+	// Recovery is the time from the repair until the pair was armed and every replica had caught up.
+	Recovery time.Duration `json:"recovery"`
 
 	Acknowledged int      `json:"acknowledged"`
 	Lost         int      `json:"lost"`        // of the acknowledged rows
@@ -33,6 +35,8 @@ type result struct {
 	SplitBrain   int      `json:"split_brain"` // responses from a primary out of its turn
 	Broken       []string `json:"broken,omitempty"`
 }
+
+const recoveryLimit = 30 * time.Second
 
 // figure is a measured time.
 type figure struct {
@@ -51,7 +55,7 @@ func (f figure) String() string {
 // listProblems returns the broken guarantees, and the times above slack times their limit.
 func (r result) listProblems(slack int) []string {
 	problems := slices.Clone(r.Broken)
-	for _, f := range r.Figures {
+	for _, f := range append([]figure{{"recovery of all hosts", r.Recovery, recoveryLimit}}, r.Figures...) {
 		if f.Limit > 0 && f.Value > f.Limit*time.Duration(slack) {
 			problems = append(problems, f.String())
 		}
@@ -61,8 +65,8 @@ func (r result) listProblems(slack int) []string {
 
 func (r result) describe(slack int) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-18s %3d  took %3.0f s  acknowledged %5d  lost %d  reported %d  split brain %d  %s\n", r.Row,
-		r.Number, r.Took.Seconds(), r.Acknowledged, r.Lost, r.Reported, r.SplitBrain, r.Faults)
+	fmt.Fprintf(&b, "%-18s %3d  took %3.0f s  recovery %2.0f s  rows %5d  lost %d  reported %d  split brain %d  %s\n", r.Row,
+		r.Number, r.Took.Seconds(), r.Recovery.Seconds(), r.Acknowledged, r.Lost, r.Reported, r.SplitBrain, r.Faults)
 	for _, f := range r.Figures {
 		fmt.Fprintf(&b, "    %v\n", f)
 	}

@@ -24,6 +24,15 @@ func siteRows() []row {
 	return []row{
 		{name: "site-switch", text: "A planned switch to the other site and back, without a clone.", script: switchAndReturn},
 		{
+			name: "site-switch-paused", text: "The same for a paused pair, which stays paused.",
+			script: func(r *run) {
+				r.runCommand("pair", "pause", r.Pair.Name, "--reason", "maintenance")
+				switchAndReturn(r)
+				r.expect(r.getPair().GetPause() != nil, "the pair is no longer paused")
+				r.runCommand("pair", "resume", r.Pair.Name)
+			},
+		},
+		{
 			name: "site-forced", text: "A site is cut off, then loses power. An operator promotes a replica.",
 			script: func(r *run) { forceAfterLoss(r, r.north1) },
 		},

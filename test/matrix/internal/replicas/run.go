@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"runtime"
@@ -94,6 +95,7 @@ func (r *run) repairAll() {
 	if r.ctx.Err() != nil {
 		return // leave the state for the logs
 	}
+	began := time.Now()
 	for _, site := range []fleet.Site{r.North, r.South} {
 		if !r.demo {
 			site.SetIsolated(false)
@@ -107,8 +109,9 @@ func (r *run) repairAll() {
 			return fmt.Errorf("%s acknowledges no commit", first.GetPrimary())
 		}
 		if r.awaitHealthy().GetRevision() != first.GetRevision() {
-			return fmt.Errorf("the record keeps changing")
+			return errors.New("the record keeps changing")
 		}
+		r.result.Recovery = max(r.result.Recovery, since.Sub(began))
 		return nil
 	})
 }

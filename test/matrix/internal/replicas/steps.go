@@ -99,6 +99,9 @@ func (r *run) awaitHealthy() *witnessv1.Pair {
 				return false
 			}
 		}
+		if p.GetPause() != nil {
+			return p.GetRight() == witnessv1.Right_RIGHT_LEASED
+		}
 		return fleet.Armed(p) && (p.GetSiteFailoverReady() || p.GetPolicy().GetSiteFailover().AsDuration() == 0)
 	})
 }

@@ -89,6 +89,9 @@ func (r *runner) switchToReplica(
 		return &usage.Error{Text: "--accept-warnings does not apply to a replica",
 			Remedy: "make it the mirror first: witnessctl pair replace-mirror " + p.GetName() + " --host " + q.GetTarget()}
 	}
+	if err := checkSwitchToReplica(p, q.GetTarget()); err != nil {
+		return err
+	}
 	if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
 		return err
 	}
@@ -103,6 +106,27 @@ func (r *runner) switchToReplica(
 		}
 	}
 	return err
+}
+
+// checkSwitchToReplica refuses a site switch that needs the operator first. The campaign would retry it for a minute,
+// which prolongs the outage if the primary's site is lost.
+func checkSwitchToReplica(p *witnessv1.Pair, target string) error {
+	if view.FindReplica(p, target).GetReplica().GetDelay().AsDuration() > 0 {
+		return &client.RefusalError{Reason: "MIRROR_NOT_PROMOTABLE", Detail: target + " is a delayed replica",
+			Remedy: "choose another host, or run witnessctl replica add " + p.GetName() + " --host " + target + " --delay 0"}
+	}
+	for _, h := range view.AllHosts(p) {
+		switch {
+		case h.GetFresh():
+		case h.GetHost() == p.GetPrimary():
+			return &client.RefusalError{Reason: "PRIMARY_SILENT", Remedy: view.FailoverRemedy(p),
+				Detail: "a switchover needs the primary, and " + p.GetPrimary() + " is unreachable"}
+		case h.GetHost() == target:
+			return &client.RefusalError{Reason: "HOST_SILENT", Detail: target + " is unreachable",
+				Remedy: "start " + target + " and its agent, or choose another host"}
+		}
+	}
+	return nil
 }
 
 // dryRunSwitchover prints the preconditions of a switchover, and what it would move.

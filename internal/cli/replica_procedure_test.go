@@ -122,6 +122,17 @@ func TestSwitchoverToReplica(t *testing.T) {
 	})
 }
 
+func TestSwitchoverToReplicaIsRefusedAtOnce(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.setPair(withReplicas(nodetest.Silent("db4", time.Minute)))
+		c.expect("pair switchover sales --to rep1", exitRefused, "--host rep1 --delay 0")
+		c.expect("pair switchover sales --to db4", exitRefused, "start db4 and its agent")
+		c.setPair(withReplicas(nodetest.SiteLost))
+		c.expect("pair switchover sales --to db3", exitRefused, "db1 is unreachable", "pair failover sales --to db4")
+		c.expectCalls("StartCampaign", 0)
+	})
+}
+
 func TestRestartReplicasFirst(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.setPair(withReplicas())

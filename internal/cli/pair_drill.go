@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -79,12 +80,20 @@ func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) err
 		q.Degree = witnessv1.DrillDegree_DRILL_DEGREE_PLUG
 	}
 	plan, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
+	commands := view.View.Drills
+	if strict := plan.GetPair().GetPolicy().GetStrict(); strict && d.plug {
+		return &client.RefusalError{Reason: "STRICT_WITHOUT_MIRROR", Remedy: "drill it with --switchover instead",
+			Detail: "the pair is strict, so commits would wait until the primary's host is back"}
+	} else if strict && dryRun {
+		q.Degree, commands = witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER, view.View.SwitchoverDrill
+		plan, err = callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
+	}
 	if err != nil {
 		return err
 	}
 	if dryRun {
-		name := plan.GetPair().GetName()
-		if err := r.printResponse(plan, func(v view.View) string { return v.DrillPlan(plan) + v.Drills(name) }); err != nil {
+		text := func(v view.View) string { return v.DrillPlan(plan) + commands(v, plan.GetPair().GetName()) }
+		if err := r.printResponse(plan, text); err != nil {
 			return err
 		}
 		if !plan.GetVerdict().GetOk() {

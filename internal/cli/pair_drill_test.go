@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -46,6 +47,22 @@ func TestDrill(t *testing.T) {
 		c.expect("pair drill sales --switchover --pull-plug", exitUsage)
 		c.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: nodetest.Pair("sales")})
 		c.expect("pair drill sales --stop", exitDone, "sales")
+	})
+}
+
+func TestDrillOfAStrictPair(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		p := nodetest.Pair("sales")
+		p.Policy.Strict = new(true)
+		c.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: p, Verdict: &witnessv1.Verdict{Ok: true}})
+		c.expect("pair drill sales --pull-plug", exitRefused, "--switchover instead")
+		c.expect("pair drill sales", exitDone, "--switchover")
+		if strings.Contains(c.out.String(), "--pull-plug") {
+			t.Errorf("the dry run offers a drill that is refused:\n%s", c.out)
+		}
+		c.expectRequest("ExplainDrill", &witnessv1.ExplainDrillRequest{
+			Pair: "sales", Degree: witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER,
+		})
 	})
 }
 

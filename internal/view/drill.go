@@ -58,8 +58,13 @@ func (v View) DrillPlan(d *witnessv1.ExplainDrillResponse) string {
 
 // Drills shows the commands that start a drill, after a dry run.
 func (v View) Drills(pair string) string {
+	return v.SwitchoverDrill(pair) + commandLine("witnessctl pair drill "+pair+" --pull-plug")
+}
+
+// SwitchoverDrill is [View.Drills] for a strict pair, which allows no other drill.
+func (v View) SwitchoverDrill(pair string) string {
 	return "\n" + v.renderParagraph("this was a dry run; to start a drill:", "", table.Plain) +
-		commandLine("witnessctl pair drill "+pair+" --switchover") + commandLine("witnessctl pair drill "+pair+" --pull-plug")
+		commandLine("witnessctl pair drill "+pair+" --switchover")
 }
 
 // The events that end a drill.

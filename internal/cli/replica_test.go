@@ -105,6 +105,16 @@ func TestReplicaWait(t *testing.T) {
 	})
 }
 
+func TestWarningDoesNotHideBlockedSiteFailover(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		p := withReplicas(nodetest.SiteArmed)
+		p.SiteFailoverReady, p.SiteFailoverBlocked = false, &witnessv1.Precondition{Detail: "no watchdog"}
+		p.GetHosts()[0].GetReport().Engine.Warning = "no checksums"
+		c.changePairAfter(time.Hour, p, p)
+		c.expect("pair wait sales --site-armed --for 5s", exitRefused, "no watchdog", "no checksums")
+	})
+}
+
 func TestReplicaListAndRemove(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.setPair(withReplicas(nodetest.Silent("db4", time.Minute)))

@@ -162,7 +162,7 @@ func recordedState(p *witnessv1.Pair) State {
 	case !stale && !Protected(p):
 		return State{"armed", Attention, Unprotected(p)}
 	case !stale && worstWarning(p) != "":
-		return State{"armed", Attention, worstWarning(p)}
+		return State{"armed", Attention, joinClauses(replicaTrouble(p), worstWarning(p))}
 	case drainNote(p) != "":
 		return State{"armed", Attention, drainNote(p)}
 	case !stale && replicaTrouble(p) != "":

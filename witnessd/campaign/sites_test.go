@@ -72,7 +72,7 @@ func (f *sites) buildReport(r pair.Record, h pair.HostID) pair.Report {
 	rep := pair.Report{
 		Host: h, Sequence: uint64(f.now), TermHeard: f.term, Epoch: r.Epoch, Revision: r.Revision, Followed: r.Epoch,
 		RequestRevision: r.Revision, HearsPartner: linked, PrimaryPosition: 1000, Serving: h == r.Primary,
-		Sole: r.Right == pair.RightSole, Lag: pair.ReplicaLag{Replayed: time.Second},
+		Sole: r.Right == pair.RightSole, Lag: pair.ReplicaLag{Replayed: time.Second}, KnowsReplicas: true,
 		Engine: pair.Engine{Following: linked && h != r.Primary, Promotable: true, Position: 1000, Run: fmt.Sprint(f.now)},
 	}
 	_, rep.Drained = campaign.Drained(append(f.all, f.c))[h]

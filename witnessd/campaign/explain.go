@@ -39,10 +39,14 @@ func (c Campaign) Remedy(step Step, r pair.Record) string {
 	case c.Kind == SiteSwitch:
 		return fmt.Sprintf("to continue: witnessctl fleet switchover --pair %s --to %s", r.Name, c.targetText())
 	case step.Reason == pair.ReasonStrict:
+		when := ""
+		if slices.Contains(c.Hosts, r.Primary) {
+			when = "once the drained host is the mirror, "
+		}
 		for _, x := range r.Replicas.All() {
 			if c.Kind == Drain && x.Spare && !slices.Contains(c.Hosts, x.Host) {
-				return fmt.Sprintf("once the drained host is the mirror, run witnessctl pair replace-mirror %s --host %s "+
-					"and drain again; or run %s", r.Name, x.Host, relax)
+				return fmt.Sprintf("%srun witnessctl pair replace-mirror %s --host %s and drain again; or run %s",
+					when, r.Name, x.Host, relax)
 			}
 		}
 		return "make a replica on another host its mirror, or run " + relax

@@ -1,6 +1,7 @@
 package campaign_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -54,7 +55,9 @@ func TestDrainOfAStrictPair(t *testing.T) {
 	}
 	f.wantOutcome(campaign.ReasonNotSafe)
 	f.wantWords(f.c.Steps[1].Detail, "strict")
-	f.wantWords(f.c.Remedy(f.c.Steps[1], p.Record), "pair replace-mirror p0 --host c")
+	if do := f.c.Remedy(f.c.Steps[1], p.Record); !strings.HasPrefix(do, "run witnessctl pair replace-mirror p0 --host c") {
+		t.Errorf("the remedy for a drained mirror is %q", do)
+	}
 	f.stepPair(p, pair.AdminCall{Wish: pair.ExchangeRequest{Host: "c"}})
 	f.startCampaign(campaign.Drain, "a")
 	f.wantOutcome("")

@@ -68,7 +68,7 @@ func TestSiteOrders(t *testing.T) {
 		switchOrder + `where: "host=db1" to: "site=north"`:             "the target includes db1",
 		failoverOrder + `site_off: "north"`:                            "may lack acknowledged commits",
 		failoverOrder + `accept_loss: true`:                            "may still be serving",
-		failoverOrder + `accept_loss: true site_off: "south"`:          "the target includes db3",
+		failoverOrder + `accept_loss: true site_off: "south"`:          "includes db3, which --site-off",
 		failoverOrder + `accept_loss: true site_off: "west"`:           "is not in site=west",
 		failoverOrder + `accept_loss: true site_off: "nroth"`:          "matches site=nroth",
 		failoverOrder + `accept_loss: true site_off: "north"`:          "site-failover-",

@@ -33,7 +33,13 @@ func resolveSites(o campaign.Order, req Request, all []arbiter.PairSnapshot) (_ 
 		}
 	}
 	targets, bad := selectHosts([]string{req.To}, all)
-	for _, host := range slices.Concat(o.Hosts, off) {
+	for _, host := range off {
+		if _, both := slices.BinarySearch(targets, host); both {
+			return o, apierr.BadRequest("name the lost site with --site-off, and the surviving one with --to",
+				"the target includes %s, which --site-off declares to be off", host)
+		}
+	}
+	for _, host := range o.Hosts {
 		if _, both := slices.BinarySearch(targets, host); both {
 			return o, apierr.BadRequest("specify another target", "the target includes %s, which the pairs are to leave", host)
 		}

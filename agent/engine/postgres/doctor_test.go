@@ -379,6 +379,7 @@ func TestDoctorPartner(t *testing.T) {
 		}
 		return nil
 	})
+	wantGrade(t, b.runDoctor(a.cfg.Listen), "space for a clone", engine.Good)
 	wantGrade(t, b.runDoctor(ports.For(t)), "partner", engine.Weak)
 	wantGrade(t, a.runDoctor("256.1.1.1:5432"), "pg_hba.conf", engine.Bad)
 }

@@ -222,7 +222,8 @@ func (s *setup) printOutcome(host string, found []doctor.Finding) error {
 	s.printLine("this host is ready")
 	switch {
 	case s.replica:
-		s.printLine("next: witnessctl replica add PAIR --host %s --wait, with --spare if it may replace the mirror", host)
+		s.printLine("next, once the agent runs: witnessctl replica add PAIR --host %s --wait, with --spare if it "+
+			"may replace the mirror", host)
 	case alone:
 		s.printLine("next: prepare %s with this command, --mirror and a token of its own", s.partner)
 	}

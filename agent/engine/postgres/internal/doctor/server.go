@@ -340,7 +340,8 @@ func (x *examiner) checkSpace(ctx context.Context, data engine.Data, partner str
 	free := disk.Bavail * uint64(disk.Bsize)
 	size, err := x.databaseSize(ctx, data, partner)
 	switch {
-	case x.AwaitsPassword(err, data):
+	case x.AwaitsPassword(err, data), data == engine.DataEmpty && sqlconn.HasCode(err, sqlconn.CodeNoLogin):
+		// The primary admits a new replica only after it has been added. The check of the partner reports that.
 		x.Good(name, "%s free; the agent compares that with the primary's size before it copies", bytesText(free))
 	case err != nil:
 		x.Weak(name, "compare it with the size of the primary", "%s free; the size of the database is not known: %s",

@@ -208,8 +208,10 @@ func (k *postgresKit) initOptions() postgrestest.Options {
 		room = max(room, wal)
 		o.InitArgs = append(o.InitArgs, "--waldir="+filepath.Join(k.h.walDir(), "pg_wal"))
 	}
-	if room > 0 {
+	if room > 0 || k.h.Made.SmallSegments {
 		o.InitArgs = append(o.InitArgs, "--wal-segsize=1")
+	}
+	if room > 0 {
 		o.Settings = map[string]string{"min_wal_size": "4MB", "max_wal_size": fmt.Sprintf("%dMB", max(8, room/4)),
 			"wal_recycle": "off"}
 	}

@@ -23,6 +23,8 @@ type Setup struct {
 	Settings map[string]string
 	// Outside keeps each host's configuration outside the data directory, as Debian does.
 	Outside bool
+	// SmallSegments makes WAL segments 1 MB instead of 16 MB.
+	SmallSegments bool
 	// LogApart makes pg_wal a symlink to another directory.
 	LogApart bool
 	// Archive gives both hosts a shared WAL archive. ArchiveTakes is the delay per archived file.

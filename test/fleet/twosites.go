@@ -65,7 +65,8 @@ func (t *TwoSites) createHosts(layout Layout) error {
 	for i, site := range []*Site{&t.North, &t.South, &t.Third} {
 		*site = Site{Nodes: t.Nodes[i : i+1], Away: SiteRoundTrip / 4}
 		for n := range counts[i] {
-			made := Setup{Site: t.opts.NodeSites[i], Settings: layout.Settings}
+			// pg_rewind copies all of pg_wal, which takes minutes through the cables of a busy machine.
+			made := Setup{Site: t.opts.NodeSites[i], Settings: layout.Settings, SmallSegments: true}
 			if n == 2 && layout.SpareDisk {
 				made.OwnDisk = DataDir
 			}

@@ -18,7 +18,8 @@ the primary's. Where a row uses them, ` + "`spare-after` is %g s and `site-failo
 Every machine is a network namespace. Clients try to write to all hosts throughout, whatever their roles. A run passes
 if no two hosts act as primary at once, all hosts rejoin within %g s and end up with the same rows, and no time is
 above its limit. Only the promotion of a replica may lose acknowledged rows, and the old primary must report them when
-it returns. Its report also counts commits that were still in flight.
+it returns. Its report also counts commits that were still in flight. The databases are small, and PostgreSQL's WAL
+segments are 1 MB, so a real rewind or clone takes longer.
 
 `
 

@@ -65,8 +65,8 @@ func (r result) listProblems(slack int) []string {
 
 func (r result) describe(slack int) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-18s %3d  took %3.0f s  recovery %2.0f s  rows %5d  lost %d  reported %d  split brain %d  %s\n", r.Row,
-		r.Number, r.Took.Seconds(), r.Recovery.Seconds(), r.Acknowledged, r.Lost, r.Reported, r.SplitBrain, r.Faults)
+	fmt.Fprintf(&b, "%-18s %3d  took %3.0f s  recovery %2.0f s  rows %5d  lost %d  reported %d  split brain %d  %s\n",
+		r.Row, r.Number, r.Took.Seconds(), r.Recovery.Seconds(), r.Acknowledged, r.Lost, r.Reported, r.SplitBrain, r.Faults)
 	for _, f := range r.Figures {
 		fmt.Fprintf(&b, "    %v\n", f)
 	}

@@ -19,7 +19,7 @@ func replicaRows() []row {
 		},
 		{
 			name: "replica-expired", text: "The same, beyond the retention of WAL or binlog. Only this replica is cloned.",
-			layout: fleet.Layout{Settings: map[string]string{"wal_keep_size": "0", "max_slot_wal_keep_size": "64MB"}},
+			layout: fleet.Layout{Settings: map[string]string{"wal_keep_size": "0", "max_slot_wal_keep_size": "8MB"}},
 			script: func(r *run) { returnAfterFailover(r, true) },
 		},
 		{
@@ -39,7 +39,7 @@ func replicaRows() []row {
 
 func returnAfterFailover(r *run, expire bool) {
 	r.south2.Kill()
-	for range 8 {
+	for range 14 {
 		r.check(r.north1.RotateLog(r.ctx, expire))
 		r.awaitCommit(r.north1, time.Now().Add(time.Second))
 		r.check(r.north2.RotateLog(r.ctx, expire))

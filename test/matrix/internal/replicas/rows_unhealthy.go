@@ -89,6 +89,7 @@ func moveDuringClone(r *run) {
 func moveWithFullDisk(r *run) {
 	r.check(r.north3.FillDisk())
 	r.awaitReplica(r.north3, "is affected by its full disk", func(c *witnessv1.ReplicaState) bool {
+		r.check(r.north1.RotateLog(r.ctx, false)) // recycled WAL segments need no space
 		return !c.GetReplicating() || c.GetLag().AsDuration() > 3*time.Second
 	})
 	movePrimaryTwice(r, func() {})

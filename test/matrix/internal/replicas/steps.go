@@ -100,7 +100,7 @@ func (r *run) awaitHealthy() *witnessv1.Pair {
 			}
 		}
 		if p.GetPause() != nil {
-			return p.GetRight() == witnessv1.Right_RIGHT_LEASED
+			return p.GetProcedure() == nil // a paused pair is never armed
 		}
 		return fleet.Armed(p) && (p.GetSiteFailoverReady() || p.GetPolicy().GetSiteFailover().AsDuration() == 0)
 	})

@@ -96,7 +96,9 @@ func TestSiteFailover(t *testing.T) {
 			w.cut("a", "b")
 			w.run(5 * time.Second)
 			w.powerOffHosts("a")
-			w.wantNoWrites(t, 2*siteLimit)
+			if w.runUntil(2*siteLimit, func() bool { return w.record.Procedure != nil || w.record.Last != nil }) {
+				t.Error("a site failover has begun")
+			}
 		}},
 		{"new primary lost before it is site-armed: no site failover", func(t *testing.T, w *world) {
 			w.powerOffHosts("a")

@@ -99,6 +99,9 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	}
 	if s.File.delayOf(s.Self) != f.delayOf(s.Self) {
 		s.followedEpoch, s.opEpoch = 0, 0 // the next OpFollow applies it
+		if s.op == OpFollow && s.engine.Running && s.File.delayOf(s.Self) > 0 {
+			s.cancelOp(o) // it may be waiting for as long as the former delay
+		}
 	}
 	if e.Strict && (!s.strict || s.order == OrderUnmanage && e.Ask != OrderUnmanage) {
 		s.prepareAgain = true // commits may be released, and OpHold needs a mirror

@@ -72,6 +72,17 @@ func TestLastReplicaBecomesMirrorWhileJoining(t *testing.T) {
 	}
 }
 
+func TestNewDelayInterruptsFollow(t *testing.T) {
+	s := joiningReplica(t)
+	s.finishOp()
+	for _, delay := range []time.Duration{time.Hour, 0} {
+		s.witnessResponds(withSiteStandby, nextRevision, func(r *hold.WitnessResponse) { (*r.Hosts)[2].Delay = delay })
+		if s.do.Op != hold.OpFollow || s.do.Delay != delay {
+			t.Fatalf("runs %+v, want an OpFollow with a delay of %v", s.do, delay)
+		}
+	}
+}
+
 // tickUntil ticks only when Next asks for it, and returns the time until the condition held.
 func (a *agent) tickUntil(ok func() bool) time.Duration {
 	a.t.Helper()

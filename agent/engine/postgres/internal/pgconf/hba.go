@@ -88,7 +88,7 @@ func HBAFields(line string) []string {
 // SharedMark ends each line of pg_hba.conf that was set for both hosts.
 const SharedMark = "# witness: for both hosts, by witnessctl pair configure"
 
-// HostMark, followed by a host's name, ends each line of pg_hba.conf that lets a host of a pair with replicas in.
+// HostMark and a host's name end each line of pg_hba.conf that lets a host of a pair with replicas in.
 const HostMark = "# witness-agent: while the pair includes "
 
 // Includes reports whether r certainly matches every connection that other matches.

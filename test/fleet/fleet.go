@@ -107,18 +107,25 @@ type Fleet struct {
 type Pair struct {
 	Name  string
 	Hosts [2]*Host
-	// Replicas are the hosts that began as replicas. Any host may have any role later.
-	Replicas []*Host
 	// Scale is pgbench's scale factor, for the first call of Pgbench. 0: 10.
 	Scale int
 
 	rows     atomic.Int64 // numbers every write ever tried on the pair
+	replicas *[]*Host     // a pointer keeps Pair comparable, as it was released
 	benching sync.Mutex
 	benched  bool // pgbench's tables exist
 }
 
+// Replicas returns the hosts that began as replicas. Any host may have any role later.
+func (p *Pair) Replicas() []*Host {
+	if p.replicas == nil {
+		return nil
+	}
+	return *p.replicas
+}
+
 // AllHosts returns Hosts and Replicas.
-func (p *Pair) AllHosts() []*Host { return slices.Concat(p.Hosts[:], p.Replicas) }
+func (p *Pair) AllHosts() []*Host { return slices.Concat(p.Hosts[:], p.Replicas()) }
 
 // Start builds the programs and brings the whole system up until every pair exists. It does not wait for the
 // pairs to be armed.

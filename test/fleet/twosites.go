@@ -80,7 +80,7 @@ func (t *TwoSites) createHosts(layout Layout) error {
 			site.Hosts = append(site.Hosts, h)
 		}
 	}
-	t.Pair = &Pair{Name: "sales", Hosts: [2]*Host(t.hosts), Replicas: slices.Clone(t.hosts[2:])}
+	t.Pair = &Pair{Name: "sales", Hosts: [2]*Host(t.hosts), replicas: new(slices.Clone(t.hosts[2:]))}
 	t.Pairs = append(t.Pairs, t.Pair)
 	return nil
 }

@@ -71,7 +71,7 @@ func loseMirror(r *run) {
 	r.addFigure("from `spare-after` until armed", time.Since(began)-spareAfter, rearmLimit)
 	r.sleep(time.Second)
 	r.addDowntime("longest further pause", resumed, unnoticed)
-	r.expectCloned(false, r.Pair.Replicas...)
+	r.expectCloned(false, r.Pair.Replicas()...)
 }
 
 func loseBothInTurn(r *run) {

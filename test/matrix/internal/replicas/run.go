@@ -53,7 +53,7 @@ func (l *lab) runRow(ctx context.Context, w row) result {
 // formPair adds the spares and sets the policy. The leader starts in the primary's site, which is the worst place.
 func (r *run) formPair(policy []string) {
 	r.awaitPair("the new pair is armed", fleet.Armed)
-	for _, h := range r.Pair.Replicas {
+	for _, h := range r.Pair.Replicas() {
 		r.runCommand("replica", "add", r.Pair.Name, "--host", h.Name, "--spare")
 	}
 	r.moveLeader(r.North)

@@ -171,7 +171,9 @@ func TestOnlyMirrorAcknowledges(t *testing.T) {
 	r.rejoinInPlace(c) // It has the waiting commits already, so it does not acknowledge them.
 	a.awaitCommits(first, second)
 	a.holdFor(c)
-	check(t, a.inst.Acknowledge(timeoutContext(t, eventTimeout), "witness-bin.000001", 4)) // It returns by itself.
+	for range 100 { // It returns by itself, however the server's threads are scheduled.
+		check(t, a.inst.Acknowledge(timeoutContext(t, eventTimeout), "witness-bin.000001", 4))
+	}
 	r.rejoinInPlace(b)
 	check(t, b.ProbePartner(t.Context(), a.asPeer()))
 	if got := a.examine(b) + b.examine(a); strings.Contains(got, "acknowledge") || !strings.Contains(got, "as replica") {

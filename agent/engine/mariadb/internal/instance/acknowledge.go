@@ -25,13 +25,27 @@ func (in *Instance) Acknowledge(ctx context.Context, file string, offset uint32)
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if _, err = conn.Write(dumpRequest(file, offset)); err == nil {
-		_, err = io.Copy(io.Discard, conn) // The server closes the connection at the end of the binlog.
-	}
-	if err != nil {
+	if err := sendLastRequest(conn, dumpRequest(file, offset)); err != nil {
 		return fmt.Errorf("request the binlog from %s:%d: %w", file, offset, err)
 	}
 	return nil
+}
+
+// sendLastRequest sends a request and waits until the server closes the connection. A dump thread does not exit until
+// the server's acknowledgment thread wakes up, which on an idle server takes an event on this socket: the half-close.
+func sendLastRequest(conn net.Conn, request []byte) error {
+	socket, ok := conn.(*net.UnixConn)
+	if !ok {
+		return fmt.Errorf("the connection is a %T, not a Unix socket", conn)
+	}
+	if _, err := socket.Write(request); err != nil {
+		return err
+	}
+	if err := socket.CloseWrite(); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, socket)
+	return err
 }
 
 // dumpRequest returns a COM_BINLOG_DUMP packet that does not wait for new events.

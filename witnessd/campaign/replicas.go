@@ -41,8 +41,7 @@ func (c Campaign) restartReplica(p Pair, step Step, now pair.Instant) Action {
 // the mirror meanwhile. A pair that has left the host's site altogether stays where it is.
 func mayReturn(r pair.Record, host pair.HostID) bool {
 	x, _ := r.Replicas.Find(host)
-	site := x.Place.Site()
-	return hasMember(r, host) || x.Spare && (site == r.SiteOf(r.Primary) || site == r.SiteOf(r.Mirror))
+	return hasMember(r, host) || r.IsLocalSpare(x)
 }
 
 // returningReplica returns the replica to which an undrain has yet to move the pair's primary, or "".

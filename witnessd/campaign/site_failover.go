@@ -140,14 +140,12 @@ func (c Campaign) checkSurvivingMirror(p Pair, target pair.HostID, now pair.Inst
 	r := p.Record
 	mirror, _, _ := p.Watch.SeenOf(r, r.Mirror, now)
 	replica, _, _ := p.Watch.SeenOf(r, target, now)
-	lead := cmp.Or(cmp.Compare(mirror.Followed, replica.Followed),
-		cmp.Compare(mirror.Engine.Position, replica.Engine.Position))
 	switch {
 	case c.isSiteOff(r, r.Mirror) || !p.Watch.Fresh(r, r.Mirror, now) || !mirror.Engine.Promotable:
 	case r.Armed():
 		return &pair.Refusal{Reason: pair.ReasonMirrorComplete,
 			Detail: fmt.Sprintf("its mirror %s can take over by itself, without loss", r.Mirror)}
-	case lead > 0:
+	case pair.CompareProgress(&mirror, &replica) > 0:
 		return &pair.Refusal{Reason: pair.ReasonExposed, Do: forceMirrorCommand(r),
 			Detail: fmt.Sprintf("its mirror %s has survived, and has more than any replica there", r.Mirror)}
 	}

@@ -60,6 +60,12 @@ func mayExchange(r Record, w Watch, h HostID, now Instant) bool {
 		w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
 }
 
+// IsLocalSpare reports whether a replica is a spare in the site of the primary or the mirror.
+func (r *Record) IsLocalSpare(c Replica) bool {
+	site := c.Place.Site()
+	return c.Spare && (site == r.SiteOf(r.Mirror) || site == r.SiteOf(r.Primary))
+}
+
 // NextSpare returns the spare that would replace a lost mirror now, or "". It is in the mirror's site, or else in the
 // primary's, so that commits never begin to cross sites by themselves.
 func NextSpare(r Record, w Watch, now Instant) HostID { return nextSpare(r, w, now, nil) }
@@ -129,7 +135,7 @@ func SpareVerdict(r Record, w Watch, now Instant) Verdict {
 	})
 	h := NextSpare(r, w, now)
 	for _, c := range r.Replicas.All() {
-		if site := c.Place.Site(); h == "" && c.Spare && (site == r.SiteOf(r.Mirror) || site == r.SiteOf(r.Primary)) {
+		if h == "" && r.IsLocalSpare(c) {
 			h = c.Host // to explain why it is not usable
 		}
 	}

@@ -37,7 +37,7 @@ func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) Replica
 		}
 	}
 	best := FurthestReplica(r, w, now, func(Replica) bool { return true })
-	if compareProgress(&w.lastReport(r, best).Report, own) > 0 {
+	if best != "" && CompareProgress(&w.lastReport(r, best).Report, own) > 0 {
 		plan.Further = best
 	}
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
@@ -50,18 +50,19 @@ func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) Replica
 
 // FurthestReplica returns the promotable replica that has the most among those that eligible accepts, or "".
 func FurthestReplica(r Record, w Watch, now Instant, eligible func(Replica) bool) (best HostID) {
+	furthest := &Report{}
 	for _, c := range r.Replicas.All() {
 		q := checklist{brief: true}
 		q.checkPromotableReplica(r, &w, c.Host, now)
-		if !q.failed && eligible(c) && compareProgress(&w.lastReport(r, c.Host).Report, &w.lastReport(r, best).Report) > 0 {
-			best = c.Host
+		if rep := &w.lastReport(r, c.Host).Report; !q.failed && eligible(c) && CompareProgress(rep, furthest) > 0 {
+			best, furthest = c.Host, rep
 		}
 	}
 	return best
 }
 
-// compareProgress orders copies by the epoch that they last followed, and then by position.
-func compareProgress(a, b *Report) int {
+// CompareProgress orders copies by the epoch that they last followed, and then by position.
+func CompareProgress(a, b *Report) int {
 	return cmp.Or(cmp.Compare(a.Followed, b.Followed), cmp.Compare(a.Engine.Position, b.Engine.Position))
 }
 

@@ -37,7 +37,8 @@ func (h hostWatch) copyFrom(from hostWatch) {
 	*h.refusedAt, *h.waived = *from.refusedAt, *from.waived
 }
 
-// hostState returns a host's state, which is empty if the pair has no such host.
+// hostState returns a host's state, which is empty if the pair has no such host. That case allocates, so code that
+// runs in every step must not look up "".
 func (w *Watch) hostState(r *Record, h HostID) hostWatch {
 	if i := r.memberIndex(h); i >= 0 {
 		return hostWatch{&w.Seen[i], &w.duplicates[i], &w.challenges[i], &w.refusedAt[i], &w.waived[i]}

@@ -5,8 +5,8 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/witnessd/witnessd/internal/place"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // replicaMetrics have series only for pairs that use replicas or strict commits. Replicas are not in host_heard and
@@ -72,17 +72,9 @@ func expectsSpare(p *witnessv1.Pair) bool {
 		return false
 	}
 	for _, c := range p.GetReplicas() {
-		sharesSite := func(m *witnessv1.Member) bool { return siteOf(m) == siteOf(c.GetReplica().GetMember()) }
-		if c.GetReplica().GetSpare() && slices.ContainsFunc(p.GetMembers(), sharesSite) {
+		if c.GetReplica().GetSpare() && place.SharesSite(c.GetReplica().GetMember(), p.GetMembers()) {
 			return true
 		}
 	}
 	return false
-}
-
-func siteOf(m *witnessv1.Member) string {
-	if i := slices.IndexFunc(m.GetPlace(), pair.IsSite); i >= 0 {
-		return m.GetPlace()[i]
-	}
-	return ""
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/reporting"
 )
 
 // replayLag measures a mirror's or a replica's lag in time, without comparing clocks. It notes when the primary was at
@@ -111,12 +112,6 @@ func (i *instance) measureLag(e *hold.Observation, now hold.Instant) link.Replic
 	}
 }
 
-// The witness does not use a spare that is further behind than this, in the engine's units and in time.
-const (
-	maxSpareBehind = 16 << 20
-	maxSpareLag    = 30 * time.Second
-)
-
 // replicaState is what the witness concludes from a report's figures about replicas. Only a change of this is worth an
 // early report, because the figures themselves change all the time.
 type replicaState struct {
@@ -128,7 +123,7 @@ type replicaState struct {
 func summarizeReplica(r *link.PairReport) replicaState {
 	return replicaState{
 		lagKnown: r.Lag.Replayed > 0, positionKnown: r.PrimaryPosition > 0,
-		near:     r.PrimaryPosition <= r.Engine.Position+maxSpareBehind && r.Lag.Replayed <= maxSpareLag,
+		near:     reporting.IsCaughtUp(r.Engine.Position, r.PrimaryPosition, r.Lag.Replayed),
 		contact:  r.Lag.Contact > 0 && r.Lag.Contact <= r.Longest,
 		followed: r.Followed, maxReplicas: r.Engine.MaxReplicas,
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/reporting"
 )
 
 func atSecond(n uint64) hold.Instant { return hold.Instant(time.Duration(n) * time.Second) }
@@ -86,11 +87,11 @@ func TestLagIsReportedEarlyOnlyAtALimit(t *testing.T) {
 		}
 	}
 	before := report(1, 1, 1)
-	if !sameState(before, report(maxSpareBehind, maxSpareLag, time.Second)) {
+	if !sameState(before, report(reporting.MaxSpareBehind, reporting.MaxSpareLag, time.Second)) {
 		t.Error("a lag within the limits defeats the report interval")
 	}
 	for name, after := range map[string]link.PairReport{
-		"too many bytes": report(maxSpareBehind+1, 1, 1), "too old": report(1, maxSpareLag+1, 1),
+		"too many bytes": report(reporting.MaxSpareBehind+1, 1, 1), "too old": report(1, reporting.MaxSpareLag+1, 1),
 		"unknown": report(1, 0, 1), "no contact": report(1, 1, 4*time.Second),
 	} {
 		if sameState(before, after) {

@@ -3,7 +3,8 @@ package pair
 import (
 	"fmt"
 	"slices"
-	"time"
+
+	"github.com/witnessd/witnessd/internal/reporting"
 )
 
 // Rule R19: a replica has no vote. Its reports are kept apart from Watch.Seen, so no decision about the primary and
@@ -187,13 +188,6 @@ func checkReplicaCommand(r Record, w *Watch, body Body) *Refusal {
 	return nil
 }
 
-// A replica that is further behind than this would make commits wait while it catches up. The first limit is in the
-// engine's units, which for PostgreSQL is one WAL segment.
-const (
-	maxSpareBehind = 16 << 20
-	maxSpareLag    = 30 * time.Second
-)
-
 // ReplicaVerdict checks whether a replica could become the mirror now.
 func ReplicaVerdict(r Record, w Watch, h HostID, now Instant) Verdict {
 	q := newChecklist(QuestionExchange, fmt.Sprintf("could %s become the mirror now?", h))
@@ -218,7 +212,7 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 		return fmt.Sprintf("%s %s from %s", h, either(follows, "is replicating", "is not replicating"), r.Primary)
 	})
 	known := rep.HearsPartner && rep.PrimaryPosition > 0
-	near := rep.PrimaryPosition <= rep.Engine.Position+maxSpareBehind && rep.Lag.Replayed <= maxSpareLag
+	near := reporting.IsCaughtUp(rep.Engine.Position, rep.PrimaryPosition, rep.Lag.Replayed)
 	q.require(known && near && rep.Lag.Replayed > 0, "replica has caught up", ReasonReplicaBehind, func() string {
 		if !known {
 			return fmt.Sprintf("the lag of %s is unknown, because it cannot reach the agent of %s", h, r.Primary)
@@ -226,7 +220,11 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 		if rep.Lag.Replayed == 0 {
 			return fmt.Sprintf("the lag of %s is unknown, because it has not caught up since its agent started", h)
 		}
-		return fmt.Sprintf("%s is %s 16 MB or %v behind", h, either(near, "not more than", "more than"), maxSpareLag)
+		limit := reporting.MaxSpareLag.String()
+		if rep.Member.Engine == "postgres" {
+			limit = fmt.Sprintf("%d MB or %s", reporting.MaxSpareBehind>>20, limit)
+		}
+		return fmt.Sprintf("%s is %s %s behind", h, either(near, "not more than", "more than"), limit)
 	})
 	q.require(!rep.Drained, "replica is not drained", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s is %s", h, either(rep.Drained, "drained", "not drained"))

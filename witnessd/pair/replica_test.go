@@ -104,6 +104,18 @@ func TestExchangeRefusals(t *testing.T) {
 	}
 }
 
+func TestLagLimitFitsTheEngine(t *testing.T) {
+	for engine, want := range map[string]string{
+		"postgres": "c is more than 16 MB or 30s behind", "mariadb": "c is more than 30s behind",
+	} {
+		l := leaderWithSpare(t, "c")
+		l.sendReport("c", withReplicaFields, func(r *pair.Report) { r.Member.Engine, r.Lag.Replayed = engine, time.Minute })
+		if got := pair.ReplicaVerdict(l.r, l.w, "c", l.now).Refusal(); got == nil || got.Detail != want {
+			t.Errorf("%s: got %v, want %q", engine, got, want)
+		}
+	}
+}
+
 func TestReplicaRequestRefusals(t *testing.T) {
 	l := leaderWithSpare(t, "c")
 	l.mustSubmit(l.protectionRequest(pair.Protection{Strict: true}))

@@ -1,8 +1,8 @@
 package arbiter
 
 import (
-	"cmp"
 	"fmt"
+	"maps"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -55,10 +55,17 @@ func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
 
 // updateQuotas gives each host of the record a change quota, which it keeps in any role.
 func (ps *pairState) updateQuotas() {
-	former := ps.changeQuotas
-	ps.changeQuotas = make(map[pair.HostID]*rate.Limiter)
+	if ps.changeQuotas == nil {
+		ps.changeQuotas = make(map[pair.HostID]*rate.Limiter)
+	}
+	maps.DeleteFunc(ps.changeQuotas, func(h pair.HostID, _ *rate.Limiter) bool {
+		_, listed := ps.record.Host(h)
+		return !listed
+	})
 	for _, m := range ps.record.Hosts() {
-		ps.changeQuotas[m.Host] = cmp.Or(former[m.Host], rate.NewLimiter(rate.Every(minChangeInterval), changeBurst))
+		if ps.changeQuotas[m.Host] == nil {
+			ps.changeQuotas[m.Host] = rate.NewLimiter(rate.Every(minChangeInterval), changeBurst)
+		}
 	}
 }
 

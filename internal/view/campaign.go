@@ -138,18 +138,13 @@ func isReplicaWarning(s *witnessv1.CampaignStep) bool { return s.GetReplica() &&
 
 // stepDetail joins a step's loss, its detail and a remedy.
 func stepDetail(c *witnessv1.Campaign, s *witnessv1.CampaignStep, remedy string) string {
-	parts := []string{stepLoss(c, s.GetLoss()), s.GetDetail(), remedy}
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
+	return joinClauses(stepLoss(c, s.GetLoss()), s.GetDetail(), remedy)
 }
 
 // stepLoss describes what a forced promotion loses. Commits after the primary's last message are unknown, so it never
 // claims that nothing is lost.
 func stepLoss(c *witnessv1.Campaign, loss *witnessv1.CampaignLoss) string {
-	// leastLoss takes its unit from a pair with replicas.
-	units := &witnessv1.Pair{
-		Members: []*witnessv1.Member{{Engine: loss.GetEngine()}}, Replicas: []*witnessv1.ReplicaState{{}},
-	}
-	switch least := leastLoss(units, loss.GetTime().AsDuration(), loss.GetLog()); {
+	switch least := leastLoss(loss.GetEngine(), loss.GetTime().AsDuration(), loss.GetLog()); {
 	case loss == nil:
 		return ""
 	case least == "":

@@ -178,13 +178,23 @@ func (v View) formatTimeAgo(t *timestamppb.Timestamp, now *witnessv1.AsOf) strin
 	return fmt.Sprintf("%s (%s ago)", v.formatTime(t), Duration(ago))
 }
 
-// formatSize formats the distance between two replication positions in the unit of a pair's engine. A MariaDB pair
-// without replicas keeps the released word for its transactions.
+func primaryEngine(p *witnessv1.Pair) string { return findMember(p, p.GetPrimary()).GetEngine() }
+
+// formatSize is formatDistance for a pair. A MariaDB pair without replicas keeps the released word for its
+// transactions.
 func formatSize(p *witnessv1.Pair, n uint64) string {
-	switch engine := findMember(p, p.GetPrimary()).GetEngine(); {
+	if primaryEngine(p) == engineMariaDB && len(p.GetReplicas()) == 0 {
+		return fmt.Sprintf("%d entries", n)
+	}
+	return formatDistance(primaryEngine(p), n)
+}
+
+// formatDistance formats the distance between two replication positions in an engine's unit.
+func formatDistance(engine string, n uint64) string {
+	switch {
 	case engine == enginePostgres:
 		return formatBytes(n)
-	case engine != engineMariaDB || len(p.GetReplicas()) == 0:
+	case engine != engineMariaDB:
 		return fmt.Sprintf("%d entries", n)
 	case n == 1:
 		return "1 transaction"

@@ -64,7 +64,7 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, target string
 // zero never means that nothing is lost.
 func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 	p := a.GetPair()
-	text := leastLoss(p, a.GetLoss().AsDuration(), a.GetLog())
+	text := leastLoss(primaryEngine(p), a.GetLoss().AsDuration(), a.GetLog())
 	if text == "" {
 		text = "unknown: " + target + " may lack what "
 	} else {
@@ -78,14 +78,14 @@ func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 }
 
 // leastLoss formats a lower bound in time and size, or returns "" if both are zero. It never rounds the time up.
-func leastLoss(p *witnessv1.Pair, span time.Duration, size uint64) string {
+func leastLoss(engine string, span time.Duration, size uint64) string {
 	switch span = span.Truncate(time.Millisecond); {
 	case span > 0 && size > 0:
-		return fmt.Sprintf("at least %v of commits (%s)", span, formatSize(p, size))
+		return fmt.Sprintf("at least %v of commits (%s)", span, formatDistance(engine, size))
 	case span > 0:
 		return fmt.Sprintf("at least %v of commits", span)
 	case size > 0:
-		return "at least " + formatSize(p, size)
+		return "at least " + formatDistance(engine, size)
 	}
 	return ""
 }
@@ -94,11 +94,12 @@ func leastLoss(p *witnessv1.Pair, span time.Duration, size uint64) string {
 func promotionLoss(p *witnessv1.Pair) string {
 	c := p.GetCost()
 	if c.GetLossMore() {
-		return cmp.Or(leastLoss(p, c.GetLoss().AsDuration(), c.GetLog()), "an unknown number of commits") + " lost"
+		least := leastLoss(primaryEngine(p), c.GetLoss().AsDuration(), c.GetLog())
+		return cmp.Or(least, "an unknown number of commits") + " lost"
 	}
 	text := "at most " + c.GetLoss().AsDuration().String() + " of commits lost"
 	if c.GetLog() > 0 {
-		text += " (" + leastLoss(p, 0, c.GetLog()) + ")"
+		text += " (" + leastLoss(primaryEngine(p), 0, c.GetLog()) + ")"
 	}
 	return text
 }

@@ -26,6 +26,6 @@
 //
 // # Watches
 //
-// [Client.WatchPairs], [Client.WatchEvents], [Client.WaitProcedure] and [Client.WaitCampaign] continue on another node
-// when theirs fails or stops sending. [Watch] does the same for any other stream.
+// [Client.WatchPairs], [Client.WatchEvents] and [Client.WaitProcedure] continue on another node when theirs fails or
+// stops sending. [Watch] does the same for any other stream.
 package client

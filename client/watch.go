@@ -93,21 +93,6 @@ func (c *Client) WaitProcedure(ctx context.Context, id string) (*witnessv1.Outco
 	return outcome, err
 }
 
-// WaitCampaign is like [Client.WaitProcedure] for a campaign, such as a site switch. It returns the ended campaign,
-// with its outcome and the result of each step.
-func (c *Client) WaitCampaign(ctx context.Context, id string) (*witnessv1.Campaign, error) {
-	var ended *witnessv1.Campaign
-	handle := func(m *witnessv1.WatchCampaignResponse) (bool, error) {
-		if m.GetCampaign().GetOutcome() != nil {
-			ended = m.GetCampaign()
-		}
-		return ended != nil, nil
-	}
-	request := &witnessv1.WatchCampaignRequest{Campaign: id}
-	err := Watch(ctx, c, c.waitOptions(), adminStream(witnessv1.AdminServiceClient.WatchCampaign, request, handle))
-	return ended, err
-}
-
 // waitOptions allows for a healthy node that sends nothing during a long step.
 func (c *Client) waitOptions() WatchOptions {
 	options := c.watchOptions()

@@ -100,20 +100,3 @@ func TestWaitProcedure(t *testing.T) {
 		}
 	})
 }
-
-// TestWaitCampaign checks that the wait outlasts a long step, and that a failed campaign is not an error.
-func TestWaitCampaign(t *testing.T) {
-	withClient(t, func(t *testing.T, f *fixture) {
-		end := time.Now().Add(time.Minute)
-		f.Do("WatchCampaign", func(c nodetest.Call, send sendFunc) error {
-			campaign := &witnessv1.Campaign{}
-			if time.Now().After(end) {
-				campaign.Outcome = &witnessv1.CampaignOutcome{Reason: "STEP_FAILED"}
-			}
-			return errors.Join(send(&witnessv1.WatchCampaignResponse{Campaign: campaign}), blockUntilCanceled(c))
-		})
-		if c, err := f.client.WaitCampaign(t.Context(), "c"); err != nil || c.GetOutcome().GetReason() != "STEP_FAILED" {
-			t.Errorf("got %v, %v; want the failed campaign", c, err)
-		}
-	})
-}

@@ -33,11 +33,6 @@ type Host struct {
 	Reported *hold.Observation
 }
 
-// Receiver returns the name of a host's replication connection, which is the same for a replica and a mirror.
-func (t Topology) Receiver(h Host) string {
-	return Peer{Pair: t.Pair, Mirror: h.Host + "=" + h.Instance}.Receiver()
-}
-
 // Divergence describes commits that only this copy had when it rejoined.
 type Divergence struct {
 	Commits int64         // excluding the agent's own; negative: unknown

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -81,10 +80,7 @@ func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) err
 	}
 	plan, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	commands := view.View.Drills
-	if strict := plan.GetPair().GetPolicy().GetStrict(); strict && d.plug {
-		return &client.RefusalError{Reason: "STRICT_WITHOUT_MIRROR", Remedy: "drill it with --switchover instead",
-			Detail: "the pair is strict, so commits would wait until the primary's host is back"}
-	} else if strict && dryRun {
+	if dryRun && plan.GetPair().GetPolicy().GetStrict() {
 		q.Degree, commands = witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER, view.View.SwitchoverDrill
 		plan, err = callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	}

@@ -55,7 +55,6 @@ func TestDrillOfAStrictPair(t *testing.T) {
 		p := nodetest.Pair("sales")
 		p.Policy.Strict = new(true)
 		c.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: p, Verdict: &witnessv1.Verdict{Ok: true}})
-		c.expect("pair drill sales --pull-plug", exitRefused, "--switchover instead")
 		c.expect("pair drill sales", exitDone, "--switchover")
 		if strings.Contains(c.out.String(), "--pull-plug") {
 			t.Errorf("the dry run offers a drill that is refused:\n%s", c.out)

@@ -139,13 +139,21 @@ func (d DrillReport) unableReason() string {
 	return d.Unable
 }
 
+// CheckDrillDegree returns why the pair's policy rules out a drill of that degree, or nil.
+func (r *Record) CheckDrillDegree(d Degree) *Refusal {
+	if d != DegreePlug || !r.Policy.Strict {
+		return nil
+	}
+	return refuse(ReasonStrict, "drill it with a switchover instead",
+		"pair %s is strict, so commits would wait for the %v in which %s is unreachable", r.Name, r.Silence(), r.Primary)
+}
+
 func planDrill(r Record, w Watch, req DrillRequest, now Instant) (Body, *Refusal) {
 	if req.Degree != DegreeSwitchover && req.Degree != DegreePlug {
 		return nil, refuse(ReasonBadSpec, "choose switchover or plug", "the drill's degree is not valid")
 	}
-	if req.Degree == DegreePlug && r.Policy.Strict {
-		return nil, refuse(ReasonStrict, "drill it with a switchover instead",
-			"pair %s is strict, so commits would wait for the %v in which %s is unreachable", r.Name, r.Silence(), r.Primary)
+	if bad := r.CheckDrillDegree(req.Degree); bad != nil {
+		return nil, bad
 	}
 	if bad := DrillVerdict(r, w, now).Refusal(); bad != nil {
 		bad.Do = "fix that first; see witnessctl pair drill " + r.Name

@@ -23,9 +23,14 @@ func (s *Service) ExplainDrill(
 	if err != nil {
 		return nil, err
 	}
+	verdict := s.drillVerdict(ctx, live)
+	if bad := live.Record.CheckDrillDegree(pair.Degree(req.GetDegree())); bad != nil {
+		verdict.Preconditions = append(verdict.Preconditions,
+			pair.Precondition{Name: "policy allows this drill", Reason: bad.Reason, Detail: bad.Detail + "; " + bad.Do})
+	}
 	away, home := pair.DrillEstimate(live.Record, live.Watch, pair.Degree(req.GetDegree()))
 	m := &witnessv1.ExplainDrillResponse{
-		Pair: s.pairMessage(live, s.asOf(false)), Verdict: convert.FromVerdict(s.drillVerdict(ctx, live)),
+		Pair: s.pairMessage(live, s.asOf(false)), Verdict: convert.FromVerdict(verdict),
 		Away: durationpb.New(away), Home: durationpb.New(home),
 	}
 	if pair.Degree(req.GetDegree()) == pair.DegreePlug {

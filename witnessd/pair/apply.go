@@ -454,7 +454,7 @@ func CheckSpec(b Create) *Refusal {
 		return refuse(ReasonBadSpec, "", "mode is not valid")
 	}
 	if bad := b.Policy.Validate(); len(bad) > 0 {
-		return refuse(ReasonBadSpec, "choose a profile: fast, default or patient", "%s", bad[0])
+		return refuse(ReasonBadSpec, b.Policy.chooseRemedy(), "%s", bad[0])
 	}
 	return nil
 }

@@ -148,6 +148,17 @@ func (p Policy) Validate() []string {
 	return bad
 }
 
+// chooseRemedy returns what to do about an invalid policy. A profile does not change the settings of Protection.
+func (p Policy) chooseRemedy() string {
+	if p.SiteLimit = 0; p.Validate() == nil {
+		return "choose a --site-failover that fits the lease and the rpo, or off"
+	}
+	if p.SpareAfter = SpareOff; p.Validate() == nil {
+		return "choose another --spare-after, or off"
+	}
+	return "choose a profile: fast, default or patient"
+}
+
 // describeSettings is stored in the history; see [Record.Apply].
 func (p Protection) describeSettings() string {
 	return fmt.Sprintf("strict %s, spare after %s, site failover %s", either(p.Strict, "on", "off"),

@@ -70,7 +70,7 @@ func validateBody(b Body) *Refusal {
 	switch b := b.(type) {
 	case SetPolicy:
 		if bad := b.Policy.Validate(); len(bad) > 0 {
-			return refuse(ReasonBadSpec, "choose a profile: fast, default or patient", "%s", bad[0])
+			return refuse(ReasonBadSpec, b.Policy.chooseRemedy(), "%s", bad[0])
 		}
 	case Share:
 		return checkShared(b)

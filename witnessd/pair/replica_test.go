@@ -2,6 +2,7 @@ package pair_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -112,6 +113,19 @@ func TestLagLimitFitsTheEngine(t *testing.T) {
 		l.sendReport("c", withReplicaFields, func(r *pair.Report) { r.Member.Engine, r.Lag.Replayed = engine, time.Minute })
 		if got := pair.ReplicaVerdict(l.r, l.w, "c", l.now).Refusal(); got == nil || got.Detail != want {
 			t.Errorf("%s: got %v, want %q", engine, got, want)
+		}
+	}
+}
+
+func TestRemedyNamesTheInvalidSetting(t *testing.T) {
+	l := leaderWithSpare(t, "s")
+	for want, req := range map[string]pair.CommandRequest{
+		"--site-failover": l.protectionRequest(pair.Protection{SiteLimit: time.Second}),
+		"--spare-after":   l.protectionRequest(pair.Protection{SpareAfter: time.Second}),
+		"profile":         {Body: pair.SetPolicy{}},
+	} {
+		if got := l.submitRequest(req); got == nil || !strings.Contains(got.Do, want) {
+			t.Errorf("got %+v, want a remedy with %s", got, want)
 		}
 	}
 }

@@ -227,7 +227,7 @@ func TestFenceVerdict(t *testing.T) {
 	l := armedLeader(t)
 	l.sendReport("a", func(r *pair.Report) { r.FenceLevel = "kernel" })
 	l.at(12 * time.Second)
-	if v := pair.FenceVerdict(l.r, l.w, l.now); !v.OK() ||
+	if v := pair.FenceVerdict(l.r, l.w, l.now); v.OK() || v.Preconditions[0].Reason != pair.ReasonPrimarySilent ||
 		v.Preconditions[0].Detail != "a fences at level kernel; last reported 12s ago" {
 		t.Errorf("silent: %+v", v)
 	}

@@ -3,16 +3,19 @@ package pair
 import "fmt"
 
 // FenceVerdict checks whether guarantee G1 holds on the primary's host even if its agent fails. No decision
-// depends on it. For an unreachable host it uses the last report, because the fence was in place before contact
-// was lost.
+// depends on it. It fails for an unreachable host, whose fence may have changed since its last report.
 func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	q := newChecklist(QuestionFence,
 		fmt.Sprintf("would service on %s end in time if its agent were killed or frozen (G1)?", r.Primary))
 	s := w.lastReport(r, r.Primary)
-	q.require(s.Heard && s.Report.fencesWithoutAgent(), "primary's host has a fence that does not need its agent",
-		ReasonFenceNeedsAgent, func() string {
+	fresh, reason := w.Fresh(r, r.Primary, now), ReasonFenceNeedsAgent
+	if !fresh && s.Report.fencesWithoutAgent() {
+		reason = ReasonPrimarySilent
+	}
+	q.require(fresh && s.Report.fencesWithoutAgent(), "primary's host has a fence that does not need its agent",
+		reason, func() string {
 			text := fmt.Sprintf("%s %s", r.Primary, fenceText(*s))
-			if s.Heard && !w.Fresh(r, r.Primary, now) {
+			if s.Heard && !fresh {
 				text += fmt.Sprintf("; last reported %v ago", round(now.Sub(s.At)))
 			}
 			return text

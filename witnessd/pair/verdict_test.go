@@ -161,7 +161,7 @@ func TestSilentHost(t *testing.T) {
 		l.sendReports("a", "b")
 		l.after(4 * time.Second)
 		l.sendReports(l.r.Partner(silent))
-		for _, v := range append(pair.Explain(l.r, l.w, l.now)[:2], pair.DrillVerdict(l.r, l.w, l.now)) {
+		for _, v := range append(pair.Explain(l.r, l.w, l.now), pair.DrillVerdict(l.r, l.w, l.now)) {
 			for _, p := range v.Preconditions {
 				if p.OK && strings.HasPrefix(p.Detail, string(silent)+" ") {
 					t.Errorf("%s is silent, and %q holds: %s", silent, p.Name, p.Detail)

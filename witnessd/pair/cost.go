@@ -34,7 +34,11 @@ type Cost struct {
 func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	t := &Toll{Outage: now.Sub(w.outageStart(r)), OutageMore: w.lastServed(r) == 0}
 	lost, open := estimateLoss(r, w)
-	if lost > 0 && open == certain && r.Right == RightSole {
+	switch {
+	case open != certain || r.Right != RightSole:
+	case !w.epochReleased(r):
+		open = mayCommitAlone // nothing shows when the primary stopped
+	case lost > 0:
 		lost += w.lastReport(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
 	}
 	t.Loss, t.LossMore = lost, open != certain

@@ -172,7 +172,7 @@ func TestCost(t *testing.T) {
 	}
 }
 
-// TestCostOfForce checks that the loss is the lag that the exposed primary last reported.
+// TestCostOfForce checks that the lag that an unreachable primary last reported is only a lower bound of the loss.
 func TestCostOfForce(t *testing.T) {
 	l := armedLeader(t)
 	l.applyCommand(pair.Expose{Host: "a"})
@@ -189,11 +189,11 @@ func TestCostOfForce(t *testing.T) {
 		})
 	}
 	c := l.r.Cost
-	if c == nil || !c.Served || c.Loss != 6*time.Minute || c.LossMore || c.Log != 3000 || c.Outage < 10*time.Second {
+	if c == nil || !c.Served || c.Loss != 6*time.Minute || !c.LossMore || c.Log != 3000 || c.Outage < 10*time.Second {
 		t.Fatalf("cost is %+v", c)
 	}
 	last := l.facts[len(l.facts)-1]
-	if last.Kind != pair.FactTargetMissed || !strings.Contains(last.Cause, "at most the commits of 6m0s (3000 entries of log), "+
+	if last.Kind != pair.FactTargetMissed || !strings.Contains(last.Cause, "the commits of more than 6m0s (3000 entries of log), "+
 		"and the RPO is 5m0s") {
 		t.Errorf("recorded %+v", last)
 	}

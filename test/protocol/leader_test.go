@@ -410,7 +410,7 @@ func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sen
 	_, member := record.Host(s.h.id())
 	if record.Stage == pair.StageRemoved || !member {
 		t.forget = true
-		return t, s.r.FileKnown && record.Stage != pair.StageRestored
+		return t, s.r.FileKnown && record.Stage != pair.StageRestored && !pair.MayBeForgotten(&record, &l.watch, &s.r)
 	}
 	acts := l.work.Step(w, &record, &l.watch,
 		pair.Confirmed{Host: s.h.id(), Incarnation: s.r.Incarnation, Receipt: receipt, AskLease: s.r.AskLease}, l.instant())

@@ -156,7 +156,7 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 	for i := range b.Reports {
 		r := &b.Reports[i]
 		ps := h.findPair(b.session.agent.Host, r)
-		if r.Pair != "" && (ps == nil || ps.record.ID != r.Pair) {
+		if r.Pair != "" && (ps == nil || ps.record.ID != r.Pair) && !t.mayBeForgotten(r) {
 			q.unmatchedPairs = append(q.unmatchedPairs, r.Pair)
 		}
 		if ps == nil {
@@ -180,6 +180,12 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 		q.changing, q.proposal = moving, moving.proposal
 	}
 	t.awaitConfirmation(&q)
+}
+
+// mayBeForgotten is [pair.MayBeForgotten] for the pair that a report names.
+func (t *Term) mayBeForgotten(r *Report) bool {
+	ps := t.pairs[r.Pair]
+	return ps != nil && pair.MayBeForgotten(ps.record, &ps.watch, &r.Said)
 }
 
 // findPair returns the pair that a report names, or else the pair that owns its instance.

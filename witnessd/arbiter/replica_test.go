@@ -203,6 +203,40 @@ func TestAdoptionWaitsForReplicaSupport(t *testing.T) {
 	})
 }
 
+// TestRestoreLeavesTheLastCopyRunning restores a backup from before s was added, after the loss of both members.
+func TestRestoreLeavesTheLastCopyRunning(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, _ := newArmedPair(t)
+		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
+		s := c.newAgent(o, "s", "id-s", "1")
+		s.id, s.pairReport.Epoch, s.pairReport.EpochPrimary = a.id, 1, "a"
+		s.pairReport.EpochHosts = &pair.Replicas{{Member: pair.Member{Host: "s", Instance: "db"}}}
+		for _, h := range []pair.HostID{"a", "b"} {
+			if _, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: pair.WaiveEpochFileRequest{Host: h}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		isToldToLeave := func(agents ...*agent) bool {
+			for range 100 {
+				reportFor(100*time.Millisecond, agents...)
+				if answer, _ := s.lastAnswer(); len(answer.Removed) > 0 {
+					return true
+				}
+			}
+			return false
+		}
+		if isToldToLeave(s) {
+			t.Fatal("the last copy is told that it was removed")
+		}
+		if r := c.readPair(o, "sales").Record; r.Stage != pair.StageReady || r.IsReplica("s") {
+			t.Fatalf("adopted as %+v", r)
+		}
+		if !isToldToLeave(a, s) {
+			t.Error("s keeps running beside the adopted primary")
+		}
+	})
+}
+
 // TestRepeatedExchangeKeepsInstance: the second request names a host that is already the mirror.
 func TestRepeatedExchangeKeepsInstance(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

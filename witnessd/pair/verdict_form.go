@@ -144,6 +144,14 @@ func unlistedHost(r Record, w *Watch) (Replica, bool) {
 	return Replica{}, false
 }
 
+// MayBeForgotten reports whether a host that the record lacks may have joined after the backup from which the witness
+// was restored. Until a member reports, that host may have the only copy, so it must not be told that it was removed,
+// which stops its database. Nor is it added: any host could join any pair on its own word (rule R25).
+func MayBeForgotten(r *Record, w *Watch, rep *Report) bool {
+	return r.Stage != StageRemoved && rep.EpochHosts != nil && rep.Revision.Generation() < r.Revision.Generation() &&
+		!w.Seen[0].Heard && !w.Seen[1].Heard
+}
+
 // unannouncedReplica returns the addresses of a host that unlistedHost has added. After the adoption they would wait
 // for the primary (see announceReplica), which may be lost, and the host could not be promoted without them.
 func unannouncedReplica(r Record, w *Watch) (Member, bool) {

@@ -177,6 +177,39 @@ func TestReplica(t *testing.T) {
 	})
 }
 
+// TestOldBreakGlassBlocksNoFailover boots a replaced host, whose break glass the witness never saw, after a fault of
+// the primary.
+func TestOldBreakGlassBlocksNoFailover(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault   func(*world)
+		primary pair.HostID
+	}{
+		"none":                            {func(*world) {}, "a"},
+		"primary just lost":               {func(w *world) { w.powerOffHosts("a") }, "c"},
+		"failover almost due":             {func(w *world) { w.powerOffHosts("a"); w.run(2 * time.Second) }, "c"},
+		"primary reaches only its mirror": {func(w *world) { w.cut("a", "w"); w.cut("a", "b") }, "a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := sitesWorld(t, "c")
+			w.powerOffHosts("b")
+			f := &w.hosts["b"].file // as if it had failed right after its break glass began
+			f.Epoch, f.Primary, f.Mirror, f.Override = f.Epoch+1_000_000, "b", "a", true
+			w.hosts["b"].slow = 1000 // its database stays closed, so the invariants apply
+			w.mustSubmit(t, w.protectionRequest(pair.Protection{SpareAfter: spareAfter}))
+			w.run(2 * spareAfter)
+			w.armedAgain(t)
+			c.fault(w)
+			w.bootHosts("b")
+			w.run(8 * time.Second)
+			if r := w.record; r.Primary != c.primary || r.Epoch < 1_000_000 {
+				t.Fatalf("%s, want primary %s", w.summary(), c.primary)
+			}
+			w.powerOffHosts("b") // ends its slow operation
+			w.wantRecovery(t)
+		})
+	}
+}
+
 func TestReplicaNeedsCurrentAgents(t *testing.T) {
 	w := sitesWorld(t)
 	for _, name := range north {

@@ -40,7 +40,25 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
 			"what %[2]s committed alone is saved there when it rejoins", partner, host, r.Mirror)
 	}
+	// The adoption makes the right sole, which would block the failover of a primary that was lost a moment ago. So it
+	// waits until the primary has reported again, or the mirror may take over.
+	confirmed := serving && w.lastReport(r, partner).At >= w.lastReport(r, rep.Host).At
+	if r.IsReplica(host) && r.Right == RightLeased && !confirmed {
+		switch members := withoutReplicas(w); {
+		case mayFailOver(r, members, now):
+			a.Primary, a.Cause = r.Mirror, fmt.Sprintf("%s takes over from %s, which is lost; %s has been replaced, and "+
+				"what it committed alone is saved there when it rejoins", r.Mirror, partner, host)
+		case mayFailOverOnLoss(r, members, now) && w.lastReport(r, r.Mirror).At < w.LeaseUntil.Add(r.LongestLease):
+			return w, nil // after that, the primary is evidently running on its mirror's leases
+		}
+	}
 	return propose(r, w, a, 0, nil)
+}
+
+// withoutReplicas drops the replicas' reports, whose break-glass epoch would suspend a failover (rule R15).
+func withoutReplicas(w Watch) Watch {
+	w.replicas = nil
+	return w
 }
 
 // adoptOverride records a break-glass epoch and marks any running procedure as failed.

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -91,11 +92,13 @@ func (e *Engine) dumpStuck(
 func (e *Engine) repeatAcknowledgment(ctx context.Context, mirror sqlconn.ReplicaStatus) error {
 	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
-	files, err := binlog.Files(e.inst.ReadMeta().Binlog)
-	if err != nil || len(files) == 0 {
+	// Only the server knows its current file. Acknowledging a stray one with a higher number would let all later commits
+	// complete without the mirror. SHOW MASTER STATUS would block behind the waiting commits.
+	current, err := e.pollConn.QueryRow(ctx, "show global status like 'Binlog_snapshot_file'")
+	if err != nil || current["value"] == "" {
 		return err
 	}
-	last, err := os.Stat(files[len(files)-1])
+	last, err := os.Stat(filepath.Join(filepath.Dir(e.inst.ReadMeta().Binlog), current["value"]))
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ package mariadb
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -193,6 +194,19 @@ func TestOnlyMirrorAcknowledges(t *testing.T) {
 	a.becomePrimary(b)
 	c.assertExcluded(a)
 	b.awaitPosition(a)
+}
+
+// TestStrayBinlogIsNotAcknowledged: a file that only looks like a later binlog must not complete future commits.
+func TestStrayBinlogIsNotAcknowledged(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, os.WriteFile(a.inst.ReadMeta().Binlog+".000099", []byte("restored from a backup"), 0o600))
+	b.awaitPosition(a)
+	mirror, err := b.adminConn.ReplicaStatus(t.Context())
+	check(t, err)
+	eventually(t, "an acknowledgment", func() error { return a.repeatAcknowledgment(t.Context(), mirror) })
+	b.mustExec("stop slave io_thread")
+	assertWaiting(t, a.startWaitingCommit("insert into shop.t values (1, 'waits')"))
 }
 
 // TestReplacedMirrorExcluded: a pair without replicas also keeps its former mirror out, and the new one can take over.

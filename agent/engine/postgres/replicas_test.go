@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -315,6 +316,14 @@ func TestReplicaRules(t *testing.T) {
 
 	g.hosts = append(g.hosts, c)
 	g.publish(hold.Shown{})
+	// The first round loses its connection after it has written the rules.
+	run, lost := mustRun(t, a), false
+	a.replicas.Maintain(t.Context(), run, func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
+		if lost = lost || strings.Contains(sql, "pg_reload_conf"); lost {
+			return nil, errors.New("connection lost")
+		}
+		return a.actionConn.Query(ctx, run, sql, args...)
+	})
 	if s := a.observeState(); !s.ReplicasWait {
 		t.Error("the primary admits a replica that has no slot")
 	}

@@ -57,17 +57,22 @@ func (k *Keeper) updateRules(ctx context.Context, ask sqlconn.QueryFunc, hosts [
 			next = append(next, line)
 		}
 	}
-	if slices.Equal(next, lines) {
+	if !slices.Equal(next, lines) {
+		k.rulesLoaded = false
+		if err := owner.Rewrite(file, []byte(strings.Join(next, "\n")+"\n"), k.inst.User); err != nil {
+			return err
+		}
+		k.inst.Log.InfoContext(ctx, "pg_hba.conf rules for the pair's hosts updated", slog.String("file", file),
+			slog.Any("rules", wanted))
+	} else if k.rulesLoaded || len(wanted) == 0 {
 		return unresolved
 	}
-	if err := owner.Rewrite(file, []byte(strings.Join(next, "\n")+"\n"), k.inst.User); err != nil {
-		return err
-	}
-	k.inst.Log.InfoContext(ctx, "pg_hba.conf rules for the pair's hosts updated", slog.String("file", file),
-		slog.Any("rules", wanted))
-	return errors.Join(unresolved, sqlconn.ReloadAndWait(ctx, func(sql string, args ...string) ([]sqlconn.Row, error) {
+	// An earlier round, or an earlier agent, may have written the file and then failed.
+	err = sqlconn.ReloadAndWait(ctx, func(sql string, args ...string) ([]sqlconn.Row, error) {
 		return ask(ctx, sql, args...)
-	}))
+	})
+	k.rulesLoaded = err == nil
+	return errors.Join(unresolved, err)
 }
 
 // resolveHosts returns the addresses of the hosts that have any, even with an error.

@@ -5,6 +5,7 @@ package replicas
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -34,6 +35,8 @@ type member struct{ host, address, slot string }
 type Keeper struct {
 	inst *instance.Instance
 	turn chan struct{} // held while slots are changed
+	// rulesLoaded is false until the server is known to have loaded the agent's rules. It is guarded by inst.HBALock.
+	rulesLoaded bool
 
 	mu        sync.Mutex // guards what follows; never held while waiting
 	partner   member     // with the mirror's slot; zero while the keeper is stopped
@@ -178,6 +181,9 @@ func (k *Keeper) Maintain(ctx context.Context, r *postmaster.Run, ask sqlconn.Qu
 	k.mu.Unlock()
 	if rulesDue {
 		rulesErr = k.updateRules(ctx, ask, hosts)
+	}
+	if cleaningUp && rulesErr != nil { // No round follows, because keeping the keep slot would fill the disk.
+		k.inst.Log.WarnContext(ctx, "pg_hba.conf may still admit a removed replica", slog.Any("error", rulesErr))
 	}
 	slotsErr := k.updateSlots(ctx, r, ask, cleaningUp)
 	k.mu.Lock()

@@ -2019,7 +2019,9 @@ type ListPredictionsResponse struct {
 	// Every pair, the worst first, and then by name.
 	Pairs []*Prediction `protobuf:"bytes,5,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Source and freshness of the response.
-	AsOf          *AsOf `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	AsOf *AsOf `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	// Every cluster, in the same order. Here `pair` is the cluster's name, and the fate concerns its quorum.
+	Clusters      []*Prediction `protobuf:"bytes,7,rep,name=clusters,proto3" json:"clusters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2092,6 +2094,13 @@ func (x *ListPredictionsResponse) GetPairs() []*Prediction {
 func (x *ListPredictionsResponse) GetAsOf() *AsOf {
 	if x != nil {
 		return x.AsOf
+	}
+	return nil
+}
+
+func (x *ListPredictionsResponse) GetClusters() []*Prediction {
+	if x != nil {
+		return x.Clusters
 	}
 	return nil
 }
@@ -5415,12 +5424,790 @@ func (x *PromoteReplicaResponse) GetPair() *Pair {
 	return nil
 }
 
+// AddClusterNodeRequest is the request of AddClusterNode.
+type AddClusterNodeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The host, which must be in no other cluster.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// The labels of a new cluster, as KEY=VALUE.
+	Labels []string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty"`
+	// The requester, recorded in the history.
+	By            string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddClusterNodeRequest) Reset() {
+	*x = AddClusterNodeRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddClusterNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddClusterNodeRequest) ProtoMessage() {}
+
+func (x *AddClusterNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddClusterNodeRequest.ProtoReflect.Descriptor instead.
+func (*AddClusterNodeRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *AddClusterNodeRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *AddClusterNodeRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *AddClusterNodeRequest) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *AddClusterNodeRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// AddClusterNodeResponse is the response of AddClusterNode.
+type AddClusterNodeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster afterwards.
+	Cluster       *Cluster `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddClusterNodeResponse) Reset() {
+	*x = AddClusterNodeResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddClusterNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddClusterNodeResponse) ProtoMessage() {}
+
+func (x *AddClusterNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddClusterNodeResponse.ProtoReflect.Descriptor instead.
+func (*AddClusterNodeResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *AddClusterNodeResponse) GetCluster() *Cluster {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+// GetClusterRequest is the request of GetCluster.
+type GetClusterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// Respond immediately from this node's local state.
+	Stale         bool `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterRequest) Reset() {
+	*x = GetClusterRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterRequest) ProtoMessage() {}
+
+func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
+func (*GetClusterRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *GetClusterRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *GetClusterRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+// GetClusterResponse is the response of GetCluster.
+type GetClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster.
+	Cluster *Cluster `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The loss of each node, then of the witness; empty in a stale response.
+	Losses []*ClusterLoss `protobuf:"bytes,2,rep,name=losses,proto3" json:"losses,omitempty"`
+	// Source and freshness of the response.
+	AsOf          *AsOf `protobuf:"bytes,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterResponse) Reset() {
+	*x = GetClusterResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterResponse) ProtoMessage() {}
+
+func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
+func (*GetClusterResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *GetClusterResponse) GetCluster() *Cluster {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetLosses() []*ClusterLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetAsOf() *AsOf {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
+// ClusterLoss predicts the effect of one loss on a cluster's quorum.
+type ClusterLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lost host; empty: the whole witness is lost.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// The effect.
+	Prediction    *Prediction `protobuf:"bytes,2,opt,name=prediction,proto3" json:"prediction,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterLoss) Reset() {
+	*x = ClusterLoss{}
+	mi := &file_witness_v1_admin_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterLoss) ProtoMessage() {}
+
+func (x *ClusterLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterLoss.ProtoReflect.Descriptor instead.
+func (*ClusterLoss) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *ClusterLoss) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ClusterLoss) GetPrediction() *Prediction {
+	if x != nil {
+		return x.Prediction
+	}
+	return nil
+}
+
+// ListClustersRequest is the request of ListClusters.
+type ListClustersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Respond immediately from this node's local state.
+	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClustersRequest) Reset() {
+	*x = ListClustersRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClustersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClustersRequest) ProtoMessage() {}
+
+func (x *ListClustersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClustersRequest.ProtoReflect.Descriptor instead.
+func (*ListClustersRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *ListClustersRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+// ListClustersResponse is the response of ListClusters.
+type ListClustersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by name.
+	Clusters []*Cluster `protobuf:"bytes,1,rep,name=clusters,proto3" json:"clusters,omitempty"`
+	// Source and freshness of the response.
+	AsOf          *AsOf `protobuf:"bytes,2,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClustersResponse) Reset() {
+	*x = ListClustersResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClustersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClustersResponse) ProtoMessage() {}
+
+func (x *ListClustersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClustersResponse.ProtoReflect.Descriptor instead.
+func (*ListClustersResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *ListClustersResponse) GetClusters() []*Cluster {
+	if x != nil {
+		return x.Clusters
+	}
+	return nil
+}
+
+func (x *ListClustersResponse) GetAsOf() *AsOf {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
+// SetClusterRequest is the request of SetCluster.
+type SetClusterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The new policy.
+	Handover Handover `protobuf:"varint,2,opt,name=handover,proto3,enum=witness.v1.Handover" json:"handover,omitempty"`
+	// Replace the labels.
+	SetLabels bool `protobuf:"varint,3,opt,name=set_labels,json=setLabels,proto3" json:"set_labels,omitempty"`
+	// The complete new set of labels, as KEY=VALUE.
+	Labels []string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetClusterRequest) Reset() {
+	*x = SetClusterRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetClusterRequest) ProtoMessage() {}
+
+func (x *SetClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetClusterRequest.ProtoReflect.Descriptor instead.
+func (*SetClusterRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *SetClusterRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *SetClusterRequest) GetHandover() Handover {
+	if x != nil {
+		return x.Handover
+	}
+	return Handover_HANDOVER_UNSPECIFIED
+}
+
+func (x *SetClusterRequest) GetSetLabels() bool {
+	if x != nil {
+		return x.SetLabels
+	}
+	return false
+}
+
+func (x *SetClusterRequest) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *SetClusterRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *SetClusterRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// SetClusterResponse is the response of SetCluster.
+type SetClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster afterwards.
+	Cluster       *Cluster `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetClusterResponse) Reset() {
+	*x = SetClusterResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetClusterResponse) ProtoMessage() {}
+
+func (x *SetClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetClusterResponse.ProtoReflect.Descriptor instead.
+func (*SetClusterResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *SetClusterResponse) GetCluster() *Cluster {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+// ForceClusterRequest is the request of ForceCluster.
+type ForceClusterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The epoch that the operator saw; required.
+	ExpectedEpoch uint64 `protobuf:"varint,2,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
+	// The operator states that this node is off.
+	HostOff string `protobuf:"bytes,3,opt,name=host_off,json=hostOff,proto3" json:"host_off,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForceClusterRequest) Reset() {
+	*x = ForceClusterRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForceClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForceClusterRequest) ProtoMessage() {}
+
+func (x *ForceClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForceClusterRequest.ProtoReflect.Descriptor instead.
+func (*ForceClusterRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ForceClusterRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ForceClusterRequest) GetExpectedEpoch() uint64 {
+	if x != nil {
+		return x.ExpectedEpoch
+	}
+	return 0
+}
+
+func (x *ForceClusterRequest) GetHostOff() string {
+	if x != nil {
+		return x.HostOff
+	}
+	return ""
+}
+
+func (x *ForceClusterRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *ForceClusterRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// ForceClusterResponse is the response of ForceCluster.
+type ForceClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster afterwards.
+	Cluster       *Cluster `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForceClusterResponse) Reset() {
+	*x = ForceClusterResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForceClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForceClusterResponse) ProtoMessage() {}
+
+func (x *ForceClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForceClusterResponse.ProtoReflect.Descriptor instead.
+func (*ForceClusterResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *ForceClusterResponse) GetCluster() *Cluster {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+// RemoveClusterRequest is the request of RemoveCluster.
+type RemoveClusterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the cluster.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// Remove the cluster even if it may still use the vote.
+	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveClusterRequest) Reset() {
+	*x = RemoveClusterRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveClusterRequest) ProtoMessage() {}
+
+func (x *RemoveClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveClusterRequest.ProtoReflect.Descriptor instead.
+func (*RemoveClusterRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *RemoveClusterRequest) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *RemoveClusterRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *RemoveClusterRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *RemoveClusterRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// RemoveClusterResponse is the response of RemoveCluster.
+type RemoveClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster as it was.
+	Cluster       *Cluster `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveClusterResponse) Reset() {
+	*x = RemoveClusterResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveClusterResponse) ProtoMessage() {}
+
+func (x *RemoveClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveClusterResponse.ProtoReflect.Descriptor instead.
+func (*RemoveClusterResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *RemoveClusterResponse) GetCluster() *Cluster {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
 var File_witness_v1_admin_proto protoreflect.FileDescriptor
 
 const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/admin.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\"\xcb\x01\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\"\xcb\x01\n" +
 	"\x04AsOf\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -5569,7 +6356,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12!\n" +
 	"\fprimary_loss\x18\x05 \x01(\bR\vprimaryLoss\",\n" +
 	"\x16ListPredictionsRequest\x12\x12\n" +
-	"\x04lost\x18\x01 \x03(\tR\x04lost\"\xe0\x01\n" +
+	"\x04lost\x18\x01 \x03(\tR\x04lost\"\x94\x02\n" +
 	"\x17ListPredictionsResponse\x12\x14\n" +
 	"\x05hosts\x18\x01 \x03(\tR\x05hosts\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12\x1f\n" +
@@ -5577,7 +6364,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"votersLeft\x12#\n" +
 	"\rvoters_needed\x18\x04 \x01(\rR\fvotersNeeded\x12,\n" +
 	"\x05pairs\x18\x05 \x03(\v2\x16.witness.v1.PredictionR\x05pairs\x12%\n" +
-	"\x05as_of\x18\x06 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"\xbd\x01\n" +
+	"\x05as_of\x18\x06 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\x122\n" +
+	"\bclusters\x18\a \x03(\v2\x16.witness.v1.PredictionR\bclusters\"\xbd\x01\n" +
 	"\n" +
 	"Prediction\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12$\n" +
@@ -5810,14 +6598,63 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x06reason\x18\b \x01(\tR\x06reason\"\\\n" +
 	"\x16PromoteReplicaResponse\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12$\n" +
-	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair*^\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"m\n" +
+	"\x15AddClusterNodeRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x16\n" +
+	"\x06labels\x18\x03 \x03(\tR\x06labels\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\"G\n" +
+	"\x16AddClusterNodeResponse\x12-\n" +
+	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster\"C\n" +
+	"\x11GetClusterRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x14\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x9b\x01\n" +
+	"\x12GetClusterResponse\x12-\n" +
+	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster\x12/\n" +
+	"\x06losses\x18\x02 \x03(\v2\x17.witness.v1.ClusterLossR\x06losses\x12%\n" +
+	"\x05as_of\x18\x03 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"Y\n" +
+	"\vClusterLoss\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x126\n" +
+	"\n" +
+	"prediction\x18\x02 \x01(\v2\x16.witness.v1.PredictionR\n" +
+	"prediction\"+\n" +
+	"\x13ListClustersRequest\x12\x14\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\"n\n" +
+	"\x14ListClustersResponse\x12/\n" +
+	"\bclusters\x18\x01 \x03(\v2\x13.witness.v1.ClusterR\bclusters\x12%\n" +
+	"\x05as_of\x18\x02 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"\xbe\x01\n" +
+	"\x11SetClusterRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x120\n" +
+	"\bhandover\x18\x02 \x01(\x0e2\x14.witness.v1.HandoverR\bhandover\x12\x1d\n" +
+	"\n" +
+	"set_labels\x18\x03 \x01(\bR\tsetLabels\x12\x16\n" +
+	"\x06labels\x18\x04 \x03(\tR\x06labels\x12\x0e\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"C\n" +
+	"\x12SetClusterResponse\x12-\n" +
+	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster\"\x99\x01\n" +
+	"\x13ForceClusterRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12%\n" +
+	"\x0eexpected_epoch\x18\x02 \x01(\x04R\rexpectedEpoch\x12\x19\n" +
+	"\bhost_off\x18\x03 \x01(\tR\ahostOff\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"E\n" +
+	"\x14ForceClusterResponse\x12-\n" +
+	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster\"n\n" +
+	"\x14RemoveClusterRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x0e\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"F\n" +
+	"\x15RemoveClusterResponse\x12-\n" +
+	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster*^\n" +
 	"\x04Fate\x12\x14\n" +
 	"\x10FATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tFATE_DOWN\x10\x01\x12\x10\n" +
 	"\fFATE_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
 	"FATE_MOVES\x10\x03\x12\x0f\n" +
-	"\vFATE_SERVES\x10\x042\xda\x14\n" +
+	"\vFATE_SERVES\x10\x042\xc9\x18\n" +
 	"\fAdminService\x12K\n" +
 	"\n" +
 	"CreatePair\x12\x1d.witness.v1.CreatePairRequest\x1a\x1e.witness.v1.CreatePairResponse\x12B\n" +
@@ -5855,7 +6692,15 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\fExplainDrill\x12\x1f.witness.v1.ExplainDrillRequest\x1a .witness.v1.ExplainDrillResponse\x12K\n" +
 	"\n" +
 	"StartDrill\x12\x1d.witness.v1.StartDrillRequest\x1a\x1e.witness.v1.StartDrillResponse\x12H\n" +
-	"\tStopDrill\x12\x1c.witness.v1.StopDrillRequest\x1a\x1d.witness.v1.StopDrillResponse\x12K\n" +
+	"\tStopDrill\x12\x1c.witness.v1.StopDrillRequest\x1a\x1d.witness.v1.StopDrillResponse\x12W\n" +
+	"\x0eAddClusterNode\x12!.witness.v1.AddClusterNodeRequest\x1a\".witness.v1.AddClusterNodeResponse\x12K\n" +
+	"\n" +
+	"GetCluster\x12\x1d.witness.v1.GetClusterRequest\x1a\x1e.witness.v1.GetClusterResponse\x12Q\n" +
+	"\fListClusters\x12\x1f.witness.v1.ListClustersRequest\x1a .witness.v1.ListClustersResponse\x12K\n" +
+	"\n" +
+	"SetCluster\x12\x1d.witness.v1.SetClusterRequest\x1a\x1e.witness.v1.SetClusterResponse\x12Q\n" +
+	"\fForceCluster\x12\x1f.witness.v1.ForceClusterRequest\x1a .witness.v1.ForceClusterResponse\x12T\n" +
+	"\rRemoveCluster\x12 .witness.v1.RemoveClusterRequest\x1a!.witness.v1.RemoveClusterResponse\x12K\n" +
 	"\n" +
 	"ListEvents\x12\x1d.witness.v1.ListEventsRequest\x1a\x1e.witness.v1.ListEventsResponse\x12P\n" +
 	"\vWatchEvents\x12\x1e.witness.v1.WatchEventsRequest\x1a\x1f.witness.v1.WatchEventsResponse0\x01B\xa2\x01\n" +
@@ -5877,7 +6722,7 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_witness_v1_admin_proto_goTypes = []any{
 	(Fate)(0),                        // 0: witness.v1.Fate
 	(*AsOf)(nil),                     // 1: witness.v1.AsOf
@@ -5950,84 +6795,99 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*ExplainPromotionResponse)(nil), // 68: witness.v1.ExplainPromotionResponse
 	(*PromoteReplicaRequest)(nil),    // 69: witness.v1.PromoteReplicaRequest
 	(*PromoteReplicaResponse)(nil),   // 70: witness.v1.PromoteReplicaResponse
-	(*durationpb.Duration)(nil),      // 71: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 72: google.protobuf.Timestamp
-	(Stage)(0),                       // 73: witness.v1.Stage
-	(*Member)(nil),                   // 74: witness.v1.Member
-	(Right)(0),                       // 75: witness.v1.Right
-	(Mode)(0),                        // 76: witness.v1.Mode
-	(*Policy)(nil),                   // 77: witness.v1.Policy
-	(*Procedure)(nil),                // 78: witness.v1.Procedure
-	(*Outcome)(nil),                  // 79: witness.v1.Outcome
-	(*Shared)(nil),                   // 80: witness.v1.Shared
-	(*HostDrain)(nil),                // 81: witness.v1.HostDrain
-	(*Drill)(nil),                    // 82: witness.v1.Drill
-	(ProcedureKind)(0),               // 83: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 84: witness.v1.PairReport
-	(*Hello)(nil),                    // 85: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 86: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 87: witness.v1.Setting
-	(DrillDegree)(0),                 // 88: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 89: witness.v1.Replica
-	(*ExplainCampaignRequest)(nil),   // 90: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 91: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 92: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 93: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 94: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 95: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 96: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 97: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 98: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 99: witness.v1.WatchCampaignResponse
+	(*AddClusterNodeRequest)(nil),    // 71: witness.v1.AddClusterNodeRequest
+	(*AddClusterNodeResponse)(nil),   // 72: witness.v1.AddClusterNodeResponse
+	(*GetClusterRequest)(nil),        // 73: witness.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),       // 74: witness.v1.GetClusterResponse
+	(*ClusterLoss)(nil),              // 75: witness.v1.ClusterLoss
+	(*ListClustersRequest)(nil),      // 76: witness.v1.ListClustersRequest
+	(*ListClustersResponse)(nil),     // 77: witness.v1.ListClustersResponse
+	(*SetClusterRequest)(nil),        // 78: witness.v1.SetClusterRequest
+	(*SetClusterResponse)(nil),       // 79: witness.v1.SetClusterResponse
+	(*ForceClusterRequest)(nil),      // 80: witness.v1.ForceClusterRequest
+	(*ForceClusterResponse)(nil),     // 81: witness.v1.ForceClusterResponse
+	(*RemoveClusterRequest)(nil),     // 82: witness.v1.RemoveClusterRequest
+	(*RemoveClusterResponse)(nil),    // 83: witness.v1.RemoveClusterResponse
+	(*durationpb.Duration)(nil),      // 84: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 85: google.protobuf.Timestamp
+	(Stage)(0),                       // 86: witness.v1.Stage
+	(*Member)(nil),                   // 87: witness.v1.Member
+	(Right)(0),                       // 88: witness.v1.Right
+	(Mode)(0),                        // 89: witness.v1.Mode
+	(*Policy)(nil),                   // 90: witness.v1.Policy
+	(*Procedure)(nil),                // 91: witness.v1.Procedure
+	(*Outcome)(nil),                  // 92: witness.v1.Outcome
+	(*Shared)(nil),                   // 93: witness.v1.Shared
+	(*HostDrain)(nil),                // 94: witness.v1.HostDrain
+	(*Drill)(nil),                    // 95: witness.v1.Drill
+	(ProcedureKind)(0),               // 96: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 97: witness.v1.PairReport
+	(*Hello)(nil),                    // 98: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 99: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 100: witness.v1.Setting
+	(DrillDegree)(0),                 // 101: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 102: witness.v1.Replica
+	(*Cluster)(nil),                  // 103: witness.v1.Cluster
+	(Handover)(0),                    // 104: witness.v1.Handover
+	(*ExplainCampaignRequest)(nil),   // 105: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 106: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 107: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 108: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 109: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 110: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 111: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 112: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 113: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 114: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	71,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	72,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	73,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	74,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	75,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	76,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	84,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	85,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	86,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	87,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	88,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	89,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
 	7,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	77,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	71,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	78,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	79,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	72,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	72,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	90,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	84,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	91,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	92,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	85,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	85,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
 	8,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
 	22,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	71,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	84,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	80,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	93,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
 	3,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
 	4,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	81,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	82,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	72,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	94,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	95,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	85,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
 	25,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
 	62,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
 	22,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
-	71,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
-	71,  // 27: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	71,  // 28: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	83,  // 29: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	72,  // 30: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	71,  // 31: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	71,  // 32: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	84,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
+	84,  // 27: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	84,  // 28: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	96,  // 29: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	85,  // 30: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	84,  // 31: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	84,  // 32: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
 	2,   // 33: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	71,  // 34: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	84,  // 35: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	85,  // 36: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	84,  // 34: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	97,  // 35: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	98,  // 36: witness.v1.HostState.agent:type_name -> witness.v1.Hello
 	10,  // 37: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
 	9,   // 38: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	72,  // 39: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	72,  // 40: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	74,  // 41: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	76,  // 42: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	77,  // 43: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	85,  // 39: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	85,  // 40: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	87,  // 41: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	89,  // 42: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	90,  // 43: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
 	2,   // 44: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 45: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	86,  // 46: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	99,  // 46: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
 	2,   // 47: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
 	1,   // 48: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
 	2,   // 49: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
@@ -6037,123 +6897,147 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	22,  // 53: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
 	25,  // 54: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
 	1,   // 55: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	0,   // 56: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	71,  // 57: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 58: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 59: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	76,  // 60: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 61: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 62: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	77,  // 63: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 64: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	87,  // 65: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 66: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 67: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	74,  // 68: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 69: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 70: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 71: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	88,  // 72: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 73: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	21,  // 74: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	71,  // 75: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	71,  // 76: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	71,  // 77: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	88,  // 78: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 79: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 80: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	56,  // 81: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	56,  // 82: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	78,  // 83: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	79,  // 84: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 85: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	72,  // 86: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	57,  // 87: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 88: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	57,  // 89: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	89,  // 90: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
-	8,   // 91: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	71,  // 92: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
-	22,  // 93: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	89,  // 94: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
-	2,   // 95: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 96: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 97: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	71,  // 98: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	71,  // 99: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
-	22,  // 100: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
-	2,   // 101: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	11,  // 102: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	13,  // 103: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	15,  // 104: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	17,  // 105: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	19,  // 106: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	23,  // 107: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	26,  // 108: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	28,  // 109: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	30,  // 110: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	32,  // 111: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	34,  // 112: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	36,  // 113: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	38,  // 114: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	40,  // 115: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	63,  // 116: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	65,  // 117: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	67,  // 118: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	69,  // 119: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	42,  // 120: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 121: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	44,  // 122: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	52,  // 123: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	54,  // 124: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	90,  // 125: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	91,  // 126: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	92,  // 127: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	93,  // 128: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	94,  // 129: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	46,  // 130: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	48,  // 131: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	50,  // 132: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	58,  // 133: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	60,  // 134: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	12,  // 135: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	14,  // 136: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	16,  // 137: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	18,  // 138: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	20,  // 139: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	24,  // 140: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	27,  // 141: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	29,  // 142: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	31,  // 143: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	33,  // 144: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	35,  // 145: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	37,  // 146: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	39,  // 147: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	41,  // 148: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	64,  // 149: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	66,  // 150: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	68,  // 151: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	70,  // 152: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	43,  // 153: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 154: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	45,  // 155: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	53,  // 156: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	55,  // 157: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	95,  // 158: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	96,  // 159: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	97,  // 160: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	98,  // 161: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	99,  // 162: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	47,  // 163: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	49,  // 164: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	51,  // 165: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	59,  // 166: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	61,  // 167: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	135, // [135:168] is the sub-list for method output_type
-	102, // [102:135] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	25,  // 56: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
+	0,   // 57: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	84,  // 58: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 59: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 60: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	89,  // 61: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 62: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 63: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	90,  // 64: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 65: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	100, // 66: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 67: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 68: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	87,  // 69: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 70: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 71: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 72: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	101, // 73: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 74: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	21,  // 75: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	84,  // 76: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	84,  // 77: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	84,  // 78: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	101, // 79: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 80: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 81: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	56,  // 82: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	56,  // 83: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	91,  // 84: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	92,  // 85: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 86: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	85,  // 87: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	57,  // 88: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 89: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	57,  // 90: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	102, // 91: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	8,   // 92: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
+	84,  // 93: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	22,  // 94: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
+	102, // 95: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	2,   // 96: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 97: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 98: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
+	84,  // 99: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	84,  // 100: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	22,  // 101: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
+	2,   // 102: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
+	103, // 103: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	103, // 104: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	75,  // 105: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
+	1,   // 106: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
+	25,  // 107: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
+	103, // 108: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	1,   // 109: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
+	104, // 110: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	103, // 111: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	103, // 112: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	103, // 113: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	11,  // 114: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	13,  // 115: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	15,  // 116: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	17,  // 117: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	19,  // 118: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	23,  // 119: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	26,  // 120: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	28,  // 121: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	30,  // 122: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	32,  // 123: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	34,  // 124: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	36,  // 125: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	38,  // 126: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	40,  // 127: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	63,  // 128: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	65,  // 129: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	67,  // 130: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	69,  // 131: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	42,  // 132: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	5,   // 133: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	44,  // 134: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	52,  // 135: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	54,  // 136: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	105, // 137: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	106, // 138: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	107, // 139: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	108, // 140: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	109, // 141: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	46,  // 142: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	48,  // 143: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	50,  // 144: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	71,  // 145: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	73,  // 146: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	76,  // 147: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	78,  // 148: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	80,  // 149: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	82,  // 150: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	58,  // 151: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	60,  // 152: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	12,  // 153: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	14,  // 154: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	16,  // 155: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	18,  // 156: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	20,  // 157: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	24,  // 158: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	27,  // 159: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	29,  // 160: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	31,  // 161: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	33,  // 162: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	35,  // 163: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	37,  // 164: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	39,  // 165: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	41,  // 166: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	64,  // 167: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	66,  // 168: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	68,  // 169: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	70,  // 170: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	43,  // 171: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	6,   // 172: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	45,  // 173: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	53,  // 174: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	55,  // 175: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	110, // 176: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	111, // 177: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	112, // 178: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	113, // 179: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	114, // 180: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	47,  // 181: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	49,  // 182: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	51,  // 183: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	72,  // 184: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	74,  // 185: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	77,  // 186: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	79,  // 187: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	81,  // 188: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	83,  // 189: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	59,  // 190: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	61,  // 191: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	153, // [153:192] is the sub-list for method output_type
+	114, // [114:153] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -6163,6 +7047,7 @@ func file_witness_v1_admin_proto_init() {
 	}
 	file_witness_v1_agent_proto_init()
 	file_witness_v1_campaign_proto_init()
+	file_witness_v1_cluster_proto_init()
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
@@ -6175,7 +7060,7 @@ func file_witness_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   70,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -50,6 +50,12 @@ const (
 	AdminService_ExplainDrill_FullMethodName     = "/witness.v1.AdminService/ExplainDrill"
 	AdminService_StartDrill_FullMethodName       = "/witness.v1.AdminService/StartDrill"
 	AdminService_StopDrill_FullMethodName        = "/witness.v1.AdminService/StopDrill"
+	AdminService_AddClusterNode_FullMethodName   = "/witness.v1.AdminService/AddClusterNode"
+	AdminService_GetCluster_FullMethodName       = "/witness.v1.AdminService/GetCluster"
+	AdminService_ListClusters_FullMethodName     = "/witness.v1.AdminService/ListClusters"
+	AdminService_SetCluster_FullMethodName       = "/witness.v1.AdminService/SetCluster"
+	AdminService_ForceCluster_FullMethodName     = "/witness.v1.AdminService/ForceCluster"
+	AdminService_RemoveCluster_FullMethodName    = "/witness.v1.AdminService/RemoveCluster"
 	AdminService_ListEvents_FullMethodName       = "/witness.v1.AdminService/ListEvents"
 	AdminService_WatchEvents_FullMethodName      = "/witness.v1.AdminService/WatchEvents"
 )
@@ -135,6 +141,19 @@ type AdminServiceClient interface {
 	StartDrill(ctx context.Context, in *StartDrillRequest, opts ...grpc.CallOption) (*StartDrillResponse, error)
 	// StopDrill aborts a drill. A change of primary in progress completes, but no further one starts.
 	StopDrill(ctx context.Context, in *StopDrillRequest, opts ...grpc.CallOption) (*StopDrillResponse, error)
+	// AddClusterNode makes a host a node of a corosync cluster, which it creates if needed. It is idempotent. Clusters and
+	// pairs share one namespace, and a cluster's events carry its id and name in `pair` and `pair_name`.
+	AddClusterNode(ctx context.Context, in *AddClusterNodeRequest, opts ...grpc.CallOption) (*AddClusterNodeResponse, error)
+	// GetCluster returns one cluster, and what the loss of a node or of the witness would do to it.
+	GetCluster(ctx context.Context, in *GetClusterRequest, opts ...grpc.CallOption) (*GetClusterResponse, error)
+	// ListClusters returns all clusters, sorted by name.
+	ListClusters(ctx context.Context, in *ListClustersRequest, opts ...grpc.CallOption) (*ListClustersResponse, error)
+	// SetCluster changes a cluster's handover policy or labels.
+	SetCluster(ctx context.Context, in *SetClusterRequest, opts ...grpc.CallOption) (*SetClusterResponse, error)
+	// ForceCluster gives the vote to the partner of a node that is off, at the operator's own risk.
+	ForceCluster(ctx context.Context, in *ForceClusterRequest, opts ...grpc.CallOption) (*ForceClusterResponse, error)
+	// RemoveCluster removes a cluster from the witness. It does not change corosync.conf.
+	RemoveCluster(ctx context.Context, in *RemoveClusterRequest, opts ...grpc.CallOption) (*RemoveClusterResponse, error)
 	// ListEvents returns a part of the history, oldest first.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 	// WatchEvents sends events as they happen.
@@ -486,6 +505,66 @@ func (c *adminServiceClient) StopDrill(ctx context.Context, in *StopDrillRequest
 	return out, nil
 }
 
+func (c *adminServiceClient) AddClusterNode(ctx context.Context, in *AddClusterNodeRequest, opts ...grpc.CallOption) (*AddClusterNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddClusterNodeResponse)
+	err := c.cc.Invoke(ctx, AdminService_AddClusterNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) GetCluster(ctx context.Context, in *GetClusterRequest, opts ...grpc.CallOption) (*GetClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetClusterResponse)
+	err := c.cc.Invoke(ctx, AdminService_GetCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListClusters(ctx context.Context, in *ListClustersRequest, opts ...grpc.CallOption) (*ListClustersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListClustersResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListClusters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SetCluster(ctx context.Context, in *SetClusterRequest, opts ...grpc.CallOption) (*SetClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetClusterResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ForceCluster(ctx context.Context, in *ForceClusterRequest, opts ...grpc.CallOption) (*ForceClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForceClusterResponse)
+	err := c.cc.Invoke(ctx, AdminService_ForceCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) RemoveCluster(ctx context.Context, in *RemoveClusterRequest, opts ...grpc.CallOption) (*RemoveClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveClusterResponse)
+	err := c.cc.Invoke(ctx, AdminService_RemoveCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListEventsResponse)
@@ -596,6 +675,19 @@ type AdminServiceServer interface {
 	StartDrill(context.Context, *StartDrillRequest) (*StartDrillResponse, error)
 	// StopDrill aborts a drill. A change of primary in progress completes, but no further one starts.
 	StopDrill(context.Context, *StopDrillRequest) (*StopDrillResponse, error)
+	// AddClusterNode makes a host a node of a corosync cluster, which it creates if needed. It is idempotent. Clusters and
+	// pairs share one namespace, and a cluster's events carry its id and name in `pair` and `pair_name`.
+	AddClusterNode(context.Context, *AddClusterNodeRequest) (*AddClusterNodeResponse, error)
+	// GetCluster returns one cluster, and what the loss of a node or of the witness would do to it.
+	GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error)
+	// ListClusters returns all clusters, sorted by name.
+	ListClusters(context.Context, *ListClustersRequest) (*ListClustersResponse, error)
+	// SetCluster changes a cluster's handover policy or labels.
+	SetCluster(context.Context, *SetClusterRequest) (*SetClusterResponse, error)
+	// ForceCluster gives the vote to the partner of a node that is off, at the operator's own risk.
+	ForceCluster(context.Context, *ForceClusterRequest) (*ForceClusterResponse, error)
+	// RemoveCluster removes a cluster from the witness. It does not change corosync.conf.
+	RemoveCluster(context.Context, *RemoveClusterRequest) (*RemoveClusterResponse, error)
 	// ListEvents returns a part of the history, oldest first.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	// WatchEvents sends events as they happen.
@@ -702,6 +794,24 @@ func (UnimplementedAdminServiceServer) StartDrill(context.Context, *StartDrillRe
 }
 func (UnimplementedAdminServiceServer) StopDrill(context.Context, *StopDrillRequest) (*StopDrillResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StopDrill not implemented")
+}
+func (UnimplementedAdminServiceServer) AddClusterNode(context.Context, *AddClusterNodeRequest) (*AddClusterNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddClusterNode not implemented")
+}
+func (UnimplementedAdminServiceServer) GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetCluster not implemented")
+}
+func (UnimplementedAdminServiceServer) ListClusters(context.Context, *ListClustersRequest) (*ListClustersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListClusters not implemented")
+}
+func (UnimplementedAdminServiceServer) SetCluster(context.Context, *SetClusterRequest) (*SetClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetCluster not implemented")
+}
+func (UnimplementedAdminServiceServer) ForceCluster(context.Context, *ForceClusterRequest) (*ForceClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ForceCluster not implemented")
+}
+func (UnimplementedAdminServiceServer) RemoveCluster(context.Context, *RemoveClusterRequest) (*RemoveClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveCluster not implemented")
 }
 func (UnimplementedAdminServiceServer) ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListEvents not implemented")
@@ -1267,6 +1377,114 @@ func _AdminService_StopDrill_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_AddClusterNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddClusterNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).AddClusterNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_AddClusterNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).AddClusterNode(ctx, req.(*AddClusterNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_GetCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).GetCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_GetCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).GetCluster(ctx, req.(*GetClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListClusters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListClustersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListClusters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListClusters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListClusters(ctx, req.(*ListClustersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SetCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetCluster(ctx, req.(*SetClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ForceCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForceClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ForceCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ForceCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ForceCluster(ctx, req.(*ForceClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_RemoveCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RemoveCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RemoveCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RemoveCluster(ctx, req.(*RemoveClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListEventsRequest)
 	if err := dec(in); err != nil {
@@ -1414,6 +1632,30 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StopDrill",
 			Handler:    _AdminService_StopDrill_Handler,
+		},
+		{
+			MethodName: "AddClusterNode",
+			Handler:    _AdminService_AddClusterNode_Handler,
+		},
+		{
+			MethodName: "GetCluster",
+			Handler:    _AdminService_GetCluster_Handler,
+		},
+		{
+			MethodName: "ListClusters",
+			Handler:    _AdminService_ListClusters_Handler,
+		},
+		{
+			MethodName: "SetCluster",
+			Handler:    _AdminService_SetCluster_Handler,
+		},
+		{
+			MethodName: "ForceCluster",
+			Handler:    _AdminService_ForceCluster_Handler,
+		},
+		{
+			MethodName: "RemoveCluster",
+			Handler:    _AdminService_RemoveCluster_Handler,
 		},
 		{
 			MethodName: "ListEvents",

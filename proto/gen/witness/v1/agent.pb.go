@@ -636,8 +636,10 @@ type Heartbeat struct {
 	Same []*Pulse `protobuf:"bytes,4,rep,name=same,proto3" json:"same,omitempty"`
 	// The next heartbeat follows within this time, or at once on any change. Unset: within a third of the lease.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,5,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if the agent serves corosync-qdevice.
+	Cluster       *ClusterReport `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -701,6 +703,13 @@ func (x *Heartbeat) GetSame() []*Pulse {
 func (x *Heartbeat) GetReportInterval() *durationpb.Duration {
 	if x != nil {
 		return x.ReportInterval
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetCluster() *ClusterReport {
+	if x != nil {
+		return x.Cluster
 	}
 	return nil
 }
@@ -1633,8 +1642,10 @@ type Answer struct {
 	Rest bool `protobuf:"varint,7,opt,name=rest,proto3" json:"rest,omitempty"`
 	// How often a host reports while none of its reports is urgent. Unset: at the heartbeat interval of its policies.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,8,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if the host is a node of a cluster.
+	Cluster       *ClusterAnswer `protobuf:"bytes,9,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Answer) Reset() {
@@ -1719,6 +1730,13 @@ func (x *Answer) GetRest() bool {
 func (x *Answer) GetReportInterval() *durationpb.Duration {
 	if x != nil {
 		return x.ReportInterval
+	}
+	return nil
+}
+
+func (x *Answer) GetCluster() *ClusterAnswer {
+	if x != nil {
+		return x.Cluster
 	}
 	return nil
 }
@@ -2101,7 +2119,7 @@ var File_witness_v1_agent_proto protoreflect.FileDescriptor
 const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/agent.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/pair.proto\"}\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x18witness/v1/cluster.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/pair.proto\"}\n" +
 	"\x0eSessionRequest\x12)\n" +
 	"\x05hello\x18\x01 \x01(\v2\x11.witness.v1.HelloH\x00R\x05hello\x125\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x15.witness.v1.HeartbeatH\x00R\theartbeatB\t\n" +
@@ -2134,14 +2152,15 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +
 	"apiAddress\"%\n" +
 	"\x05Nudge\x12\x1c\n" +
-	"\tbroadcast\x18\x01 \x01(\bR\tbroadcast\"\xdf\x01\n" +
+	"\tbroadcast\x18\x01 \x01(\bR\tbroadcast\"\x94\x02\n" +
 	"\tHeartbeat\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1d\n" +
 	"\n" +
 	"term_heard\x18\x02 \x01(\x04R\ttermHeard\x12,\n" +
 	"\x05pairs\x18\x03 \x03(\v2\x16.witness.v1.PairReportR\x05pairs\x12%\n" +
 	"\x04same\x18\x04 \x03(\v2\x11.witness.v1.PulseR\x04same\x12B\n" +
-	"\x0freport_interval\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\"\x9f\x01\n" +
+	"\x0freport_interval\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\x123\n" +
+	"\acluster\x18\x06 \x01(\v2\x19.witness.v1.ClusterReportR\acluster\"\x9f\x01\n" +
 	"\x05Pulse\x12\x18\n" +
 	"\apromise\x18\x01 \x01(\x03R\apromise\x12\x1d\n" +
 	"\n" +
@@ -2233,7 +2252,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\acommand\x18\x04 \x01(\tR\acommand\x12\x0e\n" +
 	"\x02ok\x18\x05 \x01(\bR\x02ok\x12\x16\n" +
 	"\x06detail\x18\x06 \x01(\tR\x06detail\x12-\n" +
-	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\"\x84\x02\n" +
+	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\"\xb9\x02\n" +
 	"\x06Answer\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12,\n" +
@@ -2242,7 +2261,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x04same\x18\x05 \x01(\bR\x04same\x12\x16\n" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
 	"\x04rest\x18\a \x01(\bR\x04rest\x12B\n" +
-	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\"\xe0\b\n" +
+	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\x123\n" +
+	"\acluster\x18\t \x01(\v2\x19.witness.v1.ClusterAnswerR\acluster\"\xe0\b\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -2331,18 +2351,20 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*PairAnswer)(nil),          // 16: witness.v1.PairAnswer
 	(*ReplicaLag)(nil),          // 17: witness.v1.ReplicaLag
 	(*durationpb.Duration)(nil), // 18: google.protobuf.Duration
-	(*Member)(nil),              // 19: witness.v1.Member
-	(*EngineState)(nil),         // 20: witness.v1.EngineState
-	(*SharedState)(nil),         // 21: witness.v1.SharedState
-	(*DrillState)(nil),          // 22: witness.v1.DrillState
-	(*Replica)(nil),             // 23: witness.v1.Replica
-	(Stage)(0),                  // 24: witness.v1.Stage
-	(Right)(0),                  // 25: witness.v1.Right
-	(Mode)(0),                   // 26: witness.v1.Mode
-	(*Policy)(nil),              // 27: witness.v1.Policy
-	(*Procedure)(nil),           // 28: witness.v1.Procedure
-	(*Shared)(nil),              // 29: witness.v1.Shared
-	(*DrillOrder)(nil),          // 30: witness.v1.DrillOrder
+	(*ClusterReport)(nil),       // 19: witness.v1.ClusterReport
+	(*Member)(nil),              // 20: witness.v1.Member
+	(*EngineState)(nil),         // 21: witness.v1.EngineState
+	(*SharedState)(nil),         // 22: witness.v1.SharedState
+	(*DrillState)(nil),          // 23: witness.v1.DrillState
+	(*Replica)(nil),             // 24: witness.v1.Replica
+	(*ClusterAnswer)(nil),       // 25: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 26: witness.v1.Stage
+	(Right)(0),                  // 27: witness.v1.Right
+	(Mode)(0),                   // 28: witness.v1.Mode
+	(*Policy)(nil),              // 29: witness.v1.Policy
+	(*Procedure)(nil),           // 30: witness.v1.Procedure
+	(*Shared)(nil),              // 31: witness.v1.Shared
+	(*DrillOrder)(nil),          // 32: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	4,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
@@ -2355,49 +2377,51 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	10, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
 	9,  // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
 	18, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	19, // 10: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	18, // 11: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
-	0,  // 12: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	18, // 13: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	18, // 14: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	20, // 15: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	14, // 16: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	21, // 17: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	13, // 18: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	22, // 19: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	12, // 20: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	18, // 21: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	23, // 22: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	17, // 23: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
-	1,  // 24: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	18, // 25: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	11, // 26: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	18, // 27: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	16, // 28: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	18, // 29: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	24, // 30: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	25, // 31: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	26, // 32: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	27, // 33: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	18, // 34: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	28, // 35: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	19, // 36: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	18, // 37: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	29, // 38: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	30, // 39: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	11, // 40: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	18, // 41: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	23, // 42: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	18, // 43: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	18, // 44: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	18, // 45: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 46: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	3,  // 47: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	47, // [47:48] is the sub-list for method output_type
-	46, // [46:47] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	19, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	20, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	18, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
+	18, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	18, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	21, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	14, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	22, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	13, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	23, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	12, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	18, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	24, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	17, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
+	18, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	11, // 27: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	18, // 28: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	16, // 29: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	18, // 30: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	25, // 31: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	26, // 32: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	27, // 33: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	28, // 34: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	29, // 35: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	18, // 36: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	30, // 37: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	20, // 38: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	18, // 39: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	31, // 40: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	32, // 41: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	11, // 42: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	18, // 43: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	24, // 44: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	18, // 45: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	18, // 46: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	18, // 47: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 48: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	3,  // 49: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	49, // [49:50] is the sub-list for method output_type
+	48, // [48:49] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -2405,6 +2429,7 @@ func file_witness_v1_agent_proto_init() {
 	if File_witness_v1_agent_proto != nil {
 		return
 	}
+	file_witness_v1_cluster_proto_init()
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_pair_proto_init()
 	file_witness_v1_agent_proto_msgTypes[0].OneofWrappers = []any{

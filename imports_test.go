@@ -20,7 +20,10 @@ const (
 )
 
 // pure lists the packages that only decide. They may import each other and pureStd, and nothing else.
-var pure = []string{"witnessd/pair", "witnessd/campaign", "agent/hold", "internal/reporting", "internal/workqueue"}
+var pure = []string{
+	"witnessd/pair", "witnessd/campaign", "witnessd/internal/cluster", "agent/hold", "internal/reporting",
+	"internal/vote", "internal/workqueue",
+}
 
 var pureStd = []string{
 	"cmp", "errors", "fmt", "iter", "maps", "math", "slices", "strconv", "strings", "time", "unicode", "unicode/utf8",

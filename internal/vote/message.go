@@ -1,0 +1,87 @@
+// Package vote is the hosts' half of the witness's vote for corosync clusters; witnessd/internal/cluster is the
+// witness's half. An agent sends a [Report] with each heartbeat, the leader returns an [Answer], and the [Voter] decides
+// from the answers what corosync-qdevice, the client, is told.
+//
+// The package is pure. Comments cite the rules of docs/internals/rules.md.
+package vote
+
+import "fmt"
+
+// Ring identifies a corosync membership. On each node, Number rises with every change.
+type Ring struct {
+	Node   uint32 // the ring's representative
+	Number uint64
+}
+
+// String returns the ring as corosync prints it.
+func (r Ring) String() string { return fmt.Sprintf("%x.%x", r.Node, r.Number) }
+
+// Vote is the state of the witness's vote on one cluster node.
+type Vote int
+
+// The votes.
+const (
+	Unchanged Vote = iota // only in an answer: no news, and no lease
+	Wait                  // undecided: corosync keeps its former quorum state
+	Yes                   // ACK
+	No                    // NACK
+)
+
+// Heuristics is the result of the client's own health checks. A higher value wins.
+type Heuristics int
+
+// The results.
+const (
+	HeuristicsFail Heuristics = iota - 1
+	HeuristicsNone
+	HeuristicsPass
+)
+
+// Client is the state of corosync-qdevice's connection to its agent.
+type Client int
+
+// The states.
+const (
+	ClientDown    Client = iota
+	ClientStalled        // connected, but its echo request is overdue
+	ClientUp
+)
+
+// View is what the client has reported about its node.
+type View struct {
+	ClusterName string // corosync's name, which need not be unique
+	NodeID      uint32
+	Timeout     Timeout
+	Preferred   uint32 // the node id that the tie breaker selects
+	Configured  int    // the number of nodes in corosync.conf
+	Ring        Ring
+	Members     []uint32 // the node ids in Ring; read-only
+	Heuristics  Heuristics
+	Quorate     bool
+}
+
+// Release names all leases that one leader has granted to a node so far. The leader sends it with a No, and the agent
+// returns it once none of them can take effect any more (rule C3).
+type Release struct{ Term, Grants uint64 }
+
+// Report is an agent's report on its cluster node.
+type Report struct {
+	View      // the last one known; it has no ring while the client is down
+	Client    Client
+	Vote      Vote   // what the client was told for its ring
+	Confirmed bool   // corosync has received Vote
+	Permanent bool   // Vote is a Yes that needs no lease
+	Revision  uint64 // of the latest answer (rule C2)
+	Release   Release
+}
+
+// Answer is the leader's answer to a report. Wait and Yes carry a lease of [Timeout.Lease].
+type Answer struct {
+	Revision uint64
+	Ring     Ring // the vote is for this ring only (rule C1)
+	Vote     Vote
+	Timeout  Timeout
+	// Permanent makes a Yes outlast its lease for as long as the node stays alone (rule C4).
+	Permanent bool
+	Release   Release // set with No
+}

@@ -35,6 +35,8 @@ type Config struct {
 	// Programs are the scripts that the witness may ask this host to run, by name.
 	Programs  map[string]Program `yaml:"programs"`
 	Instances []Instance         `yaml:"instances"`
+	// Cluster is nil unless the host is a node of a corosync cluster.
+	Cluster *Cluster `yaml:"cluster,omitempty"`
 
 	// Insecure disables TLS, so anyone who can reach a port can impersonate any peer. Only the command line sets it.
 	Insecure bool `yaml:"-"`
@@ -151,8 +153,8 @@ func (c Config) Validate() []string {
 	for key, file := range map[string]string{"cert": c.TLS.Cert, "key": c.TLS.Key, "ca": c.TLS.CA} {
 		check(file != "", "tls.%s must name a file", key)
 	}
-	check(isHostPort(c.Link.Advertise), "link.advertise (%q) must be a host:port that the partner can reach; it is "+
-		"required if link.listen has no host", c.Link.Advertise)
+	check(isHostPort(c.Link.Advertise) || c.ClusterOnly(), "link.advertise (%q) must be a host:port that the partner "+
+		"can reach; it is required if link.listen has no host", c.Link.Advertise)
 	check(slices.Contains(logLevels(), c.Log.Level),
 		"log.level (%q) must be debug, info, warn or error", c.Log.Level)
 	check(slices.Contains(logFormats(), c.Log.Format), "log.format (%q) must be text or json", c.Log.Format)
@@ -166,7 +168,10 @@ func (c Config) Validate() []string {
 		check(len(p.Command) > 0 && filepath.IsAbs(p.Command[0]) && p.Timeout >= 0,
 			"programs.%s.command must name a program by its absolute path, and timeout must not be negative", name)
 	}
-	check(len(c.Instances) > 0, "instances must name at least one database instance")
+	if c.Cluster != nil {
+		c.Cluster.validate(check)
+	}
+	check(len(c.Instances) > 0 || c.Cluster != nil, "instances must name at least one database instance")
 	seen, addresses := map[string]bool{}, map[netip.Addr]string{}
 	for i, in := range c.Instances {
 		check(in.Name != "", "instances[%d].name must be set", i)

@@ -76,6 +76,12 @@ hooks: []
 #   minor-upgrade: {command: [/usr/local/sbin/upgrade-postgres], timeout: 1h}
 programs: {}
 
+# On a node of a two-node corosync cluster (Pacemaker, Proxmox), this section makes the witness its quorum device.
+# Linux only. `cluster: {}` selects these defaults. With it, instances may be empty; link and fence are then unused.
+#   cluster:
+#     listen: "127.0.0.1:543" # for corosync-qdevice; loopback only, and only root may connect
+#     corosync_conf: /etc/corosync/corosync.conf
+
 # The database instances that this agent manages, starts and stops. (site)
 instances:
   - name: main

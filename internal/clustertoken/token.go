@@ -1,0 +1,37 @@
+// Package clustertoken is the form in which witnessctl hands an enrollment token to a node of a corosync cluster. It
+// adds what a node without a configuration needs to know. The additions grant nothing: the witness checks the host and
+// its cluster, and the token pins the witness's CA.
+package clustertoken
+
+import (
+	"errors"
+	"strings"
+)
+
+// Token is an enrollment token for a cluster node.
+type Token struct {
+	Token     string // as the witness has issued it
+	Cluster   string
+	Host      string
+	Endpoints []string // the witness nodes' API addresses
+}
+
+const mark = "cluster,"
+
+// String returns the token as one word. The witness's token comes last, so that a truncated copy is invalid.
+func (t Token) String() string {
+	return mark + strings.Join(append([]string{t.Cluster, t.Host}, t.Endpoints...), ",") + "," + t.Token
+}
+
+// Is reports whether text begins like a token for a cluster node.
+func Is(text string) bool { return strings.HasPrefix(text, mark) }
+
+// Parse is the inverse of String. It does not validate the parts.
+func Parse(text string) (Token, error) {
+	parts := strings.Split(strings.TrimPrefix(text, mark), ",")
+	last := len(parts) - 1
+	if !Is(text) || last < 3 {
+		return Token{}, errors.New("the token is incomplete: copy it again, or create a new one with witnessctl token create")
+	}
+	return Token{Cluster: parts[0], Host: parts[1], Endpoints: parts[2:last], Token: parts[last]}, nil
+}

@@ -1,6 +1,6 @@
 // Package vote is the hosts' half of the witness's vote for corosync clusters; witnessd/internal/cluster is the
-// witness's half. An agent sends a [Report] with each heartbeat, the leader returns an [Answer], and the [Voter] decides
-// from the answers what corosync-qdevice, the client, is told.
+// witness's half. An agent sends a [Report] with each heartbeat, the leader returns an [Answer], and the [Voter]
+// decides from the answers what corosync-qdevice, the client, is told.
 //
 // The package is pure. Comments cite the rules of docs/internals/rules.md.
 package vote

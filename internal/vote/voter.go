@@ -8,8 +8,8 @@ type Instant int64
 // Add returns the instant d later.
 func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 
-// Voter holds the vote of one cluster node. After each call, and before it answers an echo request, its owner sends Vote
-// to the client, unless that is Wait or was sent since the client's last membership list.
+// Voter holds the vote of one cluster node. After each call, and before it answers an echo request, its owner sends
+// Vote to the client, unless that is Wait or was sent since the client's last membership list.
 //
 // The fields are exported so that a restarted agent can continue on the same connection. It must not continue from a
 // state older than its last report.
@@ -71,7 +71,7 @@ func (v *Voter) HandleAnswer(a Answer, sent, now Instant) {
 		return
 	}
 	v.Floor, v.Revision = sent, a.Revision
-	leaseEnd := sent.Add(a.Timeout.Lease()) // R1
+	leaseEnd := sent.Add(min(a.Timeout, v.View.Timeout).Lease()) // R1, R12
 	switch {
 	case a.Ring != v.View.Ring: // C1
 	case a.Vote == No:

@@ -54,10 +54,7 @@ func (w *Watch) Answer(r Record, host pair.HostID, incarnation string, now pair.
 	n.notified = a
 	if a.Vote == vote.Yes || a.Vote == vote.Wait {
 		n.grants++
-		n.leaseEnd = max(n.leaseEnd, now.Add(r.Timeout.Lease()+r.Timeout.Guard()))
-	}
-	if a.Vote == vote.Yes && r.isHolder(i) {
-		w.soleEnd = max(w.soleEnd, n.leaseEnd.Add(r.Timeout.Overrun()))
+		w.extendLease(i, now, r.Timeout, a.Vote == vote.Yes && r.isHolder(i))
 	}
 	return a, reason
 }
@@ -76,7 +73,7 @@ func (m *moment) buildAnswer(i int) vote.Answer {
 func (m *moment) planTimeout() *Command {
 	next := m.Record
 	next.Timeout = max(m.reportOf(0).Timeout, m.reportOf(1).Timeout)
-	if next.Timeout > m.Timeout || next.Timeout < m.Timeout && m.isWhole() {
+	if next.Timeout > m.Timeout || next.Timeout < m.Timeout && m.isWhole() && m.isCurrent(0) && m.isCurrent(1) {
 		return &Command{Next: next}
 	}
 	return nil
@@ -110,7 +107,7 @@ func (m *moment) planJoin() *Command {
 // planHolder records the vote for a node that is alone, and each new ring of that node (rule C1).
 func (m *moment) planHolder() *Command {
 	i, why := m.chooseWinner()
-	if i < 0 || !m.isCurrent(i) || !m.isFree(i) {
+	if i < 0 || !m.isFresh(i) || !m.isCurrent(i) || !m.isFree(i) {
 		return nil
 	}
 	rep := m.reportOf(i)
@@ -133,7 +130,9 @@ func (m *moment) planHolder() *Command {
 
 // planNoVote records, once, that a running node needs an operator to get the vote.
 func (m *moment) planNoVote() *Command {
-	if winner, _ := m.chooseWinner(); winner >= 0 || m.Stranded || m.Epoch == 0 {
+	winner, _ := m.chooseWinner()
+	served := winner >= 0 && (m.Verified || m.isReporting(1-winner) || m.reportOf(winner).Vote == vote.Yes)
+	if served || m.Stranded || m.Epoch == 0 {
 		return nil
 	}
 	for i := range m.Nodes {

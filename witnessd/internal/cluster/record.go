@@ -1,12 +1,13 @@
-// Package cluster decides which node of a two-node corosync cluster gets the witness's vote; internal/vote is the hosts'
-// half. Like package pair it is pure: [Record.Apply] executes a committed [Command] on every node, and only the leader
-// has a [Watch], which stores reports, answers them and proposes commands.
+// Package cluster decides which node of a two-node corosync cluster gets the witness's vote; internal/vote is the
+// hosts' half. Like package pair it is pure: [Record.Apply] executes a committed [Command] on every node, and only the
+// leader has a [Watch], which stores reports, answers them and proposes commands.
 //
 // # Guarantee
 //
-// The two nodes never count the vote while each is in a ring of its own. That needs unique node ids, and an operator who
-// forces the vote only away from a node that is off. [HandoverAuto] also needs clocks as for pairs, and a
-// corosync-qdevice that is not frozen and thawed.
+// The two nodes never count the vote while each is in a ring of its own. That needs unique node ids, and an operator
+// who forces the vote only away from a node that is off. [HandoverAuto] also needs clocks as for pairs, and a
+// corosync-qdevice that is not frozen and thawed. A copy of the holder is refused while the holder reports; after that
+// it looks like a reboot, and with [HandoverManual] both machines then have the vote.
 //
 // A vote stops no resource. Only the cluster's own fencing does that.
 //
@@ -89,8 +90,8 @@ const (
 	ReasonOutranked      pair.Reason = "OUTRANKED"
 )
 
-// Command replaces a cluster's record. The record is small, so the log carries all of it, and nodes of different releases
-// cannot disagree about the result.
+// Command replaces a cluster's record. The record is small, so the log carries all of it, and nodes of different
+// releases cannot disagree about the result.
 type Command struct {
 	Next Record // with the revision on which the command was decided; 0 creates the cluster
 	Term pair.Term
@@ -120,7 +121,9 @@ func (r Record) Apply(c Command, logged pair.Term) (Record, *pair.Refusal) {
 
 // Restored returns the record for a witness that was restored or recovered into a new generation.
 func (r Record) Restored(generation uint64) Record {
-	r = r.withHolder("", "", vote.Ring{})
+	if r.Verified {
+		r = r.withHolder("", "", vote.Ring{})
+	}
 	r.Verified, r.Revision = false, pair.NewRevision(generation)
 	return r
 }

@@ -56,18 +56,22 @@ func (m *moment) chooseWinner() (winner int, why string) {
 		return pick(second), "its partner is unavailable"
 	case !m.Verified && (a.Vote == vote.Yes) != (b.Vote == vote.Yes):
 		return pick(b.Vote == vote.Yes), "it had the vote"
+	case m.isFresh(0) != m.isFresh(1) && !m.isHolder(pick(m.isFresh(0))):
+		return pick(m.isFresh(1)), "its partner is unavailable"
 	case a.Heuristics != b.Heuristics:
 		return pick(b.Heuristics > a.Heuristics), "its heuristics are better"
 	case m.Holder != "":
 		return m.Index(m.Holder), "it had the vote"
+	case a.Quorate != b.Quorate: // only a quorate node runs resources
+		return pick(b.Quorate), "it still had quorum"
 	case a.Preferred == b.Preferred && (a.Preferred == a.NodeID || a.Preferred == b.NodeID):
 		return pick(a.Preferred == b.NodeID), "the tie breaker selects it"
 	}
 	return pick(b.NodeID < a.NodeID), "it has the lower node id"
 }
 
-// freeAt returns from when no other machine can count the vote, so that it may be recorded for node i. It returns false
-// if waiting is not enough.
+// freeAt returns from when no other machine can count the vote, so that it may be recorded for node i. It returns
+// false if waiting is not enough.
 func (m *moment) freeAt(i int) (pair.Instant, bool) {
 	partner := 1 - i
 	switch {
@@ -81,7 +85,7 @@ func (m *moment) freeAt(i int) (pair.Instant, bool) {
 		return 0, m.Handover == HandoverAuto
 	case m.isHolder(partner): // C5
 		return m.watch.soleEnd, m.Handover == HandoverAuto
-	case m.hasReleased(partner), m.isReporting(partner) && m.reportOf(partner).Client == vote.ClientDown:
+	case m.hasReleased(partner), m.isCurrent(partner) && m.reportOf(partner).Client == vote.ClientDown:
 		return 0, true
 	}
 	return m.watch.nodes[partner].leaseEnd, true // C3
@@ -124,6 +128,8 @@ func (m *moment) chooseJointVote(i, winner int) (vote.Vote, pair.Reason) {
 		return vote.No, ReasonUnverified
 	case m.isHolder(1 - i):
 		return vote.No, ReasonVoteHeld
+	case m.Holder == "" && m.reportOf(i).Quorate && !m.reportOf(1-i).Quorate:
+		// A partner that has restarted runs no resources, and can wait until this node has noticed.
 	case m.isHolder(i), winner >= 0:
 		// If the partner has left the ring, this node has the rest of its lease to notice that and compete.
 		return vote.Unchanged, pair.ReasonChangeUndecided

@@ -50,7 +50,7 @@ type Warning struct {
 func (w *Watch) Status(r Record, now pair.Instant) Status {
 	m := w.at(r, now)
 	s := Status{State: m.summarizeState(), Warnings: m.listWarnings()}
-	s.Ready = m.isWhole() && m.countsVote(0) && m.countsVote(1)
+	s.Ready = m.isWhole() && !w.moving && m.countsVote(0) && m.countsVote(1)
 	for i, n := range w.nodes {
 		s.Nodes[i] = NodeStatus{Report: n.report, Reporting: m.isReporting(i), Why: m.explainVote(i)}
 		if n.report.Host != "" {
@@ -65,7 +65,7 @@ func (w *Watch) Status(r Record, now pair.Instant) Status {
 
 // countsVote reports whether corosync on a node is known to count the vote.
 func (m *moment) countsVote(i int) bool {
-	return m.isUp(i) && m.reportOf(i).Vote == vote.Yes && m.reportOf(i).Confirmed
+	return m.isFresh(i) && m.isUp(i) && m.reportOf(i).Vote == vote.Yes && m.reportOf(i).Confirmed
 }
 
 func (m *moment) summarizeState() State {
@@ -74,11 +74,13 @@ func (m *moment) summarizeState() State {
 		return StateForming
 	case winner >= 0 && m.countsVote(winner):
 		return StateOneNode
+	case winner >= 0 && (!m.isFresh(winner) || m.isHolder(1-winner) && m.inGrace(1-winner)):
+		return StateUnknown
 	case winner >= 0 && m.Verified:
 		return StateDeciding
 	case m.isJoined(0) || m.isJoined(1):
 		return StateWhole
-	case m.inGrace(0) || m.inGrace(1), !m.isUp(0) && !m.isUp(1) && !(m.isReporting(0) && m.isReporting(1)):
+	case m.inGrace(0) || m.inGrace(1), !m.isUp(0) && !m.isUp(1) && (!m.isReporting(0) || !m.isReporting(1)):
 		return StateUnknown
 	}
 	return StateNoVote

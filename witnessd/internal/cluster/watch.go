@@ -39,13 +39,28 @@ type nodeWatch struct {
 	notified  vote.Answer  // the last answer that was sent, or announced by a nudge
 }
 
-// NewWatch returns the watch of a leader whose term began now. Its predecessor may have granted leases at the last
-// moment (rule R4).
+// NewWatch returns the watch of a leader whose term began now.
 func NewWatch(r Record, term pair.Term, now pair.Instant) Watch {
 	w := Watch{term: term, since: now}
-	end := now.Add(r.Timeout.Lease() + r.Timeout.Guard())
-	w.nodes[0].leaseEnd, w.nodes[1].leaseEnd, w.soleEnd = end, end, end.Add(r.Timeout.Overrun())
+	// A restore or a re-added cluster can repeat a term, and the releases of its earlier watch must not match.
+	w.nodes[0].grants, w.nodes[1].grants = uint64(now), uint64(now)
+	w.inheritLeases(r.Timeout)
 	return w
+}
+
+// inheritLeases assumes that the previous leader granted every kind of lease at the last moment (rule R4).
+func (w *Watch) inheritLeases(t vote.Timeout) {
+	for i := range w.nodes {
+		w.extendLease(i, w.since, t, true)
+	}
+}
+
+func (w *Watch) extendLease(i int, from pair.Instant, t vote.Timeout, sole bool) {
+	end := from.Add(t.Lease() + t.Guard())
+	w.nodes[i].leaseEnd = max(w.nodes[i].leaseEnd, end)
+	if sole {
+		w.soleEnd = max(w.soleEnd, end.Add(t.Overrun()))
+	}
 }
 
 // HandleReport stores a report and returns true, unless the report is outdated or comes from a copy of the host.
@@ -75,11 +90,14 @@ func (w *Watch) Settle() { w.pending, w.moving = false, false }
 
 func (w *Watch) propose(r Record, c Command) *Command {
 	c.Term = w.term
+	if !r.Verified { // the record may have had a shorter timeout than the leases
+		w.inheritLeases(c.Next.Timeout)
+	}
 	w.pending, w.moving = true, c.Next.Epoch != r.Epoch || c.Next.Removed || c.Next.Timeout < r.Timeout
 	return &c
 }
 
-// moment is a cluster at one instant. Its methods only read; they address a node by its index i, and its partner by 1-i.
+// moment is a cluster at one instant. Its methods only read; they address a node by its index i, its partner by 1-i.
 type moment struct {
 	Record
 	watch *Watch
@@ -95,6 +113,11 @@ func (m *moment) hostOf(i int) pair.HostID { return m.Nodes[i].Host }
 func (m *moment) isReporting(i int) bool {
 	rep := m.reportOf(i)
 	return rep.Host != "" && m.now.Sub(rep.Receipt) < m.Timeout.Lease()
+}
+
+// isFresh reports whether a node has missed at most two reports. Otherwise it has probably just been lost.
+func (m *moment) isFresh(i int) bool {
+	return m.isReporting(i) && m.now.Sub(m.reportOf(i).Receipt) < m.Timeout.Lease()/2
 }
 
 // inGrace reports whether a node may only have had no time to reach this leader.

@@ -122,6 +122,20 @@ const (
 	EventKind_EVENT_KIND_SITE_DISARMED EventKind = 46
 	// A host has rejoined, and has saved the commits that only it had.
 	EventKind_EVENT_KIND_COMMITS_SAVED EventKind = 47
+	// A host became a node of a corosync cluster. The first one creates the cluster.
+	EventKind_EVENT_KIND_CLUSTER_NODE_ADDED EventKind = 48
+	// Both nodes of a cluster are in one ring, and share the vote.
+	EventKind_EVENT_KIND_CLUSTER_WHOLE EventKind = 49
+	// One node of a cluster has the vote alone.
+	EventKind_EVENT_KIND_CLUSTER_VOTE_MOVED EventKind = 50
+	// A cluster node is running alone, and gets the vote only after a rejoin or from an operator.
+	EventKind_EVENT_KIND_CLUSTER_NO_VOTE EventKind = 51
+	// An operator gave the vote to one node of a cluster.
+	EventKind_EVENT_KIND_CLUSTER_FORCED EventKind = 52
+	// A cluster's handover policy or labels changed.
+	EventKind_EVENT_KIND_CLUSTER_CHANGED EventKind = 53
+	// A cluster was removed.
+	EventKind_EVENT_KIND_CLUSTER_REMOVED EventKind = 54
 )
 
 // Enum value maps for EventKind.
@@ -175,6 +189,13 @@ var (
 		45: "EVENT_KIND_SITE_ARMED",
 		46: "EVENT_KIND_SITE_DISARMED",
 		47: "EVENT_KIND_COMMITS_SAVED",
+		48: "EVENT_KIND_CLUSTER_NODE_ADDED",
+		49: "EVENT_KIND_CLUSTER_WHOLE",
+		50: "EVENT_KIND_CLUSTER_VOTE_MOVED",
+		51: "EVENT_KIND_CLUSTER_NO_VOTE",
+		52: "EVENT_KIND_CLUSTER_FORCED",
+		53: "EVENT_KIND_CLUSTER_CHANGED",
+		54: "EVENT_KIND_CLUSTER_REMOVED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":              0,
@@ -225,6 +246,13 @@ var (
 		"EVENT_KIND_SITE_ARMED":               45,
 		"EVENT_KIND_SITE_DISARMED":            46,
 		"EVENT_KIND_COMMITS_SAVED":            47,
+		"EVENT_KIND_CLUSTER_NODE_ADDED":       48,
+		"EVENT_KIND_CLUSTER_WHOLE":            49,
+		"EVENT_KIND_CLUSTER_VOTE_MOVED":       50,
+		"EVENT_KIND_CLUSTER_NO_VOTE":          51,
+		"EVENT_KIND_CLUSTER_FORCED":           52,
+		"EVENT_KIND_CLUSTER_CHANGED":          53,
+		"EVENT_KIND_CLUSTER_REMOVED":          54,
 	}
 )
 
@@ -464,6 +492,24 @@ const (
 	Reason_REASON_NOT_SITE_ARMED Reason = 100
 	// The pair is strict, so commits wait until it has a mirror.
 	Reason_REASON_STRICT_WITHOUT_MIRROR Reason = 101
+	// No cluster has this name or id.
+	Reason_REASON_UNKNOWN_CLUSTER Reason = 102
+	// The cluster is new or restored, so the witness does not know which node had the vote last.
+	Reason_REASON_CLUSTER_UNVERIFIED Reason = 103
+	// A cluster node has the vote, or may still use it.
+	Reason_REASON_VOTE_HELD Reason = 104
+	// corosync-qdevice is not connected to its agent, or does not respond.
+	Reason_REASON_QDEVICE_NOT_CONNECTED Reason = 105
+	// A cluster node's ring is older than a recorded one, as after a reinstall.
+	Reason_REASON_RING_BEHIND Reason = 106
+	// The cluster has more than two nodes, and this ring has no majority of them.
+	Reason_REASON_MINORITY Reason = 107
+	// The nodes of a cluster are split, and the other one gets the vote.
+	Reason_REASON_OUTRANKED Reason = 108
+	// The witness cannot use an agent's report on its cluster node.
+	Reason_REASON_INVALID_REPORT Reason = 109
+	// The witness has reached its limit of clusters.
+	Reason_REASON_TOO_MANY_CLUSTERS Reason = 110
 )
 
 // Enum value maps for Reason.
@@ -571,6 +617,15 @@ var (
 		99:  "REASON_MIRROR_CAN_TAKE_OVER",
 		100: "REASON_NOT_SITE_ARMED",
 		101: "REASON_STRICT_WITHOUT_MIRROR",
+		102: "REASON_UNKNOWN_CLUSTER",
+		103: "REASON_CLUSTER_UNVERIFIED",
+		104: "REASON_VOTE_HELD",
+		105: "REASON_QDEVICE_NOT_CONNECTED",
+		106: "REASON_RING_BEHIND",
+		107: "REASON_MINORITY",
+		108: "REASON_OUTRANKED",
+		109: "REASON_INVALID_REPORT",
+		110: "REASON_TOO_MANY_CLUSTERS",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":                  0,
@@ -675,6 +730,15 @@ var (
 		"REASON_MIRROR_CAN_TAKE_OVER":         99,
 		"REASON_NOT_SITE_ARMED":               100,
 		"REASON_STRICT_WITHOUT_MIRROR":        101,
+		"REASON_UNKNOWN_CLUSTER":              102,
+		"REASON_CLUSTER_UNVERIFIED":           103,
+		"REASON_VOTE_HELD":                    104,
+		"REASON_QDEVICE_NOT_CONNECTED":        105,
+		"REASON_RING_BEHIND":                  106,
+		"REASON_MINORITY":                     107,
+		"REASON_OUTRANKED":                    108,
+		"REASON_INVALID_REPORT":               109,
+		"REASON_TOO_MANY_CLUSTERS":            110,
 	}
 )
 
@@ -710,7 +774,7 @@ var File_witness_v1_codes_proto protoreflect.FileDescriptor
 const file_witness_v1_codes_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/codes.proto\x12\n" +
-	"witness.v1*\x8a\v\n" +
+	"witness.v1*\xed\f\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12EVENT_KIND_CREATED\x10\x01\x12\x18\n" +
@@ -760,7 +824,14 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x1aEVENT_KIND_REPLICA_REMOVED\x10,\x12\x19\n" +
 	"\x15EVENT_KIND_SITE_ARMED\x10-\x12\x1c\n" +
 	"\x18EVENT_KIND_SITE_DISARMED\x10.\x12\x1c\n" +
-	"\x18EVENT_KIND_COMMITS_SAVED\x10/*\xe2\x15\n" +
+	"\x18EVENT_KIND_COMMITS_SAVED\x10/\x12!\n" +
+	"\x1dEVENT_KIND_CLUSTER_NODE_ADDED\x100\x12\x1c\n" +
+	"\x18EVENT_KIND_CLUSTER_WHOLE\x101\x12!\n" +
+	"\x1dEVENT_KIND_CLUSTER_VOTE_MOVED\x102\x12\x1e\n" +
+	"\x1aEVENT_KIND_CLUSTER_NO_VOTE\x103\x12\x1d\n" +
+	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
+	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
+	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\xd1\x17\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -864,7 +935,16 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x0fREASON_NO_SPARE\x10b\x12\x1f\n" +
 	"\x1bREASON_MIRROR_CAN_TAKE_OVER\x10c\x12\x19\n" +
 	"\x15REASON_NOT_SITE_ARMED\x10d\x12 \n" +
-	"\x1cREASON_STRICT_WITHOUT_MIRROR\x10eB\xa2\x01\n" +
+	"\x1cREASON_STRICT_WITHOUT_MIRROR\x10e\x12\x1a\n" +
+	"\x16REASON_UNKNOWN_CLUSTER\x10f\x12\x1d\n" +
+	"\x19REASON_CLUSTER_UNVERIFIED\x10g\x12\x14\n" +
+	"\x10REASON_VOTE_HELD\x10h\x12 \n" +
+	"\x1cREASON_QDEVICE_NOT_CONNECTED\x10i\x12\x16\n" +
+	"\x12REASON_RING_BEHIND\x10j\x12\x13\n" +
+	"\x0fREASON_MINORITY\x10k\x12\x14\n" +
+	"\x10REASON_OUTRANKED\x10l\x12\x19\n" +
+	"\x15REASON_INVALID_REPORT\x10m\x12\x1c\n" +
+	"\x18REASON_TOO_MANY_CLUSTERS\x10nB\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
 	"CodesProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +

@@ -163,7 +163,9 @@ type GetStatusResponse struct {
 	CertWarnings []string `protobuf:"bytes,11,rep,name=cert_warnings,json=certWarnings,proto3" json:"cert_warnings,omitempty"`
 	// Failure domains that reachable nodes share: any domain smaller than a site, and any site whose loss would break the
 	// quorum.
-	SharedPlaces  []*SharedPlace `protobuf:"bytes,12,rep,name=shared_places,json=sharedPlaces,proto3" json:"shared_places,omitempty"`
+	SharedPlaces []*SharedPlace `protobuf:"bytes,12,rep,name=shared_places,json=sharedPlaces,proto3" json:"shared_places,omitempty"`
+	// Number of corosync clusters that the caller may see; absent if there are none.
+	Clusters      *uint32 `protobuf:"varint,13,opt,name=clusters,proto3,oneof" json:"clusters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +282,13 @@ func (x *GetStatusResponse) GetSharedPlaces() []*SharedPlace {
 		return x.SharedPlaces
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetClusters() uint32 {
+	if x != nil && x.Clusters != nil {
+		return *x.Clusters
+	}
+	return 0
 }
 
 // SharedPlace is a failure domain that contains several nodes.
@@ -1104,7 +1113,7 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"\x15witness/v1/node.proto\x12\n" +
 	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xa4\x03\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xd2\x03\n" +
 	"\x11GetStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -1120,7 +1129,9 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"\x05ready\x18\n" +
 	" \x01(\bR\x05ready\x12#\n" +
 	"\rcert_warnings\x18\v \x03(\tR\fcertWarnings\x12<\n" +
-	"\rshared_places\x18\f \x03(\v2\x17.witness.v1.SharedPlaceR\fsharedPlaces\"9\n" +
+	"\rshared_places\x18\f \x03(\v2\x17.witness.v1.SharedPlaceR\fsharedPlaces\x12\x1f\n" +
+	"\bclusters\x18\r \x01(\rH\x00R\bclusters\x88\x01\x01B\v\n" +
+	"\t_clusters\"9\n" +
 	"\vSharedPlace\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\tR\x05nodes\"\xcb\a\n" +
@@ -1269,6 +1280,7 @@ func file_witness_v1_node_proto_init() {
 	if File_witness_v1_node_proto != nil {
 		return
 	}
+	file_witness_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -640,6 +640,7 @@ type Entry struct {
 	//	*Entry_StartCampaign
 	//	*Entry_StepCampaign
 	//	*Entry_EndCampaign
+	//	*Entry_Cluster
 	Body isEntry_Body `protobuf_oneof:"body"`
 	// Who requested the change. Without a body, it records a request that was handled elsewhere. Since level 2.
 	Audit         *Audit `protobuf:"bytes,7,opt,name=audit,proto3" json:"audit,omitempty"`
@@ -801,6 +802,15 @@ func (x *Entry) GetEndCampaign() *EndCampaign {
 	return nil
 }
 
+func (x *Entry) GetCluster() *ClusterCommand {
+	if x != nil {
+		if x, ok := x.Body.(*Entry_Cluster); ok {
+			return x.Cluster
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetAudit() *Audit {
 	if x != nil {
 		return x.Audit
@@ -877,6 +887,11 @@ type Entry_EndCampaign struct {
 	EndCampaign *EndCampaign `protobuf:"bytes,14,opt,name=end_campaign,json=endCampaign,proto3,oneof"`
 }
 
+type Entry_Cluster struct {
+	// One corosync cluster changes. Since level 7.
+	Cluster *ClusterCommand `protobuf:"bytes,15,opt,name=cluster,proto3,oneof"`
+}
+
 func (*Entry_Command) isEntry_Body() {}
 
 func (*Entry_Restore) isEntry_Body() {}
@@ -902,6 +917,8 @@ func (*Entry_StartCampaign) isEntry_Body() {}
 func (*Entry_StepCampaign) isEntry_Body() {}
 
 func (*Entry_EndCampaign) isEntry_Body() {}
+
+func (*Entry_Cluster) isEntry_Body() {}
 
 // PairCommand is a proposed change to one pair. Every node validates it independently, from these fields alone.
 type PairCommand struct {
@@ -6212,6 +6229,7 @@ type SnapshotPart struct {
 	//	*SnapshotPart_Labels
 	//	*SnapshotPart_Token
 	//	*SnapshotPart_Campaign
+	//	*SnapshotPart_Cluster
 	Part          isSnapshotPart_Part `protobuf_oneof:"part"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6335,6 +6353,15 @@ func (x *SnapshotPart) GetCampaign() *Campaign {
 	return nil
 }
 
+func (x *SnapshotPart) GetCluster() *Cluster {
+	if x != nil {
+		if x, ok := x.Part.(*SnapshotPart_Cluster); ok {
+			return x.Cluster
+		}
+	}
+	return nil
+}
+
 type isSnapshotPart_Part interface {
 	isSnapshotPart_Part()
 }
@@ -6384,6 +6411,11 @@ type SnapshotPart_Campaign struct {
 	Campaign *Campaign `protobuf:"bytes,9,opt,name=campaign,proto3,oneof"`
 }
 
+type SnapshotPart_Cluster struct {
+	// A cluster or its tombstone, sorted by id, after the pairs. Since level 7.
+	Cluster *Cluster `protobuf:"bytes,10,opt,name=cluster,proto3,oneof"`
+}
+
 func (*SnapshotPart_Header) isSnapshotPart_Part() {}
 
 func (*SnapshotPart_Node) isSnapshotPart_Part() {}
@@ -6401,6 +6433,8 @@ func (*SnapshotPart_Labels) isSnapshotPart_Part() {}
 func (*SnapshotPart_Token) isSnapshotPart_Part() {}
 
 func (*SnapshotPart_Campaign) isSnapshotPart_Part() {}
+
+func (*SnapshotPart_Cluster) isSnapshotPart_Part() {}
 
 // SnapshotHeader holds the state that is not specific to a pair.
 type SnapshotHeader struct {
@@ -6539,11 +6573,356 @@ func (x *SnapshotEnd) GetParts() uint64 {
 	return 0
 }
 
+// ClusterCommand replaces the record of a corosync cluster. Since level 7.
+type ClusterCommand struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new record, with the revision on which it was decided (rule R6); revision 0 creates the cluster.
+	Next *Cluster `protobuf:"bytes,1,opt,name=next,proto3" json:"next,omitempty"`
+	// The leader's term at the decision (rule R6).
+	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	// The leader's wall clock at the decision.
+	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// The kind of the event; empty: the change has none.
+	Kind string `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The host that the event is about, if any.
+	Host string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	// The text of the event.
+	Cause string `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The operator who asked; empty for the witness itself.
+	By            string `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterCommand) Reset() {
+	*x = ClusterCommand{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterCommand) ProtoMessage() {}
+
+func (x *ClusterCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterCommand.ProtoReflect.Descriptor instead.
+func (*ClusterCommand) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *ClusterCommand) GetNext() *Cluster {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *ClusterCommand) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *ClusterCommand) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *ClusterCommand) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ClusterCommand) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ClusterCommand) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *ClusterCommand) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+// Cluster is the record of a corosync cluster. Since level 7.
+type Cluster struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unique among pairs and clusters, and never reused.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Unique among the pairs and clusters that are not removed.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Sorted. A tombstone keeps them, because they limit who may read its events.
+	Labels []*Label `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty"`
+	// The vote of a lone node is a lease (rule C5), and not permanent (rule C4).
+	AutoHandover bool `protobuf:"varint,4,opt,name=auto_handover,json=autoHandover,proto3" json:"auto_handover,omitempty"`
+	// Always two; one that was not added yet is empty.
+	Nodes []*ClusterNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Counter of accepted changes (rules R6 and C2).
+	Revision uint64 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The record is a tombstone.
+	Removed bool `protobuf:"varint,7,opt,name=removed,proto3" json:"removed,omitempty"`
+	// The witness knows where the vote is (rule C6).
+	Verified bool `protobuf:"varint,8,opt,name=verified,proto3" json:"verified,omitempty"`
+	// Increases whenever the vote moves.
+	Epoch uint64 `protobuf:"varint,9,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// When the epoch began.
+	SinceMs int64 `protobuf:"varint,10,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// The host that has the vote alone; empty: the nodes share it.
+	Holder string `protobuf:"bytes,11,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The holder's boot, so that a copy of it does not get the vote too (rule R17).
+	Incarnation string `protobuf:"bytes,12,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The representative of the holder's ring (rule C1).
+	RingNode uint32 `protobuf:"varint,13,opt,name=ring_node,json=ringNode,proto3" json:"ring_node,omitempty"`
+	// The number of the holder's ring.
+	RingNumber uint64 `protobuf:"varint,14,opt,name=ring_number,json=ringNumber,proto3" json:"ring_number,omitempty"`
+	// The number of the last ring that had both nodes.
+	JointRing uint64 `protobuf:"varint,15,opt,name=joint_ring,json=jointRing,proto3" json:"joint_ring,omitempty"`
+	// The longest quorum.device.timeout for which a lease may be outstanding (rule R12).
+	TimeoutNs int64 `protobuf:"varint,16,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
+	// CLUSTER_NO_VOTE was recorded, so a new leader does not repeat it.
+	Stranded      bool `protobuf:"varint,17,opt,name=stranded,proto3" json:"stranded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cluster) Reset() {
+	*x = Cluster{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cluster) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cluster) ProtoMessage() {}
+
+func (x *Cluster) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
+func (*Cluster) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *Cluster) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Cluster) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Cluster) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Cluster) GetAutoHandover() bool {
+	if x != nil {
+		return x.AutoHandover
+	}
+	return false
+}
+
+func (x *Cluster) GetNodes() []*ClusterNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Cluster) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Cluster) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *Cluster) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
+}
+
+func (x *Cluster) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Cluster) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Cluster) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *Cluster) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *Cluster) GetRingNode() uint32 {
+	if x != nil {
+		return x.RingNode
+	}
+	return 0
+}
+
+func (x *Cluster) GetRingNumber() uint64 {
+	if x != nil {
+		return x.RingNumber
+	}
+	return 0
+}
+
+func (x *Cluster) GetJointRing() uint64 {
+	if x != nil {
+		return x.JointRing
+	}
+	return 0
+}
+
+func (x *Cluster) GetTimeoutNs() int64 {
+	if x != nil {
+		return x.TimeoutNs
+	}
+	return 0
+}
+
+func (x *Cluster) GetStranded() bool {
+	if x != nil {
+		return x.Stranded
+	}
+	return false
+}
+
+// ClusterNode is one node of a corosync cluster. Since level 7.
+type ClusterNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host, which is in no other cluster.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// The node's id in corosync; 0 until the cluster has formed.
+	Id            uint32 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterNode) Reset() {
+	*x = ClusterNode{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterNode) ProtoMessage() {}
+
+func (x *ClusterNode) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
+func (*ClusterNode) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *ClusterNode) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ClusterNode) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 var File_witnesslog_v1_log_proto protoreflect.FileDescriptor
 
 const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17witnesslog/v1/log.proto\x12\rwitnesslog.v1\"\xbe\x06\n" +
+	"\x17witnesslog/v1/log.proto\x12\rwitnesslog.v1\"\xf9\x06\n" +
 	"\x05Entry\x126\n" +
 	"\acommand\x18\x01 \x01(\v2\x1a.witnesslog.v1.PairCommandH\x00R\acommand\x122\n" +
 	"\arestore\x18\x02 \x01(\v2\x16.witnesslog.v1.RestoreH\x00R\arestore\x123\n" +
@@ -6560,7 +6939,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\frevoke_token\x18\v \x01(\v2\x1a.witnesslog.v1.RevokeTokenH\x00R\vrevokeToken\x12@\n" +
 	"\x0estart_campaign\x18\f \x01(\v2\x17.witnesslog.v1.CampaignH\x00R\rstartCampaign\x12B\n" +
 	"\rstep_campaign\x18\r \x01(\v2\x1b.witnesslog.v1.StepCampaignH\x00R\fstepCampaign\x12?\n" +
-	"\fend_campaign\x18\x0e \x01(\v2\x1a.witnesslog.v1.EndCampaignH\x00R\vendCampaign\x12*\n" +
+	"\fend_campaign\x18\x0e \x01(\v2\x1a.witnesslog.v1.EndCampaignH\x00R\vendCampaign\x129\n" +
+	"\acluster\x18\x0f \x01(\v2\x1d.witnesslog.v1.ClusterCommandH\x00R\acluster\x12*\n" +
 	"\x05audit\x18\a \x01(\v2\x14.witnesslog.v1.AuditR\x05auditB\x06\n" +
 	"\x04body\"\xd4\r\n" +
 	"\vPairCommand\x12\x12\n" +
@@ -6945,7 +7325,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	" \x01(\tR\x05cause\x12\x0e\n" +
 	"\x02by\x18\v \x01(\tR\x02by\x12*\n" +
 	"\x05asked\x18\f \x01(\v2\x14.witnesslog.v1.AskedR\x05asked\x12\x12\n" +
-	"\x04hash\x18\r \x01(\fR\x04hash\"\xcd\x03\n" +
+	"\x04hash\x18\r \x01(\fR\x04hash\"\x81\x04\n" +
 	"\fSnapshotPart\x127\n" +
 	"\x06header\x18\x01 \x01(\v2\x1d.witnesslog.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04node\x18\x02 \x01(\v2\x13.witnesslog.v1.NodeH\x00R\x04node\x12)\n" +
@@ -6955,7 +7335,9 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06cursor\x18\x06 \x01(\v2\x15.witnesslog.v1.CursorH\x00R\x06cursor\x122\n" +
 	"\x06labels\x18\a \x01(\v2\x18.witnesslog.v1.SetLabelsH\x00R\x06labels\x12,\n" +
 	"\x05token\x18\b \x01(\v2\x14.witnesslog.v1.TokenH\x00R\x05token\x125\n" +
-	"\bcampaign\x18\t \x01(\v2\x17.witnesslog.v1.CampaignH\x00R\bcampaignB\x06\n" +
+	"\bcampaign\x18\t \x01(\v2\x17.witnesslog.v1.CampaignH\x00R\bcampaign\x122\n" +
+	"\acluster\x18\n" +
+	" \x01(\v2\x16.witnesslog.v1.ClusterH\x00R\aclusterB\x06\n" +
 	"\x04part\"\xc2\x01\n" +
 	"\x0eSnapshotHeader\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12\x1e\n" +
@@ -6968,7 +7350,40 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x05level\x18\x05 \x01(\rR\x05level\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\fR\x04head\"#\n" +
 	"\vSnapshotEnd\x12\x14\n" +
-	"\x05parts\x18\x01 \x01(\x04R\x05parts*@\n" +
+	"\x05parts\x18\x01 \x01(\x04R\x05parts\"\xb3\x01\n" +
+	"\x0eClusterCommand\x12*\n" +
+	"\x04next\x18\x01 \x01(\v2\x16.witnesslog.v1.ClusterR\x04next\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x12\n" +
+	"\x04kind\x18\x04 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\x12\x14\n" +
+	"\x05cause\x18\x06 \x01(\tR\x05cause\x12\x0e\n" +
+	"\x02by\x18\a \x01(\tR\x02by\"\x87\x04\n" +
+	"\aCluster\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12,\n" +
+	"\x06labels\x18\x03 \x03(\v2\x14.witnesslog.v1.LabelR\x06labels\x12#\n" +
+	"\rauto_handover\x18\x04 \x01(\bR\fautoHandover\x120\n" +
+	"\x05nodes\x18\x05 \x03(\v2\x1a.witnesslog.v1.ClusterNodeR\x05nodes\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\x12\x18\n" +
+	"\aremoved\x18\a \x01(\bR\aremoved\x12\x1a\n" +
+	"\bverified\x18\b \x01(\bR\bverified\x12\x14\n" +
+	"\x05epoch\x18\t \x01(\x04R\x05epoch\x12\x19\n" +
+	"\bsince_ms\x18\n" +
+	" \x01(\x03R\asinceMs\x12\x16\n" +
+	"\x06holder\x18\v \x01(\tR\x06holder\x12 \n" +
+	"\vincarnation\x18\f \x01(\tR\vincarnation\x12\x1b\n" +
+	"\tring_node\x18\r \x01(\rR\bringNode\x12\x1f\n" +
+	"\vring_number\x18\x0e \x01(\x04R\n" +
+	"ringNumber\x12\x1d\n" +
+	"\n" +
+	"joint_ring\x18\x0f \x01(\x04R\tjointRing\x12\x1d\n" +
+	"\n" +
+	"timeout_ns\x18\x10 \x01(\x03R\ttimeoutNs\x12\x1a\n" +
+	"\bstranded\x18\x11 \x01(\bR\bstranded\"1\n" +
+	"\vClusterNode\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id*@\n" +
 	"\x05Right\x12\x15\n" +
 	"\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -7046,7 +7461,7 @@ func file_witnesslog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_witnesslog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_witnesslog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_witnesslog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_witnesslog_v1_log_proto_goTypes = []any{
 	(Right)(0),              // 0: witnesslog.v1.Right
 	(Mode)(0),               // 1: witnesslog.v1.Mode
@@ -7128,6 +7543,9 @@ var file_witnesslog_v1_log_proto_goTypes = []any{
 	(*SnapshotPart)(nil),    // 77: witnesslog.v1.SnapshotPart
 	(*SnapshotHeader)(nil),  // 78: witnesslog.v1.SnapshotHeader
 	(*SnapshotEnd)(nil),     // 79: witnesslog.v1.SnapshotEnd
+	(*ClusterCommand)(nil),  // 80: witnesslog.v1.ClusterCommand
+	(*Cluster)(nil),         // 81: witnesslog.v1.Cluster
+	(*ClusterNode)(nil),     // 82: witnesslog.v1.ClusterNode
 }
 var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	10,  // 0: witnesslog.v1.Entry.command:type_name -> witnesslog.v1.PairCommand
@@ -7143,113 +7561,118 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	62,  // 10: witnesslog.v1.Entry.start_campaign:type_name -> witnesslog.v1.Campaign
 	66,  // 11: witnesslog.v1.Entry.step_campaign:type_name -> witnesslog.v1.StepCampaign
 	67,  // 12: witnesslog.v1.Entry.end_campaign:type_name -> witnesslog.v1.EndCampaign
-	60,  // 13: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
-	11,  // 14: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
-	12,  // 15: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
-	13,  // 16: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
-	14,  // 17: witnesslog.v1.PairCommand.arm:type_name -> witnesslog.v1.Arm
-	15,  // 18: witnesslog.v1.PairCommand.expose:type_name -> witnesslog.v1.Expose
-	16,  // 19: witnesslog.v1.PairCommand.promote:type_name -> witnesslog.v1.Promote
-	19,  // 20: witnesslog.v1.PairCommand.reinstate:type_name -> witnesslog.v1.Reinstate
-	20,  // 21: witnesslog.v1.PairCommand.set_mode:type_name -> witnesslog.v1.SetMode
-	21,  // 22: witnesslog.v1.PairCommand.set_policy:type_name -> witnesslog.v1.SetPolicy
-	22,  // 23: witnesslog.v1.PairCommand.lower_longest:type_name -> witnesslog.v1.LowerLongest
-	23,  // 24: witnesslog.v1.PairCommand.start_procedure:type_name -> witnesslog.v1.StartProcedure
-	24,  // 25: witnesslog.v1.PairCommand.step_procedure:type_name -> witnesslog.v1.StepProcedure
-	25,  // 26: witnesslog.v1.PairCommand.end_procedure:type_name -> witnesslog.v1.EndProcedure
-	26,  // 27: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
-	27,  // 28: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
-	28,  // 29: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
-	36,  // 30: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
-	37,  // 31: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
-	38,  // 32: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
-	42,  // 33: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
-	43,  // 34: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
-	44,  // 35: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
-	30,  // 36: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
-	31,  // 37: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
-	32,  // 38: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
-	33,  // 39: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
-	34,  // 40: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
-	35,  // 41: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
-	69,  // 42: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
-	1,   // 43: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
-	70,  // 44: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
-	69,  // 45: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
-	17,  // 46: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
-	3,   // 47: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
-	17,  // 48: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
-	1,   // 49: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
-	71,  // 50: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
-	70,  // 51: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
-	72,  // 52: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
-	4,   // 53: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
-	69,  // 54: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
-	29,  // 55: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
-	69,  // 56: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
-	29,  // 57: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
-	17,  // 58: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
-	17,  // 59: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
-	46,  // 60: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
-	47,  // 61: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
-	7,   // 62: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
-	7,   // 63: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
-	8,   // 64: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
-	41,  // 65: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
-	40,  // 66: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
-	8,   // 67: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
-	41,  // 68: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
-	46,  // 69: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
-	47,  // 70: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
-	68,  // 71: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
-	53,  // 72: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
-	54,  // 73: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
-	59,  // 74: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
-	61,  // 75: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
-	5,   // 76: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
-	63,  // 77: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
-	64,  // 78: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
-	65,  // 79: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	6,   // 80: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
-	17,  // 81: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
-	64,  // 82: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
-	65,  // 83: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	64,  // 84: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
-	39,  // 85: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
-	3,   // 86: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
-	4,   // 87: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
-	59,  // 88: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
-	73,  // 89: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
-	73,  // 90: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
-	72,  // 91: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
-	2,   // 92: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
-	69,  // 93: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
-	0,   // 94: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
-	1,   // 95: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
-	71,  // 96: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
-	70,  // 97: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
-	72,  // 98: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
-	74,  // 99: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
-	45,  // 100: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
-	45,  // 101: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
-	18,  // 102: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
-	40,  // 103: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
-	29,  // 104: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
-	61,  // 105: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	78,  // 106: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	68,  // 107: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	75,  // 108: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	76,  // 109: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	79,  // 110: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	53,  // 111: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	58,  // 112: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	54,  // 113: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	62,  // 114: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	115, // [115:115] is the sub-list for method output_type
-	115, // [115:115] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	80,  // 13: witnesslog.v1.Entry.cluster:type_name -> witnesslog.v1.ClusterCommand
+	60,  // 14: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
+	11,  // 15: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
+	12,  // 16: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
+	13,  // 17: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
+	14,  // 18: witnesslog.v1.PairCommand.arm:type_name -> witnesslog.v1.Arm
+	15,  // 19: witnesslog.v1.PairCommand.expose:type_name -> witnesslog.v1.Expose
+	16,  // 20: witnesslog.v1.PairCommand.promote:type_name -> witnesslog.v1.Promote
+	19,  // 21: witnesslog.v1.PairCommand.reinstate:type_name -> witnesslog.v1.Reinstate
+	20,  // 22: witnesslog.v1.PairCommand.set_mode:type_name -> witnesslog.v1.SetMode
+	21,  // 23: witnesslog.v1.PairCommand.set_policy:type_name -> witnesslog.v1.SetPolicy
+	22,  // 24: witnesslog.v1.PairCommand.lower_longest:type_name -> witnesslog.v1.LowerLongest
+	23,  // 25: witnesslog.v1.PairCommand.start_procedure:type_name -> witnesslog.v1.StartProcedure
+	24,  // 26: witnesslog.v1.PairCommand.step_procedure:type_name -> witnesslog.v1.StepProcedure
+	25,  // 27: witnesslog.v1.PairCommand.end_procedure:type_name -> witnesslog.v1.EndProcedure
+	26,  // 28: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
+	27,  // 29: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
+	28,  // 30: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
+	36,  // 31: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
+	37,  // 32: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
+	38,  // 33: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
+	42,  // 34: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
+	43,  // 35: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
+	44,  // 36: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
+	30,  // 37: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
+	31,  // 38: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
+	32,  // 39: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
+	33,  // 40: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
+	34,  // 41: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
+	35,  // 42: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
+	69,  // 43: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
+	1,   // 44: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
+	70,  // 45: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
+	69,  // 46: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
+	17,  // 47: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
+	3,   // 48: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
+	17,  // 49: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
+	1,   // 50: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
+	71,  // 51: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
+	70,  // 52: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
+	72,  // 53: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
+	4,   // 54: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
+	69,  // 55: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
+	29,  // 56: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
+	69,  // 57: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
+	29,  // 58: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
+	17,  // 59: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
+	17,  // 60: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
+	46,  // 61: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
+	47,  // 62: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
+	7,   // 63: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
+	7,   // 64: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
+	8,   // 65: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 66: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
+	40,  // 67: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
+	8,   // 68: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 69: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
+	46,  // 70: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
+	47,  // 71: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
+	68,  // 72: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
+	53,  // 73: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
+	54,  // 74: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
+	59,  // 75: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
+	61,  // 76: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
+	5,   // 77: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
+	63,  // 78: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
+	64,  // 79: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
+	65,  // 80: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	6,   // 81: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
+	17,  // 82: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
+	64,  // 83: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
+	65,  // 84: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	64,  // 85: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
+	39,  // 86: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
+	3,   // 87: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
+	4,   // 88: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
+	59,  // 89: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
+	73,  // 90: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
+	73,  // 91: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
+	72,  // 92: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
+	2,   // 93: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
+	69,  // 94: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
+	0,   // 95: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
+	1,   // 96: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
+	71,  // 97: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
+	70,  // 98: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
+	72,  // 99: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
+	74,  // 100: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
+	45,  // 101: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
+	45,  // 102: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
+	18,  // 103: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
+	40,  // 104: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
+	29,  // 105: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
+	61,  // 106: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
+	78,  // 107: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	68,  // 108: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	75,  // 109: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	76,  // 110: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	79,  // 111: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	53,  // 112: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	58,  // 113: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	54,  // 114: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	62,  // 115: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	81,  // 116: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
+	81,  // 117: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
+	59,  // 118: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
+	82,  // 119: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
+	120, // [120:120] is the sub-list for method output_type
+	120, // [120:120] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }
@@ -7271,6 +7694,7 @@ func file_witnesslog_v1_log_proto_init() {
 		(*Entry_StartCampaign)(nil),
 		(*Entry_StepCampaign)(nil),
 		(*Entry_EndCampaign)(nil),
+		(*Entry_Cluster)(nil),
 	}
 	file_witnesslog_v1_log_proto_msgTypes[1].OneofWrappers = []any{
 		(*PairCommand_Create)(nil),
@@ -7312,6 +7736,7 @@ func file_witnesslog_v1_log_proto_init() {
 		(*SnapshotPart_Labels)(nil),
 		(*SnapshotPart_Token)(nil),
 		(*SnapshotPart_Campaign)(nil),
+		(*SnapshotPart_Cluster)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -7319,7 +7744,7 @@ func file_witnesslog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witnesslog_v1_log_proto_rawDesc), len(file_witnesslog_v1_log_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   71,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -74,8 +74,11 @@ func (s *state) applyAudit(e *logv1.Entry, refusal *pair.Refusal) *Change {
 	existing, known := s.pairs[f.Pair]
 	if known {
 		f.PairName, f.Revision, f.Epoch = existing.record.Name, existing.record.Revision, existing.record.Epoch
+	} else if c, ok := s.clusters[f.Pair]; ok {
+		f.PairName, f.Revision, f.Epoch = c.record.Name, c.record.Revision, c.record.Epoch
 	}
 	event := s.history.append(s.chainEnabled(), m.GetAtMs(), f, asked)
+	s.retainClusterEvent(event)
 	change := &Change{Events: []Event{*event}}
 	if known {
 		next := &entry{record: existing.record, kept: existing.kept.withEvent(event)}

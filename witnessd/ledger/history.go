@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/witnessd/witnessd/proto/chain"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -27,6 +28,16 @@ const (
 	globalEvents = 5_000
 )
 
+// FactKinds returns the kinds of all events, those of clusters included.
+func FactKinds() []pair.FactKind { return append(pair.FactKinds(), clusterFactKinds()...) }
+
+func clusterFactKinds() []pair.FactKind {
+	return []pair.FactKind{
+		cluster.FactNodeAdded, cluster.FactWhole, cluster.FactVoteMoved, cluster.FactNoVote, cluster.FactForced,
+		cluster.FactChanged, cluster.FactRemoved,
+	}
+}
+
 // isLongTerm reports whether an event is kept for years: changes of primary, their costs, and operators' changes.
 // Routine arming and exposing is not. Only the end of a drill is kept, or weekly drills would evict the failovers.
 func isLongTerm(f pair.Fact) bool {
@@ -40,7 +51,7 @@ func isLongTerm(f pair.Fact) bool {
 		pair.FactReplicaRemoved, pair.FactCommitsSaved:
 		return !pair.OfDrill(f.Procedure)
 	default:
-		return false
+		return slices.Contains(clusterFactKinds(), f.Kind)
 	}
 }
 
@@ -83,7 +94,7 @@ func (h *history) retainGlobal(e *Event) {
 	}
 }
 
-// pairHistory holds the events retained for one pair, regardless of the activity of other pairs.
+// pairHistory holds the events retained for one pair or cluster, regardless of the activity of others.
 type pairHistory struct {
 	recent   []*Event
 	longTerm []*Event
@@ -120,10 +131,13 @@ func appendKept(events []*Event, e *Event, bound int) []*Event {
 func lastEvents(events []*Event, n int) []*Event { return events[max(0, len(events)-n):] }
 
 // allEvents merges the window with the older retained events, ordered by sequence.
-func (h history) allEvents(pairs map[pair.ID]*entry) []*Event {
+func (h history) allEvents(pairs map[pair.ID]*entry, clusters map[pair.ID]clusterEntry) []*Event {
 	window := lastEvents(h.window, windowEvents)
 	older := slices.Clone(eventsBefore(lastEvents(h.global, globalEvents), window))
 	for _, e := range pairs {
+		older = append(older, eventsBefore(e.retainedEvents(), window)...)
+	}
+	for _, e := range clusters {
 		older = append(older, eventsBefore(e.retainedEvents(), window)...)
 	}
 	slices.SortFunc(older, bySequence)
@@ -131,9 +145,9 @@ func (h history) allEvents(pairs map[pair.ID]*entry) []*Event {
 }
 
 // eventsOf merges a pair's retained events with its events in the window.
-func (h history) eventsOf(id pair.ID, e *entry) []*Event {
+func (h history) eventsOf(id pair.ID, retained []*Event) []*Event {
 	window := lastEvents(h.window, windowEvents)
-	events := slices.Clone(eventsBefore(e.retainedEvents(), window))
+	events := slices.Clone(eventsBefore(retained, window))
 	for _, event := range window {
 		if event.Fact.Pair == id {
 			events = append(events, event)
@@ -144,10 +158,20 @@ func (h history) eventsOf(id pair.ID, e *entry) []*Event {
 
 // retainedEvents returns the events that are retained for this pair.
 func (e *entry) retainedEvents() []*Event {
-	if e.record.Stage == pair.StageRemoved {
-		return e.kept.trimTo(keptRemoved, keptRemoved).mergedEvents()
+	return e.kept.retainedEvents(e.record.Stage == pair.StageRemoved)
+}
+
+func (s pairHistory) retainedEvents(removed bool) []*Event {
+	if removed {
+		return s.trimTo(keptRemoved, keptRemoved).mergedEvents()
 	}
-	return e.kept.trimTo(keptEvents, longTermEvents).mergedEvents()
+	return s.trimTo(keptEvents, longTermEvents).mergedEvents()
+}
+
+// forTombstone returns the events that outlast a removal, as a copy so that the others can be freed.
+func (s pairHistory) forTombstone() pairHistory {
+	left := s.trimTo(keptRemoved, keptRemoved)
+	return pairHistory{recent: slices.Clone(left.recent), longTerm: slices.Clone(left.longTerm)}
 }
 
 // eventsBefore returns the events with sequences below those of the window.

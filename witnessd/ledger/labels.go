@@ -15,24 +15,33 @@ func EncodeSetLabels(id pair.ID, labels []string) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_SetLabels{SetLabels: fromLabels(id, labels)}})
 }
 
-// Labels returns the sorted KEY=VALUE labels of a live or removed pair. The caller must not modify them.
+// Labels returns the sorted KEY=VALUE labels of a live or removed pair or cluster. The caller must not modify them.
 func (l *Ledger) Labels(id pair.ID) []string {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	if e, ok := l.state.clusters[id]; ok {
+		return e.record.Labels
+	}
 	return l.state.labels[id]
 }
 
-// HasLabels reports whether a pair has all of these labels.
+// HasLabels reports whether a pair or cluster has all of these labels.
 func (l *Ledger) HasLabels(id pair.ID, labels []string) bool {
 	has := l.Labels(id)
 	return !slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(has, label) })
 }
 
-// Labelled returns the pairs that have labels, including removed pairs.
+// Labelled returns the pairs and clusters that have labels, including removed ones.
 func (l *Ledger) Labelled() []pair.ID {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return slices.Collect(maps.Keys(l.state.labels))
+	ids := slices.Collect(maps.Keys(l.state.labels))
+	for id, e := range l.state.clusters {
+		if len(e.record.Labels) > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // setLabels replaces the labels of a pair. It copies the map, which readers and snapshots may still hold.

@@ -133,15 +133,15 @@ type EventFilter struct {
 // Events returns the history, the oldest event first.
 func (l *Ledger) Events(f EventFilter) []Event {
 	f.Lasting = f.Lasting || f.Incidents
-	h, e := l.historyOf(f.Pair)
+	h, retained, known := l.historyOf(f.Pair)
 	var chosen []*Event
 	switch {
 	case f.Pair == "" && f.Lasting:
 		chosen = l.allEvents()
 	case f.Pair == "":
 		chosen = lastEvents(h.window, windowEvents)
-	case e != nil:
-		chosen = h.eventsOf(f.Pair, e)
+	case known:
+		chosen = h.eventsOf(f.Pair, retained)
 	}
 	chosen = chosen[sort.Search(len(chosen), func(i int) bool { return chosen[i].Sequence > f.After }):]
 	if f.Among != nil || f.Lasting {
@@ -167,15 +167,20 @@ func (l *Ledger) Events(f EventFilter) []Event {
 // allEvents returns every retained event. There are gaps before the last 10,000.
 func (l *Ledger) allEvents() []*Event {
 	l.mu.RLock()
-	h, pairs := l.state.history, maps.Clone(l.state.pairs)
+	h, pairs, clusters := l.state.history, maps.Clone(l.state.pairs), maps.Clone(l.state.clusters)
 	l.mu.RUnlock()
-	return h.allEvents(pairs)
+	return h.allEvents(pairs, clusters)
 }
 
-func (l *Ledger) historyOf(id pair.ID) (history, *entry) {
+// historyOf returns the history, and the retained events of a pair or cluster.
+func (l *Ledger) historyOf(id pair.ID) (_ history, retained []*Event, known bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.state.history, l.state.pairs[id]
+	if e := l.state.pairs[id]; e != nil {
+		return l.state.history, e.retainedEvents(), true
+	}
+	e, known := l.state.clusters[id]
+	return l.state.history, e.retainedEvents(), known
 }
 
 // Nodes returns the witness's nodes, sorted by id.

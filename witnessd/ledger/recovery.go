@@ -14,6 +14,8 @@ import (
 //
 // A log does not record what is committed. But a command names the revision that its leader had applied, so the next
 // command of a pair proves that the one before it was committed, and with it all earlier entries.
+//
+// A cluster's entries are all kept, because a recovery makes its record forget where the vote is (rule C6).
 func UnconfirmedEpochChanges(entries [][]byte) (map[int]bool, error) {
 	type command struct {
 		position int

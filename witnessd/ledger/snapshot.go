@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Snapshot captures the state without copying it. The returned function writes the snapshot while Apply
+// Snapshot captures the state without copying pairs or events. The returned function writes it while Apply
 // continues. Two nodes that have applied the same entries write the same bytes.
 func (l *Ledger) Snapshot() (func(io.Writer) error, error) {
 	l.mu.Lock()
@@ -19,6 +19,7 @@ func (l *Ledger) Snapshot() (func(io.Writer) error, error) {
 	l.state.shared = true
 	l.state.flushSteps()
 	frozen := l.state
+	frozen.clusters = maps.Clone(frozen.clusters)
 	return frozen.writeSnapshot, nil
 }
 
@@ -65,7 +66,10 @@ func (s state) writeSnapshot(w io.Writer) error {
 	for _, c := range s.campaigns {
 		out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Campaign{Campaign: fromCampaign(c)}})
 	}
-	for _, e := range s.history.allEvents(s.pairs) {
+	for _, id := range slices.Sorted(maps.Keys(s.clusters)) {
+		out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Cluster{Cluster: fromCluster(s.clusters[id].record)}})
+	}
+	for _, e := range s.history.allEvents(s.pairs, s.clusters) {
 		out.put(&logv1.SnapshotPart{Part: &logv1.SnapshotPart_Event{Event: fromEvent(e)}})
 	}
 	return out.finish()
@@ -117,6 +121,8 @@ func (s *state) loadPart(part *logv1.SnapshotPart, first bool) error {
 		return s.loadCursor(toCursor(p.Cursor))
 	case *logv1.SnapshotPart_Pair:
 		return s.loadPair(p.Pair)
+	case *logv1.SnapshotPart_Cluster:
+		return s.loadCluster(p.Cluster)
 	case *logv1.SnapshotPart_Token:
 		return s.loadToken(p.Token)
 	case *logv1.SnapshotPart_Labels:
@@ -152,6 +158,9 @@ func (s *state) loadPair(m *logv1.Pair) error {
 		return fmt.Errorf("pair %s has stage %v and revision %v, which is invalid in a snapshot of generation %d", record.ID,
 			record.Stage, record.Revision, s.generation)
 	}
+	if len(s.clusters) > 0 {
+		return fmt.Errorf("pair %s follows a cluster", record.ID)
+	}
 	if _, exists := s.pairs[record.ID]; exists {
 		return fmt.Errorf("pair %s appears twice", record.ID)
 	}
@@ -172,6 +181,7 @@ func (s *state) loadEvent(e *Event) error {
 	}
 	s.history.window = append(s.history.window, e)
 	s.history.retainGlobal(e)
+	s.retainClusterEvent(e)
 	if of, ok := s.pairs[e.Fact.Pair]; ok {
 		of.kept = of.kept.withEvent(e)
 	}

@@ -9,6 +9,7 @@ import (
 
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -29,15 +30,17 @@ type Result struct {
 	Refusal *pair.Refusal // nil if the entry was accepted
 }
 
-// Change is one accepted change to a pair or to the list of nodes. All watchers share it and must not modify it.
+// Change is one accepted change to a pair, a cluster or the list of nodes. Watchers share it and must not modify it.
 type Change struct {
 	Index  uint64
 	Term   uint64    // of the log entry
-	Body   pair.Body // the command; nil if only the nodes changed
+	Body   pair.Body // the command; nil unless a pair changed
 	Before pair.Record
 	After  pair.Record
 	Events []Event
 	Nodes  bool // the list of nodes changed
+	// Cluster is the new record if a cluster changed.
+	Cluster *cluster.Record
 }
 
 // state is the result of the log entries applied so far. One goroutine at a time changes it. Everything it points
@@ -57,6 +60,11 @@ type state struct {
 	level      uint32                            // see [Ledger.Level]
 	history    history
 
+	// These maps are changed in place, so a reader holds the lock or makes a copy.
+	clusters     map[pair.ID]clusterEntry
+	clusterNames map[string]pair.ID      // of live clusters
+	clusterHosts map[pair.HostID]pair.ID // likewise
+
 	pendingSteps []pendingStep // not shared with readers or snapshots
 }
 
@@ -66,7 +74,12 @@ type entry struct {
 	kept   pairHistory
 }
 
-func newState() state { return state{pairs: map[pair.ID]*entry{}} }
+func newState() state {
+	return state{
+		pairs: map[pair.ID]*entry{}, clusters: map[pair.ID]clusterEntry{},
+		clusterNames: map[string]pair.ID{}, clusterHosts: map[pair.HostID]pair.ID{},
+	}
+}
 
 // applyEntry executes one log entry, whose index must be higher than all applied before.
 func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Change) {
@@ -80,6 +93,10 @@ func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Chang
 	case *logv1.Entry_Command:
 		if c := d.decodeCommand(b.Command); d.err == nil {
 			result, changes = s.applyCommand(c, term)
+		}
+	case *logv1.Entry_Cluster:
+		if c := d.decodeClusterCommand(b.Cluster); d.err == nil {
+			result, changes = s.applyClusterCommand(c, term)
 		}
 	case *logv1.Entry_Restore:
 		result, changes = s.applyRestore(term, b.Restore.GetGeneration(), b.Restore.GetAtMs())
@@ -169,8 +186,7 @@ func (s *state) applyCommand(c pair.Command, term uint64) (Result, []*Change) {
 		next.kept = next.kept.withEvent(event)
 	}
 	if after.Stage == pair.StageRemoved {
-		left := next.kept.trimTo(keptRemoved, keptRemoved)
-		next.kept = pairHistory{recent: slices.Clone(left.recent), longTerm: slices.Clone(left.longTerm)}
+		next.kept = next.kept.forTombstone()
 	}
 	s.putEntry(next, before.record.Stage)
 	s.updateCampaignStep(before.record, after)
@@ -189,8 +205,8 @@ func (s *state) findTarget(c pair.Command) (entry, *pair.Refusal) {
 		}
 	case !create:
 		return *existing, nil
-	case c.Pair == "":
-		return entry{}, &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "a new pair must have an id"}
+	case c.Pair == "", s.clusters[c.Pair].record.ID != "":
+		return entry{}, &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "a new pair must have an id of its own"}
 	case exists:
 		return *existing, &pair.Refusal{
 			Reason: pair.ReasonNameTaken, Do: "choose another id",
@@ -198,10 +214,10 @@ func (s *state) findTarget(c pair.Command) (entry, *pair.Refusal) {
 		}
 	}
 	if i, taken := s.findByName(b.Name); taken {
-		return *s.pairs[s.live[i]], &pair.Refusal{
-			Reason: pair.ReasonNameTaken, Do: "choose another name",
-			Detail: fmt.Sprintf("pair %s exists", b.Name),
-		}
+		return *s.pairs[s.live[i]], nameTaken("pair", b.Name)
+	}
+	if _, taken := s.clusterNames[b.Name]; taken {
+		return entry{}, nameTaken("cluster", b.Name)
 	}
 	return entry{record: pair.Record{ID: c.Pair, Name: b.Name, Revision: pair.NewRevision(s.generation)}}, nil
 }
@@ -244,8 +260,8 @@ func (s *state) applyRestore(term, generation uint64, at int64) (Result, []*Chan
 	}
 	s.generation = generation
 	s.tokens = nil // the backup may contain tokens that have been used since
-	var result Result
-	var changes []*Change
+	facts, changes := s.restoreClusters(at)
+	result := Result{Facts: facts}
 	for _, id := range slices.Clone(s.live) {
 		one, change := s.applyCommand(pair.Command{
 			Pair: id, Revision: s.pairs[id].record.Revision, Term: pair.Term(term), At: at,

@@ -41,16 +41,14 @@ type adminCall struct {
 func (call *adminCall) tryClaim() bool { return call.claimed.CompareAndSwap(false, true) }
 
 type adminResult struct {
-	reply Reply
-	all   []PairSnapshot
-	err   error
+	reply    Reply
+	all      []PairSnapshot
+	clusters []ClusterSnapshot
+	err      error
 }
 
 // sendReply sends the result. It may be called on nil and repeatedly; the first result wins.
 func (call *adminCall) sendReply(r Reply, err error) {
-	if call != nil {
-		r.BasedOn = call.basedOn
-	}
 	call.sendResult(adminResult{reply: r, err: err})
 }
 
@@ -58,6 +56,7 @@ func (call *adminCall) sendResult(r adminResult) {
 	if call == nil {
 		return
 	}
+	r.reply.BasedOn = call.basedOn
 	select {
 	case call.done <- r:
 	default:

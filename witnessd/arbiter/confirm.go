@@ -19,8 +19,9 @@ type pendingRequest struct {
 	session        *session
 	sequence       uint64
 	receipt        pair.Instant
-	leaseRequests  []pair.ID // pairs for which a lease is requested
-	unmatchedPairs []pair.ID // reported pairs that may no longer include the host
+	leaseRequests  []pair.ID      // pairs for which a lease is requested
+	unmatchedPairs []pair.ID      // reported pairs that may no longer include the host
+	cluster        *ClusterReport // nil: the heartbeat has none, or the host was in no cluster
 	// changing is the pair whose pending change the host waits for, or nil. proposal is that change's number.
 	changing *pairState
 	proposal uint64
@@ -115,7 +116,7 @@ func (t *Term) answerConfirmed() bool {
 	return true
 }
 
-// sendAnswer sends an agent the records of its pairs and the leases that can be granted now.
+// sendAnswer sends an agent the records of its pairs, and the leases and the vote that can be granted now.
 func (t *Term) sendAnswer(q *pendingRequest) {
 	h, host := q.session.host, q.session.agent.Host
 	incarnation := q.session.agent.Incarnation
@@ -149,6 +150,9 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 		if t.hostLeftPair(id, host) {
 			a.Removed = append(a.Removed, id)
 		}
+	}
+	if h.cluster != nil {
+		a.Cluster = t.answerCluster(h.cluster, q)
 	}
 	q.session.out.Answer(a)
 	t.Observer.Answered(time.Duration(t.now - q.receipt))

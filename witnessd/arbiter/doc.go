@@ -15,6 +15,9 @@
 //
 // Heartbeats, and changes that find no free slot, wait in one priority queue (queue.go, package workqueue).
 //
+// A corosync cluster uses the same heartbeats and confirmations. Term.applyClusterReport and Term.answerCluster
+// (cluster_heartbeat.go) call its cluster.Watch, and Term.decideCluster (clusterstate.go) executes what follows.
+//
 // # Guarantees
 //
 //   - One goroutine owns the watches of a term, and they are discarded with it (rule R4). Serve returns only
@@ -28,5 +31,5 @@
 //
 // # Out of scope
 //
-// Decisions belong to package pair. Raft and the network are injected as interfaces.
+// Decisions belong to packages pair and cluster. Raft and the network are injected as interfaces.
 package arbiter

@@ -149,7 +149,7 @@ func (t *Term) retryThrottled() {
 	}
 }
 
-// handleHeartbeat applies a heartbeat's reports to their pairs and queues the answer for confirmation.
+// handleHeartbeat applies a heartbeat's reports to their pairs and cluster, and queues the answer for confirmation.
 func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 	q := pendingRequest{mark: b.mark, session: b.session, sequence: b.Sequence, receipt: b.receipt}
 	var moving *pairState // a pair with a pending promotion of this host
@@ -176,7 +176,11 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 			q.leaseRequests = append(q.leaseRequests, ps.record.ID)
 		}
 	}
-	if moving != nil && len(q.leaseRequests) == 0 { // a lease of another pair must not wait for it
+	if h.cluster != nil && b.Cluster != nil {
+		q.cluster = b.Cluster
+		q.urgent = t.applyClusterReport(h.cluster, b) || q.urgent
+	}
+	if moving != nil && len(q.leaseRequests) == 0 && q.cluster == nil { // other leases must not wait for it
 		q.changing, q.proposal = moving, moving.proposal
 	}
 	t.awaitConfirmation(&q)

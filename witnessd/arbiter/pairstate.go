@@ -48,6 +48,8 @@ const (
 	maxDropDelay = 500 * time.Millisecond
 )
 
+func dropBackoff(drops int) time.Duration { return min(dropDelay<<min(drops, 10), maxDropDelay) }
+
 // newPairState begins to watch a pair whose hosts may take one report interval to report.
 func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
 	return &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never}
@@ -105,6 +107,10 @@ func (t *Term) unindexHosts(ps *pairState, r pair.Record) {
 
 // applyChange applies one ledger change to the record, the indexes and the watch together.
 func (t *Term) applyChange(c *ledger.Change) {
+	if c.Cluster != nil {
+		t.applyClusterChange(*c.Cluster)
+		return
+	}
 	if c.Body == nil {
 		t.campaigns.nextCheck = 0 // a campaign may have started; node changes do not matter here
 		return

@@ -11,7 +11,8 @@ import (
 // order.
 type proposalOutcome struct {
 	pair     pair.ID
-	campaign string // set instead of pair for a campaign's entry
+	campaign string        // set instead of pair for a campaign's entry
+	cluster  *clusterState // likewise for a cluster's
 	proposal uint64
 	create   string         // name of the pair that is to be created; else empty
 	members  [2]pair.Member // of that pair
@@ -101,6 +102,10 @@ func (t *Term) handleOutcome(out proposalOutcome) {
 		delete(t.campaigns.proposed, out.campaign) // a failed step is decided again
 		return
 	}
+	if out.cluster != nil {
+		t.handleClusterOutcome(out.cluster, out)
+		return
+	}
 	ps := t.pairs[out.pair]
 	switch {
 	case ps == nil && out.create != "":
@@ -139,7 +144,6 @@ func (t *Term) dropProposal(ps *pairState) {
 		t.stepPair(ps, pair.Dropped{})
 		return
 	}
-	delay := min(dropDelay<<min(ps.drops, 10), maxDropDelay)
-	ps.dropAt = t.now.Add(delay)
+	ps.dropAt = t.now.Add(dropBackoff(ps.drops))
 	t.scheduleTimer(ps)
 }

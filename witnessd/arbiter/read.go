@@ -46,15 +46,15 @@ func (t *Term) Look(ctx context.Context, nameOrID string) ([]PairSnapshot, error
 	return r.all, err
 }
 
-// Present returns the hosts with a connected agent, and whether each is in a pair. The leadership is not
-// confirmed, so the result is for display only.
+// Present returns the hosts with a connected agent, and whether each is in a pair or cluster. The leadership is
+// not confirmed, so the result is for display only.
 func (t *Term) Present(ctx context.Context) (map[pair.HostID]bool, error) {
 	found := make(chan map[pair.HostID]bool, 1)
 	if !t.postToLoop(ctx, func() {
 		present := make(map[pair.HostID]bool)
 		for id, h := range t.hosts {
 			if len(h.sessions) > 0 {
-				present[id] = len(h.pairs) > 0
+				present[id] = h.isInUse()
 			}
 		}
 		found <- present

@@ -15,7 +15,8 @@ const (
 	readRefreshTimeout = 500 * time.Millisecond
 )
 
-// errReportsPending is the reply of a request that waits for reports. It does not leave the package.
+// errReportsPending is the reply of a request that waits for reports, or for a cluster's pending change. It does not
+// leave the package.
 var errReportsPending = errors.New("waiting for the hosts' reports")
 
 // refreshReports reports whether the pair's reports are current, and asks its hosts for new ones if not.

@@ -13,6 +13,7 @@ func (t *Term) resyncLedger() {
 	t.updateNow()
 	t.Logger.Warn("too many changes at once; reloading all pairs", "term", uint64(t.number), "pairs", len(records))
 	t.campaigns.nextCheck = 0 // a campaign may have started
+	t.loadClusters()
 	existing := make(map[pair.ID]bool, len(records))
 	for _, r := range records {
 		existing[r.ID] = true

@@ -40,10 +40,12 @@ type Heartbeat struct {
 	Reports   []Report
 	// Pulses holds one delta per report if several heartbeats share Reports; otherwise it is nil.
 	Pulses []pair.Pulse
-	// NeedsLease is set if a late answer can stop a database. Such heartbeats are handled first.
+	// NeedsLease is set if a late answer can stop a database or cost a quorum. Such heartbeats are handled first.
 	NeedsLease bool
 	// ReportInterval is as in [pair.Report.Interval].
 	ReportInterval time.Duration
+	// Cluster is nil unless the agent serves corosync-qdevice.
+	Cluster *ClusterReport
 }
 
 // ReportAt returns the i-th report with its pulse applied.
@@ -93,6 +95,8 @@ type Answer struct {
 	Slower int
 	// Rest is never set by a term: ReportInterval has replaced it.
 	Rest bool
+	// Cluster is nil unless the host is a node of a cluster.
+	Cluster *ClusterAnswer
 }
 
 // Sender sends to an agent. It is called on the term's goroutine and must not block.
@@ -129,7 +133,8 @@ const (
 
 // host is the term's state of one host and its agent.
 type host struct {
-	pairs    []*pairState // the pairs that name the host, by id
+	pairs    []*pairState  // the pairs that name the host, by id
+	cluster  *clusterState // nil: the host is in none
 	sessions []*session
 	// agent is the active agent: the newest start that has sent a heartbeat. It is zero until then.
 	agent         Agent
@@ -141,6 +146,8 @@ type host struct {
 	program        campaign.Program
 	heartbeatQuota *rate.Limiter // see minHeartbeatInterval
 }
+
+func (h *host) isInUse() bool { return len(h.pairs) > 0 || h.cluster != nil }
 
 // isReporting reports whether the host's last heartbeat is recent enough to keep its claim on the name.
 func (h *host) isReporting(now pair.Instant) bool {
@@ -268,12 +275,15 @@ func (t *Term) activateAgent(h *host, b *receivedHeartbeat) bool {
 	return true
 }
 
-// isRival reports whether a heartbeat comes from an incarnation of the host that none of its pairs admits (rule
-// R17). Such an agent does not become active, and ends none of the incumbent's sessions.
+// isRival reports whether a heartbeat comes from an incarnation of the host that none of its pairs admits, or that
+// its cluster rejects (rule R17). Such an agent does not become active, and ends none of the incumbent's sessions.
 func (t *Term) isRival(h *host, b *receivedHeartbeat) bool {
 	agent := b.session.agent
 	if agent.Incarnation == "" || agent.Incarnation == h.agent.Incarnation {
 		return false
+	}
+	if h.cluster != nil && !h.cluster.admitsHeartbeat(b) {
+		return true
 	}
 	rival := false
 	for i := range b.Reports {
@@ -306,10 +316,10 @@ func (t *Term) endSessions(h *host, why *pair.Refusal, which func(*session) bool
 	})
 }
 
-// forgetIdleHosts forgets hosts that are in no pair and have no agent.
+// forgetIdleHosts forgets hosts that are in no pair or cluster and have no agent.
 func (t *Term) forgetIdleHosts(now pair.Instant) {
 	for id, h := range t.hosts {
-		if len(h.pairs) == 0 && len(h.sessions) == 0 && now.Sub(h.lastHeartbeat) >= idleHostTimeout {
+		if !h.isInUse() && len(h.sessions) == 0 && now.Sub(h.lastHeartbeat) >= idleHostTimeout {
 			delete(t.hosts, id)
 		}
 	}

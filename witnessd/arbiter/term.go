@@ -77,6 +77,7 @@ type Term struct {
 	// creating holds the calls that wait for a new pair, by its name.
 	creating    map[string]*adminCall
 	campaigns   campaigns
+	clusters    clusters
 	swept       pair.Instant
 	lastSession uint64 // numbers the sessions
 	lastToken   uint64 // numbers the admin requests
@@ -98,6 +99,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		queue:     workqueue.New[*session, *pairState](options.ChangesAtOnce),
 		creating:  make(map[string]*adminCall),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
+		clusters:  clusters{byID: make(map[pair.ID]*clusterState), byName: make(map[string]*clusterState)},
 	}
 	// Watch before reading, so that no change is missed.
 	t.ledgerWatch = options.Ledger.Watch(ctx)
@@ -110,6 +112,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		t.addPair(ps)
 		t.scheduleTimer(ps)
 	}
+	t.loadClusters()
 	return t
 }
 

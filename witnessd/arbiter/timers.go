@@ -79,12 +79,12 @@ func (t *Term) tick() error {
 		t.swept = t.now
 		t.forgetIdleHosts(t.now)
 	}
-	return nil
+	return t.tickClusters()
 }
 
 // nextWakeup returns when the loop must wake up if no event arrives.
 func (t *Term) nextWakeup() pair.Instant {
-	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck)
+	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck, t.clusters.nextCheck)
 	if len(t.timers) > 0 {
 		next = min(next, t.timers[0].at)
 	}

@@ -36,8 +36,8 @@ type auditedCall struct {
 type auditedCallKey struct{}
 
 func (s *Server) startAudit(ctx context.Context, method string, req any) (context.Context, *auditedCall) {
-	r, name := s.pairOf(req)
-	a := &auditedCall{method: method, req: req, pair: r.ID, pairName: name, basedOn: r.Revision}
+	a := &auditedCall{method: method, req: req}
+	a.pair, a.pairName, a.basedOn = s.subjectOf(req)
 	return context.WithValue(ctx, auditedCallKey{}, a), a
 }
 
@@ -142,8 +142,7 @@ func (s *Server) toAudit(ctx context.Context, a *auditedCall, answer any, outcom
 		BasedOn: a.basedOn, Outcome: outcome,
 	}}
 	if m.Pair, m.PairName = a.pair, a.pairName; m.Pair == "" { // the call may have created the pair
-		r, name := s.pairOf(a.req)
-		m.Pair, m.PairName = r.ID, name
+		m.Pair, m.PairName, _ = s.subjectOf(a.req)
 	}
 	return m
 }
@@ -179,16 +178,19 @@ func outcomeOf(err error) string {
 	return ledger.OutcomeUnknown
 }
 
-// pairOf returns the ledger's record of the pair that a request refers to, and the pair's name.
-func (s *Server) pairOf(req any) (r pair.Record, name string) {
+// subjectOf identifies the pair or cluster that a request refers to. An unknown one has only a name.
+func (s *Server) subjectOf(req any) (_ pair.ID, name string, _ pair.Revision) {
 	switch m := req.(type) {
+	case clusterRequest:
+		r, _ := s.node.Ledger.FindCluster(m.GetCluster())
+		return r.ID, cmp.Or(r.Name, limits.Truncate(m.GetCluster(), limits.IDBytes)), r.Revision
 	case interface{ GetPair() string }:
 		name = m.GetPair()
 	case interface{ GetName() string }:
 		name = m.GetName()
 	}
-	r, _ = s.node.FindRecord(name)
-	return r, cmp.Or(r.Name, limits.Truncate(name, limits.IDBytes))
+	r, _ := s.node.FindRecord(name)
+	return r.ID, cmp.Or(r.Name, limits.Truncate(name, limits.IDBytes)), r.Revision
 }
 
 // requestJSON returns a request as one line of JSON, without secrets and certificate requests, and with the id of any

@@ -187,12 +187,15 @@ func setByField(c backend.Caller, m proto.Message) {
 	m.ProtoReflect().Set(field, protoreflect.ValueOfString(limits.Truncate(name, limits.TextBytes)))
 }
 
-// authorizePair refuses a user whose labels do not match the requested pair. It runs on the node that serves the
-// call, because a follower's labels may be stale.
+// authorizePair refuses a user whose labels do not match the requested pair or cluster. It runs on the node that
+// serves the call, because a follower's labels may be stale.
 func (s *Server) authorizePair(ctx context.Context, method string, req any) error {
 	c := backend.CallerOf(ctx)
 	if s.rights[method].scope != scopePair || len(c.Identity.Labels) == 0 {
 		return nil
+	}
+	if named, ok := req.(clusterRequest); ok {
+		return s.authorizeCluster(ctx, method, named.GetCluster())
 	}
 	named, ok := req.(interface{ GetPair() string })
 	if !ok || named.GetPair() == "" {
@@ -205,6 +208,19 @@ func (s *Server) authorizePair(ctx context.Context, method string, req any) erro
 		"no pair "+limits.Truncate(named.GetPair(), limits.IDBytes)+" with the labels of "+c.Identity.String())
 	// Report the pair as unknown, so that guessing names reveals nothing.
 	return s.node.ToStatus(arbiter.ErrUnknownPair, named.GetPair())
+}
+
+// clusterRequest is a request that names a cluster.
+type clusterRequest interface{ GetCluster() string }
+
+func (s *Server) authorizeCluster(ctx context.Context, method, nameOrID string) error {
+	c := backend.CallerOf(ctx)
+	if r, ok := s.node.Ledger.FindCluster(nameOrID); ok && s.node.CanAccess(c, r.ID) {
+		return nil
+	}
+	_ = s.node.Deny(ctx, c, method,
+		"no cluster "+limits.Truncate(nameOrID, limits.IDBytes)+" with the labels of "+c.Identity.String())
+	return s.node.Refuse(arbiter.UnknownCluster(nameOrID), nameOrID)
 }
 
 // authorizeStream is the interceptor that authorizes a stream.

@@ -63,6 +63,11 @@ func (s *Server) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
 	return s.admin.Pairs(ctx)
 }
 
+// Clusters returns all clusters as ListClusters shows them. Only the leader returns any.
+func (s *Server) Clusters(ctx context.Context) ([]*witnessv1.Cluster, error) {
+	return s.admin.Clusters(ctx)
+}
+
 // SharedPlaces queries all nodes and returns the failure domains that they share.
 func (s *Server) SharedPlaces(ctx context.Context) []*witnessv1.SharedPlace {
 	return s.admin.SharedPlaces(ctx)

@@ -24,7 +24,7 @@ type scope int
 const (
 	// scopeWitness affects the whole witness. Users with labels are denied.
 	scopeWitness scope = iota
-	// scopePair requires the labels on the pair that the request names.
+	// scopePair requires the labels on the pair or cluster that the request names.
 	scopePair
 	// scopeAnswer filters the response down to the user's pairs.
 	scopeAnswer
@@ -93,6 +93,14 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_AdoptPair_FullMethodName:     admin(scopePair),
 		// Labels define ownership, so a user who is limited by them must not change them.
 		witnessv1.AdminService_SetLabels_FullMethodName: admin(scopeWitness),
+
+		// Clusters. SetCluster itself denies a change of labels to users who are limited by them.
+		witnessv1.AdminService_GetCluster_FullMethodName:     viewer(scopePair),
+		witnessv1.AdminService_ListClusters_FullMethodName:   viewer(scopeAnswer),
+		witnessv1.AdminService_AddClusterNode_FullMethodName: admin(scopeWitness),
+		witnessv1.AdminService_SetCluster_FullMethodName:     admin(scopePair),
+		witnessv1.AdminService_ForceCluster_FullMethodName:   admin(scopePair),
+		witnessv1.AdminService_RemoveCluster_FullMethodName:  admin(scopePair),
 
 		// The witness itself. A backup contains all pairs.
 		witnessv1.WitnessService_AddNode_FullMethodName:            admin(scopeWitness),

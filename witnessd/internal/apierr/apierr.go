@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -43,6 +44,7 @@ const (
 	ReasonStreamCut         pair.Reason = "STREAM_CUT"      // the response is incomplete; repeat the call
 	ReasonStopping          pair.Reason = "STOPPING"        // this node is shutting down; use another
 	ReasonTooManyPairs      pair.Reason = "TOO_MANY_PAIRS"
+	ReasonTooManyClusters   pair.Reason = "TOO_MANY_CLUSTERS"
 	ReasonTooManyHeartbeats pair.Reason = "TOO_MANY_HEARTBEATS"
 	ReasonTooManyCalls      pair.Reason = "TOO_MANY_CALLS"
 	ReasonInternal          pair.Reason = "INTERNAL"
@@ -66,7 +68,7 @@ func NodeUnreachable(node, address string) *pair.Refusal {
 // GRPCCode returns the gRPC code of a reason. Unlisted reasons describe a state that must change first.
 func GRPCCode(reason pair.Reason) codes.Code {
 	switch reason {
-	case pair.ReasonUnknownPair, pair.ReasonNoProcedure, campaign.ReasonUnknown:
+	case pair.ReasonUnknownPair, pair.ReasonNoProcedure, campaign.ReasonUnknown, cluster.ReasonUnknownCluster:
 		return codes.NotFound
 	case pair.ReasonNameTaken:
 		return codes.AlreadyExists
@@ -80,7 +82,7 @@ func GRPCCode(reason pair.Reason) codes.Code {
 	case ReasonPermissionDenied:
 		return codes.PermissionDenied
 	case arbiter.ReasonTooManySessions, ReasonTooManyPairs, ReasonTooManyHeartbeats, ReasonTooManyCalls,
-		ReasonTooManyEnrollments, ledger.ReasonTooManyTokens:
+		ReasonTooManyEnrollments, ledger.ReasonTooManyTokens, ReasonTooManyClusters:
 		return codes.ResourceExhausted
 	case ReasonNoLeader, ReasonNotLeader, ReasonBusy, ReasonStopping:
 		return codes.Unavailable

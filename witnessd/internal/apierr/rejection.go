@@ -13,7 +13,7 @@ const (
 	rejectedRequest    = "request"    // malformed request or invalid name
 	rejectedSessions   = "sessions"   // too many, or two agents for one host
 	RejectedHeartbeats = "heartbeats" // too frequent, or delayed for their volume
-	RejectedPairs      = "pairs"      // too many
+	RejectedPairs      = "pairs"      // too many pairs or clusters
 	rejectedEnrollment = "enrolment"  // invalid token, too many tokens, or rate limit
 	RejectedRefusals   = "refusals"   // refused changes that exceed the caller's audit quota
 )
@@ -37,7 +37,7 @@ func RejectionLabel(reason pair.Reason) string {
 		return RejectedHeartbeats
 	case ReasonTooManyCalls:
 		return admission.Calls
-	case ReasonTooManyPairs:
+	case ReasonTooManyPairs, ReasonTooManyClusters:
 		return RejectedPairs
 	case ReasonTooManyEnrollments, ledger.ReasonTooManyTokens, ledger.ReasonTokenUnknown, ledger.ReasonTokenExpired,
 		ledger.ReasonTokenHost:

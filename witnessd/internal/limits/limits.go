@@ -20,6 +20,7 @@ const (
 	SessionsPerNode    = 100_000 // agent sessions on one node: 50,000 hosts have two each
 	SessionsPerHost    = 16      // an agent has one, plus replacements for dead ones
 	MaxPairs           = 50_000  // per witness
+	MaxClusters        = 1000    // per witness: their hosts always report at the full rate
 	MaxStreams         = 4096    // per connection without TLS, which tests share between many agents
 	MaxReports         = 256     // instances per host
 	MaxList            = 200     // entries in each list of a report

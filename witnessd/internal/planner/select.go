@@ -26,7 +26,7 @@ const (
 // SelectMachines resolves selectors such as site=north to a set of host=NAME and node=NAME. nodes holds each node's
 // place by id. A selector without a match is refused, because a typo would otherwise yield a reassuring result.
 func SelectMachines(
-	selectors []string, all []arbiter.PairSnapshot, nodes map[string][]string,
+	selectors []string, all []arbiter.PairSnapshot, clusterHosts []pair.Member, nodes map[string][]string,
 ) (map[string]bool, *pair.Refusal) {
 	if len(selectors) == 0 || len(selectors) > maxSelectors {
 		return nil, apierr.BadRequest("specify hosts, nodes or places, such as host=db1, node=n1, site=north",
@@ -47,6 +47,9 @@ func SelectMachines(
 		for _, m := range l.Record.Hosts() {
 			add(HostPrefix+string(m.Host), m.Place.Texts())
 		}
+	}
+	for _, m := range clusterHosts {
+		add(HostPrefix+string(m.Host), m.Place.Texts())
 	}
 	for id, place := range nodes {
 		add(NodePrefix+id, place)
@@ -76,7 +79,7 @@ func SelectMachines(
 
 // selectHosts resolves selectors to a sorted list of hosts.
 func selectHosts(selectors []string, all []arbiter.PairSnapshot) (hosts []pair.HostID, _ *pair.Refusal) {
-	found, bad := SelectMachines(selectors, all, nil)
+	found, bad := SelectMachines(selectors, all, nil, nil)
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		hosts = append(hosts, pair.HostID(strings.TrimPrefix(name, HostPrefix)))
 	}

@@ -136,7 +136,7 @@ func (s *Service) ListCampaigns(
 	return m, nil
 }
 
-// unpairedHosts returns the hosts that have a connected agent but no pair.
+// unpairedHosts returns the hosts that have a connected agent but no pair or cluster.
 func (s *Service) unpairedHosts(ctx context.Context) []string {
 	t, err := s.CurrentTerm()
 	if err != nil {

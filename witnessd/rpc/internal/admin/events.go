@@ -43,14 +43,17 @@ func (s *Service) ListEvents(
 	return m, nil
 }
 
-// eventFilter selects the events of a pair by id or name, including the last name of a removed pair. Pairs that the
-// caller may not see are reported as unknown.
+// eventFilter selects the events of a pair or cluster by id or name, including the last name of a removed one. Those
+// that the caller may not see are reported as unknown.
 func (s *Service) eventFilter(ctx context.Context, nameOrID string) (ledger.EventFilter, error) {
 	visible := s.visiblePairIDs(ctx)
 	if nameOrID == "" {
 		return ledger.EventFilter{Among: visible}, nil
 	}
 	if r, ok := s.FindRecord(nameOrID); ok && (visible == nil || visible[r.ID]) {
+		return ledger.EventFilter{Pair: r.ID}, nil
+	}
+	if r, ok := s.Ledger.FindCluster(nameOrID); ok && (visible == nil || visible[r.ID]) {
 		return ledger.EventFilter{Pair: r.ID}, nil
 	}
 	for _, e := range slices.Backward(s.Ledger.Events(ledger.EventFilter{Among: visible})) {

@@ -24,7 +24,8 @@ func (s *Service) visiblePairs(ctx context.Context, all []arbiter.PairSnapshot) 
 	return slices.DeleteFunc(slices.Clone(all), func(l arbiter.PairSnapshot) bool { return !s.CanAccess(c, l.Record.ID) })
 }
 
-// visiblePairIDs returns the pairs whose events the caller may see. Nil means all events, including the witness's own.
+// visiblePairIDs returns the pairs and clusters whose events the caller may see. Nil means all events, including the
+// witness's own.
 func (s *Service) visiblePairIDs(ctx context.Context) map[pair.ID]bool {
 	c := backend.CallerOf(ctx)
 	if len(c.Identity.Labels) == 0 {
@@ -45,14 +46,8 @@ func (s *Service) SetLabels(
 	if err != nil {
 		return nil, err
 	}
-	if len(req.GetLabels()) > maxLabels {
-		return nil, s.Refuse(apierr.BadRequest("", "%d labels; the limit is %d", len(req.GetLabels()), maxLabels),
-			req.GetPair())
-	}
-	for _, l := range req.GetLabels() {
-		if err := identity.CheckLabel(l); err != nil {
-			return nil, s.Refuse(apierr.BadRequest("", "%v", err), req.GetPair())
-		}
+	if bad := checkLabels(req.GetLabels()); bad != nil {
+		return nil, s.Refuse(bad, req.GetPair())
 	}
 	if !s.Ledger.SupportsAudit() {
 		return nil, s.Refuse(apierr.NodeBehind("not every node runs a release that supports labels",
@@ -62,4 +57,21 @@ func (s *Service) SetLabels(
 		return nil, s.ToStatus(err, req.GetPair())
 	}
 	return &witnessv1.SetLabelsResponse{Pair: s.pairMessage(live, s.asOf(false))}, nil
+}
+
+func checkLabels(labels []string) *pair.Refusal {
+	if len(labels) > maxLabels {
+		return apierr.BadRequest("", "%d labels; the limit is %d", len(labels), maxLabels)
+	}
+	for _, l := range labels {
+		if err := identity.CheckLabel(l); err != nil {
+			return apierr.BadRequest("", "%v", err)
+		}
+	}
+	return nil
+}
+
+// sortLabels returns labels as they are stored: sorted, and without duplicates.
+func sortLabels(labels []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(labels)))
 }

@@ -17,7 +17,7 @@ import (
 // nodeContactTimeout is how long the leader may have had no contact with a node that counts as up.
 const nodeContactTimeout = 2 * time.Second
 
-// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
+// ListPredictions predicts the effect on each pair and cluster of losing the given hosts and nodes now.
 func (s *Service) ListPredictions(
 	ctx context.Context, req *witnessv1.ListPredictionsRequest,
 ) (*witnessv1.ListPredictionsResponse, error) {
@@ -26,12 +26,17 @@ func (s *Service) ListPredictions(
 		return nil, err
 	}
 	all = s.visiblePairs(ctx, all)
+	clusters, err := s.readAnyClusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	clusterHosts := clusterMembers(clusters...)
 	nodes := s.queryNodes(ctx)
 	nodePlaces := make(map[string][]string, len(nodes))
 	for _, n := range nodes {
 		nodePlaces[n.GetId()] = n.GetPlace()
 	}
-	hosts, bad := planner.SelectMachines(req.GetLost(), all, nodePlaces)
+	hosts, bad := planner.SelectMachines(req.GetLost(), all, clusterHosts, nodePlaces)
 	if bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
@@ -51,7 +56,7 @@ func (s *Service) ListPredictions(
 			named = append(named, strings.TrimPrefix(name, planner.NodePrefix))
 		}
 	}
-	var members []pair.Member
+	members := slices.DeleteFunc(clusterHosts, func(m pair.Member) bool { return !l.Hosts[m.Host] })
 	for _, live := range all {
 		members = append(members, l.Members(live.Record)...)
 	}
@@ -69,9 +74,12 @@ func (s *Service) ListPredictions(
 		}
 		m.Pairs = append(m.Pairs, p)
 	}
-	slices.SortStableFunc(m.GetPairs(), func(x, y *witnessv1.Prediction) int {
-		return cmp.Compare(x.GetFate(), y.GetFate())
-	})
+	for _, c := range clusters {
+		m.Clusters = append(m.Clusters, predictCluster(c, l))
+	}
+	byFate := func(x, y *witnessv1.Prediction) int { return cmp.Compare(x.GetFate(), y.GetFate()) }
+	slices.SortStableFunc(m.GetPairs(), byFate)
+	slices.SortStableFunc(m.GetClusters(), byFate)
 	return m, nil
 }
 

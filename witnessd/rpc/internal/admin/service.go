@@ -1,5 +1,5 @@
-// Package admin implements AdminService (pairs, events, drills and campaigns), WitnessService (nodes and backups) and
-// EnrollService (host certificates).
+// Package admin implements AdminService (pairs, clusters, events, drills and campaigns), WitnessService (nodes and
+// backups) and EnrollService (host certificates).
 //
 // Package rpc has authorized each call and forwarded it to the leader before it arrives here. Only stale reads, event
 // watches and status requests also run on followers. Handlers filter their results by the caller's labels.

@@ -41,6 +41,9 @@ func (s *Service) GetStatus(
 		Pairs: s.countPairs(ctx), At: convert.Timestamp(s.Wall()),
 		Ready: term != nil || leader != "" && leader != s.NodeID,
 	}
+	if n := len(s.visibleClusterRecords(ctx)); n > 0 {
+		m.Clusters = new(uint32(n))
+	}
 	if st.LastCommitted != nil {
 		if index, err := st.LastCommitted(); err == nil { // an unreadable log stops the node anyway
 			m.CommitIndex = index
@@ -177,8 +180,8 @@ func (s *Service) queryNode(ctx context.Context, n *witnessv1.NodeStatus) {
 	}
 }
 
-// certWarnings returns the hosts of the caller's pairs that have a certificate warning. The last report of an
-// unreachable host counts too, because the certificate may be the cause.
+// certWarnings returns the hosts of the caller's pairs and clusters that have a certificate warning. The last report
+// of an unreachable host counts too, because the certificate may be the cause.
 func (s *Service) certWarnings(ctx context.Context) []string {
 	o, err := s.CurrentTerm()
 	if err != nil {
@@ -194,6 +197,14 @@ func (s *Service) certWarnings(ctx context.Context) []string {
 			if report, _, reported := l.Watch.SeenOf(l.Record, m.Host, l.Now); reported &&
 				convert.DisplayReport(l.Record.ID, report).GetEngine().GetCertWarning() {
 				hosts[string(m.Host)] = true
+			}
+		}
+	}
+	clusters, _ := s.readAnyClusters(ctx) // empty if the term has ended
+	for _, c := range clusters {
+		for i, n := range c.Record.Nodes {
+			if convert.HasCertWarning(c.Hosts[i]) {
+				hosts[string(n.Host)] = true
 			}
 		}
 	}

@@ -26,3 +26,21 @@ func (b *Backend) CurrentTerm() (Term, error) {
 	}
 	return t, nil
 }
+
+// ClusterTerm is the part of *arbiter.Term that serves corosync clusters. Term is a released interface, and cannot
+// gain methods.
+type ClusterTerm interface {
+	ReadClusters(ctx context.Context, nameOrID string) ([]arbiter.ClusterSnapshot, error)
+	ChangeCluster(ctx context.Context, q arbiter.ClusterRequest) (arbiter.ClusterSnapshot, pair.Revision, error)
+}
+
+var _ ClusterTerm = (*arbiter.Term)(nil)
+
+// CurrentClusterTerm is CurrentTerm for clusters.
+func (b *Backend) CurrentClusterTerm() (ClusterTerm, error) {
+	t, _ := b.Leading()
+	if t, ok := t.(ClusterTerm); ok {
+		return t, nil
+	}
+	return nil, arbiter.ErrNotLeading
+}

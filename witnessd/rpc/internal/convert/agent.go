@@ -69,6 +69,9 @@ func ToHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 		hb.Reports = append(hb.Reports, r)
 		hb.NeedsLease = hb.NeedsLease || needsLease(p)
 	}
+	if m.GetCluster() != nil {
+		hb.Cluster, hb.NeedsLease = toClusterReport(m.GetCluster()), true
+	}
 	return hb, nil
 }
 
@@ -256,6 +259,9 @@ func FromAnswer(host pair.HostID, a arbiter.Answer) *witnessv1.Answer {
 	}
 	for _, p := range a.Pairs {
 		m.Pairs = append(m.Pairs, fromPairAnswer(host, p))
+	}
+	if a.Cluster != nil {
+		m.Cluster = fromClusterAnswer(a.Cluster)
 	}
 	for _, id := range a.Removed {
 		m.Removed = append(m.Removed, string(id))

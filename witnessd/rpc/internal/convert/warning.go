@@ -25,7 +25,11 @@ func normalizeWarnings(e *witnessv1.EngineState, host string) {
 		}
 		e.Warnings = append(e.Warnings, w)
 	}
-	for _, w := range e.GetWarnings() {
+	normalizeWarningList(e.GetWarnings(), host)
+}
+
+func normalizeWarningList(list []*witnessv1.Warning, host string) {
+	for _, w := range list {
 		w.Host = host
 		if !validCode(w.GetCode()) {
 			w.Code = "other"
@@ -34,7 +38,11 @@ func normalizeWarnings(e *witnessv1.EngineState, host string) {
 			w.Severity = witnessv1.Severity_SEVERITY_WARNING
 		}
 	}
-	slices.SortStableFunc(e.Warnings, func(a, b *witnessv1.Warning) int {
+	sortWarnings(list)
+}
+
+func sortWarnings(list []*witnessv1.Warning) {
+	slices.SortStableFunc(list, func(a, b *witnessv1.Warning) int {
 		return cmp.Compare(b.GetSeverity(), a.GetSeverity())
 	})
 }

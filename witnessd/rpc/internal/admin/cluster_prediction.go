@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"net"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
+)
+
+// clusterMembers describes the hosts of clusters as far as predictions need it: their places, and the addresses that
+// show whether they also run a witness node.
+func clusterMembers(all ...arbiter.ClusterSnapshot) (members []pair.Member) {
+	for _, c := range all {
+		for i, n := range c.Record.Nodes {
+			if h := c.Hosts[i]; n.Host != "" {
+				members = append(members, pair.Member{Host: n.Host, Place: h.Place, LinkAddress: net.JoinHostPort(h.Address, "0")})
+			}
+		}
+	}
+	return members
+}
+
+func predictCluster(c arbiter.ClusterSnapshot, lost pair.Lost) *witnessv1.Prediction {
+	return convert.FromClusterPrediction(c, c.Watch.Predict(c.Record, c.Now, lost))
+}
+
+// predictClusterLosses predicts the loss of each host, with the witness nodes that it runs, and then of the witness.
+func predictClusterLosses(c arbiter.ClusterSnapshot, nodes []pair.Node) (losses []*witnessv1.ClusterLoss) {
+	for _, m := range clusterMembers(c) {
+		loss := pair.LoseNodes(nodes, nil, []pair.Member{m})
+		lost := pair.Lost{Hosts: map[pair.HostID]bool{m.Host: true}, Leader: loss.Leader, Witness: loss.QuorumLost()}
+		losses = append(losses, &witnessv1.ClusterLoss{Host: string(m.Host), Prediction: predictCluster(c, lost)})
+	}
+	return append(losses, &witnessv1.ClusterLoss{Prediction: predictCluster(c, pair.Lost{Witness: true})})
+}

@@ -54,7 +54,7 @@ type backups struct {
 	now       func() time.Time
 	freeBytes func(dir string) uint64
 	current   func() bool // the node has a leader, and is not catching up
-	pairs     func() int
+	pairs     func() int  // counts clusters too
 	snapshot  func(context.Context, io.Writer) error
 
 	state    atomic.Pointer[backupState]
@@ -68,7 +68,7 @@ func (n *Node) newBackups(o Options) *backups {
 	b := &backups{
 		config: n.config.Backup, node: n.config.Node, dataDir: n.config.DataDir, log: n.log,
 		now: func() time.Time { return time.UnixMilli(o.Wall()) }, freeBytes: diskFree,
-		pairs: n.ledger.Count, snapshot: n.store.Backup,
+		pairs: func() int { return n.ledger.Count() + n.ledger.CountClusters() }, snapshot: n.store.Backup,
 		current: func() bool {
 			st := n.store.Status()
 			return st.Leader != "" && !st.Empty && !st.CatchingUp

@@ -16,7 +16,7 @@ import (
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/webhook"
 )
 
@@ -153,7 +153,7 @@ func (c *Config) normalizeEnums() {
 	c.Log.Format = textfile.MatchWord(c.Log.Format, logFormats()...)
 	c.Raft.Profile = textfile.MatchWord(c.Raft.Profile, slices.Collect(maps.Keys(raftProfiles()))...)
 	var kinds []string
-	for _, kind := range pair.FactKinds() {
+	for _, kind := range ledger.FactKinds() {
 		kinds = append(kinds, string(kind))
 	}
 	for _, h := range c.Webhooks {

@@ -123,7 +123,10 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 
 // disabledFeatures lists the features that are unavailable at a log format level.
 func disabledFeatures(level uint32) []string {
-	missing := []string{"replicas", "strict pairs", "site failover"}
+	missing := []string{"corosync clusters"}
+	if level < 6 {
+		missing = append(missing, "replicas", "strict pairs", "site failover")
+	}
 	if level < 5 {
 		missing = append(missing, "outage durations in the history", "recording break-glass overrides")
 	}

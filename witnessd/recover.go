@@ -53,6 +53,7 @@ type Recovered struct {
 	Members     []raftstore.Server // after RecoveryAddresses
 	Generation  uint64             // after RecoveryAlone
 	Kept        string             // the directory with the former files
+	Clusters    int
 }
 
 // addressesFile marks a directory whose addresses Recover has changed. That procedure is run on every node and may be
@@ -85,7 +86,7 @@ func Recover(ctx context.Context, c Config, o RecoverOptions) (Recovered, error)
 	if err := stopped.Backup(&r.backup, r.state, ledger.UnconfirmedEpochChanges); err != nil {
 		return Recovered{}, fmt.Errorf("read %s: %w", c.DataDir, err)
 	}
-	r.result.Pairs = r.state.Count()
+	r.result.Pairs, r.result.Clusters = r.state.Count(), r.state.CountClusters()
 	r.result.Index, r.result.Term = stopped.Last()
 	members, changed := r.configuredMembers()
 	switch {
@@ -206,7 +207,7 @@ func (r *recovery) checkAnswers(answers []*witnessv1.GetStatusResponse) error {
 	for _, answer := range answers {
 		switch {
 		case isJoining(answer):
-		case answer.GetLeader() != "" && answer.GetPairs() == 0 && r.result.Pairs > 0:
+		case answer.GetLeader() != "" && answer.GetPairs()+answer.GetClusters() == 0 && r.result.Pairs+r.result.Clusters > 0:
 			return fmt.Errorf("node %s belongs to a witness without pairs, so nothing was changed. Keep this node's data: "+
 				"stop the other nodes, move THEIR data directories away, and repeat", answer.GetNode())
 		case answer.GetLeader() != "":

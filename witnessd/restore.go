@@ -19,6 +19,7 @@ import (
 type Restored struct {
 	Generation uint64
 	Pairs      int
+	Clusters   int
 }
 
 // Restore creates the first node of a new witness from a backup (rule R15). The node must be stopped, and its
@@ -68,7 +69,7 @@ func stageRestore(c Config, backup io.Reader, generation uint64, log *slog.Logge
 	if err != nil {
 		return Restored{}, errors.Join(fmt.Errorf("restore into %s: %w", c.DataDir, err), os.RemoveAll(replacement.Staging()))
 	}
-	return Restored{Generation: state.Generation(), Pairs: state.Count()}, nil
+	return Restored{Generation: state.Generation(), Pairs: state.Count(), Clusters: state.CountClusters()}, nil
 }
 
 // maxClockSkew is the tolerated difference between two machines' clocks.

@@ -92,6 +92,9 @@ const afterAlone = `next:
 func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.Recovered) string {
 	var b strings.Builder
 	data := fmt.Sprintf("pairs: %d; last log entry: term %d, index %d", r.Pairs, r.Term, r.Index)
+	if r.Clusters > 0 {
+		data = fmt.Sprintf("clusters: %d; %s", r.Clusters, data)
+	}
 	switch r.Action {
 	case witnessd.RecoveryNotNeeded:
 		return fmt.Sprintf("nothing to do: %s is the only node of its witness already; start it\n", c.Node)
@@ -111,7 +114,7 @@ func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.R
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "its former data is kept in %s\n", r.Kept)
 	}
-	return b.String() + fmt.Sprintf(afterAlone, c.Node)
+	return b.String() + fmt.Sprintf(afterAlone, c.Node) + describeClusters(r.Clusters)
 }
 
 // offlineLogger keeps Raft's routine lines out of the output of a command that a person reads. Level debug shows them.

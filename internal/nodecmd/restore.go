@@ -79,7 +79,8 @@ expired and both agents have reported their state; see "witnessctl pair explain"
 			if r.Pairs == 1 {
 				noun = "pair"
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), afterRestore, r.Pairs, noun, c.DataDir, r.Generation, c.Node)
+			text := fmt.Sprintf(afterRestore, r.Pairs, noun, c.DataDir, r.Generation, c.Node)
+			_, err = fmt.Fprint(cmd.OutOrStdout(), text+describeClusters(r.Clusters))
 			return err
 		},
 	}
@@ -91,4 +92,12 @@ expired and both agents have reported their state; see "witnessctl pair explain"
 	cmd.Flags().BoolVar(&insecure, "insecure", false,
 		"restore for a node that will run with --insecure (for tests only)")
 	return cmd
+}
+
+// describeClusters returns the note on restored corosync clusters, or "" if there are none.
+func describeClusters(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("corosync clusters: %d. Each waits for both of its nodes; see witnessctl cluster list.\n", count)
 }

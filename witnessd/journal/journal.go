@@ -1,4 +1,4 @@
-// Package journal logs the events of pairs. Each [pair.Fact] becomes one log line and one increment of
+// Package journal logs the events of pairs and clusters. Each [pair.Fact] becomes one log line and one increment of
 // witnessd_facts_total, with the same kind and text as in the history.
 //
 // The package stores nothing; the history is in package ledger. Every node applies every command, so a caller
@@ -8,9 +8,11 @@ package journal
 import (
 	"context"
 	"log/slog"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -56,6 +58,11 @@ func (j *Journal) Record(ctx context.Context, f pair.Fact) {
 		if optional.value != "" {
 			attrs = append(attrs, slog.String(optional.key, optional.value))
 		}
+	}
+	if strings.HasPrefix(string(f.Kind), "CLUSTER_") {
+		attrs[0].Key = "cluster"
+		j.log.LogAttrs(ctx, j.levelOf(f), "cluster event", attrs...)
+		return
 	}
 	j.log.LogAttrs(ctx, j.levelOf(f), "pair event", attrs...)
 }
@@ -118,5 +125,13 @@ func levelsByKind() map[pair.FactKind]slog.Level {
 		pair.FactSiteArmed:      slog.LevelInfo,
 		pair.FactSiteDisarmed:   slog.LevelWarn,
 		pair.FactCommitsSaved:   slog.LevelWarn,
+
+		cluster.FactNodeAdded: slog.LevelInfo,
+		cluster.FactWhole:     slog.LevelInfo,
+		cluster.FactVoteMoved: slog.LevelWarn,
+		cluster.FactNoVote:    slog.LevelError,
+		cluster.FactForced:    slog.LevelWarn,
+		cluster.FactChanged:   slog.LevelInfo,
+		cluster.FactRemoved:   slog.LevelInfo,
 	}
 }

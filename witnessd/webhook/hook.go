@@ -17,7 +17,7 @@ type Hook struct {
 	URL        string        // receives POST requests
 	SecretFile string        // see [ReadKeys]
 	Events     []string      // kinds of events, such as PROMOTED; empty: all
-	Pairs      []string      // names of pairs, in which * stands for anything; empty: all
+	Pairs      []string      // names of pairs and clusters, in which * stands for anything; empty: all
 	Timeout    time.Duration // of one call
 }
 
@@ -43,8 +43,8 @@ func (h Hook) Validate() []string {
 		"url must begin with https:// and name a host")
 	check(h.SecretFile != "", "secret_file must name the file with the signing key")
 	for _, kind := range h.Events {
-		check(slices.Contains(pair.FactKinds(), pair.FactKind(kind)), "events: unknown kind %q; valid kinds are %v", kind,
-			pair.FactKinds())
+		check(slices.Contains(ledger.FactKinds(), pair.FactKind(kind)), "events: unknown kind %q; valid kinds are %v", kind,
+			ledger.FactKinds())
 	}
 	for _, pattern := range h.Pairs {
 		check(pattern != "" && hasOnlyNameChars(pattern, "*"), "pairs: %q is not a pair name or a pattern with *", pattern)

@@ -1,5 +1,5 @@
 // Package metrics exports a witness node's Prometheus metrics: counters that the node updates, gauges that are read at
-// scrape time, and the per-pair series of the leader.
+// scrape time, and the per-pair and per-cluster series of the leader.
 package metrics
 
 import (
@@ -183,12 +183,12 @@ func (p pairStates) Collect(ch chan<- prometheus.Metric) {
 	p.GaugeVec.Collect(ch)
 }
 
-// Handler serves the metrics of a registry and, on the leader, those of each pair.
+// Handler serves the metrics of a registry and, on the leader, those of each pair and cluster.
 func Handler(registry prometheus.Gatherer, server *rpc.Server) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		promhttp.HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 			own, err := registry.Gather()
-			return append(own, gatherPairs(r.Context(), server)...), err
+			return slices.Concat(own, gatherPairs(r.Context(), server), gatherClusters(r.Context(), server)), err
 		}), promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
 }

@@ -24,7 +24,7 @@ const onlyLeader = "Only the leader exports it: scrape all nodes."
 // They bypass the registry, which would validate, hash and sort 18 series for each of thousands of pairs. Leases
 // would expire while that garbage is collected.
 type pairMetrics struct {
-	all []*dto.MetricFamily
+	all families
 
 	armed, ready, blocked, held, lag            *family // of a pair
 	rto, rpo, outage, loss                      *family // its targets, and what a failover would cost
@@ -54,15 +54,24 @@ func (f *family) add(value float64, labels []*dto.LabelPair) {
 
 func newLabel(name, value string) *dto.LabelPair { return &dto.LabelPair{Name: &name, Value: &value} }
 
-func newPairMetrics() *pairMetrics {
-	var all []*dto.MetricFamily
-	gauge := func(name, help string) *family {
-		f := &dto.MetricFamily{
-			Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum(),
-		}
-		all = append(all, f)
-		return (*family)(f)
+// families is the leader's gauges in one scrape.
+type families []*dto.MetricFamily
+
+func (all *families) addGauge(name, help string) *family {
+	f := &dto.MetricFamily{
+		Name: new("witnessd_" + name), Help: new(help + " " + onlyLeader), Type: dto.MetricType_GAUGE.Enum(),
 	}
+	*all = append(*all, f)
+	return (*family)(f)
+}
+
+func (all *families) dropEmpty() []*dto.MetricFamily {
+	return slices.DeleteFunc(*all, func(f *dto.MetricFamily) bool { return len(f.GetMetric()) == 0 })
+}
+
+func newPairMetrics() *pairMetrics {
+	var all families
+	gauge := all.addGauge
 	desc := func(name, help string) *family { return gauge("pair_"+name, help) }
 	m := &pairMetrics{
 		armed: desc("armed", "1 if the pair is armed for automatic failover: right is leased and mode is automatic."),
@@ -132,7 +141,7 @@ func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 			m.addReplica(name, c)
 		}
 	}
-	return slices.DeleteFunc(m.all, func(f *dto.MetricFamily) bool { return len(f.GetMetric()) == 0 })
+	return m.all.dropEmpty()
 }
 
 func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
@@ -217,10 +226,13 @@ func (m *pairMetrics) addWarnings(name, host *dto.LabelPair, list []*witnessv1.W
 			return other.GetCode() == w.GetCode() && other.GetSeverity() == w.GetSeverity()
 		}
 		if !slices.ContainsFunc(list[:i], sameSeries) {
-			severity := strings.ToLower(strings.TrimPrefix(w.GetSeverity().String(), "SEVERITY_"))
-			m.warning.add(1, []*dto.LabelPair{newLabel("code", w.GetCode()), host, name, newLabel("severity", severity)})
+			m.warning.add(1, []*dto.LabelPair{newLabel("code", w.GetCode()), host, name, newSeverityLabel(w)})
 		}
 	}
+}
+
+func newSeverityLabel(w *witnessv1.Warning) *dto.LabelPair {
+	return newLabel("severity", strings.ToLower(strings.TrimPrefix(w.GetSeverity().String(), "SEVERITY_")))
 }
 
 // fenceLevel maps unknown levels to one value, so that an agent cannot create arbitrary series.

@@ -11,8 +11,8 @@
 //
 // A call is retried as long as it is known to have changed nothing. If a request for a change was sent and its
 // response was lost, the call fails with OutcomeUnknown set: sending it again could, for example, switch a pair over
-// twice. The [Idempotent] option allows that retry. It is safe for SetReplica, and for a request that names the
-// expected epoch and ends it, such as PromoteReplica.
+// twice. The [Idempotent] option allows that retry. It is safe for SetReplica, AddClusterNode and SetCluster, and for a
+// request that names the expected epoch and ends it, such as PromoteReplica or ForceCluster.
 //
 // # Errors
 //

@@ -37,17 +37,24 @@ func (r *runner) listPairsQuickly(cmd *cobra.Command) []*witnessv1.Pair {
 	return a.GetPairs()
 }
 
-const (
-	reasonUnknownPair = "UNKNOWN_PAIR"
-	// maxSuggestions limits the similar names in an error message.
-	maxSuggestions = 3
-)
+// listClustersQuickly is listPairsQuickly for clusters.
+func (r *runner) listClustersQuickly(cmd *cobra.Command) []view.Cluster {
+	if _, err := r.loadSettings(); err != nil {
+		return nil
+	}
+	r.settings.Timeout = min(r.settings.Timeout, completionTimeout)
+	clusters, _ := r.listClusters(cmd.Context(), true)
+	return clusters
+}
 
-// similarPairs returns the pair names that resemble a misspelled one, using cobra's command suggestions.
-func (r *runner) similarPairs(cmd *cobra.Command, name string) []string {
+// maxSuggestions limits the similar names in an error message.
+const maxSuggestions = 3
+
+// findSimilar returns the names that resemble a misspelled one, using cobra's command suggestions.
+func findSimilar[T interface{ GetName() string }](list []T, name string) []string {
 	all := &cobra.Command{SuggestionsMinimumDistance: 2}
-	for _, p := range r.listPairsQuickly(cmd) {
-		all.AddCommand(&cobra.Command{Use: p.GetName(), Run: func(*cobra.Command, []string) {}})
+	for _, one := range list {
+		all.AddCommand(&cobra.Command{Use: one.GetName(), Run: func(*cobra.Command, []string) {}})
 	}
 	near := all.SuggestionsFor(name)
 	return near[:min(len(near), maxSuggestions)]
@@ -87,6 +94,29 @@ func (r *runner) completePair(
 	for _, p := range r.listPairsQuickly(cmd) {
 		if strings.HasPrefix(p.GetName(), prefix) {
 			found = append(found, cobra.CompletionWithDesc(p.GetName(), view.StateOf(p).Word+", primary "+p.GetPrimary()))
+		}
+	}
+	return found, cobra.ShellCompDirectiveNoFileComp
+}
+
+func (r *runner) completeCluster(
+	cmd *cobra.Command, args []string, prefix string,
+) (found []cobra.Completion, _ cobra.ShellCompDirective) {
+	for _, c := range r.listClustersQuickly(cmd) {
+		if len(args) == 0 && strings.HasPrefix(c.GetName(), prefix) {
+			found = append(found, cobra.CompletionWithDesc(c.GetName(), strings.Join(c.Hosts(), " and ")))
+		}
+	}
+	return found, cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeClusterNode offers the hosts of the cluster that was named.
+func (r *runner) completeClusterNode(
+	cmd *cobra.Command, args []string, prefix string,
+) (found []cobra.Completion, _ cobra.ShellCompDirective) {
+	for _, c := range r.listClustersQuickly(cmd) {
+		if slices.Contains(args, c.GetName()) || slices.Contains(args, c.GetId()) {
+			found = slices.DeleteFunc(c.Hosts(), func(host string) bool { return !strings.HasPrefix(host, prefix) })
 		}
 	}
 	return found, cobra.ShellCompDirectiveNoFileComp

@@ -70,6 +70,8 @@ Each change is shown once. With -o json each event is one line, and a change als
 			func(*witnessv1.Event) bool { return false })
 	})
 	cmd.Flags().StringVar(&q.Pair, "pair", "", "show only events of the pair with this `name` (or id, if it was removed)")
+	cmd.Flags().StringVar(&q.Pair, "cluster", "", "show only events of the cluster with this `name` or id")
+	cmd.MarkFlagsMutuallyExclusive("pair", "cluster")
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
 	cmd.Flags().Uint32Var(&q.Limit, "limit", 50, "maximum `number` of events")
 	cmd.Flags().BoolVar(&q.Lasting, "lasting", false,
@@ -77,6 +79,7 @@ Each change is shown once. With -o json each event is one line, and a change als
 	cmd.Flags().Uint64Var(&after, "after", 0, "start after this sequence `number` instead of showing the newest events")
 	staleFlag(cmd.Flags(), &q.Stale)
 	registerCompletion(cmd, "pair", r.completePair)
+	registerCompletion(cmd, "cluster", r.completeCluster)
 	cmd.AddCommand(r.eventsVerify())
 	return cmd
 }

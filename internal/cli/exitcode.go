@@ -41,12 +41,12 @@ func exitCodes() []exitCode {
 		{exitDone, "done", "the command succeeded"},
 		{exitFailed, "failed", "an error in witnessctl, an internal error of the witness, or a declined prompt"},
 		{exitUsage, "usage", "invalid command line or configuration; no request was sent"},
-		{exitRefused, "refused", "the witness refused and nothing was changed; also: not ready (pair explain " +
-			"--exit-code, pair drill), timed out (pair wait), rejected by a host (pair configure), a pair would be down " +
-			"(what-if --exit-code)"},
+		{exitRefused, "refused", "the witness refused and nothing was changed; also: not ready (pair or cluster " +
+			"explain --exit-code, pair drill), timed out (pair wait), rejected by a host (pair configure), a pair or " +
+			"cluster would be down (what-if --exit-code)"},
 		{exitUnreached, "not reached", "no node responded in time, the witness has no leader, or the result of a " +
 			"procedure is unknown"},
-		{exitNotDone, "not done", "the procedure or campaign failed"},
+		{exitNotDone, "not done", "the procedure or campaign failed, or a forced vote gave no quorum"},
 		{exitInterrupted, "interrupted", "interrupted; a procedure that was started keeps running"},
 	}
 }
@@ -145,10 +145,6 @@ func (r *runner) printStderr(format string, args ...any) {
 	_, _ = fmt.Fprintf(r.err, format, args...)
 }
 
-// noLeaderHint explains what still works while the witness has no leader.
-const noLeaderHint = "until then pairs keep running, without failover; " +
-	"pair list, pair show and events work with --stale"
-
 // classifyError maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
 func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 	e := output.ErrorDocument{Code: exitFailed, What: cmd.CommandPath(), Why: rpcerror.Describe(err)}
@@ -189,7 +185,8 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 			"check --endpoint, "+envEndpoints+" or ~/.config/"+configName+", and whether the nodes are running")
 		if u.NoLeader {
 			e.Why = "the witness has no leader; " + e.Why
-			e.Do = cmp.Or(u.Remedy(), "bring back nodes until a majority is up (see witnessctl status); "+noLeaderHint)
+			e.Do = cmp.Or(u.Remedy(),
+				"bring back nodes until a majority is up (see witnessctl status); "+about.noLeaderHint())
 		}
 		if u.OutcomeUnknown {
 			e.Do = "check the state before you retry: " + about.showCommand() + "; " + e.Do

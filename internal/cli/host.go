@@ -31,7 +31,12 @@ func (r *runner) hostList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return r.printResponse(pairs, func(v view.View) string { return v.HostList(view.HostsOf(pairs.GetPairs(), a)) })
+		clusters, err := r.listClusters(ctx, false)
+		if err != nil {
+			return err
+		}
+		hosts := view.HostsOf(pairs.GetPairs(), a, clusters...)
+		return r.printResponse(pairs, func(v view.View) string { return v.HostList(hosts) })
 	})
 	return cmd
 }
@@ -48,6 +53,7 @@ listed at the end.
 
 The exit code is 0 only if a reboot is safe: no primary is left, "what-if" predicts that every pair of these
 hosts stays up without them, and the witness would keep its quorum. Otherwise, or if that is unknown, it is 5.
+A corosync cluster with a node there must keep quorum too. A drain does not move that cluster's resources.
 
 A host stays drained until "host undrain": no switchover or restart moves a primary to it. Replication to its
 mirrors becomes asynchronous, so even powering it off delays no client. Those pairs cannot fail over until

@@ -23,16 +23,24 @@ const (
 // is the result of watching the drain.
 func (r *runner) checkReboot(ctx context.Context, c *witnessv1.Campaign, where []string, ended error) error {
 	pairs, lost, err := r.predictLoss(ctx, where)
+	var clusters []view.Cluster
+	if err == nil && len(lost.GetClusters()) > 0 {
+		clusters, err = r.listClusters(ctx, false)
+	}
 	if err != nil {
 		r.progress.printNote("cannot read the current state of the hosts: do not reboot them yet")
 		return cmp.Or(ended, err)
 	}
-	risks := view.RebootRisks(c.GetHosts(), pairs, lost)
+	clusterRisks, reminder := view.ClusterRebootRisks(clusters, lost)
+	risks := append(view.RebootRisks(c.GetHosts(), pairs, lost), clusterRisks...)
 	if len(risks) == 0 && !c.GetOutcome().GetDone() {
 		risks = []string{"the drain is not done; run it again"}
 	}
 	if err := r.printInfo("%s", r.newView().Reboot(c.GetHosts(), pairs, risks)); err != nil {
 		return err
+	}
+	if reminder != "" {
+		r.progress.printNote(reminder)
 	}
 	if ended != nil || len(risks) == 0 {
 		return ended
@@ -58,7 +66,8 @@ func (r *runner) predictLoss(
 	for try := 0; ; try++ {
 		lost, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPredictions,
 			&witnessv1.ListPredictionsRequest{Lost: where})
-		if err != nil || try == predictionRetries || !slices.ContainsFunc(lost.GetPairs(), changing) {
+		all := slices.Concat(lost.GetPairs(), lost.GetClusters())
+		if err != nil || try == predictionRetries || !slices.ContainsFunc(all, changing) {
 			return pairs.GetPairs(), lost, err
 		}
 		if clock.Sleep(ctx, predictionRetryInterval) != nil {

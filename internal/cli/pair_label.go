@@ -24,10 +24,8 @@ only pairs that have all of them. Only an admin whose own certificate has no lab
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		q.Pair, q.Labels, q.By = args[0], args[1:], r.globals.by
-		for _, l := range q.GetLabels() {
-			if err := identity.CheckLabel(l); err != nil {
-				return usage.Errorf("%v", err)
-			}
+		if err := checkLabels(q.GetLabels()); err != nil {
+			return err
 		}
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetLabels, q)
 		if err != nil {
@@ -42,4 +40,13 @@ only pairs that have all of them. Only an admin whose own certificate has no lab
 		})
 	})
 	return cmd
+}
+
+func checkLabels(labels []string) error {
+	for _, l := range labels {
+		if err := identity.CheckLabel(l); err != nil {
+			return usage.Errorf("%v", err)
+		}
+	}
+	return nil
 }

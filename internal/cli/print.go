@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // printResponse prints text in table format, and otherwise the API message as one JSON or YAML document.
@@ -70,6 +71,9 @@ func encodeJSON(m proto.Message) ([]byte, error) {
 	}
 	var b bytes.Buffer // protojson varies its spaces on purpose
 	err = json.Compact(&b, raw)
+	if _, ok := m.(*witnessv1.ListPredictionsResponse); ok { // without clusters, the output is as in earlier releases
+		return bytes.Replace(b.Bytes(), []byte(`,"clusters":[]`), nil, 1), err
+	}
 	return b.Bytes(), err
 }
 

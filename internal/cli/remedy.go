@@ -7,17 +7,22 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// subject is the target of a command: a pair, or the nodes of the witness.
+// subject is the target of a command: a pair, a cluster, or the nodes of the witness.
 type subject struct {
-	pair    string   // as the user typed it; empty if the command names no pair
-	similar []string // similar names, if the pair does not exist
-	nodes   bool
+	pair     string   // as the user typed it; empty if the command names no pair
+	cluster  string   // likewise
+	similar  []string // similar names, if the pair or cluster does not exist
+	misnamed bool     // the name of the pair belongs to a cluster
+	nodes    bool
 }
 
 // showCommand returns the command that shows the subject's state.
 func (s subject) showCommand() string {
-	if s.nodes {
+	switch {
+	case s.nodes:
 		return "witnessctl status"
+	case s.cluster != "":
+		return "witnessctl cluster show " + s.cluster
 	}
 	return "witnessctl pair show " + cmp.Or(s.pair, "NAME")
 }
@@ -30,16 +35,32 @@ func (s subject) remedyFor(reason string, cmd *cobra.Command) string {
 		return nodeAdvice(reason)
 	case reason == "BAD_SPEC", reason == "BAD_REQUEST":
 		return "see " + cmd.CommandPath() + " --help"
+	case s.cluster != "":
+		return clusterAdvice(reason, s.cluster)
 	}
 	return cmp.Or(pairAdvice(reason, cmp.Or(s.pair, "NAME")), s.defaultRemedy())
 }
 
-// suggestNames suggests pairs with similar names, or returns "" if there are none.
+// suggestNames suggests what the user may have meant by an unknown name, or returns "".
 func (s subject) suggestNames() string {
-	if len(s.similar) == 0 {
+	kind := "pair"
+	switch {
+	case s.misnamed:
+		return s.pair + " is a cluster: see witnessctl cluster show " + s.pair
+	case len(s.similar) == 0:
 		return ""
+	case s.cluster != "":
+		kind = "cluster"
 	}
-	return "did you mean " + strings.Join(s.similar, " or ") + "? If not, see witnessctl pair list"
+	return "did you mean " + strings.Join(s.similar, " or ") + "? If not, see witnessctl " + kind + " list"
+}
+
+// noLeaderHint explains what still works while the witness has no leader.
+func (s subject) noLeaderHint() string {
+	if s.cluster != "" {
+		return "until then no vote can move; cluster list, cluster show and events work with --stale"
+	}
+	return "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
 }
 
 func (s subject) defaultRemedy() string {
@@ -47,6 +68,19 @@ func (s subject) defaultRemedy() string {
 		return "see witnessctl status and witnessctl events"
 	}
 	return "see witnessctl pair explain " + s.pair
+}
+
+func clusterAdvice(reason, cluster string) string {
+	switch reason {
+	case "UNKNOWN_CLUSTER", "UNKNOWN_PAIR":
+		return "see witnessctl cluster list"
+	case "NAME_TAKEN":
+		return "choose a name that no pair or cluster has"
+	case "NODE_BEHIND":
+		return "start or upgrade all nodes of the witness: see witnessctl status"
+	default:
+		return "see witnessctl cluster explain " + cluster
+	}
 }
 
 func nodeAdvice(reason string) string {

@@ -10,7 +10,8 @@ import (
 const program = "witnessctl"
 
 const rootHelp = `witnessctl manages database pairs (a primary and its synchronous standby, the mirror) through the
-witness, the Raft cluster that decides on failovers.
+witness, the Raft cluster that decides on failovers. It also manages the corosync clusters that use the
+witness as their quorum device.
 
 List the witness nodes with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Any node
 accepts any request; if one is down, the others are tried.`
@@ -39,7 +40,7 @@ func (r *runner) rootCommand() *cobra.Command {
 	cmd.AddCommand(r.pairCommand(), r.replicaCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(),
 		r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
 		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(),
-		r.versionCommand())
+		r.clusterCommand(), r.versionCommand())
 	registerCompletion(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},
 		cobra.ShellCompDirectiveNoFileComp))
 	return cmd

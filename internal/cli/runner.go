@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -84,18 +85,33 @@ func (r *runner) runE(do commandFunc) func(*cobra.Command, []string) error {
 			return nil
 		}
 		what := strings.TrimPrefix(cmd.CommandPath(), program+" ")
-		a := &commandError{what: strings.Join(append([]string{what}, args...), " "), err: err}
-		switch parent := cmd.Parent(); {
-		case parent != nil && (parent.Name() == "pair" || parent.Name() == "replica") && len(args) > 0:
-			a.about.pair = args[0]
-		case parent != nil && parent.Name() == "node":
-			a.about.nodes = true
-		}
-		if no, ok := errors.AsType[*client.RefusalError](err); ok && no.Reason == reasonUnknownPair {
-			a.about.similar = r.similarPairs(cmd, cmp.Or(no.Metadata["pair"], a.about.pair))
-		}
-		return a
+		return &commandError{strings.Join(append([]string{what}, args...), " "), r.findSubject(cmd, args, err), err}
 	}
+}
+
+// findSubject returns the target of a command that has failed, with similar names if it does not exist.
+func (r *runner) findSubject(cmd *cobra.Command, args []string, err error) (s subject) {
+	switch parent := cmd.Parent(); {
+	case parent == nil:
+	case (parent.Name() == "pair" || parent.Name() == "replica") && len(args) > 0:
+		s.pair = args[0]
+	case parent.Name() == "cluster":
+		s.cluster = cmp.Or(cmd.Flags().Arg(0), "NAME")
+	case parent.Name() == "node":
+		s.nodes = true
+	case cmd.Flags().Changed("cluster"):
+		s.cluster = cmd.Flag("cluster").Value.String()
+	}
+	switch no, ok := errors.AsType[*client.RefusalError](err); {
+	case !ok, no.Reason != "UNKNOWN_PAIR" && no.Reason != "UNKNOWN_CLUSTER":
+	case s.cluster != "":
+		s.similar = findSimilar(r.listClustersQuickly(cmd), s.cluster)
+	default:
+		s.similar = findSimilar(r.listPairsQuickly(cmd), cmp.Or(no.Metadata["pair"], s.pair))
+		s.misnamed = slices.ContainsFunc(r.listClustersQuickly(cmd),
+			func(c view.Cluster) bool { return c.GetName() == s.pair })
+	}
+	return s
 }
 
 // apiClient returns the client for the witness, and creates it on first use.

@@ -16,7 +16,7 @@ func (r *runner) statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "show the witness nodes and their quorum",
 		Long: `Show the witness nodes, the leader, and how many more nodes can fail before the witness loses quorum. A
-node counts only if it has recently responded to the leader over Raft.
+node counts only if it has recently responded to the leader over Raft. Corosync clusters are counted by state.
 
 The exit code is 4 unless the leader itself reports a quorum; the first node's view is printed in any case.
 With --stale it is 4 only if that node knows no leader.`,
@@ -38,7 +38,14 @@ With --stale it is 4 only if that node knows no leader.`,
 		if err := r.printResponse(a, func(v view.View) string { return v.Status(a, alone) }); err != nil {
 			return err
 		}
-		return statusError(a, q.GetLocal())
+		if err := statusError(a, q.GetLocal()); err != nil || r.settings.Output != outputTable {
+			return err
+		}
+		clusters, err := r.listClusters(ctx, q.GetLocal())
+		if err != nil { // the exit code is only about the witness's quorum
+			r.progress.printNote("cannot list the corosync clusters: " + err.Error())
+		}
+		return r.write(r.newView().ClusterCounts(clusters))
 	})
 	staleFlag(cmd.Flags(), &q.Local)
 	return cmd
@@ -76,7 +83,7 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 		check = "check witnessd on " + strings.Join(down, " and ") + ", and the network between the nodes"
 	}
 	return check + "; if most nodes have permanently lost their data or changed their addresses, use witnessd " +
-		"recover (docs/guides/recovery.md); " + noLeaderHint
+		"recover (docs/guides/recovery.md); " + subject{}.noLeaderHint()
 }
 
 // findLeaderStatus queries the other nodes, in case the first is cut off from the leader. alone is set if the result

@@ -34,10 +34,14 @@ func callEnroll[Q, A any](
 func (r *runner) tokenCreate() *cobra.Command {
 	q := &witnessv1.CreateTokenRequest{}
 	var valid time.Duration
+	var cluster string
 	cmd := &cobra.Command{
 		Use: "create --host HOST", Short: "create an enrollment token for a host",
 		Long: `Create a single-use enrollment token for a host. It is printed only once. On that host, pass it on
-standard input to "witness-agent setup", or to "witness-agent enroll" if the agent is already configured.`,
+standard input to "witness-agent setup", or to "witness-agent enroll" if the agent is already configured.
+
+--cluster also makes the host a node of a corosync cluster, as "cluster add" does. "witness-agent enroll" then
+sets up the quorum device. The host stays in the cluster if the token expires or is revoked.`,
 		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2`,
 		Args:    exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -45,10 +49,21 @@ standard input to "witness-agent setup", or to "witness-agent enroll" if the age
 		if q.GetHost() == "" {
 			return usage.Errorf("name the host with --host HOST")
 		}
+		if cmd.Flags().Changed("cluster") && cluster == "" {
+			return usage.Errorf("--cluster needs a name")
+		}
 		q.Valid, q.By = durationpb.New(valid), r.globals.by
 		a, err := r.createToken(ctx, q)
 		if err != nil {
 			return err
+		}
+		// The host is added last, because that cannot be undone without removing the cluster.
+		if cluster != "" {
+			if _, err := r.addClusterNode(ctx, cluster, q.GetHost(), nil); err != nil {
+				revoke := &witnessv1.RevokeTokenRequest{Id: a.GetKept().GetId(), By: r.globals.by}
+				_, _ = callEnroll(ctx, r, witnessv1.EnrollServiceClient.RevokeToken, revoke) // harmless: it was never printed
+				return err
+			}
 		}
 		r.progress.printNote(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
 			a.GetKept().GetExpires().AsTime().In(r.zone).Format(time.DateTime)))
@@ -56,6 +71,8 @@ standard input to "witness-agent setup", or to "witness-agent enroll" if the age
 	})
 	cmd.Flags().StringVar(&q.Host, "host", "", "`host` that may use the token, as named in its agent's configuration")
 	cmd.Flags().DurationVar(&valid, "valid", time.Hour, "lifetime of the token, at most 24h")
+	cmd.Flags().StringVar(&cluster, "cluster", "", "add the host to the corosync cluster with this `name`")
+	registerCompletion(cmd, "cluster", r.completeCluster)
 	registerCompletion(cmd, "host", cobra.NoFileCompletions)
 	return cmd
 }

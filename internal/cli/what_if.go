@@ -28,7 +28,9 @@ with that label under "place" in their configuration. If several sites have a ra
   fails over  the mirror or the site standby takes over; AFTER is the write downtime
   stays up    the primary keeps accepting writes
 
-Unaffected pairs are only counted, and long lists are shortened; -o json has all pairs.`,
+A corosync cluster keeps quorum, regains it on its other node, or is without quorum.
+
+Unaffected pairs and clusters are only counted, and long lists are shortened; -o json has all.`,
 		Example: `  witnessctl what-if --lose site=north
   witnessctl what-if --lose host=db7,node=w2 --exit-code || exit 1   # before both are restarted`,
 		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
@@ -44,19 +46,20 @@ Unaffected pairs are only counted, and long lists are shortened; -o json has all
 		if err := r.printResponse(a, func(v view.View) string { return v.WhatIf(a) }); err != nil {
 			return err
 		}
-		if code && slices.ContainsFunc(a.GetPairs(), view.Unserved) {
+		if code && slices.ContainsFunc(slices.Concat(a.GetPairs(), a.GetClusters()), view.Unserved) {
 			return notReadyError{}
 		}
 		return nil
 	})
 	cmd.Flags().StringSliceVar(&q.Lost, "lose", nil,
 		"`selector` of what fails: host=NAME, node=NAME or a location such as site=north; repeatable or comma-separated")
-	cmd.Flags().BoolVar(&code, "exit-code", false, "exit with 3 if a pair would stay down, or if that is unknown")
+	cmd.Flags().BoolVar(&code, "exit-code", false,
+		"exit with 3 if a pair would stay down or a cluster without quorum, or if that is unknown")
 	registerCompletion(cmd, "lose", r.completeLost)
 	return cmd
 }
 
-// completeLost offers the hosts and location labels of all pairs.
+// completeLost offers the hosts and location labels of all pairs, and the hosts of all clusters.
 func (r *runner) completeLost(
 	cmd *cobra.Command, _ []string, prefix string,
 ) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -65,6 +68,9 @@ func (r *runner) completeLost(
 		for _, m := range view.AllMembers(p) {
 			found = append(append(found, "host="+m.GetHost()), m.GetPlace()...)
 		}
+	}
+	for _, c := range r.listClustersQuickly(cmd) {
+		found = append(found, placeSelectors(c.Hosts())...)
 	}
 	slices.Sort(found)
 	others := func(s string) bool { return !strings.HasPrefix(s, prefix) }

@@ -52,7 +52,7 @@ func changeOf(e *witnessv1.Event) (change, bool) {
 	case "CREATED":
 		return change{pair: e.GetPair()}, true
 	case "MODE_CHANGED", "POLICY_CHANGED", "PROCEDURE_STARTED", "MIRROR_REPLACED", "CONFIGURATION_SHARED", "DRILL_STARTED",
-		"REPLICA_SET", "REPLICA_REMOVED":
+		"REPLICA_SET", "REPLICA_REMOVED", "CLUSTER_NODE_ADDED", "CLUSTER_CHANGED", "CLUSTER_FORCED", "CLUSTER_REMOVED":
 		return change{e.GetPair(), e.GetRevision()}, e.GetBy() != ""
 	default:
 		return change{}, false
@@ -67,7 +67,8 @@ func causedBy(audit *witnessv1.Event) change {
 	case "CreatePair":
 		return change{pair: audit.GetPair()}
 	case "Pause", "Resume", "SetPolicy", "Switchover", "ForceFailover", "RemovePair", "ReplaceMirror", "Configure",
-		"Restart", "StartDrill", "SetReplica", "RemoveReplica", "PromoteReplica":
+		"Restart", "StartDrill", "SetReplica", "RemoveReplica", "PromoteReplica",
+		"AddClusterNode", "SetCluster", "ForceCluster", "RemoveCluster":
 		if audit.GetRevision() > audit.GetBasedOn() { // else it has changed nothing
 			return change{audit.GetPair(), audit.GetBasedOn() + 1}
 		}

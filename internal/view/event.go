@@ -83,17 +83,17 @@ func requestSubjects(request string) string {
 	return b.String()
 }
 
-// EventStyle makes a change of primary and a failure stand out.
+// EventStyle makes a change of primary, a move of a vote and a failure stand out.
 func EventStyle(kind string) table.Style {
 	switch kind {
-	case "PROMOTED", "REINSTATED", "ADOPTED":
+	case "PROMOTED", "REINSTATED", "ADOPTED", "CLUSTER_VOTE_MOVED", "CLUSTER_FORCED":
 		return table.Strong
 	case "EXPOSED", "WOULD_FAIL_OVER", "TARGET_AT_RISK", "MODE_CHANGED", "CHANGE_REFUSED", "SITE_DISARMED",
 		"COMMITS_SAVED":
 		return table.Warn
 	case "PROCEDURE_FAILED", drillFailed, "DUPLICATE_HOST", "BREAK_GLASS",
 		"DECISIONS_SUSPENDED", "RESTORED", "HOOK_FAILED", "TARGET_MISSED",
-		"CAMPAIGN_FAILED", "OUTAGE", "PRIMARY_DOWN":
+		"CAMPAIGN_FAILED", "OUTAGE", "PRIMARY_DOWN", "CLUSTER_NO_VOTE":
 		return table.Bad
 	default:
 		return table.Plain

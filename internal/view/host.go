@@ -11,18 +11,19 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Host summarizes one host across its pairs.
+// Host summarizes one host across its pairs and its cluster.
 type Host struct {
 	Name               string
 	Place              []string
 	Primaries, Mirrors int
 	Replicas           int
-	// Silent is set if the agent's report is overdue for at least one pair.
+	// Silent is set if the agent's report is overdue for at least one pair, or for the cluster.
 	Silent bool
 	Heard  bool          // the current leader has received a report
 	Age    time.Duration // of its newest report
 	// Drained describes who drained the host and why. It is empty if the host is not drained.
 	Drained string
+	Cluster string // of which the host is a node; empty: none
 
 	duplicate string // see duplicateNote
 }
@@ -45,8 +46,23 @@ func (h *Host) Add(p *witnessv1.Pair) {
 	}
 	state := findHost(p, h.Name)
 	h.duplicate = cmp.Or(h.duplicate, duplicateNote(state))
-	h.Silent = h.Silent || !state.GetFresh()
-	if age := state.GetAge().AsDuration(); state.GetHeard() && (!h.Heard || age < h.Age) {
+	h.addReport(state.GetHeard(), state.GetFresh(), state.GetAge().AsDuration())
+}
+
+// AddCluster includes the host's cluster in the summary.
+func (h *Host) AddCluster(c Cluster) {
+	n := c.FindNode(h.Name)
+	if h.Cluster = c.GetName(); len(h.Place) == 0 {
+		h.Place = n.GetReport().GetPlace()
+	}
+	if !c.Stale {
+		h.addReport(n.GetReport() != nil, n.GetReporting(), n.GetAge().AsDuration())
+	}
+}
+
+func (h *Host) addReport(heard, fresh bool, age time.Duration) {
+	h.Silent = h.Silent || !fresh
+	if heard && (!h.Heard || age < h.Age) {
 		h.Heard, h.Age = true, age
 	}
 }
@@ -82,8 +98,8 @@ func UnreachableHosts(hosts []*Host) string {
 	return joinLimited(names, maxListed)
 }
 
-// HostsOf returns the hosts of pairs, and the drained or unpaired hosts in more, sorted by name.
-func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse) []*Host {
+// HostsOf returns the hosts of pairs and clusters, and the drained or unpaired hosts in more, sorted by name.
+func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse, clusters ...Cluster) []*Host {
 	all := map[string]*Host{}
 	of := func(name string) *Host {
 		if all[name] == nil {
@@ -96,6 +112,11 @@ func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse) []*
 		of(p.GetMirror()).Add(p)
 		for _, replica := range p.GetReplicas() {
 			of(ReplicaHost(replica)).Add(p)
+		}
+	}
+	for _, c := range clusters {
+		for _, host := range c.Hosts() {
+			of(host).AddCluster(c)
 		}
 	}
 	for _, d := range more.GetDrained() {
@@ -119,7 +140,7 @@ func (h *Host) Note() table.Cell {
 	switch {
 	case h.Silent || h.duplicate != "":
 		c.Style = table.Bad
-	case h.Drained == "" && h.Primaries+h.Mirrors+h.Replicas == 0:
+	case h.Drained == "" && h.Cluster == "" && h.Primaries+h.Mirrors+h.Replicas == 0:
 		return table.Cell{Text: "in no pair"}
 	}
 	return c
@@ -138,8 +159,14 @@ func (v View) HostList(hosts []*Host) string {
 		t.Rows = append(t.Rows, []table.Cell{{Text: h.Name}, {Text: fmt.Sprint(h.Primaries)}, {Text: fmt.Sprint(h.Mirrors)},
 			{Text: strings.Join(h.Place, " ")}, h.Note()})
 	}
+	const column = 3
+	if slices.ContainsFunc(hosts, func(h *Host) bool { return h.Cluster != "" }) {
+		t.Columns = slices.Insert(t.Columns, column, table.Column{Title: "CLUSTER", Min: 8, Good: maxNameWidth})
+		for i, h := range hosts {
+			t.Rows[i] = slices.Insert(t.Rows[i], column, table.Cell{Text: h.Cluster})
+		}
+	}
 	if slices.ContainsFunc(hosts, func(h *Host) bool { return h.Replicas > 0 }) {
-		const column = 3
 		t.Columns = slices.Insert(t.Columns, column, table.Column{Title: "REPLICAS", Right: true})
 		for i, h := range hosts {
 			t.Rows[i] = slices.Insert(t.Rows[i], column, table.Cell{Text: fmt.Sprint(h.Replicas)})

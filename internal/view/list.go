@@ -62,7 +62,7 @@ func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 		s := StateOf(p)
 		s.Note = table.Cut(s.Note, noteWidth)
 		t.Rows = append(t.Rows, []table.Cell{
-			{Text: attentionMark(p, s), Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
+			{Text: attentionMark(p.GetAsOf(), s), Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
 			v.hostCell(p, p.GetPrimary()), v.hostCell(p, p.GetMirror()),
 			{Text: strconv.FormatUint(p.GetEpoch(), 10)}, {Text: leaseRequirement(p.GetRight())},
 			{Text: Mode(p.GetMode())}, {Text: Lag(p)}, {Text: oldestReportAge(p)}, {Text: s.Note},
@@ -103,9 +103,9 @@ func Rank(p *witnessv1.Pair) int {
 }
 
 // attentionMark returns "!" for a problem and "?" for stale data.
-func attentionMark(p *witnessv1.Pair, s State) string {
+func attentionMark(asOf *witnessv1.AsOf, s State) string {
 	switch {
-	case p.GetAsOf().GetStale():
+	case asOf.GetStale():
 		return "?"
 	case s.Level <= Problem:
 		return "!"
@@ -142,11 +142,18 @@ func (v View) countByState(pairs []*witnessv1.Pair) string {
 	if len(pairs) == 0 {
 		return cmp.Or(v.NoPairs, "no pairs; create one with: witnessctl pair create")
 	}
+	states := make([]State, len(pairs))
+	for i, p := range pairs {
+		states[i] = StateOf(p)
+	}
+	return countPairs(len(pairs)) + ": " + countStates(states)
+}
+
+func countStates(states []State) string {
 	count := map[string]int{}
 	level := map[string]Level{}
 	var words []string
-	for _, p := range pairs {
-		s := StateOf(p)
+	for _, s := range states {
 		if count[s.Word] == 0 {
 			words = append(words, s.Word)
 			level[s.Word] = s.Level
@@ -160,7 +167,7 @@ func (v View) countByState(pairs []*witnessv1.Pair) string {
 	for i, w := range words {
 		words[i] = fmt.Sprintf("%d %s", count[w], w)
 	}
-	return countPairs(len(pairs)) + ": " + strings.Join(words, ", ")
+	return strings.Join(words, ", ")
 }
 
 func countPairs(pairs int) string {

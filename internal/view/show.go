@@ -40,7 +40,7 @@ func (v View) Show(p *witnessv1.Pair) string {
 }
 
 // renderTitle renders a pair's name and state.
-func (v View) renderTitle(p *witnessv1.Pair, s State) string {
+func (v View) renderTitle(p interface{ GetName() string }, s State) string {
 	return v.Screen.Paint(table.Clean(p.GetName()), table.Strong) + "  " + v.Screen.Paint(s.Word, s.Style())
 }
 

@@ -43,9 +43,11 @@ func (m Remark) Style() table.Style {
 }
 
 // Remarks formats the warnings of the reachable hosts, most severe first.
-func Remarks(p *witnessv1.Pair) []Remark {
+func Remarks(p *witnessv1.Pair) []Remark { return formatWarnings(currentWarnings(AllHosts(p))) }
+
+func formatWarnings(warnings []*witnessv1.Warning) []Remark {
 	var list []Remark
-	for _, w := range currentWarnings(AllHosts(p)) {
+	for _, w := range warnings {
 		what := w.GetText()
 		if w.GetRemedy() != "" {
 			what += "; " + w.GetRemedy()
@@ -73,6 +75,12 @@ func currentWarnings(hosts []*witnessv1.HostState) []*witnessv1.Warning {
 			list = append(list, HostWarnings(h)...)
 		}
 	}
+	return sortBySeverity(list)
+}
+
+// sortBySeverity returns a copy of list, most severe first.
+func sortBySeverity(list []*witnessv1.Warning) []*witnessv1.Warning {
+	list = slices.Clone(list)
 	slices.SortStableFunc(list, func(a, b *witnessv1.Warning) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
 	return list
 }
@@ -135,12 +143,13 @@ func (v View) Remedies(p *witnessv1.Pair) string {
 }
 
 func (v View) renderWarnings(p *witnessv1.Pair, wanted func(Remark) bool) string {
+	return v.renderRemarks(slices.DeleteFunc(Remarks(p), func(m Remark) bool { return !wanted(m) }))
+}
+
+func (v View) renderRemarks(remarks []Remark) string {
 	var b strings.Builder
-	for _, m := range Remarks(p) {
-		if !wanted(m) {
-			continue
-		}
-		text := m.Label() + " from " + m.Host + " (" + m.Code + "): " + m.What
+	for _, m := range remarks {
+		text := m.Label() + " from " + cmp.Or(m.Host, "the witness") + " (" + m.Code + "): " + m.What
 		if m.Do != "" {
 			text += ":"
 		}

@@ -12,18 +12,38 @@ import (
 // maxListed limits lists of pairs or hosts.
 const maxListed = 20
 
-// Unserved reports whether a pair would be down, or its outcome is unknown.
+// Unserved reports whether a pair or cluster would be down, or its outcome is unknown.
 func Unserved(p *witnessv1.Prediction) bool { return p.GetFate() < witnessv1.Fate_FATE_MOVES }
 
-// WhatIf shows the prediction for each pair, worst first. Unaffected pairs are only counted.
+// WhatIf shows the prediction for each pair and cluster, worst first. Unaffected ones are only counted.
 func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
+	var parts []string
+	if list := m.GetPairs(); len(list) > 0 {
+		parts = append(parts, v.renderPredictions(list, predictionTerms{"PAIR", "PRIMARY", countPairs, fateText}))
+	}
+	if list := m.GetClusters(); len(list) > 0 {
+		parts = append(parts, v.renderPredictions(list, predictionTerms{"CLUSTER", "NODE", countClusters, clusterFateText}))
+	}
+	return v.renderHeader(m.GetAsOf()) + "\n" + v.renderLost(m) +
+		cmp.Or(strings.Join(parts, "\n"), v.countByState(nil)+"\n")
+}
+
+// predictionTerms are the words in which the predictions for pairs and for clusters differ.
+type predictionTerms struct {
+	nameTitle, hostTitle string
+	count                func(int) string
+	fate                 func(witnessv1.Fate, int) string
+}
+
+func (v View) renderPredictions(list []*witnessv1.Prediction, terms predictionTerms) (text string) {
 	t := table.Table{Columns: []table.Column{
-		{}, {Title: "PAIR", Min: 12, Good: maxNameWidth}, {Title: "OUTCOME"}, {Title: "PRIMARY", Min: 8, Good: maxNameWidth},
+		{}, {Title: terms.nameTitle, Min: 12, Good: maxNameWidth}, {Title: "OUTCOME"},
+		{Title: terms.hostTitle, Min: 8, Good: maxNameWidth},
 		{Title: "AFTER", Right: true}, {Title: "WHY", Min: 16, Good: 30},
 	}}
 	count, shown := map[witnessv1.Fate]int{}, map[witnessv1.Fate]int{}
 	var fates []witnessv1.Fate
-	for _, p := range m.GetPairs() {
+	for _, p := range list {
 		fate := p.GetFate()
 		if count[fate]++; count[fate] == 1 {
 			fates = append(fates, fate)
@@ -32,36 +52,42 @@ func (v View) WhatIf(m *witnessv1.ListPredictionsResponse) string {
 			continue
 		}
 		if shown[fate]++; shown[fate] <= maxListed {
-			t.Rows = append(t.Rows, v.predictionRow(p))
+			t.Rows = append(t.Rows, predictionRow(p, terms.fate(fate, 1)))
 		}
 	}
-	text := v.renderHeader(m.GetAsOf()) + "\n" + v.renderLost(m)
 	if len(t.Rows) > 0 {
-		text += t.Beside(v.Screen).Render(v.Screen)
-	}
-	if len(fates) == 0 {
-		return text + v.countByState(nil) + "\n"
+		text = t.Beside(v.Screen).Render(v.Screen)
 	}
 	words := make([]string, len(fates))
 	for i, fate := range fates {
-		words[i] = fmt.Sprintf("%d %s", count[fate], fateText(fate, count[fate]))
+		words[i] = fmt.Sprintf("%d %s", count[fate], terms.fate(fate, count[fate]))
 		if more := shown[fate] - maxListed; more > 0 {
 			words[i] += fmt.Sprintf(" (%d of them not shown)", more)
 		}
 	}
-	return text + v.renderParagraph(countPairs(len(m.GetPairs()))+": "+strings.Join(words, ", "), "", table.Plain)
+	return text + v.renderParagraph(terms.count(len(list))+": "+strings.Join(words, ", "), "", table.Plain)
 }
 
-func (v View) predictionRow(p *witnessv1.Prediction) []table.Cell {
-	mark, style, after := "", table.Good, ""
+func predictionStyle(p *witnessv1.Prediction) table.Style {
+	switch {
+	case Unserved(p):
+		return table.Bad
+	case p.GetOutage() != nil:
+		return table.Warn
+	}
+	return table.Good
+}
+
+func predictionRow(p *witnessv1.Prediction, outcome string) []table.Cell {
+	mark, style, after := "", predictionStyle(p), ""
 	if p.GetOutage() != nil {
-		after, style = Duration(p.GetOutage().AsDuration()), table.Warn
+		after = Duration(p.GetOutage().AsDuration())
 	}
 	if Unserved(p) {
-		mark, style = "!", table.Bad
+		mark = "!"
 	}
 	return []table.Cell{
-		{Text: mark, Style: style}, {Text: p.GetPair()}, {Text: fateText(p.GetFate(), 1), Style: style},
+		{Text: mark, Style: style}, {Text: p.GetPair()}, {Text: outcome, Style: style},
 		{Text: cmp.Or(p.GetHost(), "-")}, {Text: cmp.Or(after, "-")}, {Text: table.Clean(p.GetDetail())},
 	}
 }
@@ -83,6 +109,24 @@ func fateText(f witnessv1.Fate, pairs int) string {
 		return "stay" + s + " up"
 	default:
 		return enumWord(f.String(), "FATE_")
+	}
+}
+
+// clusterFateText is fateText for the quorum of clusters.
+func clusterFateText(f witnessv1.Fate, clusters int) string {
+	s := "s"
+	if clusters > 1 {
+		s = ""
+	}
+	switch f {
+	case witnessv1.Fate_FATE_DOWN:
+		return "without quorum"
+	case witnessv1.Fate_FATE_MOVES:
+		return "regain" + s + " quorum"
+	case witnessv1.Fate_FATE_SERVES:
+		return "keep" + s + " quorum"
+	default:
+		return fateText(f, clusters)
 	}
 }
 

@@ -3,6 +3,7 @@ package fleet
 import (
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"syscall"
 
@@ -87,3 +88,13 @@ func (n *Node) Thaw() { n.process.signal(syscall.SIGCONT) }
 
 // Logs returns the end of a node's log.
 func (n *Node) Logs(lines int) string { return tailFile(filepath.Join(n.dir, "log"), lines) }
+
+// Restore replaces the data of a node that is not running with a backup. The node becomes the witness's only member.
+func (n *Node) Restore(snapshot string) error {
+	if err := os.RemoveAll(filepath.Join(n.dir, "data")); err != nil {
+		return err
+	}
+	return n.space.runInside(func() error {
+		return run(filepath.Join(n.fleet.bin, "witnessd"), "restore", "--config", n.config, "--snapshot", snapshot)
+	})
+}

@@ -105,7 +105,6 @@ func (l *lab) writeAgentConfig(h *host.Host) {
 	l.check(err)
 	l.writeFile(h, host.AgentConfig, tls+fmt.Sprintf(`host: %s
 witness: {endpoints: [%s]}
-link: {advertise: "%s:7412"}
 cluster: {}
-`, h.Name, strings.Join(l.fleet.Endpoints(), ", "), h.Address()))
+`, h.Name, strings.Join(l.fleet.Endpoints(), ", ")))
 }

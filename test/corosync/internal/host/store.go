@@ -77,12 +77,8 @@ func (s *descriptorStore) removeIf(matches func(*os.File) bool) {
 
 func (s *descriptorStore) clear() { s.removeIf(func(*os.File) bool { return true }) }
 
-// list returns the files for a new process. Like systemd, it drops those that report POLLHUP or POLLERR.
+// list returns the files for a new process. Closed connections stay, as the agent requests with FDPOLL=0.
 func (s *descriptorStore) list() (names []string, files []*os.File) {
-	s.removeIf(func(f *os.File) bool {
-		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(f.Fd())}}, 0)
-		return n > 0
-	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.files {

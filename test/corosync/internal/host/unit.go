@@ -77,7 +77,7 @@ func (u *unit) startLocked() error {
 		return err
 	}
 	cmd := exec.Command("sh", "-c", "LISTEN_PID=$$ exec "+u.command)
-	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), "NOTIFY_SOCKET="+path)
+	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, append(os.Environ(), "NOTIFY_SOCKET="+path, "FDSTORE=8")
 	if names, files := u.store.list(); len(files) > 0 {
 		cmd.ExtraFiles = files
 		cmd.Env = append(cmd.Env, fmt.Sprint("LISTEN_FDS=", len(files)), "LISTEN_FDNAMES="+strings.Join(names, ":"))

@@ -20,7 +20,7 @@ type Report struct {
 // Watch is what one leader knows about a cluster. A copy is a snapshot.
 //
 // The leader calls [Watch.Decide] after every other call and at [Decision.Due], and [Watch.Answer] only once its
-// leadership is confirmed (rule R2).
+// leadership is confirmed (rule R2). It is safe to delay Decide and go on answering.
 type Watch struct {
 	term  pair.Term
 	since pair.Instant

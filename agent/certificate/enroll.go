@@ -121,6 +121,12 @@ func installCertificate(
 	return k.Self(), c.CheckCertificateHost(k)
 }
 
+// TrustsIssuer reports whether this host's CA file contains the CA that the token names.
+func TrustsIssuer(c config.Config, t identity.Token) bool {
+	raw, err := textfile.ReadRaw(c.TLS.CA)
+	return err == nil && containsCA(raw, t)
+}
+
 // containsCA reports whether a PEM bundle contains the CA that the token names.
 func containsCA(authorities []byte, t identity.Token) bool {
 	for block, rest := pem.Decode(authorities); block != nil; block, rest = pem.Decode(rest) {

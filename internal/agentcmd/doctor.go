@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/doctor"
+	"github.com/witnessd/witnessd/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
@@ -33,7 +34,8 @@ func doctorCommand() *cobra.Command {
 (tested for a second on a spare port), gates, the watchdog, and its connections to the witness nodes and
 partners. Also check that each PostgreSQL, MariaDB and SQL Server instance meets a pair's requirements, here
 and on the partner (from --partner or the epoch file). The checks change nothing that an agent or a database
-uses. You can run them beside a running agent, as the same user.
+uses. You can run them beside a running agent, as the same user. On a cluster node, doctor also checks
+corosync, SBD and the vote.
 
 With --fix, doctor first applies safe fixes and prints each change:
   - PostgreSQL: the replication role, its privileges and password file, rules at the end of pg_hba.conf,
@@ -98,7 +100,7 @@ func (f doctorFlags) runChecks(ctx context.Context, w io.Writer, c config.Config
 	if err != nil {
 		return cmdio.UsageError(err)
 	}
-	found := doctor.Examine(ctx, c, options)
+	found := append(doctor.Examine(ctx, c, options), cluster.Examine(ctx, c)...)
 	show := cmdio.PrintFindings
 	if f.output == "json" {
 		show = printJSON

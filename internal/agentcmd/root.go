@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent"
+	"github.com/witnessd/witnessd/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/agentcmd/setup"
 	"github.com/witnessd/witnessd/internal/version"
@@ -53,7 +54,8 @@ func Command() *cobra.Command {
 		Use:   "witness-agent",
 		Short: "manage this host's databases for automatic failover",
 		Long: `witness-agent runs on every database host. It renews write leases with the witness, sets up replication,
-promotes or stops the database, and cuts clients off (fences) when a write lease expires.
+promotes or stops the database, and cuts clients off (fences) when a write lease expires. On a node of a
+corosync cluster, it relays the witness's vote to corosync-qdevice.
 
 Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configuration or other wrong usage,
 70 the agent's own disk failed and its databases were fenced.`,
@@ -65,7 +67,7 @@ Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configur
 	cmd.AddCommand(runCommand(), enrollCommand(), doctorCommand(), fenceCommand(), freeCommand(), configCommand(),
 		breakGlassCommand(), conformanceCommand(), versionCommand())
 	cmd.AddCommand(serviceCommands()...)
-	cmd.AddCommand(setup.Command(defaultConfig, startAgent))
+	cmd.AddCommand(setup.Command(defaultConfig, startAgent), cluster.Command(defaultConfig))
 	// Give cobra's own commands summaries in the same style.
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultCompletionCmd()

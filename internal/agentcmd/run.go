@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/version"
@@ -63,6 +64,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 	if err != nil {
 		return err
 	}
+	defer cluster.ResumeInBackground(ctx, c, log)()
 	return runUntilStopped(ctx, a)
 }
 

@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/corosync"
+)
+
+// leave returns the node to the quorum settings that it had before the join. It does not need the witness.
+func (n *node) leave(ctx context.Context, dryRun bool) error {
+	if !dryRun {
+		lock, err := n.lock(ctx)
+		if err != nil {
+			return err
+		}
+		defer lock.Close()
+	}
+	c, next, err := n.planLeave()
+	if err != nil {
+		return err
+	}
+	// The file does not tell everything: a leave may have been interrupted, or the partner has edited a shared file.
+	s, _ := n.askAgent(ctx)
+	if !c.usesAgent && !isConnected(s.report) && (n.hasState(joinFile) || !n.hasState(formerFile)) {
+		n.print("this node does not use the witness's vote")
+		if dryRun {
+			return nil
+		}
+		return n.removeState(joinFile, leaveFile, formerFile)
+	}
+	status, err := n.readQuorum(ctx)
+	if err == nil {
+		err = checkRing(c, status)
+	}
+	if err != nil {
+		return fmt.Errorf("this node cannot leave, and nothing was changed: %w", err)
+	}
+	if dryRun {
+		n.printDryRun(c, next)
+		return nil
+	}
+	if err := n.switchFromAgent(ctx, c, next); err != nil {
+		return fmt.Errorf("%w\nFix the cause, then repeat this command", err)
+	}
+	n.print("next: run this command on the other node at once, if you have not yet; then witnessctl cluster remove")
+	return nil
+}
+
+func (n *node) planLeave() (c conf, next corosync.File, err error) {
+	if c, err = n.loadConf(); err != nil || !c.usesAgent {
+		return c, c.file, err
+	}
+	var former corosync.File
+	if n.hasState(formerFile) {
+		if former, err = corosync.Load(n.statePath(formerFile)); err != nil {
+			return c, next, err
+		}
+	}
+	next, err = c.file.RestoreDevice(former)
+	return c, next, err
+}
+
+func (n *node) switchFromAgent(ctx context.Context, c conf, next corosync.File) error {
+	restored, err := next.Settings()
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(n.removeState(joinFile), n.saveFormer(c)); err != nil {
+		return err
+	}
+	if err := n.controlUnit(ctx, qdeviceUnit, "disable", "stop"); err != nil {
+		return err
+	}
+	if err := n.installConf(ctx, c, next); err != nil {
+		return err
+	}
+	if restored.Device != nil {
+		return n.requestFormerDevice(ctx)
+	}
+	twoNode := next.Get("quorum.two_node") == "1"
+	if err := waitUntil(ctx, stepTimeout, func() error { return n.checkNoDevice(ctx, twoNode) }); err != nil {
+		return err
+	}
+	if twoNode {
+		n.print("left: this node is quorate, and uses two_node again")
+	} else {
+		n.print("left: this node is quorate, and has no quorum device")
+	}
+	return n.removeState(formerFile)
+}
+
+func (n *node) checkNoDevice(ctx context.Context, twoNode bool) error {
+	status, err := n.readQuorum(ctx)
+	if err == nil && (!status.Has("Quorate") || status.HasDeviceVote() || status.Has("2Node") != twoNode) {
+		return fmt.Errorf("corosync has not applied the file (flags %v); see journalctl -u corosync", status.Flags)
+	}
+	return err
+}
+
+// requestFormerDevice delays the start of the former device while the partner uses the witness. In a split, two
+// servers would each give one node a vote.
+func (n *node) requestFormerDevice(ctx context.Context) error {
+	if s, _ := n.askWitness(ctx); s.answer.GetPartnerReport() == nil {
+		n.print("warning: the witness has no report from the other node. If that still uses the witness, a split can " +
+			"leave both nodes quorate")
+		return n.startFormerDevice(ctx)
+	}
+	if err := n.saveState(leaveFile, ""); err != nil {
+		return err
+	}
+	if err := n.finishLeave(ctx, partnerTimeout); !errors.Is(err, errPartnerPending) {
+		return err
+	}
+	n.print("corosync-qdevice: stopped; the agent starts it with the former server when the other node has left")
+	return nil
+}
+
+// finishLeave starts the former device, if the partner leaves within the given time.
+func (n *node) finishLeave(ctx context.Context, wait time.Duration) error {
+	err := waitUntil(ctx, wait, func() error {
+		s, err := n.askAgent(ctx)
+		if err != nil {
+			return err
+		}
+		removed, partner := s.answer == nil, s.answer.GetPartnerReport()
+		if s.witnessAnswers && (removed || partner != nil && !isConnected(partner)) {
+			return nil
+		}
+		return errPartnerPending
+	})
+	if err != nil {
+		return err
+	}
+	return n.startFormerDevice(ctx)
+}
+
+func (n *node) startFormerDevice(ctx context.Context) error {
+	if err := n.controlUnit(ctx, qdeviceUnit, "enable", "start"); err != nil {
+		return err
+	}
+	if err := waitUntil(ctx, stepTimeout, func() error { return n.checkDeviceVote(ctx) }); err != nil {
+		return err
+	}
+	n.print("left: this node counts the vote of its former quorum device")
+	return n.removeState(leaveFile, formerFile)
+}

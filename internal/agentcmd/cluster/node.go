@@ -1,0 +1,164 @@
+// Package cluster switches a corosync node to the witness as its quorum device, and back.
+//
+// Every switch happens while both nodes are in one ring, where they are quorate without any device. The node whose
+// command runs first cannot finish before the other's has run, so it leaves a request in the state directory and its
+// agent finishes the job. Every step can be repeated, so the same request also covers an interrupted command.
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/corosync"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// Files in the state directory.
+const (
+	joinFile   = "cluster-join"        // an unfinished join; the agent reports its content to the partner
+	leaveFile  = "cluster-leave"       // an unfinished leave
+	formerFile = "cluster-former.conf" // corosync.conf before the join; it exists until the node has left
+	lockFile   = "cluster-switch.lock"
+)
+
+const (
+	agentUnit   = "witness-agent"
+	qdeviceUnit = "corosync-qdevice"
+)
+
+const (
+	stepTimeout  = 45 * time.Second // for one command, or one wait for an effect
+	pollInterval = 200 * time.Millisecond
+)
+
+// node is the cluster node on this host.
+type node struct {
+	config config.Config // with a cluster section
+	print  func(format string, args ...any)
+
+	// Tests replace the rest.
+	etc        string
+	run        func(ctx context.Context, command ...string) (string, error)
+	findBinary func(name string) (string, error)
+	askAgent   func(context.Context) (agentStatus, error)
+}
+
+func newNode(c config.Config, report func(line string)) *node {
+	return &node{
+		config: c, print: func(format string, args ...any) { report(fmt.Sprintf(format, args...)) },
+		etc: "/etc", run: runCommand, findBinary: findBinary,
+		askAgent: func(ctx context.Context) (agentStatus, error) { return fetchAgentStatus(ctx, c.HTTP.Listen) },
+	}
+}
+
+// findBinary also searches /usr/sbin, which is not in the PATH after a plain su.
+func findBinary(name string) (string, error) {
+	for _, candidate := range []string{name, "/usr/sbin/" + name} {
+		if path, err := exec.LookPath(candidate); err == nil {
+			return path, nil
+		}
+	}
+	return "", fmt.Errorf("%s is not installed", name)
+}
+
+// runCommand returns a command's output, also if the command fails.
+func runCommand(ctx context.Context, command ...string) (string, error) {
+	path, err := findBinary(command[0])
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, path, command[1:]...)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%s: %w: %s", strings.Join(command, " "), err, engine.OneLine(string(out)))
+	}
+	return string(out), err
+}
+
+// controlUnit applies each verb of systemctl to a unit.
+func (n *node) controlUnit(ctx context.Context, unit string, verbs ...string) error {
+	for _, verb := range verbs {
+		if _, err := n.run(ctx, "systemctl", verb, unit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *node) readQuorum(ctx context.Context) (corosync.Status, error) {
+	out, failure := n.run(ctx, "corosync-quorumtool", "-s") // also fails on a node that merely lacks quorum
+	status, err := corosync.ParseStatus(out)
+	if err != nil && failure != nil {
+		return status, fmt.Errorf("corosync does not answer (%w); start it, and run this command as root", failure)
+	}
+	return status, err
+}
+
+// listenAddress returns where the agent serves corosync-qdevice. The configuration has validated it.
+func (n *node) listenAddress() netip.AddrPort {
+	return netip.MustParseAddrPort(n.config.Cluster.Listen)
+}
+
+func (n *node) statePath(name string) string { return filepath.Join(n.config.StateDir, name) }
+
+func (n *node) saveState(name, content string) error {
+	return safefile.Replace(n.statePath(name), []byte(content), true)
+}
+
+func (n *node) removeState(names ...string) error {
+	for _, name := range names {
+		if err := safefile.Remove(n.statePath(name)); err != nil {
+			return err
+		}
+	}
+	return safefile.SyncDir(n.config.StateDir)
+}
+
+func (n *node) hasState(name string) bool { return exists(n.statePath(name)) }
+
+// exists is also true if the file is inaccessible, so that the attempt to use it reports why.
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// lock excludes other commands, and the agent's own attempts, until the file is closed.
+func (n *node) lock(ctx context.Context) (held *os.File, err error) {
+	if err := os.MkdirAll(n.config.StateDir, 0o700); err != nil {
+		return nil, err
+	}
+	err = waitUntil(ctx, 2*stepTimeout, func() (err error) {
+		held, err = safefile.Lock(n.statePath(lockFile))
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cannot lock %s: wait for the other join or leave on this node", n.statePath(lockFile))
+	}
+	return held, nil
+}
+
+// waitUntil polls check until it succeeds. After the timeout it returns the last error.
+func waitUntil(ctx context.Context, timeout time.Duration, check func() error) error {
+	for start := clock.Now(); ; {
+		if err := check(); err == nil || clock.Since(start) >= timeout {
+			return err
+		}
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+}

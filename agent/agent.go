@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
+	"github.com/witnessd/witnessd/agent/internal/quorum"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/state"
@@ -83,6 +84,9 @@ type Agent struct {
 	failed     chan error    // receives the error of an essential background task
 	background sync.WaitGroup
 
+	cluster        atomic.Pointer[quorum.Server] // nil unless the host is a cluster node
+	clusterChanged chan struct{}                 // its report has changed
+
 	// Owned by the loop.
 	shutdownBy hold.Instant // deadline of the host's shutdown; 0 if none has begun
 
@@ -102,7 +106,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 		config: c, opts: opts, clock: opts.Clock, log: opts.Logger, store: state.In(c.StateDir, c.RunDir),
 		start: rand.Text(), place: c.Place.Texts(), events: make(chan event, 1024),
 		stopped: make(chan struct{}), failed: make(chan error, 1), peers: map[string]*partnerRequests{},
-		reg: prometheus.NewRegistry(),
+		reg: prometheus.NewRegistry(), clusterChanged: make(chan struct{}, 1),
 	}
 	if a.clock == nil {
 		a.clock = clock.Boot[hold.Instant]
@@ -164,6 +168,11 @@ func (a *Agent) Run(ctx context.Context) error {
 		return err
 	}
 	defer lock.Close()
+	// First to start and last to stop, because corosync-qdevice waits for only one echo interval.
+	if err := a.openCluster(ctx); err != nil {
+		return err
+	}
+	defer a.closeCluster(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer a.background.Wait()
 	defer cancel()
@@ -187,9 +196,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err := a.openGates(ctx); err != nil {
 		return err
 	}
-	listener, err := a.opts.Listen(a.config.Link.Listen)
-	if err != nil {
-		return fmt.Errorf("listen for partners on %s: %w", a.config.Link.Listen, err)
+	var listener net.Listener
+	if !a.config.ClusterOnly() {
+		if listener, err = a.opts.Listen(a.config.Link.Listen); err != nil {
+			return fmt.Errorf("listen for partners on %s: %w", a.config.Link.Listen, err)
+		}
 	}
 	a.startSessions(ctx, listener)
 	if err := a.serveHTTP(ctx); err != nil {
@@ -272,9 +283,10 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		Host: a.config.Host, AgentID: a.id, Start: a.start, Incarnation: a.incarnation, Version: a.opts.Version,
 		HTTPAddress: a.config.HTTP.Listen, Endpoints: a.config.Witness.Endpoints, Dial: a.opts.Dial,
 		Logger: a.log, Identity: a.cert.Identity, NodesFile: link.KnownNodesFile(a.config.StateDir),
-		OnAnswer: func(answer link.Answer) { a.post(witnessAnswer{answer}) },
-		OnNudge:  func() { a.post(nudge{}) },
-		OnState:  func(s link.SessionState) { a.post(sessionState{s}) },
+		ClusterNode: a.config.Cluster != nil,
+		OnAnswer:    func(answer link.Answer) { a.post(witnessAnswer{answer}) },
+		OnNudge:     func() { a.post(nudge{}) },
+		OnState:     func(s link.SessionState) { a.post(sessionState{s}) },
 	})
 	a.cert.Nodes, a.cert.Dial = a.witness.Endpoints, a.opts.Dial
 	compare := &comparer{host: a.config.Host}
@@ -293,7 +305,9 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
 	a.background.Go(func() { a.exitOnError(ctx, "witness sessions", a.witness.Run(ctx)) })
 	a.background.Go(func() { a.exitOnError(ctx, "partner links", a.partners.Run(ctx)) })
-	a.background.Go(func() { a.exitOnError(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
+	if listener != nil {
+		a.background.Go(func() { a.exitOnError(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
+	}
 	a.background.Go(func() { compare.run(ctx, a.partners) })
 }
 

@@ -27,6 +27,9 @@ func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 	}
 	a.metrics.Answers.Inc()
 	a.metrics.RoundTrip.Observe(a.clock().Sub(sent).Seconds())
+	if server := a.cluster.Load(); server != nil {
+		server.HandleAnswer(answer.Sequence, answer.Cluster)
+	}
 	a.warnIfUnpaired(ctx, answer)
 	for _, pair := range answer.Removed {
 		if err := a.forgetPair(ctx, pair); err != nil {
@@ -127,7 +130,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string) error {
 
 // warnIfUnpaired logs once that the agent is idle because the host is in no pair.
 func (a *Agent) warnIfUnpaired(ctx context.Context, answer link.Answer) {
-	if len(answer.Pairs) > 0 {
+	if len(answer.Pairs) > 0 || a.config.ClusterOnly() {
 		a.heartbeat.warnedUnpaired = false
 		return
 	}

@@ -18,6 +18,10 @@ import (
 // openKernel installs the kernel fence before any database is touched. Ports that the previous agent process left
 // open under a valid lease stay open. Closed ports stay closed, even if this start fails.
 func (a *Agent) openKernel(ctx context.Context) error {
+	if a.config.ClusterOnly() {
+		a.kernelErr = errors.New("the agent manages no database")
+		return nil
+	}
 	if !a.wantsKernel() {
 		a.kernelErr = errors.New("the configuration chose a weaker level (fence.level)")
 		return nil

@@ -82,7 +82,8 @@ func (a *Agent) reportCadence(now hold.Instant) (c reporting.Cadence) {
 			c = c.Merge(policy.Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting || i.state.Urgent(now)))
 		}
 	}
-	return cmp.Or(c, reporting.Unpaired().Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting))
+	c = cmp.Or(c, reporting.Unpaired().Cadence(a.heartbeat.reportInterval, a.heartbeat.keepReporting))
+	return a.addClusterCadence(c)
 }
 
 // sameState reports whether a report has no changes for the witness. Hook results are resent until they are
@@ -149,9 +150,11 @@ func (a *Agent) sendWitness(now hold.Instant, cadence reporting.Cadence) {
 	forgetOld(b.sent, b.sequence)
 	b.reported = a.buildReports(now)
 	a.metrics.Heartbeats.Inc()
-	a.witness.Send(link.Heartbeat{
-		Sequence: b.sequence, TermHeard: b.term, Pairs: b.reported, ReportInterval: announce,
-	}, overdue)
+	h := link.Heartbeat{Sequence: b.sequence, TermHeard: b.term, Pairs: b.reported, ReportInterval: announce}
+	if server := a.cluster.Load(); server != nil {
+		h.Cluster = server.BuildReport(b.sequence)
+	}
+	a.witness.Send(h, overdue)
 }
 
 func forgetOld(sent map[uint64]hold.Instant, newest uint64) {

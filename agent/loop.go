@@ -119,6 +119,8 @@ func (a *Agent) loop(ctx context.Context) error {
 			err = a.tickAll(ctx)
 		case ev := <-a.events:
 			err = a.handleEvent(ctx, ev)
+		case <-a.clusterChanged:
+			a.heartbeat.sendNow = true
 		case err := <-a.failed:
 			// As on any other exit, databases keep running for the next agent process.
 			return err
@@ -135,7 +137,7 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.watchdog.Stop(ctx)
 			return nil
 		}
-		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.status.Load().StatusLine(now) })
+		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.buildStatusLine(now) })
 		timer.Reset(a.sleepTime(now))
 	}
 }

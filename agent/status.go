@@ -90,7 +90,13 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
 	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
-	server := admission.NewHTTPServer(httpapi.Handler(a.clock, a.status.Load, a.reg), a.metrics.CountRejection, a.log)
+	handler := httpapi.Handler(a.clock, a.status.Load, a.reg)
+	if node := a.cluster.Load(); node != nil {
+		cluster := httpapi.Cluster(node.Status)
+		a.reg.MustRegister(cluster)
+		handler = cluster.AddRoutes(handler, a.config.ClusterOnly())
+	}
+	server := admission.NewHTTPServer(handler, a.metrics.CountRejection, a.log)
 	a.background.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			a.exitOnError(ctx, "http", err)

@@ -62,6 +62,9 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 	found := []Finding{checkDir("state directory", c.StateDir), checkDir("run directory", c.RunDir)}
 	found = append(found, checkCertificate(c), checkPermissions(c))
 	found = append(found, h.checkEpochFiles()...)
+	if c.ClusterOnly() { // there is no database to fence
+		return append(found, h.checkPeers(ctx)...)
+	}
 	running := h.store.InUse()
 	found = append(found, checkKernel(ctx, c.Fence))
 	for _, i := range c.Instances {

@@ -19,7 +19,7 @@ import (
 func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 	m := &witnessv1.Heartbeat{
 		Sequence: h.Sequence, TermHeard: h.TermHeard, Pairs: make([]*witnessv1.PairReport, len(h.Pairs)),
-		ReportInterval: wire.EncodeDuration(h.ReportInterval),
+		ReportInterval: wire.EncodeDuration(h.ReportInterval), Cluster: h.Cluster,
 	}
 	for i, p := range h.Pairs {
 		m.Pairs[i] = pairReport(p)
@@ -142,7 +142,7 @@ func encodeRequest(r hold.Request) witnessv1.Request {
 func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	a := Answer{
 		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
-		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(),
+		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(), Cluster: m.GetCluster(),
 	}
 	var problems []decodeProblem
 	for _, p := range m.GetPairs() {

@@ -51,6 +51,9 @@ func (w *Witness) scheduleWithLock(delay time.Duration, f func()) *time.Timer {
 func (w *Witness) startDialerLocked() {
 	w.dialTimer = w.scheduleWithLock(dialInterval, w.dialIfNeededLocked)
 	w.dialOneLocked()
+	if w.options.ClusterNode {
+		w.dialAllLocked() // a restarted agent has only the rest of a lease
+	}
 	w.scheduleWithLock(probeDelay, func() {
 		w.scheduleWithLock(rand.N(probeDelay+probeIntervals*w.reportInterval), w.dialAllLocked)
 	})
@@ -72,9 +75,17 @@ func (w *Witness) deferDialLocked(delay time.Duration) {
 	if clock.Now().Before(w.noDialUntil) {
 		return
 	}
-	delay = jitter(delay + spreadIntervals*w.reportInterval)
+	delay = jitter(delay + spreadIntervals*w.spreadIntervalLocked())
 	w.noDialUntil = clock.Now().Add(delay)
 	w.dialTimer.Reset(delay)
+}
+
+// spreadIntervalLocked returns the report interval by which this host's dials are delayed.
+func (w *Witness) spreadIntervalLocked() time.Duration {
+	if w.options.ClusterNode {
+		return 0
+	}
+	return w.reportInterval
 }
 
 // awaitsHandshakeLocked reports whether a node has accepted a connection and may answer soon.
@@ -88,7 +99,7 @@ func (w *Witness) awaitsHandshakeLocked() bool {
 			}
 		}
 	}
-	return pending > 0 && clock.Now().Sub(latest) < handshakeWait<<(pending-1)
+	return pending > 0 && !w.options.ClusterNode && clock.Now().Sub(latest) < handshakeWait<<(pending-1)
 }
 
 // dialOneLocked resumes one paused session, and returns false if there is none. It picks among those that never
@@ -126,7 +137,7 @@ func (w *Witness) handleFailure(s *session) {
 // dialIfUnansweredLocked dials all nodes unless an answer arrives soon: the two in use may be cut off from the leader.
 // A primary that needs a lease goes before the other hosts.
 func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
-	delay := dialInterval + w.reportInterval
+	delay := dialInterval + w.spreadIntervalLocked()
 	if !needsLease {
 		delay += spreadIntervals * w.reportInterval
 	}

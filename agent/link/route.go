@@ -60,24 +60,24 @@ func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 	return w.preferred
 }
 
-// needsLease reports whether a primary on the host may stop unless the witness answers.
+// needsLease reports whether a primary on the host may stop, or a vote may expire, unless the witness answers.
 func (h *Heartbeat) needsLease() bool {
 	for i := range h.Pairs {
 		if r := &h.Pairs[i]; r.AskLease && !r.Calm {
 			return true
 		}
 	}
-	return false
+	return h.Cluster != nil
 }
 
-// isIdle reports whether the heartbeat announces a long interval, and none of the host's pairs is urgent.
+// isIdle reports whether the heartbeat announces a long interval, and nothing on the host is urgent.
 func (h *Heartbeat) isIdle() bool {
 	for i := range h.Pairs {
 		if r := &h.Pairs[i]; r.isUrgent() {
 			return false
 		}
 	}
-	return h.ReportInterval > 0
+	return h.ReportInterval > 0 && h.Cluster == nil
 }
 
 func (r *PairReport) isUrgent() bool { return r.Known && !r.Calm }

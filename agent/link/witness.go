@@ -38,6 +38,9 @@ type WitnessOptions struct {
 	// NewClient is for the benchmark, which runs thousands of agents in one process. The default is grpc-go's
 	// client.
 	NewClient wire.ClientFunc
+	// ClusterNode marks a host that no partner can grant a lease. It dials without waiting for a slow node or for the
+	// rest of a large fleet.
+	ClusterNode bool
 
 	OnAnswer func(Answer)
 	// OnNudge requests an immediate heartbeat. Several nodes may relay the same nudge. May be nil.
@@ -96,6 +99,8 @@ type Heartbeat struct {
 	Pairs     []PairReport
 	// ReportInterval announces the maximum time until the next heartbeat. 0 means a third of a lease.
 	ReportInterval time.Duration
+	// Cluster is the report of a cluster node, or nil. It is read-only.
+	Cluster *witnessv1.ClusterReport
 }
 
 // PairAnswer is the witness's answer for one pair.
@@ -133,6 +138,8 @@ type Answer struct {
 	// 0.
 	Slower int
 	Rest   bool
+	// Cluster is the answer to a cluster node, or nil. The receiver must validate it.
+	Cluster *witnessv1.ClusterAnswer
 }
 
 // Witness maintains sessions with the witness nodes: normally the leader and one reserve, or all nodes while no

@@ -29,7 +29,10 @@ the agent within one lease, or pause the pair first. SIGHUP is ignored. Certific
 reloaded automatically; a configuration change needs a restart.
 
 When the host shuts down, the agent first switches its primaries over and stops its databases, within 90 s.
-Under systemd it detects a shutdown itself; elsewhere send it SIGUSR1 and wait until it exits.`,
+Under systemd it detects a shutdown itself; elsewhere send it SIGUSR1 and wait until it exits.
+
+A cluster node that is alone needs the agent for its quorum. "systemctl restart" keeps the vote, and
+"systemctl stop" ends it. Without systemd, the agent of such a node stops only on a second signal.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Ignore()
@@ -65,7 +68,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) e
 		return err
 	}
 	defer cluster.ResumeInBackground(ctx, c, log)()
-	return runUntilStopped(ctx, a)
+	return runUntilStopped(ctx, a, log)
 }
 
 // raiseProcsForGates doubles GOMAXPROCS if a gate is configured, unless the administrator has set it. A gate thread

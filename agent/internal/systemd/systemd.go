@@ -1,5 +1,5 @@
-// Package systemd distinguishes a host shutdown from an agent restart, and sets the stop order of the agent's
-// unit.
+// Package systemd distinguishes a host shutdown from an agent restart, sets the stop order of the agent's unit,
+// and keeps files open across a restart.
 //
 // It runs systemctl and systemd-run instead of using D-Bus. They ship with systemd, and as root they work without
 // the bus, which a shutdown may already have stopped.

@@ -1,0 +1,106 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/httpapi"
+	"github.com/witnessd/witnessd/agent/internal/quorum"
+	"github.com/witnessd/witnessd/agent/internal/systemd"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/vote"
+)
+
+// openCluster starts to serve corosync-qdevice, if the host is a cluster node. It must precede openWatchdog and any
+// child process: see systemd.OpenStore.
+func (a *Agent) openCluster(ctx context.Context) error {
+	store, c := systemd.OpenStore(), a.config.Cluster
+	if c == nil {
+		quorum.ClearStore(store)
+		return nil
+	}
+	o := quorum.Options{
+		Listen: c.Listen, CorosyncConf: c.CorosyncConf, JoinFile: filepath.Join(a.config.StateDir, "cluster-join"),
+		Place: a.place, Store: store, Logger: a.log, HostWarnings: a.listHostWarnings,
+		Clock: func() vote.Instant { return vote.Instant(a.clock()) },
+		OnChange: func() {
+			select {
+			case a.clusterChanged <- struct{}{}:
+			default:
+			}
+		},
+	}
+	if a.opts.Clock != nil {
+		o.Alarm = clock.Polling(o.Clock)
+	} else {
+		o.Alarm = clock.NewAlarm[vote.Instant]()
+	}
+	server, err := quorum.Start(ctx, o)
+	a.cluster.Store(server)
+	return err
+}
+
+// listHostWarnings returns what a host otherwise reports with each of its instances.
+func (a *Agent) listHostWarnings() []hold.Warning {
+	if text := a.cert.Warning(); text != "" {
+		return []hold.Warning{{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text}}
+	}
+	return nil
+}
+
+func (a *Agent) closeCluster(ctx context.Context) {
+	server := a.cluster.Load()
+	if server == nil {
+		return
+	}
+	status := server.Status()
+	server.Close()
+	switch {
+	case !status.NeedsAgent:
+	case status.StoreErr == nil:
+		a.log.WarnContext(ctx, "this cluster node is alone: it keeps its quorum only if the agent is being restarted")
+	default:
+		a.log.WarnContext(ctx, "this cluster node is alone: it loses its quorum until the agent runs again")
+	}
+}
+
+// CheckRestart returns an error if even a quick restart of the agent would cost its cluster node the quorum.
+func (a *Agent) CheckRestart() error {
+	server := a.cluster.Load()
+	if server == nil {
+		return nil
+	}
+	if s := server.Status(); s.NeedsAgent && s.StoreErr != nil {
+		return fmt.Errorf("this cluster node is alone and would lose its quorum with the connection of "+
+			"corosync-qdevice: %w", s.StoreErr)
+	}
+	return nil
+}
+
+// addClusterCadence adds the cluster node's needs to those of the databases. Its vote is always a lease, so it ignores
+// the leader's interval and does not back off.
+func (a *Agent) addClusterCadence(databases reporting.Cadence) reporting.Cadence {
+	server := a.cluster.Load()
+	if server == nil {
+		return databases
+	}
+	interval := server.ReportInterval()
+	cluster := reporting.Policy{Heartbeat: interval, Lease: interval}.Cadence(0, true)
+	if a.config.ClusterOnly() {
+		return cluster
+	}
+	return databases.Merge(cluster)
+}
+
+// buildStatusLine summarizes the databases and the cluster node for systemctl status.
+func (a *Agent) buildStatusLine(now hold.Instant) string {
+	line := a.status.Load().StatusLine(now)
+	if server := a.cluster.Load(); server != nil {
+		line = strings.TrimPrefix(line+"; "+httpapi.Cluster(server.Status).StatusLine(), "; ")
+	}
+	return line
+}

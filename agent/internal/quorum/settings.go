@@ -1,0 +1,122 @@
+package quorum
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/corosync"
+	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/vote"
+	"github.com/witnessd/witnessd/internal/vote/votepb"
+)
+
+const (
+	pollInterval = time.Second
+	// firstPollTimeout is how long the start waits for the files, so that the first report has their values.
+	firstPollTimeout = 500 * time.Millisecond
+	maxJoinBytes     = 64
+)
+
+// settings is what the host's files contribute to a report.
+type settings struct {
+	confKnown   bool // corosync.conf was read
+	clusterName string
+	nodes       int
+	nodeID      uint32       // 0: unknown
+	timeout     vote.Timeout // 0: no device
+	joinRequest string
+	warnings    []hold.Warning
+}
+
+// startPolling keeps the settings current. Close does not wait for it, because a file system may hang.
+func (s *Server) startPolling(ctx context.Context) {
+	first, done := context.WithTimeout(ctx, firstPollTimeout)
+	go func() {
+		for {
+			next := readSettings(s.options)
+			s.update(func() { s.setSettingsLocked(next) })
+			done()
+			if clock.Sleep(ctx, pollInterval) != nil {
+				return
+			}
+		}
+	}()
+	<-first.Done()
+}
+
+func (s *Server) setSettingsLocked(next settings) {
+	if reflect.DeepEqual(next, s.settings) {
+		return
+	}
+	for _, w := range next.warnings {
+		if !slices.ContainsFunc(s.settings.warnings, func(old hold.Warning) bool { return old.Code == w.Code }) {
+			s.log.add(slog.LevelWarn, "cluster warning", "code", w.Code, "text", w.Text, "do", w.Remedy)
+		}
+	}
+	s.settings = next
+	s.options.OnChange()
+}
+
+func readSettings(o Options) settings {
+	s := settings{warnings: o.HostWarnings()}
+	if request, err := textfile.Read(o.JoinFile); err == nil {
+		s.joinRequest = limitText(strings.TrimSpace(string(request)), maxJoinBytes)
+	}
+	var conf corosync.Settings
+	file, err := corosync.Load(o.CorosyncConf)
+	if err == nil {
+		conf, err = file.Settings()
+	}
+	if err != nil {
+		s.warnings = append(s.warnings, explainUnreadableConf(err))
+		return s
+	}
+	s.confKnown, s.clusterName = true, limitText(conf.ClusterName, votepb.MaxNameBytes)
+	// After an error the node id is unknown until the client connects.
+	hostname, _ := os.Hostname()
+	addresses, _ := net.InterfaceAddrs()
+	s.nodes, s.nodeID = min(len(conf.Nodes), votepb.MaxNodes), findNodeID(conf.Nodes, hostname, addresses)
+	if conf.Device != nil {
+		s.timeout = vote.Timeout(conf.Device.Timeout)
+		s.warnings = append(s.warnings, checkSyncTimeout(s.timeout, conf.Device.SyncTimeout)...)
+	}
+	return s
+}
+
+// findNodeID returns the id of the only node that has this host's name or one of its addresses, or else 0.
+func findNodeID(nodes []corosync.Node, hostname string, addresses []net.Addr) uint32 {
+	short, _, _ := strings.Cut(hostname, ".")
+	isLocal := func(name string) bool {
+		if ip := net.ParseIP(name); ip != nil {
+			return slices.ContainsFunc(addresses, func(a net.Addr) bool {
+				network, ok := a.(*net.IPNet)
+				return ok && network.IP.Equal(ip)
+			})
+		}
+		name, _, _ = strings.Cut(name, ".")
+		return name != "" && strings.EqualFold(name, short)
+	}
+	var ids []uint32
+	for _, n := range nodes {
+		if isLocal(n.Name) || isLocal(n.Address) {
+			ids = append(ids, n.ID)
+		}
+	}
+	if len(ids) != 1 {
+		return 0
+	}
+	return ids[0]
+}
+
+// limitText makes a text fit for a heartbeat, which invalid UTF-8 would break as a whole.
+func limitText(text string, size int) string {
+	return strings.ToValidUTF8(text[:min(len(text), size)], "?")
+}

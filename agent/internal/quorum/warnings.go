@@ -1,0 +1,104 @@
+package quorum
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/qnet"
+	"github.com/witnessd/witnessd/internal/vote"
+)
+
+var (
+	errClosed       = errors.New("the connection is closed")
+	errNotRoot      = errors.New("only root may connect")
+	errSecondClient = errors.New("another client is connected")
+)
+
+const (
+	// electionTimeout allows for an election of the witness in any Raft profile.
+	electionTimeout = 5 * time.Second
+	// refusalTimeout is how long a refusal is reported, and how often each kind is logged.
+	refusalTimeout = time.Minute
+)
+
+// refusal is why the server last closed a connection.
+type refusal struct {
+	warning    hold.Warning
+	until      vote.Instant
+	quietUntil map[string]vote.Instant // by code: when the next one is logged
+}
+
+func (s *Server) recordRefusalLocked(why error) {
+	if errors.Is(why, errClosed) {
+		return
+	}
+	r, w, now := &s.refusal, explainRefusal(why), s.readClockLocked()
+	s.counts.Refusals++
+	r.warning, r.until = w, now.Add(refusalTimeout)
+	if now >= r.quietUntil[w.Code] {
+		r.quietUntil[w.Code] = r.until
+		s.log.add(slog.LevelWarn, "cluster warning", "code", w.Code, "text", w.Text, "do", w.Remedy)
+		s.options.OnChange()
+	}
+}
+
+func explainRefusal(why error) hold.Warning {
+	const restart = " in corosync.conf, reload it, and restart corosync-qdevice"
+	w := hold.Warning{
+		Code: "qdevice_refused", Severity: hold.SeverityCritical, NotReady: true,
+		Text:   "the agent closed a connection to its quorum device port: " + why.Error(),
+		Remedy: "check the log of corosync-qdevice, and that no other program connects to cluster.listen",
+	}
+	switch {
+	case errors.Is(why, qnet.ErrAlgorithm):
+		w.Code, w.Remedy = "qdevice_algorithm", "set quorum.device.net.algorithm to ffsplit"+restart
+	case errors.Is(why, qnet.ErrTLS):
+		w.Code, w.Remedy = "qdevice_tls", "set quorum.device.net.tls to off"+restart
+	case errors.Is(why, qnet.ErrTimeout):
+		w.Code, w.Remedy = "qdevice_timeout", "set quorum.device.timeout to 3000"+restart
+	case errors.Is(why, errNotRoot):
+		w.Code, w.Remedy = "qdevice_user", "run corosync-qdevice as root"
+	}
+	return w
+}
+
+func explainUnreadableConf(err error) hold.Warning {
+	return hold.Warning{
+		Code: "corosync_conf", Severity: hold.SeverityWarning, NotReady: true,
+		Text:   "the agent cannot check the timeouts in corosync.conf: " + err.Error(),
+		Remedy: "fix the file, or cluster.corosync_conf in the agent's configuration",
+	}
+}
+
+// checkSyncTimeout warns if corosync would stop waiting before a new leader of the witness may move the vote.
+func checkSyncTimeout(timeout vote.Timeout, syncTimeout time.Duration) []hold.Warning {
+	needed := (timeout.Lease() + electionTimeout + timeout.Guard()).Round(time.Millisecond)
+	if syncTimeout >= needed {
+		return nil
+	}
+	return []hold.Warning{{
+		Code: "sync_timeout", Severity: hold.SeverityWarning,
+		Text: fmt.Sprintf("corosync waits only %s for the vote, but a decision can take %s, so a surviving node may "+
+			"lose quorum for a moment and stop its resources", syncTimeout, needed),
+		Remedy: fmt.Sprintf("set quorum.device.sync_timeout to at least %d in corosync.conf", needed.Milliseconds()),
+	}}
+}
+
+func (s *Server) listWarningsLocked(now vote.Instant) []hold.Warning {
+	list := slices.Clone(s.settings.warnings)
+	if !s.state.Voter.Connected && now < s.refusal.until {
+		list = slices.Insert(list, 0, s.refusal.warning)
+	}
+	if s.storeErr != nil {
+		list = append(list, hold.Warning{
+			Code: "no_descriptor_store", Severity: hold.SeverityNotice,
+			Text:   "while this node is alone, a restart of the agent interrupts its quorum: " + s.storeErr.Error(),
+			Remedy: "run the agent with the systemd unit of this release",
+		})
+	}
+	return list
+}

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package systemd
+
+// OpenStore returns a store that keeps nothing.
+func OpenStore() *Store { return &Store{} }
+
+func (*Store) notify(string, ...int) error { return ErrNoStore }

@@ -84,7 +84,7 @@ func (r *runner) clusterExplain() *cobra.Command {
 			return err
 		}
 		err = r.printResponse(a, func(v view.View) string { return v.ClusterExplain(a) })
-		if err == nil && code && !view.ClusterOf(a.GetCluster(), a.GetAsOf().GetStale()).Protected() {
+		if err == nil && code && !view.ClusterWithLosses(a).Protected() {
 			return notReadyError{}
 		}
 		return err

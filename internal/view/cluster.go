@@ -37,6 +37,19 @@ func ClusterOf(m *witnessv1.Cluster, stale bool) Cluster {
 	return Cluster{Cluster: record, Stale: true, Summary: State{"unknown", Attention, "the data is stale"}}
 }
 
+// ClusterWithLosses is [ClusterOf] for a response with predictions. They can refute that a cluster is ready, as when
+// one of its hosts also runs a node that the witness cannot lose.
+func ClusterWithLosses(a *witnessv1.GetClusterResponse) Cluster {
+	c := ClusterOf(a.GetCluster(), a.GetAsOf().GetStale())
+	for _, l := range a.GetLosses() {
+		if c.Protected() && l.GetHost() != "" && Unserved(l.GetPrediction()) {
+			c.Summary = State{"not ready", Problem, "without " + l.GetHost() + ", " + l.GetPrediction().GetDetail()}
+			c.Remedy = "see witnessctl what-if --lose host=" + l.GetHost()
+		}
+	}
+	return c
+}
+
 // ClustersOf is [ClusterOf] for a list, which it sorts worst first and then by name.
 func ClustersOf(list []*witnessv1.Cluster, stale bool) []Cluster {
 	clusters := make([]Cluster, len(list))

@@ -12,7 +12,7 @@ import (
 
 // ClusterSummary renders cluster show: the answers, the record, and the nodes' reports.
 func (v View) ClusterSummary(a *witnessv1.GetClusterResponse) string {
-	c := ClusterOf(a.GetCluster(), a.GetAsOf().GetStale())
+	c := ClusterWithLosses(a)
 	text := v.renderClusterAnswers(c, a.GetAsOf(), v.ClusterRecord(c, a.GetAsOf()))
 	if !c.Stale {
 		text += "\n" + c.NodeTable().Render(v.Screen)
@@ -22,7 +22,7 @@ func (v View) ClusterSummary(a *witnessv1.GetClusterResponse) string {
 
 // ClusterExplain shows what each loss would do to a cluster, and why a node does not get the vote.
 func (v View) ClusterExplain(a *witnessv1.GetClusterResponse) string {
-	c := ClusterOf(a.GetCluster(), a.GetAsOf().GetStale())
+	c := ClusterWithLosses(a)
 	return v.renderClusterAnswers(c, a.GetAsOf(), nil) +
 		"\nwhat if this were lost now?\n" + v.renderFacts(ClusterLosses(a.GetLosses())) +
 		"\ndoes the witness grant its vote?\n" + v.renderFacts(c.Grants()) + v.renderClusterWarnings(c)

@@ -38,7 +38,7 @@ With --stale it is 4 only if that node knows no leader.`,
 		if err := r.printResponse(a, func(v view.View) string { return v.Status(a, alone) }); err != nil {
 			return err
 		}
-		if err := statusError(a, q.GetLocal()); err != nil || r.settings.Output != outputTable {
+		if err := statusError(a, q.GetLocal()); err != nil || a.GetClusters() == 0 || r.settings.Output != outputTable {
 			return err
 		}
 		clusters, err := r.listClusters(ctx, q.GetLocal())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,13 +14,14 @@ import (
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/clustertoken"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 func (r *runner) tokenCommand() *cobra.Command {
-	return groupCommand("token", "manage enrollment tokens for database hosts",
+	return groupCommand("token", "manage enrollment tokens for hosts",
 		"A token lets one host get its first certificate from the witness. The nodes must have the CA key.",
 		r.tokenCreate(), r.tokenList(), r.tokenRevoke())
 }
@@ -42,8 +44,9 @@ standard input to "witness-agent setup", or to "witness-agent enroll" if the age
 
 --cluster also makes the host a node of a corosync cluster, as "cluster add" does. "witness-agent enroll" then
 sets up the quorum device. The host stays in the cluster if the token expires or is revoked.`,
-		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2`,
-		Args:    exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
+		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2
+  witnessctl token create --host pve1 --cluster files | ssh root@pve1 witness-agent enroll`,
+		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
 		if q.GetHost() == "" {
@@ -57,9 +60,8 @@ sets up the quorum device. The host stays in the cluster if the token expires or
 		if err != nil {
 			return err
 		}
-		// The host is added last, because that cannot be undone without removing the cluster.
 		if cluster != "" {
-			if _, err := r.addClusterNode(ctx, cluster, q.GetHost(), nil); err != nil {
+			if a.Token, err = r.bindToken(ctx, a.GetToken(), cluster, q.GetHost()); err != nil {
 				revoke := &witnessv1.RevokeTokenRequest{Id: a.GetKept().GetId(), By: r.globals.by}
 				_, _ = callEnroll(ctx, r, witnessv1.EnrollServiceClient.RevokeToken, revoke) // harmless: it was never printed
 				return err
@@ -75,6 +77,25 @@ sets up the quorum device. The host stays in the cluster if the token expires or
 	registerCompletion(cmd, "cluster", r.completeCluster)
 	registerCompletion(cmd, "host", cobra.NoFileCompletions)
 	return cmd
+}
+
+// bindToken adds a host to a cluster, and returns its token with all that an unconfigured node needs to enroll. The
+// host is added last, because only the cluster's removal undoes that.
+func (r *runner) bindToken(ctx context.Context, token, cluster, host string) (string, error) {
+	s, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus, &witnessv1.GetStatusRequest{})
+	if err != nil {
+		return "", err
+	}
+	t := clustertoken.Token{Token: token, Host: host}
+	for _, n := range s.GetNodes() {
+		t.Endpoints = append(t.Endpoints, n.GetApiAddress())
+	}
+	if len(t.Endpoints) == 0 || slices.Contains(t.Endpoints, "") {
+		t.Endpoints = r.nodes.Endpoints()
+	}
+	a, err := r.addClusterNode(ctx, cluster, host, nil)
+	t.Cluster = a.GetCluster().GetName()
+	return t.String(), err
 }
 
 // createToken retries for a few seconds while the witness refuses with NODE_BEHIND. A new witness does so until

@@ -169,6 +169,6 @@ func explainNotReady(host arbiter.ClusterHost) string {
 func HasCertWarning(host arbiter.ClusterHost) bool {
 	report, _ := host.Shown.(*witnessv1.ClusterReport)
 	return slices.ContainsFunc(report.GetWarnings(), func(w *witnessv1.Warning) bool {
-		return w.GetCode() == "certificate"
+		return w.GetCode() == "host_certificate"
 	})
 }

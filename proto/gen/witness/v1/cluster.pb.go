@@ -635,7 +635,7 @@ type VoteRelease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leader's term.
 	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// The number of leases.
+	// Increases with every lease.
 	Grants        uint64 `protobuf:"varint,2,opt,name=grants,proto3" json:"grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -239,7 +239,7 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 		v.SetInt(int64(*n))
 	case reflect.Uint8: // a hash
 		v.SetUint(uint64(*n)%255 + 1)
-	case reflect.Uint64:
+	case reflect.Uint32, reflect.Uint64:
 		v.SetUint(uint64(*n))
 	default:
 		t.Fatalf("no value for a field of type %v", v.Type())
@@ -310,6 +310,8 @@ func fillProto(m protoreflect.Message) {
 			m.Set(f, protoreflect.ValueOfBytes(bytes.Repeat([]byte{7}, 32)))
 		case f.Kind() == protoreflect.Int64Kind:
 			m.Set(f, protoreflect.ValueOfInt64(int64(i+1)))
+		case f.Kind() == protoreflect.Uint32Kind:
+			m.Set(f, protoreflect.ValueOfUint32(uint32(i+1)))
 		default:
 			m.Set(f, protoreflect.ValueOfUint64(uint64(i+1)))
 		}

@@ -19,6 +19,7 @@ import (
 func FuzzEntry(f *testing.F) {
 	n := newNode(f)
 	n.writeLifeCycle()
+	n.writeClusters()
 	for _, entry := range n.log {
 		f.Add(entry.data)
 		f.Add(append(bytes.Clone(entry.data), protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)...))
@@ -103,6 +104,7 @@ func FuzzSnapshot(f *testing.F) {
 	n := newNode(f)
 	f.Add(n.snapshotBytes(), false)
 	n.writeLifeCycle()
+	n.writeClusters()
 	existing := n.snapshotBytes()
 	f.Add(existing, false)
 	f.Add(existing[:len(existing)/2], false)

@@ -21,8 +21,8 @@ var add = flag.String("add", "", "write golden files of this release into testda
 
 // Each directory of testdata holds a log and its snapshot, as one release wrote them. Every later release must read
 // them, because users who upgrade have such files: a directory is never changed or removed. writeLifeCycle,
-// writeSharedConfig, writeCampaigns, writeDrills and writeReplicas produce the log, so add a new body there first, and
-// then run
+// writeSharedConfig, writeCampaigns, writeDrills, writeReplicas and writeClusters produce the log, so add a new body
+// there first, and then run
 //
 //	go test ./witnessd/ledger -run TestGoldenFiles -add v2
 const (
@@ -130,6 +130,9 @@ func sameState(t *testing.T, got, want *Ledger) {
 			t.Errorf("replayed to\n%v, want\n%v", fromRecord(a), fromRecord(b))
 		}
 	}
+	if !reflect.DeepEqual(got.Clusters(), want.Clusters()) {
+		t.Errorf("replayed to clusters\n%+v, want\n%+v", got.Clusters(), want.Clusters())
+	}
 	if !reflect.DeepEqual(got.state.campaigns, want.state.campaigns) {
 		t.Errorf("replayed to campaigns\n%+v, want\n%+v", got.state.campaigns, want.state.campaigns)
 	}
@@ -156,6 +159,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeCampaigns()
 	n.writeDrills()
 	n.writeReplicas()
+	n.writeClusters()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

@@ -93,7 +93,7 @@ func (w *world) reportAsDuplicate(t *testing.T, host, node string) {
 // TestPairMetrics scrapes all nodes before and after a failover. Exactly one exports the pairs, with correct
 // values.
 func TestPairMetrics(t *testing.T) {
-	withReplicas := scrapeReplicaMetrics(t)
+	optional := scrapeReplicaMetrics(t) + scrapeClusterMetrics(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		a.updateReport(func(r *witnessv1.PairReport) {
@@ -184,7 +184,7 @@ func TestPairMetrics(t *testing.T) {
 			`witnessd_pair_promotion_timestamp_seconds{pair="sales"}`: promoted, outage: v,
 			`witnessd_pair_promotion_loss_seconds{pair="sales"}`: 0,
 		})
-		checkMonitoredMetrics(t, before+after+withReplicas)
+		checkMonitoredMetrics(t, before+after+optional)
 	})
 }
 

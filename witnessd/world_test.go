@@ -291,6 +291,7 @@ type host struct {
 	leased     time.Time // send time of the heartbeat that got the last lease
 	breaks     []error   // errors that ended sessions
 	pause      bool
+	cluster    *clusterNode // nil: the agent serves no cluster
 	stop       context.CancelFunc
 	done       chan struct{}
 }
@@ -404,10 +405,10 @@ func (h *host) nextHeartbeat() *witnessv1.Heartbeat {
 		return nil
 	}
 	// Sequences follow the virtual clock, so they increase across all sessions of one start.
-	return &witnessv1.Heartbeat{
+	return h.cluster.addReport(&witnessv1.Heartbeat{
 		Sequence: uint64(time.Since(h.w.start)) + 1, TermHeard: h.term,
 		Pairs: []*witnessv1.PairReport{proto.CloneOf(h.pairReport)},
-	}
+	})
 }
 
 // handleAnswer follows the rules of an agent as far as these tests need them.
@@ -415,6 +416,7 @@ func (h *host) handleAnswer(a *witnessv1.Answer, sent time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.term, h.answered = a.GetTerm(), sent
+	h.cluster.takeAnswer(a.GetCluster(), sent)
 	if len(a.GetRemoved()) > 0 {
 		h.pairReport.Pair = ""
 	}

@@ -31,12 +31,12 @@ type leader struct {
 }
 
 // tally is an Observer that counts.
-type tally struct{ taken, dropped, exposuresPutOff, failoversPutOff atomic.Int64 }
+type tally struct{ taken, dropped, proposed, exposuresPutOff, failoversPutOff atomic.Int64 }
 
 func (c *tally) HeartbeatTaken()      { c.taken.Add(1) }
 func (c *tally) HeartbeatDropped()    { c.dropped.Add(1) }
 func (*tally) Answered(time.Duration) {}
-func (*tally) Proposed(string)        {}
+func (c *tally) Proposed(string)      { c.proposed.Add(1) }
 
 func (c *tally) PutOff(kind string) {
 	map[string]*atomic.Int64{"exposure": &c.exposuresPutOff, "failover": &c.failoversPutOff}[kind].Add(1)

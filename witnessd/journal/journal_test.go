@@ -6,11 +6,15 @@ import (
 	"go/parser"
 	"go/token"
 	"log/slog"
+	"maps"
+	"slices"
 	"strconv"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -75,6 +79,10 @@ func TestRecordWritesOneLineAndCounts(t *testing.T) {
 			`level=ERROR msg="pair event" pair=sales epoch=0 revision=0 kind=PROCEDURE_FAILED cause="timed out" by=ann`,
 		},
 		{
+			pair.Fact{Kind: cluster.FactNoVote, PairName: "pve", Cause: "held"},
+			`level=ERROR msg="cluster event" cluster=pve epoch=0 revision=0 kind=CLUSTER_NO_VOTE cause=held`,
+		},
+		{
 			pair.Fact{Kind: "NEWER", PairName: "sales", Cause: "who knows"},
 			`level=WARN msg="pair event" pair=sales epoch=0 revision=0 kind=NEWER cause="who knows"`,
 		},
@@ -128,7 +136,10 @@ func TestEveryKindHasALevel(t *testing.T) {
 		}
 		return true
 	})
-	if found == 0 || found != len(known) {
-		t.Errorf("%d kinds in package pair, %d with a level", found, len(known))
+	if found != len(pair.FactKinds()) {
+		t.Errorf("%d kinds in package pair, %d in FactKinds", found, len(pair.FactKinds()))
+	}
+	if got, want := slices.Sorted(maps.Keys(known)), slices.Sorted(slices.Values(ledger.FactKinds())); !slices.Equal(got, want) {
+		t.Errorf("kinds with a level: %v, want %v", got, want)
 	}
 }

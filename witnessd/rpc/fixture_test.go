@@ -99,7 +99,7 @@ type quickTerm struct {
 
 const quickNow = pair.Instant(time.Hour)
 
-// seedPairs makes a pair in each stage, and returns the ledger's image.
+// seedPairs makes a pair in each stage and a cluster, and returns the ledger's image.
 func (c *quickTerm) seedPairs(f testing.TB) []byte {
 	c.watches = make(map[pair.ID]pair.Watch)
 	c.mu.Lock()
@@ -128,6 +128,7 @@ func (c *quickTerm) seedPairs(f testing.TB) []byte {
 			}
 		}
 	}
+	c.seedCluster(f)
 	var image bytes.Buffer
 	write, err := c.ledger.Snapshot()
 	if err == nil {
@@ -279,6 +280,7 @@ func (s quickSession) Heartbeat(hb arbiter.Heartbeat) bool {
 		answer, _, r := s.term.stepPair(r, pair.Confirmed{Host: s.agent.Host, Receipt: quickNow, AskLease: report.AskLease})
 		a.Pairs = append(a.Pairs, arbiter.PairAnswer{Record: &r, Lease: answer.Lease, Refused: answer.Refused, Mute: answer.Mute})
 	}
+	a.Cluster = s.answerCluster(hb)
 	s.out.Answer(a)
 	return true
 }

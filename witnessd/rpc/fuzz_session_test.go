@@ -56,6 +56,8 @@ func relaySeeds() []*witnessv1.RelayRequest {
 		course(asBeat(1, beatOf(1, func(*witnessv1.PairReport) {})), asHello(1, helloOf("a"))),
 		course(asHello(1, helloOf("a")), asHello(1, helloOf("b")), ending, asBeat(1, many)),
 		course(asHello(1, helloOf(long)), asHello(2, &witnessv1.Hello{}), asHello(3, helloOf("a")), asBeat(3, many)),
+		course(asHello(1, helloOf("a")), asBeat(1, clusterBeat(func(*witnessv1.ClusterReport) {}))),
+		course(asHello(1, helloOf("a")), asBeat(1, clusterBeat(func(r *witnessv1.ClusterReport) { r.Vote, r.ClusterName = 9, long }))),
 		{}, course(), course(nil, &witnessv1.RelayedRequest{}),
 		bad(func(r *witnessv1.PairReport) { r.Request, r.RequestRevision = 9, 3 }),
 		bad(func(r *witnessv1.PairReport) { r.Request, r.RequestRevision = 2, 3 }),

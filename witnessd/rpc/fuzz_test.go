@@ -40,6 +40,7 @@ func seedRequests() map[string][]proto.Message {
 	all := changeSeeds()
 	maps.Copy(all, readSeeds())
 	maps.Copy(all, replicaSeeds())
+	maps.Copy(all, clusterSeeds())
 	maps.Copy(all, witnessSeeds())
 	maps.Copy(all, campaignSeeds())
 	return all
@@ -286,14 +287,15 @@ func FuzzCall(f *testing.F) {
 		}
 		b.reset(t)
 		b.term.raiseLevel()
-		before := b.term.ledger.Pairs()
+		records := func() []any { return []any{b.term.ledger.Pairs(), b.term.ledger.Clusters()} }
+		before := records()
 		began := time.Now()
 		err = b.call(method, request)
 		if took := time.Since(began); took > answerTime {
 			t.Fatalf("%s took %v: %v", method, took, err)
 		}
 		checkRefusal(t, err)
-		if changed := !reflect.DeepEqual(before, b.term.ledger.Pairs()); changed && (err != nil || isReadOnly(method)) {
+		if changed := !reflect.DeepEqual(before, records()); changed && (err != nil || isReadOnly(method)) {
 			t.Fatalf("%s changed something and answered %v", method, err)
 		}
 	})

@@ -50,8 +50,10 @@ func TestEveryCallHasARow(t *testing.T) {
 		if r.scope != scopePair {
 			continue
 		}
-		_, named := must(messageOf(m, protoreflect.MethodDescriptor.Input)).(interface{ GetPair() string })
-		if !named || info.IsClientStream || info.IsServerStream {
+		request := must(messageOf(m, protoreflect.MethodDescriptor.Input))
+		_, namesPair := request.(interface{ GetPair() string })
+		_, namesCluster := request.(clusterRequest)
+		if !namesPair && !namesCluster || info.IsClientStream || info.IsServerStream {
 			t.Errorf("%s: admitPair cannot check its pair against a user's labels", m)
 		}
 	}

@@ -50,7 +50,7 @@ func fillValue(v reflect.Value, r *rand.Rand) {
 		v.SetInt(2) // an enum's; each has at least two values
 	case reflect.Int64:
 		v.SetInt(1 + r.Int64N(1e12)*1e6) // a duration, an instant, or milliseconds
-	case reflect.Uint8: // a hash
+	case reflect.Uint8, reflect.Uint32: // a hash; a corosync node id
 		v.SetUint(1 + r.Uint64N(255))
 	case reflect.Uint64:
 		v.SetUint(1 + r.Uint64N(1e15))
@@ -109,6 +109,10 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		answer.Pairs[i].Record.Members[0].Host = "here"
 		answer.Pairs[i].Record.Drill.Writer = "here"
 	}
+	answer.Cluster.PartnerReport = &witnessv1.ClusterReport{JoinRequest: "join"}
+	if m := FromAnswer("here", answer).GetCluster().GetPartnerReport(); m.GetJoinRequest() != "join" {
+		t.Errorf("the partner's report is sent as %v", m)
+	}
 	restart := answer
 	restart.Pairs = slices.Clone(answer.Pairs[:1])
 	restart.Pairs[0].Record = new(*answer.Pairs[0].Record)
@@ -135,7 +139,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
-			"DrillOrder.silence", "Replica.delay"}},
+			"DrillOrder.silence", "Replica.delay", "ClusterAnswer.partner_report"}},
 		"replica": {fromReplica(newFilled[pair.Replica](r)), nil},
 		"verdict": {FromVerdict(verdict), nil},
 		"event":   {FromEvent(newFilled[ledger.Event](r)), nil},

@@ -1,6 +1,6 @@
-# Prometheus alert rules for pairs and nodes. Use one scrape job per witness, covering all of its nodes. Only the leader
-# exports pair metrics. The range selectors bridge leader changes, so that an election neither resolves an alert nor
-# resets its `for` timer.
+# Prometheus alert rules for pairs, corosync clusters and nodes. Use one scrape job per witness, covering all of its
+# nodes. Only the leader exports pair and cluster metrics. The range selectors bridge leader changes, so that an election
+# neither resolves an alert nor resets its `for` timer.
 groups:
   - name: witness-pairs
     rules:
@@ -106,6 +106,45 @@ groups:
         annotations:
           summary: "For 15 minutes, pair {{ $labels.pair }} has not been ready to fail over to its other site"
           do: "witnessctl pair explain {{ $labels.pair }} shows the reason. Usually the spare in the other site is unreachable or lags."
+  - name: witness-clusters
+    rules:
+      - alert: WitnessClusterNoQuorum
+        # Epoch 0 is a cluster that has not formed yet.
+        expr: >-
+          max by (job, cluster_name) (max_over_time(witnessd_cluster_epoch[1m])) > 0
+          unless on (job, cluster_name) max_over_time(witnessd_cluster_host_quorate[1m]) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of cluster {{ $labels.cluster_name }} reports quorum: its resources may be stopped"
+          do: "witnessctl cluster explain {{ $labels.cluster_name }} shows what each node is waiting for. If the node that had the vote is off, an operator must decide: witnessctl cluster force --help."
+      - alert: WitnessClusterNotReady
+        expr: >-
+          max by (job, cluster_name) (max_over_time(witnessd_cluster_ready[1m])) == 0
+        for: 14m
+        labels: {severity: critical}
+        annotations:
+          summary: "For 15 minutes, cluster {{ $labels.cluster_name }} has not been ready to lose a node"
+          do: "witnessctl cluster show {{ $labels.cluster_name }} has the reason. Usually a node or its corosync-qdevice is down, the nodes are split, or the second node has not enrolled."
+      - alert: WitnessClusterAgentSilent
+        expr: >-
+          max by (job, cluster_name, host) (max_over_time(witnessd_cluster_host_reporting[1m])) == 0
+          and on (job, cluster_name) max_over_time(witnessd_cluster_epoch[1m]) > 0
+        for: 4m
+        labels: {severity: critical}
+        annotations:
+          summary: "The agent on {{ $labels.host }} (cluster {{ $labels.cluster_name }}) has been unreachable for 5 minutes"
+          do: "Check that the host is up, then check systemctl status witness-agent and the agent's log. Without its agent, a node gets no vote."
+      - alert: WitnessClusterWarning
+        # A cluster that is not ready has its own alert.
+        expr: >-
+          max by (job, cluster_name, host, code) (max_over_time(witnessd_cluster_warning_info{severity!="notice"}[1m]))
+          and on (job, cluster_name) max_over_time(witnessd_cluster_ready[1m]) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_name }} is ready, but has the warning {{ $labels.code }}"
+          do: "witnessctl cluster show {{ $labels.cluster_name }} has the warning and its remedy."
   - name: witness-targets
     rules:
       - alert: WitnessRPOAtRisk

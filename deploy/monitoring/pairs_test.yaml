@@ -289,3 +289,82 @@ tests:
           - {labels: '{alertname="WitnessCommitsWait", pair="sales"}', value: 1}
           - {labels: '{alertname="WitnessNoUsableSpare", pair="sales"}', value: 1}
           - {labels: '{alertname="WitnessSiteFailoverNotReady", pair="sales"}', value: 1}
+
+  - name: a ready cluster alerts only for a lasting warning, even during a leader change
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_cluster_epoch{job="w", instance="n1", cluster_name="pve"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_epoch{job="w", instance="n2", cluster_name="pve"}', values: "_x33 1x80"}
+      - {series: 'witnessd_cluster_ready{job="w", instance="n1", cluster_name="pve"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_ready{job="w", instance="n2", cluster_name="pve"}', values: "_x33 1x80"}
+      - {series: 'witnessd_cluster_host_quorate{job="w", instance="n1", cluster_name="pve", host="a"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_host_quorate{job="w", instance="n2", cluster_name="pve", host="a"}', values: "_x33 1x80"}
+      - {series: 'witnessd_cluster_warning_info{job="w", instance="n1", cluster_name="pve", code="x", severity="warning"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_warning_info{job="w", instance="n2", cluster_name="pve", code="x", severity="warning"}', values: "_x33 1x80"}
+      - {series: 'witnessd_cluster_warning_info{job="w", instance="n1", cluster_name="pve", code="y", severity="notice"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_warning_info{job="w", instance="n2", cluster_name="pve", code="y", severity="notice"}', values: "_x33 1x80"}
+    promql_expr_test:
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 9m
+        exp_samples: []
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="WitnessClusterWarning"}', value: 1}
+
+  - name: a cluster runs on one node, and the leader changes meanwhile
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_cluster_epoch{job="w", instance="n1", cluster_name="pve"}', values: "2x30 stale"}
+      - {series: 'witnessd_cluster_epoch{job="w", instance="n2", cluster_name="pve"}', values: "_x33 2x80"}
+      - {series: 'witnessd_cluster_ready{job="w", instance="n1", cluster_name="pve"}', values: "0x30 stale"}
+      - {series: 'witnessd_cluster_ready{job="w", instance="n2", cluster_name="pve"}', values: "_x33 0x80"}
+      - {series: 'witnessd_cluster_host_quorate{job="w", instance="n1", cluster_name="pve", host="a"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_host_quorate{job="w", instance="n2", cluster_name="pve", host="a"}', values: "_x33 1x80"}
+      - {series: 'witnessd_cluster_host_reporting{job="w", instance="n1", cluster_name="pve", host="b"}', values: "0x30 stale"}
+      - {series: 'witnessd_cluster_host_reporting{job="w", instance="n2", cluster_name="pve", host="b"}', values: "_x33 0x80"}
+      - {series: 'witnessd_cluster_warning_info{job="w", instance="n1", cluster_name="pve", code="x", severity="critical"}', values: "1x30 stale"}
+      - {series: 'witnessd_cluster_warning_info{job="w", instance="n2", cluster_name="pve", code="x", severity="critical"}', values: "_x33 1x80"}
+    promql_expr_test:
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 3m
+        exp_samples: []
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="WitnessClusterNotReady"}', value: 1}
+          - {labels: '{alertname="WitnessClusterAgentSilent"}', value: 1}
+
+  - name: the only quorate node of a cluster is lost, and its partner starts without the vote
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_cluster_epoch{job="w", instance="n1", cluster_name="pve"}', values: "2x60"}
+      - {series: 'witnessd_cluster_host_quorate{job="w", instance="n1", cluster_name="pve", host="a"}', values: "1x8 stale"}
+      - {series: 'witnessd_cluster_host_quorate{job="w", instance="n1", cluster_name="pve", host="b"}', values: "_x30 0x30"}
+    promql_expr_test:
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 3m
+        exp_samples: []
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WitnessClusterNoQuorum"}', value: 1}
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WitnessClusterNoQuorum"}', value: 1}
+
+  - name: a cluster that never forms is only not ready
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_cluster_epoch{job="w", instance="n1", cluster_name="pve"}', values: "0x80"}
+      - {series: 'witnessd_cluster_ready{job="w", instance="n1", cluster_name="pve"}', values: "0x80"}
+      - {series: 'witnessd_cluster_host_reporting{job="w", instance="n1", cluster_name="pve", host="a"}', values: "0x80"}
+    promql_expr_test:
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 10m
+        exp_samples: []
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing", cluster_name="pve"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="WitnessClusterNotReady"}', value: 1}

@@ -43,7 +43,7 @@ func listAdminRows() []row {
 }
 
 func forceArgs(off *host.Host) []string {
-	return []string{"cluster", "force", clusterName, "--host-off", off.Name, "--yes"}
+	return []string{"cluster", "force", clusterName, "--host-off", off.Name}
 }
 
 func (l *lab) forceAfterLoss() {

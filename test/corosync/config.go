@@ -104,7 +104,8 @@ func (l *lab) writeAgentConfig(h *host.Host) {
 	tls, err := l.fleet.TLS(identity.Host, h.Name)
 	l.check(err)
 	l.writeFile(h, host.AgentConfig, tls+fmt.Sprintf(`host: %s
-witness: {endpoints: [%s]}
+witness:
+  endpoints: [%s]
 cluster: {}
 `, h.Name, strings.Join(l.fleet.Endpoints(), ", ")))
 }

@@ -135,6 +135,9 @@ func (u *unit) runVerb(verb string, args []string, reply *Reply) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	now := slices.Contains(args, "--now")
+	if verb == "enable" || verb == "disable" {
+		u.enabled = verb == "enable"
+	}
 	switch {
 	case verb == "start", verb == "enable" && now:
 		return u.startLocked()
@@ -154,6 +157,10 @@ func (u *unit) runVerb(verb string, args []string, reply *Reply) error {
 		reply.Output += "active\n"
 	case verb == "is-active":
 		*reply = Reply{reply.Output + "inactive\n", 3}
+	case verb == "is-enabled" && u.enabled:
+		reply.Output += "enabled\n"
+	case verb == "is-enabled":
+		*reply = Reply{reply.Output + "disabled\n", 1}
 	case !slices.Contains([]string{"enable", "disable", "try-restart", "reset-failed"}, verb):
 		return fmt.Errorf("the lab's systemctl has no verb %q", verb)
 	}

@@ -26,6 +26,7 @@ type unit struct {
 	store         descriptorStore
 
 	mu      sync.Mutex
+	enabled bool     // has no effect on a boot
 	process *process // nil: stopped
 }
 

@@ -32,7 +32,7 @@ FUZZTIME ?= 3s
 .DEFAULT_GOAL := help
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites drivers compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
-	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas
+	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas matrix-clusters
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -132,6 +132,11 @@ matrix-replicas: ## spares and a second site: every row and 100 random faults on
 	mkdir -p $(dir $(RESULTS))
 	$(REPLICAS) -engine postgres; postgres=$$?; $(REPLICAS) -engine mariadb && exit $$postgres
 
+matrix-clusters: tools ## corosync and Pacemaker clusters, beside corosync-qnetd: every row and 100 random runs (root; about 40 min; resumes); writes docs/reference/failure-matrix-clusters.md
+	mkdir -p $(dir $(RESULTS))
+	go run ./test/corosync $(if $(SEED),-seed $(SEED)) -json $(RESULTS:.json=-clusters.json) \
+		-doc docs/reference/failure-matrix-clusters.md
+
 # Delete the results to start again. SWEEP takes more flags, such as -retry-failed or -parts steps.
 sweep: ENGINE = postgres
 sweep: ## every setting's values, broken directories and failing steps; resumes from bin/sweep-ENGINE.jsonl (root; ENGINE=postgres|mariadb; 15 min)
@@ -199,7 +204,7 @@ nightly: ## the full versions of the suites that CI samples (hours)
 	MARIADB_VERSION=11.8 go test -timeout 30m ./agent/engine/mariadb
 	rm -f bin/sweep-*.jsonl
 	for e in postgres mariadb; do $(MAKE) --no-print-directory sweep ENGINE=$$e SLACK=2 SEED=$$(date +%Y%m%d) || exit 1; done
-	$(MAKE) --no-print-directory matrix matrix-mariadb matrix-replicas
+	$(MAKE) --no-print-directory matrix matrix-mariadb matrix-replicas matrix-clusters
 
 check: ## everything CI does, in the same order
 	.ci/run

@@ -2,6 +2,7 @@ package witnessd_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -83,12 +84,16 @@ func (w *world) addCluster(name string, hosts ...string) {
 	}
 }
 
-// formCluster makes two agents the nodes of the cluster pve, and waits until it is ready.
+// formCluster makes two agents the nodes of the cluster pve, and waits until both have confirmed the vote.
 func (w *world) formCluster(first, second *host) (a, b *clusterNode) {
 	w.t.Helper()
 	a, b = first.serveCluster(1), second.serveCluster(2)
 	w.addCluster("pve", first.name, second.name)
-	w.waitUntil("the cluster is ready", 10*time.Second, func() bool { return w.getCluster().GetCluster().GetReady() })
+	w.waitUntil("the nodes share the vote", 10*time.Second, func() bool {
+		return !slices.ContainsFunc(w.getCluster().GetCluster().GetNodes(), func(n *witnessv1.ClusterNode) bool {
+			return n.GetReport().GetVote() != witnessv1.Vote_VOTE_YES
+		})
+	})
 	return a, b
 }
 

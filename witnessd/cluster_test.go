@@ -181,6 +181,9 @@ func TestClusterPredictions(t *testing.T) {
 		if losses := w.getCluster().GetLosses(); len(losses) != 3 || losses[1].GetPrediction().GetReason() != "WITNESS_LOST" {
 			t.Errorf("losses: %v", losses)
 		}
+		if c := w.getCluster().GetCluster(); c.GetReady() || len(c.GetWarnings()) != 1 || c.GetWarnings()[0].GetHost() != "n1" {
+			t.Errorf("got %v, want it not ready because of n1", c)
+		}
 		if m, err := admin.ListCampaigns(t.Context(), &witnessv1.ListCampaignsRequest{}); err != nil || len(m.GetFree()) > 0 {
 			t.Errorf("unused hosts: %v, %v", m, err)
 		}

@@ -1,10 +1,13 @@
 package admin
 
 import (
+	"fmt"
 	"net"
+	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
@@ -34,4 +37,19 @@ func predictClusterLosses(c arbiter.ClusterSnapshot, nodes []pair.Node) (losses 
 		losses = append(losses, &witnessv1.ClusterLoss{Host: string(m.Host), Prediction: predictCluster(c, lost)})
 	}
 	return append(losses, &witnessv1.ClusterLoss{Prediction: predictCluster(c, pair.Lost{Witness: true})})
+}
+
+// checkColocation warns of each host whose loss would also cost the witness its quorum.
+func checkColocation(c arbiter.ClusterSnapshot, nodes []pair.Node) (warnings []cluster.Warning) {
+	for _, m := range clusterMembers(c) {
+		if loss := pair.LoseNodes(nodes, nil, []pair.Member{m}); len(loss.Nodes) > 0 && loss.QuorumLost() {
+			warnings = append(warnings, cluster.Warning{
+				Code: "witness_colocated", Host: m.Host, NotReady: true,
+				Text: fmt.Sprintf("%s also runs witness node %s, without which the witness has no quorum and gives no vote",
+					m.Host, strings.Join(loss.Nodes, " and ")),
+				Remedy: "run a majority of the witness's nodes on other machines; see witnessctl status",
+			})
+		}
+	}
+	return warnings
 }

@@ -70,8 +70,9 @@ func (s *Service) GetCluster(
 	if len(found) == 0 {
 		return nil, s.Refuse(arbiter.UnknownCluster(name), name)
 	}
+	nodes := s.Nodes()
 	return &witnessv1.GetClusterResponse{
-		Cluster: convert.FromCluster(found[0]), Losses: predictClusterLosses(found[0], s.Nodes()), AsOf: s.asOf(false),
+		Cluster: clusterMessage(found[0], nodes), Losses: predictClusterLosses(found[0], nodes), AsOf: s.asOf(false),
 	}, nil
 }
 
@@ -96,19 +97,24 @@ func (s *Service) ListClusters(
 		return nil, err
 	}
 	defer done()
-	m.Clusters, m.AsOf = clusterMessages(all), s.asOf(false)
+	m.Clusters, m.AsOf = s.clusterMessages(all), s.asOf(false)
 	return m, nil
 }
 
 // Clusters returns all clusters as ListClusters shows them. Only the leader returns any.
 func (s *Service) Clusters(ctx context.Context) ([]*witnessv1.Cluster, error) {
 	all, err := s.readAnyClusters(ctx)
-	return clusterMessages(all), err
+	return s.clusterMessages(all), err
 }
 
-func clusterMessages(all []arbiter.ClusterSnapshot) (list []*witnessv1.Cluster) {
+func clusterMessage(c arbiter.ClusterSnapshot, nodes []pair.Node) *witnessv1.Cluster {
+	return convert.FromCluster(c, checkColocation(c, nodes))
+}
+
+func (s *Service) clusterMessages(all []arbiter.ClusterSnapshot) (list []*witnessv1.Cluster) {
+	nodes := s.Nodes()
 	for _, c := range all {
-		list = append(list, convert.FromCluster(c))
+		list = append(list, clusterMessage(c, nodes))
 	}
 	return list
 }
@@ -134,7 +140,7 @@ func (s *Service) changeCluster(ctx context.Context, q arbiter.ClusterRequest) (
 	if err != nil {
 		return nil, s.ToStatus(err, q.Cluster)
 	}
-	return convert.FromCluster(c), nil
+	return clusterMessage(c, s.Nodes()), nil
 }
 
 // AddClusterNode makes a host a node of a cluster, which it creates if needed.

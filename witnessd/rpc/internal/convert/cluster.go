@@ -94,8 +94,9 @@ func FromClusterRecord(r cluster.Record) *witnessv1.Cluster {
 	return m
 }
 
-// FromCluster converts a cluster's record together with its nodes' latest reports and their agents' warnings.
-func FromCluster(c arbiter.ClusterSnapshot) *witnessv1.Cluster {
+// FromCluster converts a cluster's record together with its nodes' latest reports and their agents' warnings. more
+// holds the warnings that depend on something outside the cluster.
+func FromCluster(c arbiter.ClusterSnapshot, more []cluster.Warning) *witnessv1.Cluster {
 	m, status := FromClusterRecord(c.Record), c.Watch.Status(c.Record, c.Now)
 	for _, n := range m.GetNodes() {
 		i := c.Record.Index(pair.HostID(n.GetHost()))
@@ -111,7 +112,7 @@ func FromCluster(c arbiter.ClusterSnapshot) *witnessv1.Cluster {
 			}))
 		}
 	}
-	for _, w := range status.Warnings {
+	for _, w := range slices.Concat(status.Warnings, more) {
 		m.Warnings = append(m.Warnings, fromClusterWarning(w))
 	}
 	sortWarnings(m.GetWarnings())

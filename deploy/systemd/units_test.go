@@ -76,10 +76,14 @@ func TestAgent(t *testing.T) {
 	u.assertValues(t, "StateDirectoryMode", "0700")
 	u.assertValues(t, "RuntimeDirectoryMode", "0700")
 	u.assertValues(t, "KillMode", "process")
+	u.assertValues(t, "Before", "corosync.service corosync-qdevice.service")
+	u.assertValues(t, "FileDescriptorStoreMax", "8")
+	u.assertValues(t, "Environment", "WITNESS_AGENT_AT_END=1", "FDSTORE=8")
 	dropped := strings.Fields(strings.ReplaceAll(strings.Join(u["CapabilityBoundingSet"], " "), "~", " "))
 	for _, needed := range []string{
 		"CAP_NET_ADMIN", "CAP_SETUID", "CAP_SETGID", "CAP_CHOWN", "CAP_FOWNER", "CAP_DAC_OVERRIDE", "CAP_DAC_READ_SEARCH",
 		"CAP_KILL", "CAP_SYS_PTRACE", "CAP_AUDIT_WRITE", "CAP_SYS_ADMIN", "CAP_NET_RAW", "CAP_SYS_NICE", "CAP_IPC_LOCK",
+		"CAP_NET_BIND_SERVICE",
 	} {
 		if slices.Contains(dropped, needed) {
 			t.Errorf("%s is dropped, but the agent, its databases or its hooks need it", needed)

@@ -58,7 +58,9 @@ func fillFields(v reflect.Value) {
 		fillFields(v.Index(0))
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fillFields(v.Elem())
+		if _, passedOn := v.Interface().(proto.Message); !passedOn {
+			fillFields(v.Elem())
+		}
 	case reflect.String:
 		v.SetString("x")
 	case reflect.Bool:
@@ -82,6 +84,7 @@ func unsetFields(m protoreflect.Message) []string {
 		case !m.Has(f):
 			names = append(names, string(f.FullName()))
 		case f.Message() == nil || f.Message().FullName() == "google.protobuf.Duration":
+		case f.Message().FullName() == "witness.v1.ClusterReport": // passed on as it is
 		case f.IsList():
 			names = append(names, unsetFields(m.Get(f).List().Get(0).Message())...)
 		default:

@@ -170,12 +170,17 @@ type agent struct {
 
 func newAgent(t *testing.T, n *network, endpoints ...string) *agent {
 	t.Helper()
+	return newAgentWith(t, n, link.WitnessOptions{Endpoints: endpoints})
+}
+
+// newAgentWith completes the options and starts the agent.
+func newAgentWith(t *testing.T, n *network, o link.WitnessOptions) *agent {
+	t.Helper()
 	a := &agent{}
-	a.Witness = link.NewWitness(link.WitnessOptions{
-		Host: "db1", AgentID: "a-1", Start: "s-1", Version: "v0", HTTPAddress: "db1:7413",
-		Endpoints: endpoints, Dial: n.dial, Logger: a.log.logger(),
-		OnAnswer: a.answers.add, OnNudge: func() { a.nudges.add(struct{}{}) }, OnState: a.states.add,
-	})
+	o.Host, o.AgentID, o.Start, o.Version, o.HTTPAddress = "db1", "a-1", "s-1", "v0", "db1:7413"
+	o.Dial, o.Logger = n.dial, a.log.logger()
+	o.OnAnswer, o.OnNudge, o.OnState = a.answers.add, func() { a.nudges.add(struct{}{}) }, a.states.add
+	a.Witness = link.NewWitness(o)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- a.Run(ctx) }()

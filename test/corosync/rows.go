@@ -52,7 +52,7 @@ type section struct {
 
 func listSections() []section {
 	return []section{
-		{"A whole cluster splits", slices.Concat(listSplitRows(), listRankRows())},
+		{"A whole cluster splits", slices.Concat(listSplitRows(), listLateRows(), listRankRows())},
 		{"The holder fails", listHolderRows()},
 		{"The witness fails", slices.Concat(listSurvivorRows(), listElectionRows())},
 		{"The agent fails", listAgentRows()},

@@ -64,6 +64,9 @@ func listHolderRows() []row {
 func failHolder(fault func(*lab, *host.Host)) func(*lab) {
 	return func(l *lab) {
 		holder, loser := l.awaitSplit()
+		if l.Mode == stock {
+			l.observe(stockEchoInterval) // qnetd's timeout runs from the last message, which is usually an echo
+		}
 		l.expectHandover(loser, func() { fault(l, holder) })
 	}
 }

@@ -114,3 +114,19 @@ func listRankRows() []row {
 		},
 	}}
 }
+
+// listLateRows returns rows in which a vote changes after the split, but before corosync has formed the new rings.
+func listLateRows() []row {
+	return []row{{
+		name: "late-vote", modes: allModes,
+		text: "The whole witness is down, and returns just after the nodes have lost each other.",
+		run: func(l *lab) {
+			l.killWitness()
+			l.observe(leaseWait)
+			l.splitCluster()
+			l.repairWitness()
+			l.awaitAnyHolder()
+			l.observe(leaseWait)
+		},
+	}}
+}

@@ -31,6 +31,7 @@ cd /run
 mkdir -p corosync-qdevice corosync-qnetd resource-agents lock systemd/system lab/bin lab/etc lab/work
 mkdir -m 700 witness-agent
 ln -s "$manager" lab/bin/systemctl
+ln -s /bin/false lab/bin/modprobe # the Filesystem resource agent requires the command, even for a bind mount
 mount -t overlay -o lowerdir=/etc,upperdir=/run/lab/etc,workdir=/run/lab/work etc /etc
 mkdir -p /etc/witnessd
 for d in /etc/corosync /etc/witnessd /var/lib /var/log; do

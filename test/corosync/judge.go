@@ -72,10 +72,10 @@ func judgeOverlaps(rule overlap, m mode, overlaps []timeline.Span) []string {
 		overlaps[0].From.Format(time.StampMilli))}
 }
 
-// awaitWhole waits until both nodes are in one ring and, with a quorum device, have the vote.
+// awaitWhole waits until both nodes are in one ring and, with a quorum device, have its answer.
 func (l *lab) awaitWhole() {
 	isWhole := func(h *host.Host) bool {
-		return timeline.IsJoined(readState(h)) && (!l.hasDevice() || timeline.LastVote(h.Log(host.Qdevice)) == "ACK")
+		return timeline.IsJoined(readState(h)) && (!l.hasDevice() || timeline.LastVote(h.Log(host.Qdevice)) != "")
 	}
 	l.await("a whole cluster", func() bool { return isWhole(l.c1) && isWhole(l.c2) })
 	if l.hasAgents() {

@@ -128,5 +128,18 @@ func listLateRows() []row {
 			l.awaitAnyHolder()
 			l.observe(leaseWait)
 		},
+	}, {
+		name: "late-refusal", modes: witnessModes,
+		text: "Node 1 loses power. Before corosync notices, node 2's agent stops and starts. Node 2 keeps quorum.",
+		run: func(l *lab) {
+			l.expectQuorum(l.c2, func() {
+				l.powerOff(l.c1)
+				l.observe(time.Second)
+				l.systemctl(l.c2, "stop", host.Agent)
+				l.startUnits(l.c2)
+				l.awaitHolder(l.c2)
+				l.observe(leaseWait)
+			})
+		},
 	}}
 }

@@ -31,7 +31,8 @@ and why, each pair's hosts and history, and a report on each failover. Pages upd
 
 Open the URL that is printed. It contains an access key, so do not share it. The console uses your
 certificate and has your privileges. An operator can switch over, pause, resume and drill pairs, drain and
-undrain hosts, and stop campaigns, each after a dry run. The console stops when this command exits.`,
+undrain hosts, and stop campaigns, each after a dry run. An admin can also force a cluster's vote and change
+its handover policy. The console stops when this command exits.`,
 		Example: `  witnessctl console`,
 		Args:    exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -53,7 +54,7 @@ undrain hosts, and stop campaigns, each after a dry run. The console stops when 
 		}
 		options := browser.Options{Witness: conn, Key: rand.Text(), Zone: r.zone}
 		if r.who.Role == "" || r.who.Role.Includes(identity.Operator) {
-			options.By = r.globals.by
+			options.By, options.Admin = r.globals.by, r.who.Role != identity.Operator
 		}
 		if r.globals.insecure {
 			options.Warning = warnInsecure

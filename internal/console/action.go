@@ -13,13 +13,14 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// action is a change to a pair, host or campaign that the console offers.
+// action is a change to a pair, cluster, host or campaign that the console offers.
 type action struct {
 	Name   string // in the URL
 	Title  string // of the page, followed by the subject's name
 	Button string
-	Reason bool // a reason is required
-	Typed  bool // the user must type the primary's name, to catch a wrong pair
+	Reason bool   // a reason is required
+	Admin  bool   // only admins may do it
+	Typed  string // if set, the user must type the target's name, and this ends the prompt
 	// plan does a dry run and fills in the confirmation page.
 	plan func(context.Context, *Console, *confirmData) error
 	// do requests the change. It returns the redirect path, or "" for the subject's page.
@@ -35,15 +36,17 @@ type actionRequest struct {
 
 // actionsByKind returns the actions by the first segment of their URL path.
 func actionsByKind() map[string][]action {
-	return map[string][]action{"pairs": pairActions(), "hosts": hostActions(), "campaigns": campaignActions()}
+	return map[string][]action{
+		"pairs": pairActions(), "clusters": clusterActions(), "hosts": hostActions(), "campaigns": campaignActions(),
+	}
 }
 
 type confirmData struct {
 	action
 	Path     string // of the form
 	Back     string
-	Subject  string // name of the pair, host or campaign
-	Word     string // the pair's current state
+	Subject  string // name of the pair, cluster, host or campaign
+	Word     string // the pair's or cluster's current state
 	Class    string
 	Effect   string // the action's effect
 	Question question
@@ -74,7 +77,7 @@ func (c *Console) resolveAction(r *http.Request) (*confirmData, error) {
 		d.Subject, d.id = e.GetName(), e.GetId()
 	}
 	for _, one := range actionsByKind()[kind] {
-		if one.Name == r.PathValue("change") {
+		if one.Name == r.PathValue("change") && (!one.Admin || c.options.Admin) {
 			d.action = one
 			return d, nil
 		}
@@ -126,8 +129,8 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 		failure, q.reason = "The reason is not valid UTF-8: type it again.", ""
 	case d.Reason && q.reason == "":
 		failure = "Enter a reason, for the next person on call."
-	case d.Typed && q.typed != q.target:
-		failure = "Type the name of " + q.target + ", whose clients will lose their connections."
+	case d.Typed != "" && q.typed != q.target:
+		failure = "Type the name of " + q.target + ", " + d.Typed + "."
 	default:
 		if next, err = d.do(ctx, c.adminClient(), q); err != nil {
 			failure = errorText(err)

@@ -30,6 +30,9 @@ func campaignAction(name, title, button string, kind witnessv1.CampaignKind, eff
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			a, err := c.adminClient().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
 			d.Effect, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
+			for _, m := range c.awaitSnapshot(ctx).findHostClusters(d.id) {
+				d.Effect += " The resources of cluster " + m.GetName() + " do not move: check that cluster before a reboot."
+			}
 			return err
 		},
 		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {

@@ -130,7 +130,7 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 // drillAction returns an action that starts a drill of the given degree.
 func drillAction(name, title string, degree witnessv1.DrillDegree) action {
 	return action{
-		Name: name, Title: title, Button: "Start the drill now", Typed: true,
+		Name: name, Title: title, Button: "Start the drill now", Typed: "whose clients will lose their connections",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			a, err := c.adminClient().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: d.id, Degree: degree})
 			if err != nil {

@@ -22,6 +22,8 @@ type Options struct {
 	Witness grpc.ClientConnInterface
 	// By is the name that is recorded for changes. If it is empty, the console is read-only.
 	By string
+	// Admin also offers the changes that need the admin role.
+	Admin bool
 	// Key must be in the URL of a browser's first request. If it is empty, access is unrestricted.
 	Key string
 	// Names are the allowed Host headers, in addition to localhost and IP addresses.
@@ -67,6 +69,8 @@ func (c *Console) newMux() http.Handler {
 		"/{$}":                   c.overviewPage,
 		"/pairs":                 c.pairsPage,
 		"/pairs/{pair}":          c.pairPage,
+		"/clusters":              c.clustersPage,
+		"/clusters/{cluster}":    c.clusterPage,
 		"/hosts":                 c.hostsPage,
 		"/hosts/{host}":          c.hostPage,
 		"/campaigns":             c.campaignsPage,
@@ -112,11 +116,11 @@ const wakeTimeout = maxProbes*probeTimeout + firstSnapshotTimeout
 // Otherwise it returns at once, and the page marks stale data.
 func (c *Console) awaitSnapshot(ctx context.Context) *snapshot {
 	timeout, ready := firstSnapshotTimeout, func(p *snapshot) bool {
-		return p.asOf != nil && p.statusPolled || p.streamError != ""
+		return p.asOf != nil && p.statusPolled && (p.clusters.polled || !p.hasClusters()) || p.streamError != ""
 	}
 	if c.isIdle() && c.cachedSnapshot().statusPolled {
 		// An error may be from before the idle time, or from one node only, so it does not end the wait.
-		timeout, ready = wakeTimeout, func(p *snapshot) bool { return !p.isOutdated() && p.hasQuorum() }
+		timeout, ready = wakeTimeout, func(p *snapshot) bool { return !p.isOutdated() && p.hasQuorum() && p.knowsClusters() }
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

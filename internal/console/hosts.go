@@ -13,7 +13,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// hostSummary aggregates a host's reports for all its pairs.
+// hostSummary aggregates a host's reports for all its pairs and its cluster.
 type hostSummary struct {
 	view.Host
 	Agent             string
@@ -25,16 +25,22 @@ type hostSummary struct {
 }
 
 // summarizeHosts returns all hosts, those with problems first.
-func summarizeHosts(pairs []*entry) []*hostSummary {
+func summarizeHosts(p *snapshot) []*hostSummary {
 	all := map[string]*hostSummary{}
-	for _, e := range pairs {
+	of := func(name string) *hostSummary {
+		if all[name] == nil {
+			all[name] = &hostSummary{Host: view.Host{Name: name}}
+		}
+		return all[name]
+	}
+	for _, e := range p.pairs {
 		for _, m := range view.AllMembers(e.Pair) {
-			one := all[m.GetHost()]
-			if one == nil {
-				one = &hostSummary{Host: view.Host{Name: m.GetHost()}}
-				all[m.GetHost()] = one
-			}
-			one.addPair(e)
+			of(m.GetHost()).addPair(e)
+		}
+	}
+	for _, m := range p.listClusters() {
+		for _, host := range m.Hosts() {
+			of(host).addCluster(m)
 		}
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *hostSummary) int {
@@ -79,10 +85,20 @@ func (m *hostSummary) addPair(e *entry) {
 	}
 }
 
+func (m *hostSummary) addCluster(c view.Cluster) {
+	m.AddCluster(c)
+	for _, w := range c.GetWarnings() {
+		m.Certificate = m.Certificate || w.GetHost() == m.Name && w.GetCode() == "certificate"
+	}
+}
+
 // Report formats the age of the host's latest report.
 func (m *hostSummary) Report() table.Cell {
 	if silent := m.Silence(); silent != "" {
 		return table.Cell{Text: silent, Style: table.Bad}
+	}
+	if !m.Heard { // a node of a cluster whose data is stale
+		return table.Cell{Text: "unknown", Style: table.Warn}
 	}
 	return table.Cell{Text: view.Duration(m.Age) + " ago"}
 }
@@ -105,11 +121,11 @@ type hostsData struct {
 }
 
 func (c *Console) hostsPage(r *http.Request) (page, error) {
-	all := summarizeHosts(c.awaitSnapshot(r.Context()).pairs)
+	all := summarizeHosts(c.awaitSnapshot(r.Context()))
 	d := hostsData{Query: r.URL.Query().Get("q"), All: len(all)}
 	words := strings.Fields(strings.ToLower(d.Query))
 	all = slices.DeleteFunc(all, func(m *hostSummary) bool {
-		text := strings.ToLower(m.Name + " " + strings.Join(m.Place, " ") + " " + m.Fence() + " " + m.Agent)
+		text := strings.ToLower(strings.Join(append([]string{m.Name, m.Fence(), m.Agent, m.Cluster}, m.Place...), " "))
 		return slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) })
 	})
 	d.Found = len(all)
@@ -127,6 +143,7 @@ type hostData struct {
 	*hostSummary
 	Messages []hostMessage
 	Rows     []row
+	Clusters []view.Cluster
 	Window   pagination
 }
 
@@ -139,12 +156,13 @@ type hostMessage struct {
 
 func (c *Console) hostPage(r *http.Request) (page, error) {
 	name := r.PathValue("host")
-	all := summarizeHosts(c.awaitSnapshot(r.Context()).pairs)
+	p := c.awaitSnapshot(r.Context())
+	all := summarizeHosts(p)
 	i := slices.IndexFunc(all, func(m *hostSummary) bool { return m.Name == name })
 	if i < 0 {
 		return page{}, &notFoundError{"none of the pairs visible to you is on " + name}
 	}
-	d := hostData{hostSummary: all[i], Messages: all[i].groupMessages()}
+	d := hostData{hostSummary: all[i], Messages: all[i].groupMessages(), Clusters: p.findHostClusters(name)}
 	entries := slices.Clone(all[i].entries)
 	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
 	entries, d.Window = paginate(r.URL, entries)

@@ -3,6 +3,7 @@ package console
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
@@ -98,6 +99,7 @@ type overviewData struct {
 	Incidents                 []incidentRow
 	Silent                    string // the unreachable hosts and the age of their reports
 	SilentHosts               string // how many
+	Clusters                  clusterOverview
 }
 
 // overviewPage shows what is down, what would not survive another failure, and the witness's quorum.
@@ -108,6 +110,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 		Down:        c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"),
 		Unprotected: c.newShortList(p.filterPairs((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
 		Warned:      c.newShortList(p.filterPairs((*entry).Warned), "/pairs?q=is%3Dwarned"),
+		Clusters:    summarizeClusters(p),
 	}
 	h := p.history
 	if p.isCurrent() && clock.Since(h.read) > idleTimeout { // the console may have been idle since
@@ -115,7 +118,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	}
 	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
 	d.Incidents = d.Incidents[:min(len(d.Incidents), overviewRows)]
-	silent := slices.DeleteFunc(summarizeHosts(p.pairs), func(m *hostSummary) bool { return !m.Silent })
+	silent := slices.DeleteFunc(summarizeHosts(p), func(m *hostSummary) bool { return !m.Silent })
 	hosts := make([]*view.Host, len(silent))
 	for i, m := range silent {
 		hosts[i] = &m.Host
@@ -126,30 +129,46 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }
 
-// headlineCell is green only if every pair is known to be up and protected, and every node is active.
+// headlineCell is green only if every pair and cluster is known to be up and protected, and every node is active.
 func headlineCell(p *snapshot, d overviewData) table.Cell {
 	c := table.Cell{Text: "Nothing is down", Style: table.Good}
-	voters := view.Voters(p.status)
+	voters, subjects := view.Voters(p.status), "pairs"
+	if p.hasClusters() {
+		subjects = "pairs and clusters"
+	}
 	switch {
-	case !p.isCurrent() && p.status != nil && p.status.GetLeader() == "":
-		return table.Cell{Text: "The witness has no leader: the state of the pairs is unknown", Style: table.Bad}
+	case p.lacksLeader():
+		return table.Cell{Text: "The witness has no leader: the state of the " + subjects + " is unknown", Style: table.Bad}
 	case !p.isCurrent():
-		return table.Cell{Text: "The state of the pairs is unknown", Style: table.Bad}
-	case d.Down.All > 0:
-		c = table.Cell{Text: plural(d.Down.All, "pair", "pairs") + " of " + formatCount(d.All) + " down", Style: table.Bad}
+		return table.Cell{Text: "The state of the " + subjects + " is unknown", Style: table.Bad}
+	case d.Down.All > 0 || d.Clusters.Down > 0:
+		c = table.Cell{Text: d.countDown(), Style: table.Bad}
+	case !p.knowsClusters():
+		c = table.Cell{Text: "The state of the clusters is unknown", Style: table.Bad}
 	case !p.hasQuorum():
 		c = table.Cell{Text: "The witness is not known to have a quorum", Style: table.Bad}
 	case voters.Active < voters.Total:
 		c = table.Cell{Text: "No pair is down, but a node of the witness is", Style: table.Warn}
-	case d.All == 0:
+	case d.All == 0 && d.Clusters.All == 0:
 		c.Text = "There are no pairs"
-	case d.Unprotected.All > 0 || d.Silent != "":
+	case d.Unprotected.All > 0 || d.Clusters.Unprotected > 0 || d.Silent != "":
 		c.Style = table.Warn
 	}
 	if d.Silent != "" {
 		c.Text += ", " + d.SilentHosts
 	}
 	return c
+}
+
+func (d overviewData) countDown() string {
+	var parts []string
+	if n := d.Down.All; n > 0 {
+		parts = append(parts, plural(n, "pair", "pairs")+" of "+formatCount(d.All)+" down")
+	}
+	if n := d.Clusters.Down; n > 0 {
+		parts = append(parts, plural(n, "cluster", "clusters")+" of "+formatCount(d.Clusters.All)+" may be down")
+	}
+	return strings.Join(parts, ", ")
 }
 
 // survivalCell shows whether every pair would survive another failure. An unknown state is never shown as yes.

@@ -29,7 +29,7 @@ type page struct {
 	// Set by renderPage.
 	Screens []navItem
 	Down    int
-	Healthy bool   // all pairs are known to be up
+	Healthy bool   // all pairs and clusters are known to be up
 	Old     string // the stale data warning; empty if the data is current
 	Warning string
 	At      string
@@ -74,6 +74,7 @@ func templateFuncs(class func(table.Style) string) template.FuncMap {
 		"count":       formatCount,
 		"pairs":       func(n int) string { return plural(n, "pair", "pairs") },
 		"campaigns":   func(n int) string { return plural(n, "campaign", "campaigns") },
+		"clusters":    func(n int) string { return plural(n, "cluster", "clusters") },
 		"clean":       table.Clean,
 		"anyReplicas": anyReplicas,
 	}
@@ -138,15 +139,18 @@ func (c *Console) pageHandler(compose func(*http.Request) (page, error)) http.Ha
 func (c *Console) renderPage(w http.ResponseWriter, r *http.Request, p page) {
 	now, _ := c.subscribe()
 	for _, s := range []navItem{
-		{Name: "Overview", Path: "/"}, {Name: "Pairs", Path: "/pairs"}, {Name: "Hosts", Path: "/hosts"},
-		{Name: "Campaigns", Path: "/campaigns"}, {Name: "Witness", Path: "/witness"},
+		{Name: "Overview", Path: "/"}, {Name: "Pairs", Path: "/pairs"}, {Name: "Clusters", Path: "/clusters"},
+		{Name: "Hosts", Path: "/hosts"}, {Name: "Campaigns", Path: "/campaigns"}, {Name: "Witness", Path: "/witness"},
 		{Name: "Incidents", Path: "/incidents"},
 	} {
+		if s.Path == "/clusters" && !now.hasClusters() {
+			continue
+		}
 		s.Here = s.Path == r.URL.Path || s.Path != "/" && strings.HasPrefix(r.URL.Path, s.Path+"/")
 		p.Screens = append(p.Screens, s)
 	}
-	p.Down = len(now.filterPairs((*entry).Down))
-	p.Healthy = p.Down == 0 && now.isTrusted()
+	p.Down = len(now.filterPairs((*entry).Down)) + len(now.filterClusters(view.Cluster.Down))
+	p.Healthy = p.Down == 0 && now.isTrusted() && now.knowsClusters()
 	p.Old, p.At = c.staleWarning(now), c.formatTime(now.asOf.GetAt().AsTime())
 	if now.asOf == nil {
 		p.At = ""

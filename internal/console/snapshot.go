@@ -24,6 +24,7 @@ type snapshot struct {
 	alone          bool      // the status is one node's local view
 	statusReceived time.Time // local time
 	history        history
+	clusters       clusterCache
 }
 
 // staleTimeout is the age at which a snapshot is stale. The witness sends an update every second.

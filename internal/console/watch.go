@@ -68,6 +68,7 @@ func (c *Console) watchUntilIdle(ctx context.Context) {
 	defer parts.Wait()
 	parts.Go(func() { repeatEvery(ctx, retryInterval, c.followPairs) })
 	parts.Go(func() { repeatEvery(ctx, statusInterval, c.pollStatus) })
+	parts.Go(func() { repeatEvery(ctx, clustersInterval, c.pollClusters) })
 	parts.Go(func() { repeatEvery(ctx, time.Minute, c.pollBackup) })
 	parts.Go(func() {
 		repeatEvery(ctx, retryInterval, func(ctx context.Context) {

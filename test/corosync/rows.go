@@ -57,6 +57,7 @@ func listSections() []section {
 		{"The witness fails", slices.Concat(listSurvivorRows(), listElectionRows())},
 		{"The agent fails", listAgentRows()},
 		{"Administration", listAdminRows()},
+		{"Enrollment", listEnrollRows()},
 		{"PostgreSQL under Pacemaker", listPostgresRows()},
 		{"Random faults", listRandomRows()},
 		{"The short run of CI", listShortRows()},

@@ -45,7 +45,9 @@ func main() {
 	case e.onlyGroup && slices.ContainsFunc(chosen, isOtherRow):
 		err = fmt.Errorf("engine %s has only the rows of -rows %s", *database, shutdownGroup)
 	case dir != "":
-		chosen[0].gap = max(chosen[0].gap, e.setupGap) // setup is always the first row
+		if len(chosen) > 0 {
+			chosen[0].gap = max(chosen[0].gap, e.setupGap) // setup is always the first row
+		}
 		err = runInside(ctx, dir, *packages, e, repeatRows(chosen, *runs), *slack, *shell)
 	default:
 		err = runInNamespaces(ctx, *suite+e.image)

@@ -217,6 +217,45 @@ func TestNoLeaseWhileVoteMoves(t *testing.T) {
 	w.await("the vote on b", 2*second, w.b.countsAlone)
 }
 
+func TestLateAnswerDoesNotExtendLease(t *testing.T) {
+	w := newWhole(t, manual, 0)
+	w.a.link.answers.delay = 3 * second
+	w.run(10 * second)
+	w.split(time.Minute, 0)
+	w.wantSurvivor(w.b, 6*second)
+}
+
+// b released the vote in the split, and has had it since. Its report from that time arrives late.
+func TestOldReleaseDoesNotCount(t *testing.T) {
+	w := newSplit(t, auto, 0)
+	late := w.b.heartbeats[len(w.b.heartbeats)-1]
+	w.b.agent.restart()
+	w.a.setHeuristics(vote.HeuristicsFail)
+	w.await("the vote on b", 2*second, w.b.countsAlone)
+	w.b.cutOff()
+	w.run(100 * ms)
+	late()
+	w.a.setHeuristics(vote.HeuristicsPass)
+	w.await("the vote on a", 14*second, w.a.countsAlone)
+}
+
+func TestPermanentVoteEndsWithRejoin(t *testing.T) {
+	w := newSplit(t, manual, 0)
+	w.a.link.answers.cut = true
+	w.rejoin()
+	w.run(second)
+	w.a.cutOff()
+	w.split(0, 0)
+	w.await("the vote on b", 6*second, w.b.countsAlone)
+}
+
+func TestRestoreDoesNotGuessHolder(t *testing.T) {
+	w := newSplit(t, manual, 0)
+	w.a.client.stop()
+	w.restore()
+	w.wantRefused(w.b, cluster.ReasonUnverified)
+}
+
 func TestLostRingNumbers(t *testing.T) {
 	w := newWhole(t, auto, 0)
 	w.a.crash()
@@ -276,6 +315,7 @@ func TestRestoreOfShorterTimeout(t *testing.T) {
 	w.commitDelay = 100 * ms
 	w.await("a proposed holder", 6*second, func() bool { return w.leader.pending != nil && w.leader.pending.Host == "a" })
 	w.a.cutOff()
+	w.b.setHeuristics(vote.HeuristicsPass)
 	w.await("the vote on b", 2*time.Minute, w.b.countsAlone)
 }
 
@@ -284,6 +324,7 @@ func TestLeaseDoesNotOutlastLoweredTimeout(t *testing.T) {
 	w.b.setTimeout(20 * second)
 	w.run(time.Minute)
 	w.b.setTimeout(3 * second)
+	w.disturbed = false // no report is late, so the restarts excuse nothing
 	w.await("the lower timeout", second, func() bool { return w.record.Timeout == vote.DefaultTimeout })
 	w.a.cutOff()
 	w.elect(false)

@@ -9,7 +9,7 @@
 // against every mutant, in much greater depth, to show which suite catches which bug.
 //
 // The exit code is:
-//   - 0 if every mutant was caught by the model, sim, scenarios or whole suite;
+//   - 0 if every mutant was caught by the model, sim, scenarios, whole or cluster suite;
 //   - 1 if a mutant survived or does not compile, or if a suite fails on the unmodified code;
 //   - 2 on a usage error, or if the table no longer matches the code.
 package main

@@ -23,8 +23,11 @@ type mutant struct {
 // that rewording does not break it.
 type edit struct{ file, old, new string }
 
-// lastRule is the number of the last rule of the protocol.
-const lastRule = 26
+// The numbers of the last rules, R for pairs and C for corosync clusters.
+const (
+	lastRule        = 26
+	lastClusterRule = 6
+)
 
 // checkTable returns an error if the table no longer matches the code, or if a rule has no mutant.
 func checkTable(all []mutant) error {
@@ -46,9 +49,11 @@ func checkTable(all []mutant) error {
 			errs = append(errs, err)
 		}
 	}
-	for n := range lastRule {
-		if rule := fmt.Sprintf("R%d", n+1); !rules[rule] {
-			errs = append(errs, fmt.Errorf("no mutant breaks %s", rule))
+	for prefix, last := range map[string]int{"R": lastRule, "C": lastClusterRule} {
+		for n := range last {
+			if rule := fmt.Sprint(prefix, n+1); !rules[rule] {
+				errs = append(errs, fmt.Errorf("no mutant breaks %s", rule))
+			}
 		}
 	}
 	return errors.Join(errs...)

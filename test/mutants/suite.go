@@ -29,6 +29,7 @@ const (
 	simSuite      = "sim"
 	scenarioSuite = "scenarios"
 	wholeSuite    = "whole"
+	clusterSuite  = "cluster"
 )
 
 const randomFaults = "^TestRandom(Site)?Faults$" // the tests that the sim suite runs
@@ -54,6 +55,8 @@ func allSuites() []suite {
 			quick: scenario, deep: [][]string{scenario}},
 		{number: 4, name: wholeSuite, pkg: "./test/whole", test: true, timeout: 6 * time.Minute,
 			quick: short, deep: [][]string{whole}},
+		{number: 5, name: clusterSuite, pkg: "./witnessd/internal/cluster", test: true, timeout: 6 * time.Minute,
+			quick: unit, deep: [][]string{unit}},
 	}
 }
 
@@ -93,6 +96,9 @@ func scenario(name string) command { return singleTest(scenarioSuite, name) }
 
 // whole returns the command that runs one test of test/whole.
 func whole(name string) command { return singleTest(wholeSuite, name) }
+
+// cluster returns the command that runs one test of the model of corosync clusters.
+func cluster(name string) command { return singleTest(clusterSuite, name) }
 
 func singleTest(suiteName, name string) command {
 	args := append([]string{"-test.run=^" + name + "$"}, findSuite(suiteName).quick...)

@@ -6,7 +6,7 @@ func allMutants() []mutant {
 	for _, part := range [][]mutant{
 		leaseMutants(), leaderMutants(), promotionMutants(), epochFileMutants(), armingMutants(), releaseMutants(),
 		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(),
-		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(),
+		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), clusterMutants(),
 	} {
 		all = append(all, part...)
 	}

@@ -3,6 +3,9 @@ package cluster_test
 // The model runs the real Voter and the real decider in virtual time. Around them stand models of corosync and
 // corosync-qdevice (model_corosync_test.go), the agent (model_agent_test.go) and the witness's leader
 // (model_witness_test.go). The invariants are judged by what corosync counts, not by what the agents report.
+//
+// Totem is not modeled. Real corosync queues a change of the vote while it has no token, and may apply that change
+// again in the next ring; test/corosync covers this.
 
 import (
 	"fmt"

@@ -137,8 +137,8 @@ func (rs *results) listFailures() (failures []string) {
 // isSlowerThanStock compares the median decisions of a row, and the slowest ones.
 func (rs *results) isSlowerThanStock(name string, m mode) bool {
 	ours, theirs := collectFigures(rs.selectRuns(name, m))[decided], collectFigures(rs.selectRuns(name, stock))[decided]
-	if len(ours) == 0 || len(theirs) == 0 {
-		return false
+	if min(len(ours), len(theirs)) < comparedRuns {
+		return false // corosync's own time varies by most of the margin
 	}
 	return max(ours[len(ours)/2]-theirs[len(theirs)/2], slices.Max(ours)-slices.Max(theirs)) > comparedMargin
 }

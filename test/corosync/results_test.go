@@ -50,9 +50,9 @@ func TestResumeKeepsFailures(t *testing.T) {
 }
 
 func TestComparisonWithQnetd(t *testing.T) {
-	for ours, want := range map[[3]float64]int{{8, 12.5, 8.5}: 0, {6, 9.5, 10}: 1, {6, 13.5, 6}: 1} {
+	for ours, want := range map[[comparedRuns]float64]int{{8, 12.5, 8.5, 6, 9}: 0, {6, 9.5, 10, 6, 10}: 1, {6, 13.5, 6, 6, 6}: 1} {
 		var rs results
-		for m, times := range map[mode][3]float64{auto: ours, stock: {12, 6, 8}} {
+		for m, times := range map[mode][comparedRuns]float64{auto: ours, stock: {12, 6, 8, 7, 9}} {
 			for n, seconds := range times {
 				rs.Runs = append(rs.Runs, result{runID: runID{"node-lost", m, n}, Figures: map[figure]float64{decided: seconds}})
 			}

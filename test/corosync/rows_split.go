@@ -116,9 +116,10 @@ func listRankRows() []row {
 }
 
 // listLateRows returns rows in which a vote changes after the split, but before corosync has formed the new rings.
+// corosync queues such a change, and applies it again after the vote for the new ring.
 func listLateRows() []row {
 	return []row{{
-		name: "late-vote", modes: allModes,
+		name: "late-vote", modes: allModes, overlap: overlapWithStock,
 		text: "The whole witness is down, and returns just after the nodes have lost each other.",
 		run: func(l *lab) {
 			l.killWitness()
@@ -141,5 +142,36 @@ func listLateRows() []row {
 				l.observe(leaseWait)
 			})
 		},
+	}, {
+		name: "late-restart", modes: allModes,
+		text: "The same, but node 2's qdevice restarts. It gets the vote, though corosync may drop quorum first.",
+		run: func(l *lab) {
+			l.measureOutage(func() {
+				l.powerOff(l.c1)
+				l.observe(time.Second)
+				l.systemctl(l.c2, "restart", host.Qdevice)
+				l.awaitHolder(l.c2)
+				l.observe(leaseWait)
+			})
+		},
+	}, {
+		name: "brief-rejoin", modes: witnessModes, run: (*lab).rejoinBriefly,
+		text: "Node 2 has the vote. The nodes rejoin and split again at once, three times.",
 	}}
+}
+
+func (l *lab) rejoinBriefly() {
+	for range 3 {
+		l.repairNetwork()
+		l.awaitWhole()
+		l.isolateHost(l.c1)
+		l.awaitHolder(l.c2)
+		l.awaitRefusal(l.c1)
+		l.repairNetwork()
+		l.awaitEvery(10*time.Millisecond, "a ring of both", func() bool { return readState(l.c2).Members == 2 })
+		l.isolateHost(l.c1) // faster than a split
+		l.splitCluster()
+		l.reconnectMachine(l.c1.Machine)
+		l.awaitRefusal(l.partnerOf(l.awaitAnyHolder()))
+	}
 }

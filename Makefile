@@ -182,6 +182,7 @@ fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
 nightly: ## the full versions of the suites that CI samples (hours)
 	go run ./test/model -more 1 -states 20000000
 	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -timeout 5h -seeds 200000
+	go test ./witnessd/internal/cluster -timeout 1h -depth 3 -seeds 20000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m
 	go test ./test/fleet -run '^Test(RefusedSQLServerLogin|SQLServerLogDiskFails)$$' -refused-for 20s -fail-log-disk -timeout 30m
 	go test ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$$' -all-checks -timeout 30m

@@ -42,7 +42,8 @@ func (rs *results) describeConditions() string {
 	for _, r := range rs.Runs {
 		loads, parallel = append(loads, r.Load), max(parallel, r.Parallel)
 	}
-	return strings.TrimSpace(fmt.Sprintf("%d runs on %s with seed %d, up to %d at a time, at a load average of %s.\n%s.\n%s",
+	return strings.TrimSpace(fmt.Sprintf(
+		"%d runs on %s with seed %d, up to %d at a time, at a load average of %s.\n%s.\n%s",
 		len(rs.Runs), rs.Runs[0].Began.Format(time.DateOnly), rs.Seed, parallel, formatRange("%.0f", loads), rs.Machine,
 		rs.Note))
 }
@@ -68,6 +69,8 @@ func summarizeRuns(runs []result) string {
 			parts = append(parts, fmt.Sprintf("%s %s", f, formatRange("%.0f", values)))
 		case f == twoHolders:
 			parts = append(parts, fmt.Sprintf("**%s %s s**", f, formatRange("%.2f", values)))
+		case f == noQuorum:
+			parts = append(parts, fmt.Sprintf("%s %s s", f, formatRange("%.2f", values)))
 		default:
 			parts = append(parts, fmt.Sprintf("%s %s s", f, formatRange("%.1f", values)))
 		}

@@ -84,7 +84,7 @@ func selectRows(patterns string) (rows []row, err error) {
 	return rows, nil
 }
 
-// listShortRows returns rows that a slow machine cannot fail. They wait for no timeout of the device, so it can be long.
+// listShortRows returns rows that a slow machine cannot fail. They wait for no device timeout, so it can be long.
 func listShortRows() []row {
 	patient := setup{timeout: time.Minute}
 	return []row{{

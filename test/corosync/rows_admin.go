@@ -14,7 +14,7 @@ import (
 func listAdminRows() []row {
 	return []row{{
 		name: "force", modes: []mode{manual}, run: (*lab).forceAfterLoss,
-		text: "Forcing is refused while the holder runs, and works once it is off. It then boots in a split, without the vote.",
+		text: "Forcing is refused until the holder is off. It boots in a split and gets no vote.",
 	}, {
 		name: "ring-lost", modes: witnessModes,
 		text: "The last node boots without corosync's ring number. It gets no vote until that is forced.",

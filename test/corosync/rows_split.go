@@ -143,13 +143,14 @@ func listLateRows() []row {
 			})
 		},
 	}, {
-		name: "late-restart", modes: allModes,
-		text: "The same, but node 2's qdevice restarts. It gets the vote, though corosync may drop quorum first.",
+		name: "late-stall", modes: witnessModes,
+		text: "The same, but node 2's qdevice freezes for 3.5 s. It gets the vote, but may lose quorum for a moment.",
 		run: func(l *lab) {
 			l.measureOutage(func() {
 				l.powerOff(l.c1)
-				l.observe(time.Second)
-				l.systemctl(l.c2, "restart", host.Qdevice)
+				l.freezeUnit(l.c2, host.Qdevice)
+				l.observe(enrolledTimeout + time.Second/2)
+				l.thawHost(l.c2)
 				l.awaitHolder(l.c2)
 				l.observe(leaseWait)
 			})

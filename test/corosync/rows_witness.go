@@ -135,7 +135,7 @@ func listElectionRows() []row {
 		}),
 	}, {
 		name: "leader-thawed", modes: witnessModes, run: thawOutdatedNode((*lab).findLeader),
-		text: "The leader freezes while one node holds the vote. It thaws when the other does, and the first reaches only it.",
+		text: "The leader freezes while one node is holder. It thaws when the other is, and the first reaches only it.",
 	}, {
 		name: "follower-thawed", modes: witnessModes,
 		text: "The same with a follower.",

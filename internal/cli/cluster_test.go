@@ -23,7 +23,10 @@ func (c *harness) expectSent(method string, want proto.Message) {
 func clustersInEveryState() []*witnessv1.Cluster {
 	type cluster = *witnessv1.Cluster
 	return []cluster{
-		nodetest.Cluster("pve"), nodetest.Cluster("nfs", nodetest.WithoutVote), nodetest.Cluster("sap", nodetest.OnSecondNode),
+		nodetest.Cluster("pve", func(c cluster) {
+			c.Warnings = []*witnessv1.Warning{{Text: "no problem", Severity: witnessv1.Severity_SEVERITY_NOTICE}}
+		}),
+		nodetest.Cluster("nfs", nodetest.WithoutVote), nodetest.Cluster("sap", nodetest.OnSecondNode),
 		nodetest.Cluster("all", nodetest.OnSecondNode, func(c cluster) { c.Nodes[1].Report.Quorate = false }),
 		nodetest.Cluster("two", nodetest.OnSecondNode, func(c cluster) { c.Nodes[0].Reporting, c.Nodes[0].Report.Members = true, []uint32{1} }),
 		nodetest.Cluster("dec", nodetest.OnSecondNode, func(c cluster) {

@@ -78,7 +78,7 @@ func (c Cluster) classifyState() (string, Level) {
 		return "not ready", Problem
 	case slices.ContainsFunc(c.Remarks(), Remark.Critical):
 		return "at risk", Problem
-	case len(c.GetWarnings()) > 0:
+	case slices.ContainsFunc(c.GetWarnings(), needsAttention):
 		return "whole", Attention
 	}
 	return "whole", Fine
@@ -101,7 +101,7 @@ func (c Cluster) findProblem() (text, remedy string) {
 		}
 	}
 	for _, w := range sortBySeverity(c.GetWarnings()) {
-		if w.GetNotReady() || c.GetReady() {
+		if w.GetNotReady() || c.GetReady() && needsAttention(w) {
 			return warningWithHost(w), w.GetRemedy()
 		}
 	}
@@ -114,6 +114,10 @@ func (c Cluster) findProblem() (text, remedy string) {
 		}
 	}
 	return text, ""
+}
+
+func needsAttention(w *witnessv1.Warning) bool {
+	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE
 }
 
 // warningWithHost returns a warning's text, and names its host unless the text does.

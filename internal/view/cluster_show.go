@@ -24,7 +24,7 @@ func (v View) ClusterSummary(a *witnessv1.GetClusterResponse) string {
 func (v View) ClusterExplain(a *witnessv1.GetClusterResponse) string {
 	c := ClusterWithLosses(a)
 	return v.renderClusterAnswers(c, a.GetAsOf(), nil) +
-		"\nwhat if this were lost now?\n" + v.renderFacts(ClusterLosses(a.GetLosses())) +
+		"\nwhat would a loss do to the cluster now?\n" + v.renderFacts(ClusterLosses(a.GetLosses())) +
 		"\ndoes the witness grant its vote?\n" + v.renderFacts(c.Grants()) + v.renderClusterWarnings(c)
 }
 
@@ -45,7 +45,7 @@ func (v View) renderClusterWarnings(c Cluster) string {
 	if len(c.GetWarnings()) == 0 {
 		return ""
 	}
-	return "\n" + v.renderRemarks(c.Remarks())
+	return "\n" + v.renderRemarks(c.Remarks(), func(m Remark) string { return "for " + cmp.Or(m.Host, c.GetName()) })
 }
 
 // ClusterRecord returns the witness's record of a cluster.
@@ -152,7 +152,7 @@ func ClusterLosses(losses []*witnessv1.ClusterLoss) []Fact {
 		case p.GetHost() != "":
 			text += " on " + p.GetHost()
 		}
-		rows.addCell(cmp.Or(l.GetHost(), "the witness"), table.Cell{Text: text, Style: predictionStyle(p)})
+		rows.addCell(cmp.Or(l.GetHost(), "witness")+" lost", table.Cell{Text: text, Style: predictionStyle(p)})
 	}
 	return rows
 }

@@ -143,13 +143,14 @@ func (v View) Remedies(p *witnessv1.Pair) string {
 }
 
 func (v View) renderWarnings(p *witnessv1.Pair, wanted func(Remark) bool) string {
-	return v.renderRemarks(slices.DeleteFunc(Remarks(p), func(m Remark) bool { return !wanted(m) }))
+	remarks := slices.DeleteFunc(Remarks(p), func(m Remark) bool { return !wanted(m) })
+	return v.renderRemarks(remarks, func(m Remark) string { return "from " + m.Host })
 }
 
-func (v View) renderRemarks(remarks []Remark) string {
+func (v View) renderRemarks(remarks []Remark, subject func(Remark) string) string {
 	var b strings.Builder
 	for _, m := range remarks {
-		text := m.Label() + " from " + cmp.Or(m.Host, "the witness") + " (" + m.Code + "): " + m.What
+		text := m.Label() + " " + subject(m) + " (" + m.Code + "): " + m.What
 		if m.Do != "" {
 			text += ":"
 		}

@@ -48,7 +48,7 @@ NAME need not be corosync's cluster_name. A host can be in only one cluster.`,
 		}
 		c := view.ClusterOf(a.GetCluster(), false)
 		if slices.ContainsFunc(labels, func(l string) bool { return !slices.Contains(c.GetLabels(), l) }) {
-			r.progress.printNote("an existing cluster keeps its labels; change them with witnessctl cluster set")
+			r.progress.PrintNote("an existing cluster keeps its labels; change them with witnessctl cluster set")
 		}
 		return r.printResponse(a, func(view.View) string {
 			if c.GetEpoch() > 0 {
@@ -68,7 +68,7 @@ func (r *runner) addClusterNode(
 	q := &witnessv1.AddClusterNodeRequest{Cluster: cluster, Host: host, Labels: labels, By: r.globals.by}
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.AddClusterNode, q, "NODE_BEHIND", "STALE_REVISION")
 	if err == nil {
-		r.progress.printNote(fmt.Sprintf("%s is in cluster %s, which has %d of 2 nodes", host, cluster,
+		r.progress.PrintNote(fmt.Sprintf("%s is in cluster %s, which has %d of 2 nodes", host, cluster,
 			len(a.GetCluster().GetNodes())))
 	}
 	return a, err
@@ -107,7 +107,7 @@ a node that was away may start with outdated data: use it only with shared stora
 			return err
 		}
 		if handover != "" {
-			r.progress.printNote(view.HandoverEffect(a.GetCluster().GetHandover()))
+			r.progress.PrintNote(view.HandoverEffect(a.GetCluster().GetHandover()))
 		}
 		return r.printResponse(a, func(view.View) string { return view.ClusterOf(a.GetCluster(), false).Line() + "\n" })
 	})
@@ -136,7 +136,7 @@ both nodes first. The witness refuses while a node may still use its vote.`,
 			return err
 		}
 		if q.GetForce() {
-			r.progress.printNote("if corosync.conf still has the quorum device, losing a node now costs quorum: " +
+			r.progress.PrintNote("if corosync.conf still has the quorum device, losing a node now costs quorum: " +
 				"run witness-agent cluster leave on both nodes")
 		}
 		return r.printResponse(a, func(view.View) string { return a.GetCluster().GetName() + " is removed\n" })

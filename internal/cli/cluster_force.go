@@ -72,7 +72,7 @@ func (r *runner) forceVote(
 	c := view.ClusterOf(before.GetCluster(), false)
 	q.Cluster, q.By, q.ExpectedEpoch = c.GetId(), r.globals.by, cmp.Or(q.GetExpectedEpoch(), c.GetEpoch())
 	if off := c.FindHostOff(); q.GetHostOff() == "" {
-		if r.progress.printNote(c.Line()); off == "" {
+		if r.progress.PrintNote(c.Line()); off == "" {
 			return nil, &client.RefusalError{Reason: reasonHostOff, Detail: "no node is waiting for a partner that is off"}
 		}
 		q.HostOff, err = r.promptForHost(ctx, fmt.Sprintf("Is %s powered off? If not, both nodes may have quorum.\n"+
@@ -95,7 +95,7 @@ func (r *runner) forceVote(
 // awaitVote returns the cluster once a report that is newer than the forced record shows the vote and quorum.
 func (r *runner) awaitVote(ctx context.Context, forced *witnessv1.Cluster) (*witnessv1.Cluster, error) {
 	host := forced.GetHolder()
-	defer r.progress.start(func() string { return "waiting for " + host + " to confirm the vote" })()
+	defer r.progress.Start(func() string { return "waiting for " + host + " to confirm the vote" })()
 	for deadline := clock.Now().Add(voteTimeout); ; {
 		_ = clock.Sleep(ctx, confirmInterval) // the next call reports an interrupt
 		a, err := r.getCluster(ctx, forced.GetId(), false)

@@ -28,7 +28,7 @@ func (r *runner) repeatInsecureWarning() {
 	_, height := r.size()
 	if r.lines++; r.lines >= height-1 {
 		r.lines = 0
-		r.progress.printNote(warnInsecure)
+		r.progress.PrintNote(warnInsecure)
 	}
 }
 
@@ -38,7 +38,7 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 		return r.credentials, nil
 	}
 	if r.globals.insecure {
-		r.progress.printNote(warnInsecure)
+		r.progress.PrintNote(warnInsecure)
 		return (*identity.Keeper)(nil).Dialer(nil), nil
 	}
 	if s.TLS == "" {
@@ -73,10 +73,10 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 		return nil, &usage.Error{Text: err.Error(), Remedy: "check this machine's clock"}
 	}
 	if caWarning != "" {
-		r.progress.printNote(caWarning)
+		r.progress.PrintNote(caWarning)
 	}
 	if identity.Due(k.RenewBy()) && (caWarning == "" || ca.Expires.After(k.Expires())) {
-		r.progress.printNote("your certificate expires in " + view.Duration(left) + "; get a new one: " +
+		r.progress.PrintNote("your certificate expires in " + view.Duration(left) + "; get a new one: " +
 			renewalCommand(k.Self()))
 	}
 	r.who = k.Self()

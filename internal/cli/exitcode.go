@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/cli/advice"
 	"github.com/witnessd/witnessd/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
@@ -148,7 +149,7 @@ func (r *runner) printStderr(format string, args ...any) {
 // classifyError maps an error to an exit code, a cause and a remedy. It uses types and reason codes, never text.
 func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 	e := output.ErrorDocument{Code: exitFailed, What: cmd.CommandPath(), Why: rpcerror.Describe(err)}
-	about := subject{}
+	about := advice.Subject{}
 	if a, ok := errors.AsType[*commandError](err); ok {
 		e.What, e.Why, e.Do, about = a.what, rpcerror.Describe(a.err), rpcerror.Remedy(a.err), a.about
 	} else {
@@ -162,19 +163,19 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 	if end, ok := errors.AsType[*notDoneError](err); ok {
 		o := end.outcome
 		e.Code, e.Why, e.Reason = exitNotDone, cmp.Or(o.GetDetail(), "the witness gives no reason"), o.GetReason()
-		e.Do = about.remedyFor(o.GetReason(), cmd)
+		e.Do = about.RemedyFor(o.GetReason(), cmd)
 		return e
 	}
 	if back, ok := errors.AsType[*rolledBackError](err); ok {
 		e.Code, e.Why, e.Do = exitRefused, back.why, "it was rolled back on both hosts; fix the cause and retry"
 	}
 	if late, ok := errors.AsType[*waitTimeoutError](err); ok {
-		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.defaultRemedy()
+		e.Code, e.Why, e.Do = exitRefused, late.Error(), about.DefaultRemedy()
 	}
 	if r, ok := errors.AsType[*client.RefusalError](err); ok {
 		e.Code, e.Why, e.Reason, e.Metadata = exitRefused, r.Detail, r.Reason, r.Metadata
-		about.pair = cmp.Or(about.pair, r.Metadata["pair"])
-		e.Do = cmp.Or(about.suggestNames(), r.Remedy, about.remedyFor(r.Reason, cmd))
+		about.Pair = cmp.Or(about.Pair, r.Metadata["pair"])
+		e.Do = cmp.Or(about.SuggestNames(), r.Remedy, about.RemedyFor(r.Reason, cmd))
 		if r.OutcomeUnknown {
 			e.Why += "; an earlier attempt got no response and may have been accepted"
 		}
@@ -186,10 +187,10 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		if u.NoLeader {
 			e.Why = "the witness has no leader; " + e.Why
 			e.Do = cmp.Or(u.Remedy(),
-				"bring back nodes until a majority is up (see witnessctl status); "+about.noLeaderHint())
+				"bring back nodes until a majority is up (see witnessctl status); "+about.NoLeaderHint())
 		}
 		if u.OutcomeUnknown {
-			e.Do = "check the state before you retry: " + about.showCommand() + "; " + e.Do
+			e.Do = "check the state before you retry: " + about.ShowCommand() + "; " + e.Do
 		}
 	}
 	if o, ok := errors.AsType[*notMemberError](err); ok {

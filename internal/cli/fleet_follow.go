@@ -67,7 +67,7 @@ func (r *runner) followCampaign(ctx context.Context, id string, started bool) (*
 	f := &campaignWatcher{run: r, start: clock.Now(), printed: map[string]string{}}
 	text := "waiting for the witness"
 	f.status.Store(&text)
-	stop := r.progress.start(func() string { return *f.status.Load() })
+	stop := r.progress.Start(func() string { return *f.status.Load() })
 	err = client.Watch(ctx, nodes,
 		client.WatchOptions{IdleTimeout: procedureIdleTimeout, UnavailableTimeout: procedureWatchTimeout},
 		client.Stream[witnessv1.WatchCampaignResponse]{

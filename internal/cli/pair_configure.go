@@ -90,7 +90,7 @@ func (r *runner) configurePair(
 	}
 	p := a.GetPair()
 	asked := p.GetShared().GetRevision()
-	stop := r.progress.start(func() string { return "the hosts are applying the change" })
+	stop := r.progress.Start(func() string { return "the hosts are applying the change" })
 	for p.GetShared().GetTrial() && !noWait {
 		if clock.Sleep(ctx, configurePollInterval) != nil {
 			stop()

@@ -162,7 +162,7 @@ func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsRe
 		}
 		if change := view.ChangeKey(w.last); change != w.shown && ctx.Err() == nil {
 			w.shown = change
-			w.run.progress.printNote(w.describeState())
+			w.run.progress.PrintNote(w.describeState())
 		}
 	}
 	return false, nil

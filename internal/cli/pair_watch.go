@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/cli/progress"
 	"github.com/witnessd/witnessd/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
@@ -89,7 +90,7 @@ func (w *pairWatcher) warnIfStale() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	silent := clock.Since(w.lastUpdate)
-	if silent <= progressDelay {
+	if silent <= progress.Delay {
 		return
 	}
 	switch {
@@ -102,7 +103,7 @@ func (w *pairWatcher) warnIfStale() {
 		if tried := rpcerror.Last(w.run.nodes); tried != "" {
 			text += ": " + tried
 		}
-		w.run.progress.printNote(text)
+		w.run.progress.PrintNote(text)
 	}
 	w.warned = true
 }

@@ -54,7 +54,7 @@ func (r *runner) watchProcedure(ctx context.Context, id, what string, started bo
 	w := &procedureWatcher{run: r, what: what, start: clock.Now()}
 	text := "waiting for the witness"
 	w.status.Store(&text)
-	stop := r.progress.start(func() string { return *w.status.Load() })
+	stop := r.progress.Start(func() string { return *w.status.Load() })
 	err = client.Watch(ctx, nodes,
 		client.WatchOptions{IdleTimeout: procedureIdleTimeout, UnavailableTimeout: procedureWatchTimeout},
 		client.Stream[witnessv1.WatchProcedureResponse]{
@@ -109,7 +109,7 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 	}
 	now, err := w.run.getPair(ctx, pair, false)
 	if err != nil {
-		w.run.progress.printNote(fmt.Sprintf("cannot read the pair's current state: %v", err))
+		w.run.progress.PrintNote(fmt.Sprintf("cannot read the pair's current state: %v", err))
 		return nil
 	}
 	p := now.GetPair()

@@ -91,4 +91,4 @@ func optionalArg(cmd *cobra.Command, args []string) error {
 }
 
 // Command returns the tree of commands, for documentation. [Run] executes one.
-func Command() *cobra.Command { return (&runner{progress: &progress{}}).rootCommand() }
+func Command() *cobra.Command { return (&runner{}).rootCommand() }

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/cli/advice"
+	"github.com/witnessd/witnessd/internal/cli/progress"
 	"github.com/witnessd/witnessd/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
@@ -29,7 +31,7 @@ type runner struct {
 	settings *Settings         // loaded on first use
 	nodes    *client.Client    // created on first use
 	who      identity.Identity // from the client certificate; zero if there is none
-	progress *progress
+	progress *progress.Printer
 	lines    int          // lines printed since the last warnInsecure
 	changes  view.Changes // merges printed events with their audit records
 }
@@ -40,10 +42,10 @@ func Run(ctx context.Context, args []string) int { return execute(ctx, systemEnv
 // execute runs one command line and returns the exit code.
 func execute(ctx context.Context, s environment, args []string) int {
 	r := &runner{environment: s}
-	r.progress = &progress{err: s.err, terminal: s.errTerminal, width: func() int {
+	r.progress = progress.New(s.err, s.errTerminal, func() int {
 		width, _ := s.size()
 		return width
-	}}
+	})
 	root := r.rootCommand()
 	root.SetArgs(append([]string{}, args...)) // with nil, cobra would use os.Args
 	root.SetIn(s.in)
@@ -64,7 +66,7 @@ type commandFunc func(ctx context.Context, args []string) error
 // commandError wraps an error from a command's body. Any other error comes from cobra and is a usage error.
 type commandError struct {
 	what  string
-	about subject
+	about advice.Subject
 	err   error
 }
 
@@ -90,26 +92,26 @@ func (r *runner) runE(do commandFunc) func(*cobra.Command, []string) error {
 }
 
 // findSubject returns the target of a command that has failed, with similar names if it does not exist.
-func (r *runner) findSubject(cmd *cobra.Command, args []string, err error) (s subject) {
+func (r *runner) findSubject(cmd *cobra.Command, args []string, err error) (s advice.Subject) {
 	switch parent := cmd.Parent(); {
 	case parent == nil:
 	case (parent.Name() == "pair" || parent.Name() == "replica") && len(args) > 0:
-		s.pair = args[0]
+		s.Pair = args[0]
 	case parent.Name() == "cluster":
-		s.cluster = cmp.Or(cmd.Flags().Arg(0), "NAME")
+		s.Cluster = cmp.Or(cmd.Flags().Arg(0), "NAME")
 	case parent.Name() == "node":
-		s.nodes = true
+		s.Nodes = true
 	case cmd.Flags().Changed("cluster"):
-		s.cluster = cmd.Flag("cluster").Value.String()
+		s.Cluster = cmd.Flag("cluster").Value.String()
 	}
 	switch no, ok := errors.AsType[*client.RefusalError](err); {
 	case !ok, no.Reason != "UNKNOWN_PAIR" && no.Reason != "UNKNOWN_CLUSTER":
-	case s.cluster != "":
-		s.similar = findSimilar(r.listClustersQuickly(cmd), s.cluster)
+	case s.Cluster != "":
+		s.Similar = findSimilar(r.listClustersQuickly(cmd), s.Cluster)
 	default:
-		s.similar = findSimilar(r.listPairsQuickly(cmd), cmp.Or(no.Metadata["pair"], s.pair))
-		s.misnamed = slices.ContainsFunc(r.listClustersQuickly(cmd),
-			func(c view.Cluster) bool { return c.GetName() == s.pair })
+		s.Similar = findSimilar(r.listPairsQuickly(cmd), cmp.Or(no.Metadata["pair"], s.Pair))
+		s.Misnamed = slices.ContainsFunc(r.listClustersQuickly(cmd),
+			func(c view.Cluster) bool { return c.GetName() == s.Pair })
 	}
 	return s
 }
@@ -129,7 +131,7 @@ func (r *runner) apiClient() (*client.Client, error) {
 	}
 	nodes, err := client.New(client.Config{
 		Endpoints: s.Endpoints, Dial: r.dial, Credentials: who, UserAgent: program,
-		OnRetry: func(a client.Attempt) { r.progress.printNote(rpcerror.Retry(a)) },
+		OnRetry: func(a client.Attempt) { r.progress.PrintNote(rpcerror.Retry(a)) },
 	})
 	if err != nil {
 		return nil, usage.Errorf("%v", err)
@@ -149,7 +151,7 @@ func callUnary[C, Q, A any](
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.settings.Timeout)
 	defer cancel()
-	defer r.progress.start(func() string {
+	defer r.progress.Start(func() string {
 		if tried := rpcerror.Last(nodes); tried != "" {
 			return "no response from the witness yet: " + tried
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/cli/backup"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/safefile"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -41,7 +42,7 @@ them can decrypt the file.`,
 		if args[0] == "-" {
 			return &usage.Error{Text: "a snapshot cannot be written to standard output", Remedy: "give a file name"}
 		}
-		recipients, err := parseRecipients(to)
+		recipients, err := backup.ParseRecipients(to)
 		if err != nil {
 			return err
 		}
@@ -82,7 +83,7 @@ func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipien
 			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
 	}()
-	draft := &backupWriter{file: f, recipients: to}
+	draft := backup.NewWriter(f, to)
 	received, err := r.downloadSnapshot(ctx, nodes, draft)
 	if err != nil {
 		return 0, err
@@ -90,7 +91,7 @@ func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipien
 	if received == 0 {
 		return 0, errors.New("the witness sent an empty snapshot")
 	}
-	if size, err = draft.flushToDisk(); err != nil {
+	if size, err = draft.FlushToDisk(); err != nil {
 		return 0, err
 	}
 	if err = f.Close(); err != nil {
@@ -103,9 +104,9 @@ func (r *runner) writeBackup(ctx context.Context, name string, to []age.Recipien
 }
 
 // downloadSnapshot receives the stream, and starts over if it has to switch nodes.
-func (r *runner) downloadSnapshot(ctx context.Context, nodes *client.Client, draft *backupWriter) (int64, error) {
+func (r *runner) downloadSnapshot(ctx context.Context, nodes *client.Client, draft *backup.Writer) (int64, error) {
 	var size atomic.Int64
-	defer r.progress.start(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()
+	defer r.progress.Start(func() string { return fmt.Sprintf("%d bytes so far", size.Load()) })()
 	err := client.Watch(ctx, nodes,
 		client.WatchOptions{IdleTimeout: r.settings.Timeout, UnavailableTimeout: r.settings.Timeout},
 		client.Stream[witnessv1.SnapshotResponse]{
@@ -113,7 +114,7 @@ func (r *runner) downloadSnapshot(ctx context.Context, nodes *client.Client, dra
 				grpc.ServerStreamingClient[witnessv1.SnapshotResponse], error,
 			) {
 				size.Store(0)
-				if err := draft.reset(); err != nil {
+				if err := draft.Reset(); err != nil {
 					return nil, err
 				}
 				return witnessv1.NewWitnessServiceClient(conn).Snapshot(ctx, &witnessv1.SnapshotRequest{})

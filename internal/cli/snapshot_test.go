@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/cli/backup"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -110,7 +111,7 @@ func TestRecipients(t *testing.T) {
 			})
 		})
 	}
-	if all, err := parseRecipients([]string{hybrid.Recipient().String()}); err != nil || len(all) != 1 {
+	if all, err := backup.ParseRecipients([]string{hybrid.Recipient().String()}); err != nil || len(all) != 1 {
 		t.Errorf("%v, %v", all, err)
 	}
 }

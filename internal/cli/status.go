@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/cli/advice"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -43,7 +44,7 @@ With --stale it is 4 only if that node knows no leader.`,
 		}
 		clusters, err := r.listClusters(ctx, q.GetLocal())
 		if err != nil { // the exit code is only about the witness's quorum
-			r.progress.printNote("cannot list the corosync clusters: " + err.Error())
+			r.progress.PrintNote("cannot list the corosync clusters: " + err.Error())
 		}
 		return r.write(r.newView().ClusterCounts(clusters))
 	})
@@ -83,7 +84,7 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 		check = "check witnessd on " + strings.Join(down, " and ") + ", and the network between the nodes"
 	}
 	return check + "; if most nodes have permanently lost their data or changed their addresses, use witnessd " +
-		"recover (docs/guides/recovery.md); " + subject{}.noLeaderHint()
+		"recover (docs/guides/recovery.md); " + advice.Subject{}.NoLeaderHint()
 }
 
 // findLeaderStatus queries the other nodes, in case the first is cut off from the leader. alone is set if the result

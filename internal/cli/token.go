@@ -67,7 +67,7 @@ sets up the quorum device. The host stays in the cluster if the token expires or
 				return err
 			}
 		}
-		r.progress.printNote(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
+		r.progress.PrintNote(fmt.Sprintf("token %s for host %s, until %s", a.GetKept().GetId(), a.GetKept().GetHost(),
 			a.GetKept().GetExpires().AsTime().In(r.zone).Format(time.DateTime)))
 		return r.printResponse(a, func(view.View) string { return a.GetToken() + "\n" })
 	})
@@ -104,7 +104,7 @@ func (r *runner) createToken(
 	ctx context.Context, q *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
 	const timeout, interval = 10 * time.Second, 250 * time.Millisecond
-	defer r.progress.start(func() string { return "waiting until all nodes are up" })()
+	defer r.progress.Start(func() string { return "waiting until all nodes are up" })()
 	for deadline := clock.Now().Add(timeout); ; {
 		a, err := callEnroll(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
 		refusal, refused := errors.AsType[*client.RefusalError](err)

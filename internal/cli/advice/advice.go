@@ -1,4 +1,5 @@
-package cli
+// Package advice tells users of witnessctl what to do about an error that came without a remedy.
+package advice
 
 import (
 	"cmp"
@@ -7,67 +8,68 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// subject is the target of a command: a pair, a cluster, or the nodes of the witness.
-type subject struct {
-	pair     string   // as the user typed it; empty if the command names no pair
-	cluster  string   // likewise
-	similar  []string // similar names, if the pair or cluster does not exist
-	misnamed bool     // the name of the pair belongs to a cluster
-	nodes    bool
+// Subject is the target of a command: a pair, a cluster, or the nodes of the witness.
+type Subject struct {
+	Pair     string   // as the user typed it; empty if the command names no pair
+	Cluster  string   // likewise
+	Similar  []string // similar names, if the pair or cluster does not exist
+	Misnamed bool     // the name of the pair belongs to a cluster
+	Nodes    bool
 }
 
-// showCommand returns the command that shows the subject's state.
-func (s subject) showCommand() string {
+// ShowCommand returns the command that shows the subject's state.
+func (s Subject) ShowCommand() string {
 	switch {
-	case s.nodes:
+	case s.Nodes:
 		return "witnessctl status"
-	case s.cluster != "":
-		return "witnessctl cluster show " + s.cluster
+	case s.Cluster != "":
+		return "witnessctl cluster show " + s.Cluster
 	}
-	return "witnessctl pair show " + cmp.Or(s.pair, "NAME")
+	return "witnessctl pair show " + cmp.Or(s.Pair, "NAME")
 }
 
-// remedyFor returns the remedy for a refusal that came without one. For a reason code that is newer than this
+// RemedyFor returns the remedy for a refusal that came without one. For a reason code that is newer than this
 // program, it names a command with more information.
-func (s subject) remedyFor(reason string, cmd *cobra.Command) string {
+func (s Subject) RemedyFor(reason string, cmd *cobra.Command) string {
 	switch {
-	case s.nodes:
+	case s.Nodes:
 		return nodeAdvice(reason)
 	case reason == "BAD_SPEC", reason == "BAD_REQUEST":
 		return "see " + cmd.CommandPath() + " --help"
-	case s.cluster != "":
-		return clusterAdvice(reason, s.cluster)
+	case s.Cluster != "":
+		return clusterAdvice(reason, s.Cluster)
 	}
-	return cmp.Or(pairAdvice(reason, cmp.Or(s.pair, "NAME")), s.defaultRemedy())
+	return cmp.Or(pairAdvice(reason, cmp.Or(s.Pair, "NAME")), s.DefaultRemedy())
 }
 
-// suggestNames suggests what the user may have meant by an unknown name, or returns "".
-func (s subject) suggestNames() string {
+// SuggestNames suggests what the user may have meant by an unknown name, or returns "".
+func (s Subject) SuggestNames() string {
 	kind := "pair"
 	switch {
-	case s.misnamed:
-		return s.pair + " is a cluster: see witnessctl cluster show " + s.pair
-	case len(s.similar) == 0:
+	case s.Misnamed:
+		return s.Pair + " is a cluster: see witnessctl cluster show " + s.Pair
+	case len(s.Similar) == 0:
 		return ""
-	case s.cluster != "":
+	case s.Cluster != "":
 		kind = "cluster"
 	}
-	return "did you mean " + strings.Join(s.similar, " or ") + "? If not, see witnessctl " + kind + " list"
+	return "did you mean " + strings.Join(s.Similar, " or ") + "? If not, see witnessctl " + kind + " list"
 }
 
-// noLeaderHint explains what still works while the witness has no leader.
-func (s subject) noLeaderHint() string {
-	if s.cluster != "" {
+// NoLeaderHint explains what still works while the witness has no leader.
+func (s Subject) NoLeaderHint() string {
+	if s.Cluster != "" {
 		return "until then no vote can move; cluster list, cluster show and events work with --stale"
 	}
 	return "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
 }
 
-func (s subject) defaultRemedy() string {
-	if s.pair == "" {
+// DefaultRemedy names a command with more information.
+func (s Subject) DefaultRemedy() string {
+	if s.Pair == "" {
 		return "see witnessctl status and witnessctl events"
 	}
-	return "see witnessctl pair explain " + s.pair
+	return "see witnessctl pair explain " + s.Pair
 }
 
 func clusterAdvice(reason, cluster string) string {
@@ -135,7 +137,7 @@ func pairAdvice(reason, pair string) string {
 		return "let the mirror take over instead; " + explain
 	case "STRICT_WITHOUT_MIRROR":
 		return "see witnessctl pair show " + pair
-	case reasonCriticalWarning:
+	case "CRITICAL_WARNING":
 		return "fix the cause, or add --accept-warnings"
 	case "ONLY_WATCHED":
 		return "for automatic failover, configure another engine for the instance (docs/reference/sql-server.md)"

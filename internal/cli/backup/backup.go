@@ -1,4 +1,5 @@
-package cli
+// Package backup writes a snapshot of the witness to a file, optionally encrypted with age.
+package backup
 
 import (
 	"bytes"
@@ -17,8 +18,8 @@ import (
 // secretKeyPrefix starts every age private key.
 const secretKeyPrefix = "AGE-SECRET-KEY-"
 
-// parseRecipients parses the values of --encrypt-to. Its errors never quote a possible secret.
-func parseRecipients(given []string) ([]age.Recipient, error) {
+// ParseRecipients parses the values of --encrypt-to. Its errors never quote a possible secret.
+func ParseRecipients(given []string) ([]age.Recipient, error) {
 	var all []age.Recipient
 	for _, one := range given {
 		name, isFile := strings.CutPrefix(one, "@")
@@ -66,15 +67,20 @@ func rejectWrongKeyType(where string, raw []byte) error {
 	return nil
 }
 
-// backupWriter writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
-type backupWriter struct {
+// Writer writes a backup to its temporary file. With recipients, only ciphertext reaches the disk.
+type Writer struct {
 	file       *os.File
 	recipients []age.Recipient
 	encryptor  io.WriteCloser // nil without encryption
 }
 
-// reset discards any partial download.
-func (d *backupWriter) reset() error {
+// NewWriter returns a writer on which Reset must be called first.
+func NewWriter(file *os.File, recipients []age.Recipient) *Writer {
+	return &Writer{file: file, recipients: recipients}
+}
+
+// Reset discards any partial download.
+func (d *Writer) Reset() error {
 	_, err := d.file.Seek(0, io.SeekStart)
 	if err = errors.Join(err, d.file.Truncate(0)); err != nil || len(d.recipients) == 0 {
 		return err
@@ -85,15 +91,15 @@ func (d *backupWriter) reset() error {
 	return nil
 }
 
-func (d *backupWriter) Write(chunk []byte) (int, error) {
+func (d *Writer) Write(chunk []byte) (int, error) {
 	if d.encryptor != nil {
 		return d.encryptor.Write(chunk)
 	}
 	return d.file.Write(chunk)
 }
 
-// flushToDisk completes and syncs the file, and returns its size.
-func (d *backupWriter) flushToDisk() (int64, error) {
+// FlushToDisk completes and syncs the file, and returns its size.
+func (d *Writer) FlushToDisk() (int64, error) {
 	if d.encryptor != nil {
 		if err := d.encryptor.Close(); err != nil {
 			return 0, fmt.Errorf("encrypt the backup: %w", err)

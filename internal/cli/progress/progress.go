@@ -1,4 +1,5 @@
-package cli
+// Package progress reports slow operations of witnessctl on stderr.
+package progress
 
 import (
 	"cmp"
@@ -12,8 +13,8 @@ import (
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
-// progress reports slow operations on stderr: in one redrawn line on a terminal, and otherwise in periodic lines.
-type progress struct {
+// Printer shows progress in one redrawn line on a terminal, and otherwise in periodic lines.
+type Printer struct {
 	mu       sync.Mutex
 	err      io.Writer
 	terminal bool
@@ -21,15 +22,20 @@ type progress struct {
 	painted  bool
 }
 
+// New returns a printer for stderr, which may be a terminal of the given width.
+func New(stderr io.Writer, terminal bool, width func() int) *Printer {
+	return &Printer{err: stderr, terminal: terminal, width: width}
+}
+
 // When the first progress message appears, and how often it is repeated.
 const (
-	progressDelay            = 2 * time.Second
+	Delay                    = 2 * time.Second
 	terminalProgressInterval = time.Second
 	pipeProgressInterval     = 10 * time.Second
 )
 
-// start displays the text that what returns, until stop is called.
-func (p *progress) start(what func() string) (stop func()) {
+// Start displays the text that what returns, until stop is called.
+func (p *Printer) Start(what func() string) (stop func()) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { p.updateLoop(done, what) })
@@ -39,13 +45,13 @@ func (p *progress) start(what func() string) (stop func()) {
 	}
 }
 
-func (p *progress) updateLoop(done <-chan struct{}, what func() string) {
+func (p *Printer) updateLoop(done <-chan struct{}, what func() string) {
 	start := clock.Now()
 	tick := pipeProgressInterval
 	if p.terminal {
 		tick = terminalProgressInterval
 	}
-	for next := progressDelay; ; next = tick {
+	for next := Delay; ; next = tick {
 		select {
 		case <-done:
 			p.mu.Lock()
@@ -68,23 +74,23 @@ func (p *progress) updateLoop(done <-chan struct{}, what func() string) {
 }
 
 // clearLocked erases the progress line.
-func (p *progress) clearLocked() {
+func (p *Printer) clearLocked() {
 	if p.painted {
 		p.write("\r\x1b[K")
 		p.painted = false
 	}
 }
 
-// withLineCleared erases the progress line and calls write with the lock held.
-func (p *progress) withLineCleared(write func() error) error {
+// WithLineCleared erases the progress line and calls write with the lock held.
+func (p *Printer) WithLineCleared(write func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clearLocked()
 	return write()
 }
 
-// printNote prints a message that stays on the screen.
-func (p *progress) printNote(text string) {
+// PrintNote prints a message that stays on the screen.
+func (p *Printer) PrintNote(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clearLocked()
@@ -92,6 +98,6 @@ func (p *progress) printNote(text string) {
 }
 
 // write ignores errors, because progress output is optional.
-func (p *progress) write(text string) {
+func (p *Printer) write(text string) {
 	_, _ = io.WriteString(p.err, text)
 }

@@ -194,6 +194,9 @@ func TestClustersInOtherCommands(t *testing.T) {
 			{Pair: "sap", Fate: witnessv1.Fate_FATE_UNKNOWN, Detail: "sap1 is not reporting"}, {Pair: "pve", Fate: witnessv1.Fate_FATE_SERVES},
 		}
 		c.expectGolden("what-if-clusters", "what-if --lose host=sap2 --exit-code")
+		c.Fail("StartCampaign", nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST", "no paired host matches", "use KEY=VALUE"))
+		c.expect("host drain sap2", exitRefused, "sap2 is a node of cluster sap")
+		c.expect("host drain db9", exitRefused, "use KEY=VALUE")
 		drain := &witnessv1.Campaign{Id: "drain-1", Hosts: lost.Hosts, Outcome: &witnessv1.CampaignOutcome{Done: true}}
 		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drain})
 		c.Say("WatchCampaign", &witnessv1.WatchCampaignResponse{Campaign: drain})

@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -72,6 +75,9 @@ use "fleet stop".`,
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		o.order.Where = placeSelectors(args)
 		c, err := r.runCampaign(ctx, o)
+		if refusal, ok := errors.AsType[*client.RefusalError](err); ok && refusal.Reason == "BAD_REQUEST" {
+			refusal.Remedy = cmp.Or(adviseClusterDrain(r.listClustersQuickly(cmd), o.order.GetWhere()), refusal.Remedy)
+		}
 		if c.GetOutcome() == nil {
 			return err
 		}
@@ -79,6 +85,19 @@ use "fleet stop".`,
 	})
 	o.defineFlags(cmd.Flags())
 	return cmd
+}
+
+// adviseClusterDrain returns what to do instead of a drain if a selector names a cluster's node, and otherwise "".
+func adviseClusterDrain(clusters []view.Cluster, where []string) string {
+	for _, c := range clusters {
+		for _, host := range c.Hosts() {
+			if slices.Contains(where, "host="+host) {
+				return "a drain moves only pairs, and " + host + " is a node of cluster " + c.GetName() + ": move its " +
+					"resources with the cluster's tools, then check witnessctl what-if --exit-code --lose host=" + host
+			}
+		}
+	}
+	return ""
 }
 
 func (r *runner) hostUndrain() *cobra.Command {

@@ -106,6 +106,13 @@ func TestJoin(t *testing.T) {
 		a.check(errors.Join(a.runJoin(Options{}), a.runLeave(), b.runJoin(Options{})))
 		b.expectConf(twoNodeConf, 1)
 	})
+	runOnCluster(t, "enabled only with corosync", twoNodeConf, func(t *testing.T, a, b *fakeNode) {
+		a.check(a.runJoin(Options{}))
+		b.failing = "systemctl enable corosync-qdevice"
+		expectError(t, b.runJoin(Options{}), "planted")
+		b.bootState = "disabled\n"
+		b.check(b.runJoin(Options{}))
+	})
 	runOnCluster(t, "no vote", twoNodeConf, func(t *testing.T, a, b *fakeNode) {
 		a.check(a.runJoin(Options{}))
 		b.voteRefused = true
@@ -166,10 +173,10 @@ func TestSharedFile(t *testing.T) {
 
 func TestDoctor(t *testing.T) {
 	for want, change := range map[string]func(*fakeNode){
-		"":                   func(*fakeNode) {},
-		"vote bad":           func(f *fakeNode) { f.qdevice = nil },
-		"start at boot weak": func(f *fakeNode) { f.failing = "systemctl is-enabled corosync-qdevice" },
-		"corosync weak":      func(f *fakeNode) { f.editConf("config_version: 2", "config_version: 5") },
+		"":              func(*fakeNode) {},
+		"vote bad":      func(f *fakeNode) { f.qdevice = nil },
+		"boot weak":     func(f *fakeNode) { f.failing = "systemctl is-enabled corosync-qdevice" },
+		"corosync weak": func(f *fakeNode) { f.editConf("config_version: 2", "config_version: 5") },
 	} {
 		runOnCluster(t, want, twoNodeConf, func(t *testing.T, a, _ *fakeNode) {
 			a.joinBoth()
@@ -219,4 +226,16 @@ func TestPlanConfig(t *testing.T) {
 	f.writeFile("agent.yaml", own+"\nmistyped: 1")
 	_, err = planConfig(path, initial)
 	expectError(t, err, "mistyped")
+}
+
+func TestLeaveAfterDeviceWasRemoved(t *testing.T) {
+	runOnCluster(t, "while waiting", qnetdConf, func(t *testing.T, a, _ *fakeNode) {
+		a.joinBoth()
+		a.check(a.runLeave())
+		a.writeFile("corosync.conf", twoNodeConf)
+		a.check(a.runLeave())
+		if a.hasState(leaveFile) {
+			t.Error("the agent would still start corosync-qdevice")
+		}
+	})
 }

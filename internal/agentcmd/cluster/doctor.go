@@ -41,7 +41,7 @@ func (n *node) examine(ctx context.Context) (found []doctor.Finding) {
 		return found
 	}
 	add("vote", doctor.Bad, n.checkVote(ctx), "corosync counts the witness's vote")
-	add("start at boot", doctor.Weak, n.checkEnabled(ctx), agentUnit+" and "+qdeviceUnit+" are enabled")
+	add("boot", doctor.Weak, n.checkEnabled(ctx), "the agent is enabled, and so is corosync-qdevice if corosync is")
 	for _, w := range s.report.GetWarnings() {
 		found = append(found, doctor.Finding{Check: "agent", Result: doctor.Weak, Detail: w.GetText(), Do: w.GetRemedy()})
 	}
@@ -68,7 +68,11 @@ func (n *node) explainUnused() error {
 }
 
 func (n *node) checkEnabled(ctx context.Context) error {
-	for _, unit := range []string{agentUnit, qdeviceUnit} {
+	units := []string{agentUnit}
+	if !n.isCorosyncDisabled(ctx) {
+		units = append(units, qdeviceUnit)
+	}
+	for _, unit := range units {
 		if err := n.controlUnit(ctx, unit, "is-enabled"); err != nil {
 			return fmt.Errorf("this node may have no vote after a reboot (%w); run systemctl enable %s", err, unit)
 		}

@@ -36,6 +36,7 @@ type fakeNode struct {
 	members     int
 	flags       string
 	voteRefused bool
+	bootState   string // of corosync
 	failing     string // a command that fails
 }
 
@@ -55,7 +56,7 @@ func newFakeNode(t *testing.T, text string) *fakeNode {
 	f.findBinary = func(name string) (string, error) { return name, nil }
 	f.writeFile("corosync.conf", text)
 	f.reload()
-	f.startQdevice()
+	f.runQdevice()
 	return f
 }
 
@@ -86,7 +87,7 @@ func (f *fakeNode) reload() {
 	f.check(err)
 }
 
-func (f *fakeNode) startQdevice() {
+func (f *fakeNode) runQdevice() {
 	s, err := f.loaded.Settings()
 	f.check(err)
 	f.qdevice = s.Device
@@ -111,13 +112,15 @@ func (f *fakeNode) runCommand(_ context.Context, command ...string) (string, err
 		return fmt.Sprintf("Nodes:  %d\nTotal votes:  %d\nFlags:  %s \n", f.members, votes, flags), nil
 	case "corosync-cmapctl runtime.members":
 		return "runtime.members.2.config_version (u64) = " + f.partner.loaded.Get("totem.config_version") + "\n", nil
+	case "systemctl is-enabled corosync":
+		return f.bootState, nil
 	case "corosync-cfgtool -R":
 		f.reload()
 		f.partner.reload()
 	case "systemctl restart witness-agent":
 		f.agentRuns = true
 	case "systemctl restart corosync-qdevice", "systemctl start corosync-qdevice":
-		f.startQdevice()
+		f.runQdevice()
 	case "systemctl stop corosync-qdevice":
 		f.qdevice = nil
 	}

@@ -211,15 +211,10 @@ func (n *node) switchToAgent(ctx context.Context, c conf, timeout time.Duration)
 		return err
 	}
 	// corosync-qdevice reads its server and timeout only when it starts.
-	verbs := []string{"enable"}
 	if s, err := n.askAgent(ctx); err != nil || !isConnected(s.report) || s.report.GetTimeout().AsDuration() != timeout {
-		verbs = append(verbs, "restart")
+		return n.startQdevice(ctx, "restart")
 	}
-	if err := n.controlUnit(ctx, qdeviceUnit, verbs...); err != nil {
-		return err
-	}
-	n.print("corosync-qdevice: running, and enabled at boot")
-	return nil
+	return n.startQdevice(ctx, "start")
 }
 
 func (n *node) checkBothVotes(ctx context.Context) error {

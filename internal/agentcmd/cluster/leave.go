@@ -68,7 +68,7 @@ func (n *node) switchFromAgent(ctx context.Context, c conf, next corosync.File) 
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(n.removeState(joinFile), n.saveFormer(c)); err != nil {
+	if err := errors.Join(n.removeState(joinFile, leaveFile), n.saveFormer(c)); err != nil {
 		return err
 	}
 	if err := n.controlUnit(ctx, qdeviceUnit, "disable", "stop"); err != nil {
@@ -138,12 +138,16 @@ func (n *node) finishLeave(ctx context.Context, wait time.Duration) error {
 }
 
 func (n *node) startFormerDevice(ctx context.Context) error {
-	if err := n.controlUnit(ctx, qdeviceUnit, "enable", "start"); err != nil {
+	if err := n.startQdevice(ctx, "start"); err != nil {
+		return err
+	}
+	// If the former server is gone, the agent must not keep starting a device that an administrator removes.
+	if err := n.removeState(leaveFile); err != nil {
 		return err
 	}
 	if err := waitUntil(ctx, stepTimeout, func() error { return n.checkDeviceVote(ctx) }); err != nil {
 		return err
 	}
 	n.print("left: this node counts the vote of its former quorum device")
-	return n.removeState(leaveFile, formerFile)
+	return n.removeState(formerFile)
 }

@@ -99,6 +99,25 @@ func (n *node) controlUnit(ctx context.Context, unit string, verbs ...string) er
 	return nil
 }
 
+// startQdevice starts or restarts corosync-qdevice, and enables it if corosync is enabled. Its unit requires corosync,
+// so it would otherwise bring up a cluster node that the administrator wants to stay down after fencing.
+func (n *node) startQdevice(ctx context.Context, verb string) error {
+	verbs, boot := []string{verb, "enable"}, "enabled at boot"
+	if n.isCorosyncDisabled(ctx) {
+		verbs, boot = verbs[:1], "not enabled at boot because corosync is not; always start the two together"
+	}
+	if err := n.controlUnit(ctx, qdeviceUnit, verbs...); err != nil {
+		return err
+	}
+	n.print("corosync-qdevice: running, and %s", boot)
+	return nil
+}
+
+func (n *node) isCorosyncDisabled(ctx context.Context) bool {
+	state, _ := n.run(ctx, "systemctl", "is-enabled", "corosync") // fails for a disabled unit
+	return strings.TrimSpace(state) == "disabled"
+}
+
 func (n *node) readQuorum(ctx context.Context) (corosync.Status, error) {
 	out, failure := n.run(ctx, "corosync-quorumtool", "-s") // also fails on a node that merely lacks quorum
 	status, err := corosync.ParseStatus(out)

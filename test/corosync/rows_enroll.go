@@ -39,7 +39,7 @@ func (l *lab) enrollInTurn() {
 		l.expectCorosyncConfig(before)
 		l.killUnit(l.c1, host.Agent) // the request must survive that
 		l.check(l.runAgent(l.c2, l.createToken(l.c2), "enroll"))
-		l.expectDeviceVotes()
+		l.expectEnrolled()
 		l.expectConnection(l.c1, func() { l.check(l.runAgent(l.c1, token, "enroll")) })
 		l.run(l.c1, "witness-agent", "doctor")
 	})
@@ -65,12 +65,12 @@ func (l *lab) enrollTogether() {
 	l.expectBothQuorate(func() {
 		runOnBoth("enroll", "--wide")
 		l.awaitCluster("a ready cluster", (*witnessv1.Cluster).GetReady)
-		l.expectDeviceVotes()
+		l.expectEnrolled()
 		runOnBoth("cluster", "leave")
 		l.run(l.c2, "witness-agent", "cluster", "join")
 		l.expectCorosyncConfig(before) // c1's agent reports, but has not asked to join
 		l.run(l.c1, "witness-agent", "cluster", "join")
-		l.expectDeviceVotes()
+		l.expectEnrolled()
 	})
 }
 
@@ -80,7 +80,7 @@ func (l *lab) enrollFromQnetd() {
 		l.check(l.runAgent(l.c1, l.createToken(l.c1), "enroll"))
 		l.check(l.runAgent(l.c2, l.createToken(l.c2), "enroll"))
 		l.systemctl(l.qnetd, "stop", host.Qnetd)
-		l.expectDeviceVotes()
+		l.expectEnrolled()
 	})
 	l.expectWinner(l.c2, func() { l.awaitSplit() })
 	l.rejoinNodes()
@@ -93,7 +93,7 @@ func (l *lab) enrollFromQnetd() {
 		l.run(l.c2, "witness-agent", "cluster", "leave")
 		l.ctl("cluster", "remove", clusterName)
 		l.await("qnetd's vote on c1", func() bool { return l.matchQuorumStatus(l.c1, threeVotes) })
-		l.expectDeviceVotes()
+		l.expectQuorumStatus(threeVotes)
 	})
 	l.expectCorosyncConfig(before)
 }
@@ -142,7 +142,11 @@ func (l *lab) expectBothQuorate(steps func()) {
 
 const threeVotes = `Total votes: +3\nQuorum: +2 *\nFlags: +Quorate Qdevice`
 
-func (l *lab) expectDeviceVotes() { l.expectQuorumStatus(threeVotes) }
+// expectEnrolled fails unless corosync has a live quorum device on both nodes, which the witness then serves.
+func (l *lab) expectEnrolled() {
+	l.expectQuorumStatus(`Quorum: +2 *\nFlags: +Quorate Qdevice(.*\n)+.* A,N?V,.*local`)
+	l.awaitCluster("a ready cluster", (*witnessv1.Cluster).GetReady)
+}
 
 func (l *lab) expectQuorumStatus(pattern string) {
 	for _, h := range l.hosts {

@@ -131,7 +131,8 @@ func findVariable(text, name string) (value string) {
 	return value
 }
 
-// checkVote verifies that both corosync and the agent count the witness's vote.
+// checkVote verifies that corosync has a quorum device, and that the agent has the witness's vote for it. corosync's
+// total proves nothing, because it need not include that vote while both nodes are in the ring.
 func (n *node) checkVote(ctx context.Context) error {
 	s, err := n.askAgent(ctx)
 	switch {
@@ -143,9 +144,14 @@ func (n *node) checkVote(ctx context.Context) error {
 		return errors.New("this node does not have the witness's vote; see witnessctl cluster explain " +
 			cmp.Or(s.answer.GetName(), "NAME"))
 	}
-	return n.checkDeviceVote(ctx)
+	status, err := n.readQuorum(ctx)
+	if err == nil && !status.Has("Qdevice") {
+		return errors.New("corosync-qdevice is not registered with corosync; see journalctl -u corosync")
+	}
+	return err
 }
 
+// checkDeviceVote verifies that corosync counts the vote of a server such as corosync-qnetd.
 func (n *node) checkDeviceVote(ctx context.Context) error {
 	status, err := n.readQuorum(ctx)
 	if err == nil && !status.HasDeviceVote() {

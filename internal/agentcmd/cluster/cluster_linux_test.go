@@ -99,7 +99,7 @@ func TestJoin(t *testing.T) {
 	runOnCluster(t, "split while waiting", twoNodeConf, func(t *testing.T, a, b *fakeNode) {
 		a.check(a.runJoin(Options{}))
 		a.members = 1
-		expectError(t, b.runJoin(Options{}), "does not count")
+		expectError(t, b.runJoin(Options{}), "the other node does not have")
 		a.expectConf(twoNodeConf, 1)
 	})
 	runOnCluster(t, "canceled", twoNodeConf, func(_ *testing.T, a, b *fakeNode) {
@@ -116,7 +116,7 @@ func TestJoin(t *testing.T) {
 	runOnCluster(t, "no vote", twoNodeConf, func(t *testing.T, a, b *fakeNode) {
 		a.check(a.runJoin(Options{}))
 		b.voteRefused = true
-		expectError(t, b.runJoin(Options{}), "does not have the witness's vote")
+		expectError(t, b.runJoin(Options{}), "this node does not have the witness's vote")
 	})
 }
 

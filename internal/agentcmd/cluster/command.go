@@ -44,7 +44,7 @@ both nodes, in any order, after "witnessctl cluster add". A host without a certi
 The command checks the cluster, adds the cluster section to the agent's configuration and starts the agent.
 When both nodes have got that far, each backs up and edits corosync.conf, reloads corosync and starts
 corosync-qdevice. On the first node, the command returns early and the agent does that. On the second, it
-succeeds once both nodes count the vote. It is safe to repeat.`,
+succeeds once both nodes have the vote. It is safe to repeat.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			plan, err := planConfig(*path, "")
 			if err != nil {

@@ -40,7 +40,7 @@ func (n *node) examine(ctx context.Context) (found []doctor.Finding) {
 		add("vote", doctor.Weak, n.explainUnused(), "")
 		return found
 	}
-	add("vote", doctor.Bad, n.checkVote(ctx), "corosync counts the witness's vote")
+	add("vote", doctor.Bad, n.checkVote(ctx), "this node has the witness's vote")
 	add("boot", doctor.Weak, n.checkEnabled(ctx), "the agent is enabled, and so is corosync-qdevice if corosync is")
 	for _, w := range s.report.GetWarnings() {
 		found = append(found, doctor.Finding{Check: "agent", Result: doctor.Weak, Detail: w.GetText(), Do: w.GetRemedy()})

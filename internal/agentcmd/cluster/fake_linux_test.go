@@ -104,7 +104,10 @@ func (f *fakeNode) runCommand(_ context.Context, command ...string) (string, err
 	case "corosync-quorumtool -s":
 		votes, flags := f.members, "Quorate "+f.flags
 		if f.qdevice != nil {
-			votes, flags = votes+1, flags+" Qdevice"
+			flags += " Qdevice"
+		}
+		if f.qdevice != nil && !f.usesWitness() {
+			votes++
 		}
 		if f.loaded.Get("quorum.two_node") == "1" {
 			flags += " 2Node WaitForAll"

@@ -171,7 +171,7 @@ func (n *node) finishJoin(ctx context.Context, wait time.Duration) error {
 	if err := waitUntil(ctx, stepTimeout, func() error { return n.checkBothVotes(ctx) }); err != nil {
 		return err
 	}
-	n.print("joined: both nodes count the witness's vote")
+	n.print("joined: both nodes have the witness's vote")
 	if c, err = n.loadConf(); err == nil {
 		err = n.checkRunning(ctx, c)
 	}
@@ -224,7 +224,7 @@ func (n *node) checkBothVotes(ctx context.Context) error {
 	}
 	partner := s.answer.GetPartnerReport()
 	if isConnected(s.report) && (partner.GetVote() != witnessv1.Vote_VOTE_YES || !partner.GetConfirmed()) {
-		return fmt.Errorf("%s does not count the witness's vote; see journalctl -u %s there",
+		return fmt.Errorf("%s does not have the witness's vote; see journalctl -u %s there",
 			cmp.Or(s.answer.GetPartner(), "the other node"), agentUnit)
 	}
 	return n.checkVote(ctx)

@@ -47,7 +47,7 @@ type Conn struct {
 	Stage      Stage
 	View       vote.View
 	TieBreaker uint8
-	// Vote is the last vote that was sent since the last membership list, or Unchanged.
+	// Vote is the last vote that was sent, or Unchanged if the client needs it again.
 	Vote         vote.Vote
 	VoteSequence uint32
 	Confirmed    bool // the client has confirmed that very message
@@ -92,6 +92,10 @@ func (c *Conn) HandleMessage(message []byte) ([]byte, error) {
 
 // SetVote returns the message that gives the client a Yes or a No for its current ring. It returns nil for any other
 // vote, if the client has that vote already, or if it is not ready for one.
+//
+// In a ring of all nodes, which is quorate anyway, a Yes is sent as a NACK. corosync broadcasts each change of the
+// vote. During a split it delivers that message only in the next ring, where it overwrites the vote for that ring. So a
+// late ACK would make the loser quorate, and a late NACK would cost the winner its quorum.
 func (c *Conn) SetVote(v vote.Vote) []byte {
 	if c.Stage != StageReady || v == c.Vote || v != vote.Yes && v != vote.No {
 		return nil
@@ -99,11 +103,13 @@ func (c *Conn) SetVote(v vote.Vote) []byte {
 	c.Vote, c.Confirmed = v, false
 	c.VoteSequence++
 	value := uint64(voteNACK)
-	if v == vote.Yes {
+	if v == vote.Yes && !c.isRingComplete() {
 		value = voteACK
 	}
 	return encodeMessage(msgVote, uint64(c.VoteSequence), ringOption(c.View.Ring), uintOption(optVote, 1, value))
 }
+
+func (c *Conn) isRingComplete() bool { return len(c.View.Members) >= max(2, c.View.Configured) }
 
 // handlePreinit offers TLS, because a client that requires it would otherwise exit. A client that accepts the offer is
 // disconnected, and keeps trying.
@@ -149,6 +155,10 @@ func (c *Conn) handleNodeList(d *decoder) []option {
 		c.View.Quorate = d.readUint(optQuorate, 1) == 1
 		if len(c.View.Members) > 0 {
 			c.Stage = StageReady
+		}
+		if c.Confirmed && len(c.View.Members) == 1 && c.View.Quorate != (c.Vote == vote.Yes) {
+			// corosync may have overwritten the vote (see SetVote). Sending it again is quicker than the client's timer.
+			c.Vote, c.Confirmed = vote.Unchanged, false
 		}
 	default:
 		d.require(false, ErrProtocol, "a node list of kind %d", kind)

@@ -101,6 +101,31 @@ func TestOnlyTheLastVoteIsConfirmed(t *testing.T) {
 	}
 }
 
+func TestCompleteRingGetsNoACK(t *testing.T) {
+	all := []uint32{1, 2, 3, 4}
+	for size, want := range map[[2]int]uint8{{1, 2}: client.ACK, {2, 2}: client.NACK, {3, 4}: client.ACK, {4, 4}: client.NACK} {
+		var c qnet.Conn
+		feedMessages(t, &c, append(client.Handshake(7, all[:size[0]]...), client.Config(all[:size[1]]...))...)
+		if got := decodeReply(t, c.SetVote(vote.Yes)).Vote; got != want {
+			t.Errorf("%d of %d nodes: got vote %d, want %d", size[0], size[1], got, want)
+		}
+	}
+}
+
+func TestContradictedVoteIsRepeated(t *testing.T) {
+	for v, quorate := range map[vote.Vote]bool{vote.Yes: true, vote.No: false} {
+		var c qnet.Conn
+		feedMessages(t, &c, client.Handshake(7, 1)...)
+		feedMessages(t, &c, client.Confirm(decodeReply(t, c.SetVote(v)).Sequence), client.Quorum(quorate))
+		if c.SetVote(v) != nil {
+			t.Errorf("vote %d is repeated although corosync agrees", v)
+		}
+		if feedMessages(t, &c, client.Quorum(!quorate)); c.Confirmed || c.SetVote(v) == nil {
+			t.Errorf("vote %d is not repeated although corosync disagrees", v)
+		}
+	}
+}
+
 var refusals = map[string]struct {
 	after   int // messages of the handshake
 	message []byte

@@ -92,7 +92,7 @@ func (c Cluster) Collect(ch chan<- prometheus.Metric) {
 		lease = math.Inf(1)
 	}
 	up := s.Report.GetQdevice() == witnessv1.QdeviceState_QDEVICE_STATE_UP
-	add(gauge, "cluster_vote", "1 if corosync on this node counts the witness's vote.", boolToFloat(s.CountsVote))
+	add(gauge, "cluster_vote", "1 if this node has the witness's vote and has confirmed it.", boolToFloat(s.CountsVote))
 	add(gauge, "cluster_lease_seconds", "Time left on the vote's lease; +Inf: no lease needed, 0: no vote.", lease)
 	add(gauge, "cluster_qdevice_up", "1 if corosync-qdevice is connected and responds.", boolToFloat(up))
 	add(gauge, "cluster_quorate", "1 if corosync-qdevice reports quorum.", boolToFloat(up && s.Report.GetQuorate()))

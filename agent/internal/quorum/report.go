@@ -27,7 +27,7 @@ type Status struct {
 	Report         *witnessv1.ClusterReport
 	Answer         *witnessv1.ClusterAnswer // the latest; nil: none yet, or the host is in no cluster
 	WitnessAnswers bool                     // within the last lease
-	CountsVote     bool                     // corosync is known to count the vote
+	CountsVote     bool                     // the client has confirmed a Yes that is still valid
 	Lease          time.Duration            // what is left of a Yes
 	// NeedsAgent means that the node is alone, and has the vote or waits for it.
 	NeedsAgent bool

@@ -23,7 +23,7 @@ func TestVoteCountsOnceConfirmed(t *testing.T) {
 	c := dialServer(t, n.listener.Addr())
 	c.exchange(qnettest.Handshake(7, 1, 2)...)
 	n.grantVote(false)
-	sequence := c.expectVote(qnettest.ACK, 7)
+	sequence := c.expectVote(qnettest.NACK, 7) // both nodes are in the ring
 	if n.Status().CountsVote {
 		t.Error("the vote counts before its confirmation")
 	}

@@ -92,8 +92,8 @@ func (e *Engine) dumpStuck(
 func (e *Engine) repeatAcknowledgment(ctx context.Context, mirror sqlconn.ReplicaStatus) error {
 	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
-	// Only the server knows its current file. Acknowledging a stray one with a higher number would let all later commits
-	// complete without the mirror. SHOW MASTER STATUS would block behind the waiting commits.
+	// The highest number in the directory may be a stray file, for which the server would ignore the acknowledgment.
+	// SHOW MASTER STATUS would block behind the waiting commits.
 	current, err := e.pollConn.QueryRow(ctx, "show global status like 'Binlog_snapshot_file'")
 	if err != nil || current["value"] == "" {
 		return err

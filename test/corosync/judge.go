@@ -80,6 +80,10 @@ func (l *lab) awaitWhole() {
 	l.await("a whole cluster", func() bool { return isWhole(l.c1) && isWhole(l.c2) })
 	if l.hasAgents() {
 		l.awaitCluster("the witness to show the cluster as ready", (*witnessv1.Cluster).GetReady)
+		for _, h := range l.hosts {
+			// corosync may replay an ACK from this ring in the next one; see the row late-vote.
+			l.await("a NACK in the ring of both", func() bool { return timeline.LastVote(h.Log(host.Qdevice)) != "ACK" })
+		}
 	}
 }
 

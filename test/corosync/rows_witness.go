@@ -123,9 +123,11 @@ func listElectionRows() []row {
 		name: "leader-after-nack", modes: witnessModes, setup: setup{lines: true},
 		text: "In a split over slow links, the leader is killed between the loser's NACK and the commit.",
 		run: interruptDecision(func(l *lab) {
-			l.awaitEvery(20*time.Millisecond, "the NACK", func() bool {
-				return timeline.LastVote(l.c2.Log(host.Qdevice)) == "NACK"
-			})
+			for _, vote := range []string{"", "NACK"} { // the old ring's NACK ends first
+				l.awaitEvery(20*time.Millisecond, "the NACK", func() bool {
+					return timeline.LastVote(l.c2.Log(host.Qdevice)) == vote
+				})
+			}
 		}),
 	}, {
 		name: "leader-after-commit", modes: witnessModes, setup: setup{lines: true},

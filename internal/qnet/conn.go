@@ -168,7 +168,11 @@ func (c *Conn) handleNodeList(d *decoder) []option {
 
 // setConfigured takes the sorted node ids of corosync.conf.
 func (c *Conn) setConfigured(ids []uint32) {
+	wasComplete := c.isRingComplete()
 	c.View.Configured = len(ids)
+	if c.Vote == vote.Yes && c.isRingComplete() != wasComplete {
+		c.Vote, c.Confirmed = vote.Unchanged, false // a reload starts no new ring, but SetVote now sends another value
+	}
 	switch {
 	case len(ids) == 0:
 	case c.TieBreaker == tieLowest:

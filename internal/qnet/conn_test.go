@@ -112,6 +112,21 @@ func TestCompleteRingGetsNoACK(t *testing.T) {
 	}
 }
 
+func TestVoteFollowsTheNodeList(t *testing.T) {
+	var c qnet.Conn
+	feedMessages(t, &c, client.Handshake(7, 1, 2)...)
+	c.SetVote(vote.Yes)
+	if feedMessages(t, &c, client.Config(1, 2)); c.SetVote(vote.Yes) != nil {
+		t.Error("the vote is repeated for the same node list")
+	}
+	if feedMessages(t, &c, client.Config(1, 2, 3)); decodeReply(t, c.SetVote(vote.Yes)).Vote != client.ACK {
+		t.Error("no ACK after a node was added")
+	}
+	if feedMessages(t, &c, client.Config(1, 2)); decodeReply(t, c.SetVote(vote.Yes)).Vote != client.NACK {
+		t.Error("no NACK after the node was removed")
+	}
+}
+
 func TestContradictedVoteIsRepeated(t *testing.T) {
 	for v, quorate := range map[vote.Vote]bool{vote.Yes: true, vote.No: false} {
 		var c qnet.Conn

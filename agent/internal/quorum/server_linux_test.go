@@ -177,3 +177,15 @@ func TestCorosyncConf(t *testing.T) {
 	n.awaitStatus("a warning", hasWarning("qdevice_timeout"))
 	startNode(t, nil).awaitStatus("a warning without the file", hasWarning("corosync_conf"))
 }
+
+func TestWaitForAllIsReported(t *testing.T) {
+	for line, want := range map[string]bool{"": false, "wait_for_all: 0": false, "wait_for_all: 1": true} {
+		n := startNode(t, func(o *Options) {
+			o.CorosyncConf = writeFile(t, "totem {\ncluster_name: sales\n}\nquorum {\n"+line+"\ndevice {\nmodel: net\n}\n}\n")
+		})
+		n.awaitStatus("the file's values", func(s Status) bool { return s.Report.GetClusterName() == "sales" })
+		if got := hasWarning("wait_for_all")(n.Status()); got != want {
+			t.Errorf("%q: warning %t, want %t", line, got, want)
+		}
+	}
+}

@@ -87,6 +87,7 @@ func readSettings(o Options) settings {
 	if conf.Device != nil {
 		s.timeout = vote.Timeout(conf.Device.Timeout)
 		s.warnings = append(s.warnings, checkSyncTimeout(s.timeout, conf.Device.SyncTimeout)...)
+		s.warnings = append(s.warnings, checkWaitForAll(file.Get("quorum.wait_for_all"))...)
 	}
 	return s
 }

@@ -88,6 +88,18 @@ func checkSyncTimeout(timeout vote.Timeout, syncTimeout time.Duration) []hold.Wa
 	}}
 }
 
+// checkWaitForAll warns if corosync would wait for all votes at once. A ring of all nodes never gets the device's.
+func checkWaitForAll(value string) []hold.Warning {
+	if value == "" || value == "0" {
+		return nil
+	}
+	return []hold.Warning{{
+		Code: "wait_for_all", Severity: hold.SeverityCritical, NotReady: true,
+		Text:   "with quorum.wait_for_all, the cluster would not regain quorum after a restart or the loss of a node",
+		Remedy: "remove it from corosync.conf on both nodes, and restart corosync if it was started with it",
+	}}
+}
+
 func (s *Server) listWarningsLocked(now vote.Instant) []hold.Warning {
 	list := slices.Clone(s.settings.warnings)
 	if !s.state.Voter.Connected && now < s.refusal.until {

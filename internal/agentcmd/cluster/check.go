@@ -62,7 +62,7 @@ func checkOptions(c conf, status corosync.Status) error {
 		{"last_man_standing", "LastManStanding", forbidden},
 		{"auto_tie_breaker", "AutoTieBreaker", forbidden},
 		{"allow_downscale", "AllowDownscale", forbidden},
-		{"wait_for_all", "WaitForAll", "a node that has lost quorum would need both its partner and the witness"},
+		{"wait_for_all", "WaitForAll", "with the witness, a cluster that has lost quorum would not regain it"},
 	} {
 		implied := option.key == "wait_for_all" && status.Has("2Node") // and ends with two_node
 		if cmp.Or(c.file.Get("quorum."+option.key), "0") != "0" || status.Has(option.flag) && !implied {

@@ -239,3 +239,36 @@ func TestLeaveAfterDeviceWasRemoved(t *testing.T) {
 		}
 	})
 }
+
+func TestPendingLeaveNeedsBothNodes(t *testing.T) {
+	for want, change := range map[string]func(*fakeNode){
+		"corosync does not answer": func(f *fakeNode) { f.failing = "corosync-quorumtool -s" },
+		"1 of 2 nodes":             func(f *fakeNode) { f.members = 1 },
+	} {
+		runOnCluster(t, want, qnetdConf, func(t *testing.T, a, b *fakeNode) {
+			a.joinBoth()
+			a.check(a.runLeave())
+			b.qdevice = nil // stopped with its corosync
+			change(a)
+			expectError(t, a.resumeRequest(t.Context()), want)
+			if a.qdevice != nil || !a.hasState(leaveFile) {
+				t.Error("the former device was started, or the request was dropped")
+			}
+		})
+	}
+}
+
+func TestPendingJoinReloadsOnce(t *testing.T) {
+	runOnCluster(t, "partner is stuck", twoNodeConf, func(t *testing.T, a, b *fakeNode) {
+		a.check(a.runJoin(Options{}))
+		a.failing = "corosync-quorumtool -s"
+		expectError(t, b.runJoin(Options{}), "the other node does not have")
+		b.editConf("totem {", "totem {\n token: 1")
+		expectError(t, b.resumeRequest(t.Context()), "the other node does not have")
+		if b.loaded.Get("totem.token") != "" {
+			t.Error("the retry has reloaded corosync")
+		}
+		a.failing = ""
+		b.check(b.resumeRequest(t.Context()))
+	})
+}

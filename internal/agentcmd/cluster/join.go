@@ -168,9 +168,11 @@ func (n *node) finishJoin(ctx context.Context, wait time.Duration) error {
 	if err := n.switchToAgent(ctx, c, timeout); err != nil {
 		return err
 	}
+	n.switched = true
 	if err := waitUntil(ctx, stepTimeout, func() error { return n.checkBothVotes(ctx) }); err != nil {
 		return err
 	}
+	n.switched = false
 	n.print("joined: both nodes have the witness's vote")
 	if c, err = n.loadConf(); err == nil {
 		err = n.checkRunning(ctx, c)
@@ -204,6 +206,13 @@ func (n *node) switchToAgent(ctx context.Context, c conf, timeout time.Duration)
 	if err != nil {
 		return err
 	}
+	// The partner can keep a join unfinished for days, and each reload would activate an administrator's draft.
+	if n.switched && c.file.String() == next.String() {
+		if s, _ := n.askAgent(ctx); isConnected(s.report) {
+			return nil
+		}
+	}
+	n.switched = false
 	if err := n.saveFormer(c); err != nil {
 		return err
 	}

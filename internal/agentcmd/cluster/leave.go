@@ -31,11 +31,7 @@ func (n *node) leave(ctx context.Context, dryRun bool) error {
 		}
 		return n.removeState(joinFile, leaveFile, formerFile)
 	}
-	status, err := n.readQuorum(ctx)
-	if err == nil {
-		err = checkRing(c, status)
-	}
-	if err != nil {
+	if err := n.checkWhole(ctx, c); err != nil {
 		return fmt.Errorf("this node cannot leave, and nothing was changed: %w", err)
 	}
 	if dryRun {
@@ -134,7 +130,25 @@ func (n *node) finishLeave(ctx context.Context, wait time.Duration) error {
 	if err != nil {
 		return err
 	}
+	c, err := n.loadConf()
+	if err != nil {
+		return err
+	}
+	// A partner whose corosync is down looks as if it had left. And corosync-qdevice's unit would start this node's
+	// corosync, which an administrator may have stopped since the request.
+	if err := n.checkWhole(ctx, c); err != nil {
+		return err
+	}
 	return n.startFormerDevice(ctx)
+}
+
+// checkWhole verifies that corosync runs, and is quorate without any device.
+func (n *node) checkWhole(ctx context.Context, c conf) error {
+	status, err := n.readQuorum(ctx)
+	if err != nil {
+		return err
+	}
+	return checkRing(c, status)
 }
 
 func (n *node) startFormerDevice(ctx context.Context) error {

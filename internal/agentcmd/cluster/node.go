@@ -46,6 +46,8 @@ const (
 type node struct {
 	config config.Config // with a cluster section
 	print  func(format string, args ...any)
+	// switched is set while a join that this process has carried out waits only for the votes.
+	switched bool
 
 	// Tests replace the rest.
 	etc        string

@@ -167,6 +167,26 @@ func TestDrills(t *testing.T) {
 			p.checkUnaffected(normalGap)
 			p.checkUnchanged()
 		}},
+		{"dry run of a strict pair", "", func(p *scenarioRun) {
+			admin := p.admin(p.waitForLeader().id)
+			_, err := admin.SetPolicy(p.t.Context(), &witnessv1.SetPolicyRequest{
+				Pair: "sales", Policy: &witnessv1.Policy{Strict: new(true)},
+			})
+			if err != nil {
+				p.t.Fatal(err)
+			}
+			explain := func(degree witnessv1.DrillDegree) *witnessv1.Verdict {
+				m, err := admin.ExplainDrill(p.t.Context(), &witnessv1.ExplainDrillRequest{Pair: "sales", Degree: degree})
+				if err != nil {
+					p.t.Fatal(err)
+				}
+				return m.GetVerdict()
+			}
+			p.waitUntil("a switchover drill is allowed", time.Minute, func() bool { return explain(planned).GetOk() })
+			if v := explain(plug); v.GetOk() {
+				p.t.Errorf("a drill that would be refused is approved: %v", v)
+			}
+		}},
 		{"switchover and back", "R9 R13", func(p *scenarioRun) {
 			p.startDrill(planned, witnessv1.DrillStep_DRILL_STEP_AWAY)
 			home(p)

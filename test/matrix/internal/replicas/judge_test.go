@@ -68,8 +68,10 @@ func TestResumingHidesNoFailure(t *testing.T) {
 			t.Errorf("slack %d: got %v, want a pass: %t", slack, err, want)
 		}
 	}
-	page := renderPage(saved)
-	for _, want := range []string{"| **1 of 1 failed** | not measured |", "| pause (limit 1 s) | 2.00 s |", "## Failed runs"} {
+	page := renderPage(saved, "On a busy machine.")
+	for _, want := range []string{
+		"On a busy machine.", "| **1 of 1 failed** | not measured |", "| pause (limit 1 s) | 2.00 s |", "## Failed runs",
+	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
 		}

@@ -23,14 +23,17 @@ segments are 1 MB, so a real rewind or clone takes longer.
 
 `
 
-// renderPage renders the manual's page from the results alone. It allows no slack.
-func renderPage(all []result) string {
+// renderPage renders the manual's page from the results and any special conditions of the runs. It allows no slack.
+func renderPage(all []result, conditions string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, pageHead, fleet.SiteRoundTrip.Milliseconds(), spareAfter.Seconds(), siteLimit.Seconds(),
 		recoveryLimit.Seconds())
 	if n := len(all); n > 0 {
 		fmt.Fprintf(&b, "Measured %s with `make matrix-replicas` on %d cores. Each time is the longest of the runs.\n\n",
 			all[n-1].At.Format(time.DateOnly), all[n-1].Cores)
+	}
+	if conditions != "" {
+		b.WriteString(conditions + "\n\n")
 	}
 	b.WriteString("| row | scenario and figures | PostgreSQL | MariaDB |\n|---|---|---:|---:|\n")
 	random := row{name: randomRow, text: "Random faults of up to three hosts or a site, in turn on the same four hosts."}

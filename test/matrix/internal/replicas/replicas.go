@@ -30,6 +30,7 @@ type options struct {
 	runs, random, slack       int
 	seed                      uint64
 	json, doc, logs, programs string
+	conditions                string
 	keep, demo, retry         bool
 }
 
@@ -47,6 +48,7 @@ func Run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.json, "json", "", "file to save results in after every run, and to resume from")
 	flags.BoolVar(&o.retry, "retry-failed", false, "after a fix: discard this engine's failed runs in -json")
 	flags.StringVar(&o.doc, "doc", "", "file to render the page into, from all results in -json; empty: none")
+	flags.StringVar(&o.conditions, "conditions", "", "paragraph for the page, if the runs departed from the make target")
 	flags.StringVar(&o.logs, "logs", "", "directory for the logs of failed runs; empty: none")
 	flags.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flags.BoolVar(&o.keep, "keep", false, "leave logs and data behind")
@@ -126,7 +128,7 @@ func measure(ctx context.Context, o options, rows []row) error {
 	}
 	var errs []error
 	if o.doc != "" {
-		errs = append(errs, os.WriteFile(o.doc, []byte(renderPage(all)), 0o644))
+		errs = append(errs, os.WriteFile(o.doc, []byte(renderPage(all, o.conditions)), 0o644))
 	}
 	for _, r := range all {
 		if failed(r) {

@@ -230,7 +230,7 @@ func TestClusterRights(t *testing.T) {
 	})
 }
 
-func TestClusterEnrollment(t *testing.T) {
+func TestAddClusterNodeRefusals(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.addCluster("pve", "x")
@@ -241,17 +241,6 @@ func TestClusterEnrollment(t *testing.T) {
 		} {
 			_, err := w.adminClient("n1").AddClusterNode(t.Context(), request)
 			wantReason(t, err, want)
-		}
-		for host, want := range map[string]string{"x": "pve", "y": ""} {
-			made, err := w.enrollClient("n1").CreateToken(t.Context(), &witnessv1.CreateTokenRequest{Host: host})
-			if err != nil {
-				t.Fatal(err)
-			}
-			got, err := witnessv1.NewEnrollServiceClient(w.dialAnonymous("n1")).Enroll(t.Context(),
-				&witnessv1.EnrollRequest{Host: host, Request: newCertRequest(t, newKey(t)), Token: made.GetToken()})
-			if err != nil || got.GetCluster() != want {
-				t.Errorf("%s is enrolled in cluster %q, want %q: %v", host, got.GetCluster(), want, err)
-			}
 		}
 	})
 }

@@ -31,14 +31,6 @@ func (l *Ledger) FindCluster(nameOrID string) (cluster.Record, bool) {
 	return e.record, ok
 }
 
-// ClusterOf returns the live cluster of which a host is a node.
-func (l *Ledger) ClusterOf(host pair.HostID) (cluster.Record, bool) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	e, ok := l.state.clusters[l.state.clusterHosts[host]]
-	return e.record, ok
-}
-
 // Clusters returns the live clusters, sorted by name.
 func (l *Ledger) Clusters() []cluster.Record {
 	l.mu.RLock()

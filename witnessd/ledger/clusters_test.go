@@ -108,8 +108,8 @@ func TestClusterRefusals(t *testing.T) {
 	if !reflect.DeepEqual(n.Clusters(), before) || n.LastSequence() != events {
 		t.Errorf("refusals changed the ledger: %+v", n.Clusters())
 	}
-	if r, _ := n.ClusterOf("pve1"); r.ID != "id-pve" {
-		t.Errorf("pve1 is in cluster %q, want id-pve", r.ID)
+	if id := n.state.clusterHosts["pve1"]; id != "id-pve" {
+		t.Errorf("pve1 is in cluster %q, want id-pve", id)
 	}
 }
 

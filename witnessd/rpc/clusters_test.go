@@ -101,8 +101,8 @@ func (c *quickTerm) ChangeCluster(_ context.Context, q arbiter.ClusterRequest) (
 
 // answerCluster runs a report through the real rules, and returns it as the partner's.
 func (s quickSession) answerCluster(hb arbiter.Heartbeat) *arbiter.ClusterAnswer {
-	r, ok := s.term.ledger.ClusterOf(s.agent.Host)
-	if !ok || hb.Cluster == nil || hb.Cluster.Invalid != "" {
+	r, ok := s.term.ledger.FindCluster("pve")
+	if !ok || r.Index(s.agent.Host) < 0 || hb.Cluster == nil || hb.Cluster.Invalid != "" {
 		return nil
 	}
 	w, a := snapshotCluster(r).Watch, &arbiter.ClusterAnswer{Name: r.Name, PartnerReport: hb.Cluster.Shown}

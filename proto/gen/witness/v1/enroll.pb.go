@@ -453,9 +453,7 @@ type EnrollResponse struct {
 	// PEM bundle of the CA certificates that the node trusts, including the one that the token names.
 	Authority string `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
 	// The certificate's serial number in hexadecimal, as used in revocation lists.
-	Serial string `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
-	// The cluster of which the host is a node; empty: none.
-	Cluster       string `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Serial        string `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -507,13 +505,6 @@ func (x *EnrollResponse) GetAuthority() string {
 func (x *EnrollResponse) GetSerial() string {
 	if x != nil {
 		return x.Serial
-	}
-	return ""
-}
-
-func (x *EnrollResponse) GetCluster() string {
-	if x != nil {
-		return x.Cluster
 	}
 	return ""
 }
@@ -646,12 +637,11 @@ const file_witness_v1_enroll_proto_rawDesc = "" +
 	"\rEnrollRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
-	"\arequest\x18\x03 \x01(\tR\arequest\"\x82\x01\n" +
+	"\arequest\x18\x03 \x01(\tR\arequest\"h\n" +
 	"\x0eEnrollResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12\x1c\n" +
 	"\tauthority\x18\x02 \x01(\tR\tauthority\x12\x16\n" +
-	"\x06serial\x18\x03 \x01(\tR\x06serial\x12\x18\n" +
-	"\acluster\x18\x04 \x01(\tR\acluster\"(\n" +
+	"\x06serial\x18\x03 \x01(\tR\x06serial\"(\n" +
 	"\fRenewRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\tR\arequest\"I\n" +
 	"\rRenewResponse\x12 \n" +

@@ -141,9 +141,6 @@ func (s *Service) Enroll(ctx context.Context, req *witnessv1.EnrollRequest) (*wi
 	answer := &witnessv1.EnrollResponse{
 		Certificate: string(certificate), Authority: string(a.Trusted()), Serial: serialOf(certificate),
 	}
-	if r, ok := s.Ledger.ClusterOf(use.Host); ok {
-		answer.Cluster = r.Name
-	}
 	if err := s.audit.Commit(ctx, answer, ledger.EncodeUseToken(use, s.Wall())); err != nil {
 		return nil, s.ToStatus(err, "")
 	}

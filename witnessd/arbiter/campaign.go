@@ -1,7 +1,9 @@
 package arbiter
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -74,11 +76,11 @@ func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 	t.submitEntry(proposalOutcome{campaign: c.ID}, entry)
 }
 
-// observeCampaign collects the current state of the pairs and hosts that a campaign affects.
+// observeCampaign collects the current state of the pairs, clusters and hosts that a campaign affects.
 func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	s := campaign.FleetView{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
 	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
-	seen := map[pair.ID]bool{}
+	seen, clusters := map[pair.ID]bool{}, map[*clusterState]bool{}
 	add := func(ps *pairState) {
 		if ps != nil && !seen[ps.record.ID] {
 			seen[ps.record.ID] = true
@@ -87,6 +89,7 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	}
 	of := func(id pair.HostID) {
 		if h := t.hosts[id]; h != nil {
+			clusters[h.cluster] = true
 			for _, ps := range h.pairs {
 				add(ps)
 			}
@@ -110,7 +113,29 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 			s.Nodes, s.Drained = t.Nodes(), t.drainedHosts()
 		}
 	}
+	s.Clusters = t.observeClusters(c, clusters)
 	return s
+}
+
+// observeClusters returns the clusters of a campaign's hosts and of the location that it drains, sorted by name.
+func (t *Term) observeClusters(c campaign.Campaign, ofHosts map[*clusterState]bool) (all []campaign.Cluster) {
+	for _, cs := range t.clusters.byID {
+		if ofHosts[cs] || c.DrainsPlace(cs.hosts[0].Place) || c.DrainsPlace(cs.hosts[1].Place) {
+			all = append(all, t.snapshotCluster(cs).ForCampaign(t.Ledger))
+		}
+	}
+	slices.SortFunc(all, func(a, b campaign.Cluster) int { return cmp.Compare(a.Record.Name, b.Record.Name) })
+	return all
+}
+
+// ForCampaign returns the cluster as a campaign's safety check needs it.
+func (c ClusterSnapshot) ForCampaign(l *ledger.Ledger) campaign.Cluster {
+	x := campaign.Cluster{Record: c.Record, Watch: c.Watch, Now: c.Now}
+	for _, m := range c.Members() {
+		_, drained := l.Drain(m.Host)
+		x.Hosts = append(x.Hosts, campaign.ClusterHost{Member: m, Drained: drained, NotReady: c.ExplainNotReady(m.Host)})
+	}
+	return x
 }
 
 // drainedHosts returns the hosts that are drained, with their addresses if they are in a pair.

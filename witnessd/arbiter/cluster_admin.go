@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
@@ -17,6 +18,25 @@ type ClusterSnapshot struct {
 	Watch  cluster.Watch
 	Hosts  [2]ClusterHost // in the order of the record's nodes
 	Now    pair.Instant
+}
+
+// Members describes the cluster's hosts as far as predictions need it: their places, and the addresses that show
+// whether they also run a witness node.
+func (c ClusterSnapshot) Members() (members []pair.Member) {
+	for i, n := range c.Record.Nodes {
+		if h := c.Hosts[i]; n.Host != "" {
+			members = append(members, pair.Member{Host: n.Host, Place: h.Place, LinkAddress: net.JoinHostPort(h.Address, "0")})
+		}
+	}
+	return members
+}
+
+// ExplainNotReady returns why no prediction may rely on a node, whatever its vote, or "".
+func (c ClusterSnapshot) ExplainNotReady(host pair.HostID) string {
+	if i := c.Record.Index(host); i >= 0 {
+		return cmp.Or(c.Hosts[i].NotReady, c.Hosts[i].Invalid)
+	}
+	return ""
 }
 
 // ClusterRequest is an admin request to change a cluster. AddNode creates the cluster if needed.

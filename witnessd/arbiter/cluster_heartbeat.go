@@ -14,17 +14,19 @@ type ClusterReport struct {
 	vote.Report
 	// Invalid is why the report cannot be used; the other fields are then zero. The heartbeat still counts for the
 	// host's pairs.
-	Invalid string
-	Place   pair.Place
-	Shown   any // the original message, for display
+	Invalid  string
+	NotReady string // the agent's first warning that makes the node not ready
+	Place    pair.Place
+	Shown    any // the original message, for display
 }
 
 // ClusterHost is what the leader knows about a cluster node's host, besides what decides the vote.
 type ClusterHost struct {
-	Address string // where its agent connects from
-	Place   pair.Place
-	Shown   any    // of the report in the watch
-	Invalid string // why a later report could not be used
+	Address  string // where its agent connects from
+	Place    pair.Place
+	Shown    any    // of the report in the watch
+	NotReady string // likewise
+	Invalid  string // why a later report could not be used
 }
 
 // ClusterAnswer is the part of an Answer for a host that is a node of a cluster.
@@ -66,7 +68,7 @@ func (t *Term) applyClusterReport(cs *clusterState, b *receivedHeartbeat) (urgen
 		return false
 	}
 	if cs.watch.HandleReport(cs.record, reportForCluster(b)) {
-		*host = ClusterHost{Address: agent.Address, Place: report.Place, Shown: report.Shown}
+		*host = ClusterHost{Address: agent.Address, Place: report.Place, Shown: report.Shown, NotReady: report.NotReady}
 	}
 	return t.decideCluster(cs, agent.Host) || report.Vote != vote.Yes
 }

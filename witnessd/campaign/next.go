@@ -40,6 +40,7 @@ type Program struct {
 // FleetView is the leader's view of the pairs, hosts and nodes that a campaign concerns.
 type FleetView struct {
 	Pairs    []Pair                  // the pairs that have a host or a step in the campaign
+	Clusters []Cluster               // those with a node on a host of a drain or run
 	Programs map[pair.HostID]Program // only for reachable agents
 	Nodes    []pair.Node             // of the witness; only a drain needs them
 	// Drained are the hosts that drains have emptied. They may be switched off at any time, and their nodes with them.
@@ -167,22 +168,28 @@ func (c Campaign) startStep(p Pair, now pair.Instant) Action {
 	return submitWhenCurrent(p, c.adminRequest(), now)
 }
 
-// proceedIfSafe ends the campaign, or starts its program on the next host, once every pair would keep serving without
-// the hosts that are about to be worked on.
+// proceedIfSafe ends the campaign, or starts its program on the next host, once every pair would keep serving and
+// every cluster its quorum without the hosts that are about to be worked on.
 func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, []Action) {
 	var risks []Step
 	timeout := drainCheckTimeout
 	for _, p := range s.Pairs {
 		timeout = max(timeout, p.Record.Policy.Lease+p.Watch.InitialInterval) // every primary has reported by then
 	}
+	for _, x := range s.Clusters {
+		timeout = max(timeout, x.Record.Timeout.Lease())
+	}
+	listRisks := func(hosts ...pair.HostID) []Step {
+		return append(Risks(hosts, s, w.checkingSince), c.listClusterRisks(hosts, s, w.checkingSince)...)
+	}
 	switch {
 	case c.Kind == Drain:
-		if risks = Risks(c.Hosts, s, w.checkingSince); len(risks) == 0 {
+		if risks = listRisks(c.Hosts...); len(risks) == 0 {
 			risks = c.waitingCommits(s)
 		}
 	case host != "":
 		s.Nodes = nil // a program must not restart its host
-		risks, timeout = Risks([]pair.HostID{host}, s, w.checkingSince), max(timeout, readyTimeout)
+		risks, timeout = listRisks(host), max(timeout, readyTimeout)
 	}
 	switch {
 	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:

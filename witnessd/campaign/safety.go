@@ -23,11 +23,7 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 	for _, host := range hosts {
 		lost.Hosts[host] = true
 	}
-	members := slices.Clone(s.Drained)
-	for _, p := range s.Pairs {
-		members = append(members, lost.Members(p.Record)...)
-	}
-	nodes := pair.LoseNodes(s.Nodes, nil, members)
+	nodes := pair.LoseNodes(s.Nodes, nil, listLostMembers(lost, s))
 	lost.Leader, lost.Witness = nodes.Leader, nodes.QuorumLost()
 	if nodes.QuorumLost() {
 		risks = append(risks, Step{Host: hosts[0], State: Left, Reason: pair.ReasonWitnessLost, Detail: quorumText(nodes)})
@@ -50,6 +46,15 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		}
 	}
 	return risks
+}
+
+// listLostMembers returns the drained hosts, and the lost hosts of all pairs.
+func listLostMembers(lost pair.Lost, s FleetView) []pair.Member {
+	members := slices.Clone(s.Drained)
+	for _, p := range s.Pairs {
+		members = append(members, lost.Members(p.Record)...)
+	}
+	return members
 }
 
 // refreshAtRisk requests new reports for the pairs whose risk may be due to an outdated report.
@@ -79,7 +84,7 @@ func (c Campaign) RisksAfter(s FleetView) []Step {
 				Detail: fmt.Sprintf("the pair is strict, so commits would wait for %s as its mirror", r.Primary)})
 		}
 	}
-	return risks
+	return append(risks, c.listClusterRisks(c.Hosts, s, 0)...)
 }
 
 func quorumText(l pair.NodeLoss) string {
@@ -103,6 +108,9 @@ func finishUnsafe(risks []Step, s FleetView) Finish {
 		if unsafe[risk.Pair] = true; len(f.Left) < maxLeftSteps {
 			f.Left = append(f.Left, risk)
 		}
+	}
+	if more := len(why) - maxNames; more > 0 {
+		why = append(why[:maxNames], countText(more, "more cluster")+" may lose quorum")
 	}
 	pairs := slices.DeleteFunc(slices.Clone(s.Pairs), func(p Pair) bool { return !unsafe[p.Record.ID] })
 	if len(pairs) > 0 {

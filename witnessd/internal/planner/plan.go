@@ -67,12 +67,17 @@ func planOrder(
 // DryRun returns the planned campaign, with the risks of a drain appended as steps. blocked holds, by index, why steps
 // could not start now.
 func DryRun(
-	l *ledger.Ledger, c campaign.Campaign, all []arbiter.PairSnapshot, nodes []pair.Node,
+	l *ledger.Ledger, c campaign.Campaign, all []arbiter.PairSnapshot, clusters []arbiter.ClusterSnapshot,
+	nodes []pair.Node,
 ) (_ campaign.Campaign, blocked map[int]*pair.Refusal) {
 	planned := c.Steps
 	c.Steps = slices.Clone(planned)
 	if c.Kind == campaign.Drain {
-		c.Steps = append(c.Steps, c.RisksAfter(observeFleet(l, all, nodes))...)
+		fleet := observeFleet(l, all, nodes)
+		for _, x := range clusters {
+			fleet.Clusters = append(fleet.Clusters, x.ForCampaign(l))
+		}
+		c.Steps = append(c.Steps, c.RisksAfter(fleet)...)
 	}
 	blocked = map[int]*pair.Refusal{}
 	index := make(map[pair.ID]int, len(all))

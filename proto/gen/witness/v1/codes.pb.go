@@ -476,7 +476,7 @@ const (
 	Reason_REASON_NODE_UNREACHABLE Reason = 92
 	// Another machine runs under the same host name.
 	Reason_REASON_DUPLICATE_HOST Reason = 93
-	// Without the host a pair may stop accepting writes, or the witness would lose its quorum.
+	// Without the host a pair may stop accepting writes, or a cluster or the witness may lose its quorum.
 	Reason_REASON_NOT_SAFE Reason = 94
 	// After this change of nodes, the voters that respond would not be a majority. Nothing was changed.
 	Reason_REASON_QUORUM_AT_RISK Reason = 95

@@ -31,7 +31,11 @@ func (s *Service) ExplainCampaign(
 	if err != nil {
 		return nil, err
 	}
-	c, blocked := planner.DryRun(s.Ledger, c, all, s.Nodes())
+	clusters, err := s.readAnyClusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, blocked := planner.DryRun(s.Ledger, c, all, clusters, s.Nodes())
 	m := s.campaignMessage(c)
 	for i, bad := range blocked {
 		step := m.GetSteps()[i]

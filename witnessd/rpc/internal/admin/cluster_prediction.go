@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"net"
 	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -12,15 +11,9 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
 
-// clusterMembers describes the hosts of clusters as far as predictions need it: their places, and the addresses that
-// show whether they also run a witness node.
-func clusterMembers(all ...arbiter.ClusterSnapshot) (members []pair.Member) {
+func clusterMembers(all []arbiter.ClusterSnapshot) (members []pair.Member) {
 	for _, c := range all {
-		for i, n := range c.Record.Nodes {
-			if h := c.Hosts[i]; n.Host != "" {
-				members = append(members, pair.Member{Host: n.Host, Place: h.Place, LinkAddress: net.JoinHostPort(h.Address, "0")})
-			}
-		}
+		members = append(members, c.Members()...)
 	}
 	return members
 }
@@ -31,7 +24,7 @@ func predictCluster(c arbiter.ClusterSnapshot, lost pair.Lost) *witnessv1.Predic
 
 // predictClusterLosses predicts the loss of each host, with the witness nodes that it runs, and then of the witness.
 func predictClusterLosses(c arbiter.ClusterSnapshot, nodes []pair.Node) (losses []*witnessv1.ClusterLoss) {
-	for _, m := range clusterMembers(c) {
+	for _, m := range c.Members() {
 		loss := pair.LoseNodes(nodes, nil, []pair.Member{m})
 		lost := pair.Lost{Hosts: map[pair.HostID]bool{m.Host: true}, Leader: loss.Leader, Witness: loss.QuorumLost()}
 		losses = append(losses, &witnessv1.ClusterLoss{Host: string(m.Host), Prediction: predictCluster(c, lost)})
@@ -41,7 +34,7 @@ func predictClusterLosses(c arbiter.ClusterSnapshot, nodes []pair.Node) (losses 
 
 // checkColocation warns of each host whose loss would also cost the witness its quorum.
 func checkColocation(c arbiter.ClusterSnapshot, nodes []pair.Node) (warnings []cluster.Warning) {
-	for _, m := range clusterMembers(c) {
+	for _, m := range c.Members() {
 		if loss := pair.LoseNodes(nodes, nil, []pair.Member{m}); len(loss.Nodes) > 0 && loss.QuorumLost() {
 			warnings = append(warnings, cluster.Warning{
 				Code: "witness_colocated", Host: m.Host, NotReady: true,

@@ -30,7 +30,7 @@ func (s *Service) ListPredictions(
 	if err != nil {
 		return nil, err
 	}
-	clusterHosts := clusterMembers(clusters...)
+	clusterHosts := clusterMembers(clusters)
 	nodes := s.queryNodes(ctx)
 	nodePlaces := make(map[string][]string, len(nodes))
 	for _, n := range nodes {

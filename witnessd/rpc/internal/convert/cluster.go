@@ -50,7 +50,7 @@ func toClusterReport(m *witnessv1.ClusterReport) *arbiter.ClusterReport {
 		displayTrimmer().Trim(w.ProtoReflect())
 	}
 	m.Timeout = durationpb.New(time.Duration(report.Timeout)) // JSON has no form for a denormalized duration
-	return &arbiter.ClusterReport{Report: report, Place: ToPlace(m.GetPlace()), Shown: m}
+	return &arbiter.ClusterReport{Report: report, Place: ToPlace(m.GetPlace()), Shown: m, NotReady: explainNotReady(m)}
 }
 
 func fromClusterAnswer(a *arbiter.ClusterAnswer) *witnessv1.ClusterAnswer {
@@ -145,10 +145,8 @@ func fromClusterWarning(w cluster.Warning) *witnessv1.Warning {
 // FromClusterPrediction converts the prediction for a cluster. If it rests on a node whose agent reports that it is not
 // ready, it is shown as unknown, so that it agrees with Cluster.ready.
 func FromClusterPrediction(c arbiter.ClusterSnapshot, p pair.Prediction) *witnessv1.Prediction {
-	if i := c.Record.Index(p.To); i >= 0 {
-		if why := explainNotReady(c.Hosts[i]); why != "" {
-			p = pair.Prediction{Fate: pair.FateUnknown, Reason: pair.ReasonCheckFailed, Detail: string(p.To) + ": " + why}
-		}
+	if why := c.ExplainNotReady(p.To); why != "" {
+		p = pair.Prediction{Fate: pair.FateUnknown, Reason: pair.ReasonCheckFailed, Detail: string(p.To) + ": " + why}
 	}
 	return &witnessv1.Prediction{
 		Pair: c.Record.Name, Fate: witnessv1.Fate(p.Fate), Reason: string(p.Reason), Detail: p.Detail, Host: string(p.To),
@@ -156,14 +154,13 @@ func FromClusterPrediction(c arbiter.ClusterSnapshot, p pair.Prediction) *witnes
 	}
 }
 
-func explainNotReady(host arbiter.ClusterHost) string {
-	report, _ := host.Shown.(*witnessv1.ClusterReport)
+func explainNotReady(report *witnessv1.ClusterReport) string {
 	for _, w := range report.GetWarnings() {
 		if w.GetNotReady() {
 			return cmp.Or(w.GetText(), w.GetCode(), "it is not ready")
 		}
 	}
-	return host.Invalid
+	return ""
 }
 
 // HasCertWarning reports whether a cluster node's last report warns of its host's certificate.

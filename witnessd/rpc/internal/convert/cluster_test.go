@@ -6,7 +6,6 @@ import (
 
 	"github.com/witnessd/witnessd/internal/vote/votepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/internal/clustertest"
 )
@@ -24,7 +23,7 @@ func TestClusterReportIsSanitized(t *testing.T) {
 	if r := hb.Cluster; r.Invalid != "" || r.ClusterName != "two lines" || r.Place != "" || m.GetJoinRequest() != "" {
 		t.Errorf("got %+v", r)
 	}
-	why := explainNotReady(arbiter.ClusterHost{Shown: hb.Cluster.Shown})
+	why := hb.Cluster.NotReady
 	if len(m.GetWarnings()) != maxClusterWarnings || why != "two lines" {
 		t.Errorf("%d warnings, not ready because of %q", len(m.GetWarnings()), why)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
 	"time"
 )
@@ -13,6 +14,12 @@ type Settings struct {
 	ClusterName string
 	Nodes       []Node
 	Device      *Device // nil: none
+}
+
+// UsesDevice reports whether the quorum device is the server at an IP address and port.
+func (s Settings) UsesDevice(address string) bool {
+	server, err := netip.ParseAddrPort(address)
+	return err == nil && s.Device != nil && s.Device.Address == server.String()
 }
 
 // Node is an entry of the node list.

@@ -94,7 +94,7 @@ func (s *Server) Status() Status {
 
 func (s *Server) encodeReportLocked(now vote.Instant) *witnessv1.ClusterReport {
 	m := votepb.EncodeReport(s.state.Voter.Report(now))
-	m.Place, m.JoinRequest = s.options.Place, s.settings.joinRequest
+	m.Place, m.JoinRequest, m.Unused = s.options.Place, s.settings.joinRequest, s.settings.unused
 	for _, w := range s.listWarningsLocked(now) {
 		m.Warnings = append(m.Warnings, &witnessv1.Warning{
 			Code: w.Code, Severity: witnessv1.Severity(w.Severity), NotReady: w.NotReady,

@@ -28,6 +28,7 @@ const (
 // settings is what the host's files contribute to a report.
 type settings struct {
 	confKnown   bool // corosync.conf was read
+	unused      bool // its quorum device is not this agent
 	clusterName string
 	nodes       int
 	nodeID      uint32       // 0: unknown
@@ -84,6 +85,7 @@ func readSettings(o Options) settings {
 	hostname, _ := os.Hostname()
 	addresses, _ := net.InterfaceAddrs()
 	s.nodes, s.nodeID = min(len(conf.Nodes), votepb.MaxNodes), findNodeID(conf.Nodes, hostname, addresses)
+	s.unused = !conf.UsesDevice(o.Listen)
 	if conf.Device != nil {
 		s.timeout = vote.Timeout(conf.Device.Timeout)
 		s.warnings = append(s.warnings, checkSyncTimeout(s.timeout, conf.Device.SyncTimeout)...)

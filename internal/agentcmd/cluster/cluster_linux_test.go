@@ -248,7 +248,9 @@ func TestPendingLeaveNeedsBothNodes(t *testing.T) {
 		runOnCluster(t, want, qnetdConf, func(t *testing.T, a, b *fakeNode) {
 			a.joinBoth()
 			a.check(a.runLeave())
-			b.qdevice = nil // stopped with its corosync
+			b.qdevice = nil // only restarting: its file still names the agent
+			expectError(t, a.resumeRequest(t.Context()), errPartnerPending.Error())
+			b.writeFile("corosync.conf", qnetdConf)
 			change(a)
 			expectError(t, a.resumeRequest(t.Context()), want)
 			if a.qdevice != nil || !a.hasState(leaveFile) {

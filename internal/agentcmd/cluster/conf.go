@@ -32,7 +32,7 @@ func (n *node) loadConf() (c conf, err error) {
 	if c.Settings, err = c.file.Settings(); err != nil {
 		return c, fmt.Errorf("%s: %w", c.path, err)
 	}
-	c.usesAgent = c.Device != nil && c.Device.Address == n.listenAddress().String()
+	c.usesAgent = c.UsesDevice(n.listenAddress().String())
 	return c, nil
 }
 

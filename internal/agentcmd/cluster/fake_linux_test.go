@@ -134,7 +134,8 @@ func (f *fakeNode) buildReport() *witnessv1.ClusterReport {
 	if !f.agentRuns {
 		return nil
 	}
-	r := &witnessv1.ClusterReport{JoinRequest: f.readFile("state/" + joinFile)}
+	c, err := f.loadConf()
+	r := &witnessv1.ClusterReport{JoinRequest: f.readFile("state/" + joinFile), Unused: err == nil && !c.usesAgent}
 	if f.usesWitness() {
 		r.Qdevice, r.Timeout = witnessv1.QdeviceState_QDEVICE_STATE_UP, durationpb.New(f.qdevice.Timeout)
 		r.Vote, r.Confirmed = witnessv1.Vote_VOTE_YES, !f.voteRefused

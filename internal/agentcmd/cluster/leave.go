@@ -122,7 +122,7 @@ func (n *node) finishLeave(ctx context.Context, wait time.Duration) error {
 			return err
 		}
 		removed, partner := s.answer == nil, s.answer.GetPartnerReport()
-		if s.witnessAnswers && (removed || partner != nil && !isConnected(partner)) {
+		if s.witnessAnswers && (removed || partner.GetUnused() && !isConnected(partner)) {
 			return nil
 		}
 		return errPartnerPending
@@ -134,8 +134,7 @@ func (n *node) finishLeave(ctx context.Context, wait time.Duration) error {
 	if err != nil {
 		return err
 	}
-	// A partner whose corosync is down looks as if it had left. And corosync-qdevice's unit would start this node's
-	// corosync, which an administrator may have stopped since the request.
+	// corosync-qdevice's unit would start corosync, which an administrator may have stopped since the request.
 	if err := n.checkWhole(ctx, c); err != nil {
 		return err
 	}

@@ -724,7 +724,9 @@ type ClusterReport struct {
 	Warnings []*Warning `protobuf:"bytes,17,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Set while the node waits for its partner to join. Nodes of one corosync cluster with the same options have the same
 	// value. At most 64 bytes.
-	JoinRequest   string `protobuf:"bytes,18,opt,name=join_request,json=joinRequest,proto3" json:"join_request,omitempty"`
+	JoinRequest string `protobuf:"bytes,18,opt,name=join_request,json=joinRequest,proto3" json:"join_request,omitempty"`
+	// The agent has read corosync.conf, and is not its quorum device.
+	Unused        bool `protobuf:"varint,19,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +885,13 @@ func (x *ClusterReport) GetJoinRequest() string {
 		return x.JoinRequest
 	}
 	return ""
+}
+
+func (x *ClusterReport) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
 }
 
 // ClusterAnswer is the witness's answer to a host that is a node of a cluster.
@@ -1047,7 +1056,7 @@ const file_witness_v1_cluster_proto_rawDesc = "" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"9\n" +
 	"\vVoteRelease\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06grants\x18\x02 \x01(\x04R\x06grants\"\x9f\x05\n" +
+	"\x06grants\x18\x02 \x01(\x04R\x06grants\"\xb7\x05\n" +
 	"\rClusterReport\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\rR\x06nodeId\x123\n" +
@@ -1071,7 +1080,8 @@ const file_witness_v1_cluster_proto_rawDesc = "" +
 	"\arelease\x18\x0f \x01(\v2\x17.witness.v1.VoteReleaseR\arelease\x12\x14\n" +
 	"\x05place\x18\x10 \x03(\tR\x05place\x12/\n" +
 	"\bwarnings\x18\x11 \x03(\v2\x13.witness.v1.WarningR\bwarnings\x12!\n" +
-	"\fjoin_request\x18\x12 \x01(\tR\vjoinRequest\"\x85\x03\n" +
+	"\fjoin_request\x18\x12 \x01(\tR\vjoinRequest\x12\x16\n" +
+	"\x06unused\x18\x13 \x01(\bR\x06unused\"\x85\x03\n" +
 	"\rClusterAnswer\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12$\n" +
 	"\x04ring\x18\x02 \x01(\v2\x10.witness.v1.RingR\x04ring\x12$\n" +

@@ -110,7 +110,7 @@ func TestClusterToken(t *testing.T) {
 			t.Errorf("after a refusal, the token was printed or not revoked:\n%s", c.allOutput())
 		}
 		c.Say("AddClusterNode", &witnessv1.AddClusterNodeResponse{Cluster: nodetest.Cluster("pve")})
-		const want = "cluster,pve,pve1,w1:7401,w2:7401,w3:7401,secret"
+		const want = "cluster,pve1,w1:7401,w2:7401,w3:7401,secret"
 		if c.expect(line, exitDone); c.out.String() != want+"\n" {
 			t.Errorf("got %q, want %q", c.out, want)
 		}

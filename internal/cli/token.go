@@ -93,8 +93,7 @@ func (r *runner) bindToken(ctx context.Context, token, cluster, host string) (st
 	if len(t.Endpoints) == 0 || slices.Contains(t.Endpoints, "") {
 		t.Endpoints = r.nodes.Endpoints()
 	}
-	a, err := r.addClusterNode(ctx, cluster, host, nil)
-	t.Cluster = a.GetCluster().GetName()
+	_, err = r.addClusterNode(ctx, cluster, host, nil)
 	return t.String(), err
 }
 

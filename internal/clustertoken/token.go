@@ -11,7 +11,6 @@ import (
 // Token is an enrollment token for a cluster node.
 type Token struct {
 	Token     string // as the witness has issued it
-	Cluster   string
 	Host      string
 	Endpoints []string // the witness nodes' API addresses
 }
@@ -20,7 +19,7 @@ const mark = "cluster,"
 
 // String returns the token as one word. The witness's token comes last, so that a truncated copy is invalid.
 func (t Token) String() string {
-	return mark + strings.Join(append([]string{t.Cluster, t.Host}, t.Endpoints...), ",") + "," + t.Token
+	return mark + strings.Join(append([]string{t.Host}, t.Endpoints...), ",") + "," + t.Token
 }
 
 // Is reports whether text begins like a token for a cluster node.
@@ -30,8 +29,8 @@ func Is(text string) bool { return strings.HasPrefix(text, mark) }
 func Parse(text string) (Token, error) {
 	parts := strings.Split(strings.TrimPrefix(text, mark), ",")
 	last := len(parts) - 1
-	if !Is(text) || last < 3 {
+	if !Is(text) || last < 2 {
 		return Token{}, errors.New("the token is incomplete: copy it again, or create a new one with witnessctl token create")
 	}
-	return Token{Cluster: parts[0], Host: parts[1], Endpoints: parts[2:last], Token: parts[last]}, nil
+	return Token{Host: parts[0], Endpoints: parts[1:last], Token: parts[last]}, nil
 }

@@ -7,15 +7,15 @@ import (
 
 // The text is pinned, because witnessctl and the agent may be of different releases.
 func TestFormat(t *testing.T) {
-	const text = "cluster,sales,pve1,w1:7401,[fd00::2]:7401,a.b.c.d"
-	want := Token{Token: "a.b.c.d", Cluster: "sales", Host: "pve1", Endpoints: []string{"w1:7401", "[fd00::2]:7401"}}
+	const text = "cluster,pve1,w1:7401,[fd00::2]:7401,a.b.c.d"
+	want := Token{Token: "a.b.c.d", Host: "pve1", Endpoints: []string{"w1:7401", "[fd00::2]:7401"}}
 	if got := want.String(); got != text {
 		t.Errorf("String() = %q, want %q", got, text)
 	}
 	if got, err := Parse(text); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Parse() = %#v, %v, want %#v", got, err, want)
 	}
-	for _, bad := range []string{"", "a.b.c.d", "cluster,", "cluster,sales,pve1,a.b.c.d", text[1:]} {
+	for _, bad := range []string{"", "a.b.c.d", "cluster,", "cluster,pve1,a.b.c.d", text[1:]} {
 		if _, err := Parse(bad); err == nil {
 			t.Errorf("Parse(%q) succeeded", bad)
 		}

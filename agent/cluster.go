@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/quorum"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/internal/vote"
 )
@@ -24,7 +25,7 @@ func (a *Agent) openCluster(ctx context.Context) error {
 		return nil
 	}
 	o := quorum.Options{
-		Listen: c.Listen, CorosyncConf: c.CorosyncConf, JoinFile: filepath.Join(a.config.StateDir, "cluster-join"),
+		Listen: c.Listen, CorosyncConf: c.CorosyncConf, JoinFile: filepath.Join(a.config.StateDir, corosync.JoinFile),
 		Place: a.place, Store: store, Logger: a.log, HostWarnings: a.listHostWarnings,
 		Clock: func() vote.Instant { return vote.Instant(a.clock()) },
 		OnChange: func() {

@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// JoinFile is the file in the agent's state directory that marks an unfinished join. The agent reports its content to
+// the partner.
+const JoinFile = "cluster-join"
+
 // Settings are the values of a file that concern a quorum device, with corosync's defaults filled in.
 type Settings struct {
 	ClusterName string

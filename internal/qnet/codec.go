@@ -153,7 +153,7 @@ func (d *decoder) readNodeIDs() (ids []uint32) {
 			d.require(node.err == nil, ErrProtocol, "a node without an id")
 		}
 	}
-	d.require(len(ids) <= maxNodes, ErrProtocol, "a list of %d nodes", len(ids))
+	d.require(len(ids) <= vote.MaxNodes, ErrProtocol, "a list of %d nodes", len(ids))
 	return ids
 }
 

@@ -24,12 +24,6 @@ var (
 	ErrTimeout   = errors.New("quorum.device.timeout is out of range")
 )
 
-// Limits of a view, which the witness also applies.
-const (
-	maxNodes     = 384
-	maxNameBytes = 256
-)
-
 // Stage is the progress of a connection's handshake.
 type Stage int
 
@@ -115,7 +109,7 @@ func (c *Conn) isRingComplete() bool { return len(c.View.Members) >= max(2, c.Vi
 // disconnected, and keeps trying.
 func (c *Conn) handlePreinit(d *decoder) []option {
 	name := d.findValue(optClusterName)
-	d.require(len(name) > 0 && len(name) <= maxNameBytes, ErrProtocol, "a cluster name of %d bytes", len(name))
+	d.require(len(name) > 0 && len(name) <= vote.MaxNameBytes, ErrProtocol, "a cluster name of %d bytes", len(name))
 	c.Stage, c.View.ClusterName = StageNamed, strings.ToValidUTF8(string(name), "?")
 	return []option{uintOption(optTLS, 1, tlsOffered), uintOption(optCertRequired, 1, 0)}
 }

@@ -148,7 +148,7 @@ var refusals = map[string]struct {
 }{
 	"HTTP":               {0, []byte("GET / HTTP/1.1\r\n"), qnet.ErrProtocol},
 	"early echo":         {0, client.Echo(1), qnet.ErrProtocol},
-	"long name":          {0, client.Message(0, 1, client.Option(1, make([]byte, votepb.MaxNameBytes+1))), qnet.ErrProtocol},
+	"long name":          {0, client.Message(0, 1, client.Option(1, make([]byte, vote.MaxNameBytes+1))), qnet.ErrProtocol},
 	"TLS":                {1, client.Message(2, 2), qnet.ErrTLS},
 	"lms":                {1, client.Init(client.Option(11, uint16(3))), qnet.ErrAlgorithm},
 	"short timeout":      {1, client.Init(client.Option(12, uint32(999))), qnet.ErrTimeout},
@@ -157,7 +157,7 @@ var refusals = map[string]struct {
 	"short ring":         {1, client.Init(client.Option(13, uint32(1))), qnet.ErrProtocol},
 	"second init":        {5, client.Init(), qnet.ErrProtocol},
 	"foreign ring":       {5, client.Membership(8, 2), qnet.ErrProtocol},
-	"too many nodes":     {5, client.Config(make([]uint32, votepb.MaxNodes+1)...), qnet.ErrProtocol},
+	"too many nodes":     {5, client.Config(make([]uint32, vote.MaxNodes+1)...), qnet.ErrProtocol},
 	"unknown list":       {5, client.Message(10, 6, client.Option(18, uint8(4))), qnet.ErrProtocol},
 	"missing heuristics": {5, client.Message(16, 6), qnet.ErrProtocol},
 	"truncated option":   {5, client.Message(8, 1, []byte{0, 99, 1, 0}), qnet.ErrProtocol},

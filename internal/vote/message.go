@@ -7,6 +7,13 @@ package vote
 
 import "fmt"
 
+// Limits of a report.
+const (
+	MaxNodes            = 384
+	MaxNameBytes        = 256
+	MaxJoinRequestBytes = 64
+)
+
 // Ring identifies a corosync membership. On each node, Number rises with every change.
 type Ring struct {
 	Node   uint32 // the ring's representative

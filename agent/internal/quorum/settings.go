@@ -15,14 +15,12 @@ import (
 	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/internal/vote"
-	"github.com/witnessd/witnessd/internal/vote/votepb"
 )
 
 const (
 	pollInterval = time.Second
 	// firstPollTimeout is how long the start waits for the files, so that the first report has their values.
 	firstPollTimeout = 500 * time.Millisecond
-	maxJoinBytes     = 64
 )
 
 // settings is what the host's files contribute to a report.
@@ -69,7 +67,7 @@ func (s *Server) setSettingsLocked(next settings) {
 func readSettings(o Options) settings {
 	s := settings{warnings: o.HostWarnings()}
 	if request, err := textfile.Read(o.JoinFile); err == nil {
-		s.joinRequest = limitText(strings.TrimSpace(string(request)), maxJoinBytes)
+		s.joinRequest = limitText(strings.TrimSpace(string(request)), vote.MaxJoinRequestBytes)
 	}
 	var conf corosync.Settings
 	file, err := corosync.Load(o.CorosyncConf)
@@ -80,11 +78,11 @@ func readSettings(o Options) settings {
 		s.warnings = append(s.warnings, explainUnreadableConf(err))
 		return s
 	}
-	s.confKnown, s.clusterName = true, limitText(conf.ClusterName, votepb.MaxNameBytes)
+	s.confKnown, s.clusterName = true, limitText(conf.ClusterName, vote.MaxNameBytes)
 	// After an error the node id is unknown until the client connects.
 	hostname, _ := os.Hostname()
 	addresses, _ := net.InterfaceAddrs()
-	s.nodes, s.nodeID = min(len(conf.Nodes), votepb.MaxNodes), findNodeID(conf.Nodes, hostname, addresses)
+	s.nodes, s.nodeID = min(len(conf.Nodes), vote.MaxNodes), findNodeID(conf.Nodes, hostname, addresses)
 	s.unused = !conf.UsesDevice(o.Listen)
 	if conf.Device != nil {
 		s.timeout = vote.Timeout(conf.Device.Timeout)

@@ -26,7 +26,7 @@ import (
 
 // Files in the state directory.
 const (
-	joinFile   = "cluster-join"        // an unfinished join; the agent reports its content to the partner
+	joinFile   = corosync.JoinFile
 	leaveFile  = "cluster-leave"       // an unfinished leave
 	formerFile = "cluster-former.conf" // corosync.conf before the join; it exists until the node has left
 	lockFile   = "cluster-switch.lock"

@@ -15,12 +15,6 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Limits of a report, above corosync's own.
-const (
-	MaxNodes     = 384
-	MaxNameBytes = 256
-)
-
 // heuristicsByNumber lists the results in the order of the protobuf enum.
 func heuristicsByNumber() []vote.Heuristics {
 	return []vote.Heuristics{vote.HeuristicsNone, vote.HeuristicsPass, vote.HeuristicsFail}
@@ -54,8 +48,9 @@ func DecodeReport(m *witnessv1.ClusterReport) (vote.Report, error) {
 	case r.Client < vote.ClientDown, r.Client > vote.ClientUp, r.Vote < vote.Wait, r.Vote > vote.No,
 		heuristics < 0, int(heuristics) >= len(heuristicsByNumber()):
 		return vote.Report{}, errors.New("unknown state of qdevice, vote or heuristics")
-	case len(r.ClusterName) > MaxNameBytes, len(r.Members) > MaxNodes, m.GetConfigured() > MaxNodes:
-		return vote.Report{}, fmt.Errorf("more than %d nodes, or a name of more than %d bytes", MaxNodes, MaxNameBytes)
+	case len(r.ClusterName) > vote.MaxNameBytes, len(r.Members) > vote.MaxNodes, m.GetConfigured() > vote.MaxNodes:
+		return vote.Report{}, fmt.Errorf("more than %d nodes, or a name of more than %d bytes",
+			vote.MaxNodes, vote.MaxNameBytes)
 	case r.Client != vote.ClientDown && (r.NodeID == 0 || r.Ring.Number == 0 || !slices.Contains(r.Members, r.NodeID)):
 		return vote.Report{}, fmt.Errorf("node %d is not a member of its ring %s", r.NodeID, r.Ring)
 	}

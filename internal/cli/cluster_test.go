@@ -59,10 +59,14 @@ func TestClusterScreens(t *testing.T) {
 		c.expect("__complete cluster force nfs --host-off ''", exitDone, "nfs1\nnfs2\n:4")
 		c.Fail("GetPair", nodetest.Refusal(codes.NotFound, "UNKNOWN_PAIR", "no such pair", ""))
 		c.expect("pair show pve", exitRefused, "pve is a cluster")
+		c.expect("cluster show new", exitDone, "run witness-agent enroll on each node")
+		c.expect("cluster explain nfs", exitDone, "not reporting, but it may still use the vote")
 		c.expect("cluster explain pve --exit-code", exitDone)
 		for _, m := range clustersInEveryState()[1:] {
 			c.expect("cluster explain --exit-code "+m.GetName(), exitRefused)
 		}
+		c.SetClusters(nodetest.Cluster("pve", func(m *witnessv1.Cluster) { m.Ready = false }))
+		c.expect("cluster show pve", exitDone, "not ready: a node's report is late")
 		c.Say("GetCluster", &witnessv1.GetClusterResponse{Cluster: nodetest.Cluster("pve"), AsOf: nodetest.AsOf(), Losses: []*witnessv1.ClusterLoss{
 			{Host: "pve1", Prediction: &witnessv1.Prediction{Fate: witnessv1.Fate_FATE_DOWN, Reason: "WITNESS_LOST", Detail: "pve2 would need the witness for quorum"}},
 			{Host: "pve2", Prediction: &witnessv1.Prediction{Fate: witnessv1.Fate_FATE_SERVES, Host: "pve1"}},

@@ -26,6 +26,11 @@ func ClusterOf(m *witnessv1.Cluster, stale bool) Cluster {
 		c := Cluster{Cluster: m}
 		c.Summary.Word, c.Summary.Level = c.classifyState()
 		c.Summary.Note, c.Remedy = c.findProblem()
+		if c.awaitsEnrollment() {
+			c.Summary.Note = "waiting for both nodes to join"
+			c.Remedy = "run witness-agent enroll on each node, or witness-agent cluster join if it has a certificate; " +
+				"if both have done so, run witness-agent doctor there"
+		}
 		return c
 	}
 	record := &witnessv1.Cluster{}
@@ -113,8 +118,21 @@ func (c Cluster) findProblem() (text, remedy string) {
 			text = n.GetHost() + " has not confirmed the vote yet"
 		}
 	}
+	if text == "" && !c.GetReady() {
+		return "a node's report is late", "if this persists, run witness-agent doctor on both nodes"
+	}
 	return text, ""
 }
+
+// awaitsEnrollment reports whether a new cluster's only problem is that no node uses the witness yet. Enrollment starts
+// corosync-qdevice, so the usual advice to start it does not apply.
+func (c Cluster) awaitsEnrollment() bool {
+	hasOtherCause := func(w *witnessv1.Warning) bool { return w.GetNotReady() && !isNodeDown(w) }
+	return c.GetState() == witnessv1.ClusterState_CLUSTER_STATE_FORMING && len(c.filterHosts(isObserved)) == 0 &&
+		!slices.ContainsFunc(c.GetWarnings(), hasOtherCause)
+}
+
+func isNodeDown(w *witnessv1.Warning) bool { return w.GetCode() == "cluster_node_down" }
 
 func needsAttention(w *witnessv1.Warning) bool {
 	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE
@@ -246,7 +264,13 @@ func (c Cluster) Survival() table.Cell {
 }
 
 // Remarks formats the warnings, most severe first.
-func (c Cluster) Remarks() []Remark { return formatWarnings(sortBySeverity(c.GetWarnings())) }
+func (c Cluster) Remarks() []Remark {
+	warnings := c.GetWarnings()
+	if c.awaitsEnrollment() {
+		warnings = slices.DeleteFunc(slices.Clone(warnings), isNodeDown)
+	}
+	return formatWarnings(sortBySeverity(warnings))
+}
 
 // Line describes the cluster in one line.
 func (c Cluster) Line() string {

@@ -15,7 +15,8 @@ func (v View) ClusterList(a *witnessv1.ListClustersResponse) string {
 	header := v.renderHeader(a.GetAsOf()) + "\n"
 	clusters := ClustersOf(a.GetClusters(), a.GetAsOf().GetStale())
 	if len(clusters) == 0 {
-		return header + "no clusters are visible to you; an admin adds one with: witnessctl cluster add\n"
+		return header + "no clusters are visible to you; an admin enrolls each node with:\n" +
+			"  witnessctl token create --host HOST --cluster NAME | ssh root@HOST witness-agent enroll\n"
 	}
 	t := table.Table{Columns: []table.Column{
 		{}, {Title: "NAME", Min: 12, Good: maxNameWidth}, {Title: "STATE"}, {Title: "QUORUM", Min: 16, Good: 40, Wrap: true},

@@ -42,7 +42,7 @@ func (v View) renderClusterAnswers(c Cluster, asOf *witnessv1.AsOf, more []Fact)
 }
 
 func (v View) renderClusterWarnings(c Cluster) string {
-	if len(c.GetWarnings()) == 0 {
+	if len(c.Remarks()) == 0 {
 		return ""
 	}
 	return "\n" + v.renderRemarks(c.Remarks(), func(m Remark) string { return "for " + cmp.Or(m.Host, c.GetName()) })
@@ -124,6 +124,8 @@ func (c Cluster) Grants() []Fact {
 	var rows factList
 	for _, n := range c.GetNodes() {
 		switch {
+		case !n.GetReporting() && n.GetHost() == c.GetHolder():
+			rows.addCell(n.GetHost(), table.Cell{Text: "not reporting, but it may still use the vote", Style: table.Warn})
 		case n.GetReason() != "":
 			rows.addCell(n.GetHost(), table.Cell{Text: "no: " + n.GetDetail() + " (" + n.GetReason() + ")", Style: table.Bad})
 		case !isObserved(n):

@@ -48,13 +48,6 @@ type ClusterRequest struct {
 	By, Reason string
 }
 
-// UnknownCluster returns the refusal for a cluster that does not exist, or that the caller may not see.
-func UnknownCluster(nameOrID string) *pair.Refusal {
-	return &pair.Refusal{
-		Reason: cluster.ReasonUnknownCluster, Detail: "there is no cluster " + nameOrID, Do: "see witnessctl cluster list",
-	}
-}
-
 // ReadClusters returns the cluster with this name or id, or all clusters sorted by name if nameOrID is empty. The
 // result reflects everything committed before the call.
 func (t *Term) ReadClusters(ctx context.Context, nameOrID string) ([]ClusterSnapshot, error) {
@@ -71,7 +64,7 @@ func (t *Term) ReadClusters(ctx context.Context, nameOrID string) ([]ClusterSnap
 			}
 		}
 		if nameOrID != "" && result.clusters == nil {
-			result.err = UnknownCluster(nameOrID)
+			result.err = cluster.RefuseUnknown(nameOrID)
 		}
 		call.sendResult(result)
 	})
@@ -101,7 +94,7 @@ func (t *Term) handleClusterRequest(call *adminCall, q ClusterRequest) error {
 		cs = t.addCluster(cluster.New(t.NewID(), q.Cluster, q.Labels))
 	}
 	if cs == nil || !t.Ledger.HasLabels(cs.record.ID, q.Limits) {
-		return UnknownCluster(q.Cluster)
+		return cluster.RefuseUnknown(q.Cluster)
 	}
 	if cs.watch.Pending() {
 		return errReportsPending

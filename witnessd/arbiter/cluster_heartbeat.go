@@ -6,9 +6,6 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// ReasonInvalidReport withholds the vote from a node whose report the witness cannot use.
-const ReasonInvalidReport pair.Reason = "INVALID_REPORT"
-
 // ClusterReport is an agent's report on its cluster node.
 type ClusterReport struct {
 	vote.Report
@@ -79,14 +76,14 @@ func (t *Term) answerCluster(cs *clusterState, q *pendingRequest) *ClusterAnswer
 	agent := q.session.agent
 	partner := 1 - cs.record.Index(agent.Host)
 	a := &ClusterAnswer{Name: cs.record.Name, Partner: cs.record.Nodes[partner].Host}
-	if cs.watch.Status(cs.record, t.now).Nodes[partner].Reporting {
+	if cs.watch.IsReporting(cs.record, partner, t.now) {
 		a.PartnerReport = cs.hosts[partner].Shown
 	}
 	switch {
 	case q.cluster == nil:
 		a.Reason = cluster.ReasonClientDown
 	case q.cluster.Invalid != "":
-		a.Reason = ReasonInvalidReport
+		a.Reason = cluster.ReasonInvalidReport
 	default:
 		a.Answer, a.Reason = cs.watch.Answer(cs.record, agent.Host, agent.Incarnation, t.now)
 		t.decideCluster(cs, "")

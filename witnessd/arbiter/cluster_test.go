@@ -249,7 +249,7 @@ func TestNoVoteWithoutAValidReport(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		_, _, a, _ := newWholeCluster(t)
 		for want, r := range map[pair.Reason]*arbiter.ClusterReport{
-			cluster.ReasonClientDown: nil, arbiter.ReasonInvalidReport: {Invalid: "test"},
+			cluster.ReasonClientDown: nil, cluster.ReasonInvalidReport: {Invalid: "test"},
 		} {
 			runAndSettle(func() { a.sendReport(r) })
 			if got := a.lastVote(); got.Vote != vote.Unchanged || got.Reason != want || got.Name != "pve" || got.Partner != "b" {

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
@@ -220,7 +221,7 @@ func (s *Server) authorizeCluster(ctx context.Context, method, nameOrID string) 
 	}
 	_ = s.node.Deny(ctx, c, method,
 		"no cluster "+limits.Truncate(nameOrID, limits.IDBytes)+" with the labels of "+c.Identity.String())
-	return s.node.Refuse(arbiter.UnknownCluster(nameOrID), nameOrID)
+	return s.node.Refuse(cluster.RefuseUnknown(nameOrID), nameOrID)
 }
 
 // authorizeStream is the interceptor that authorizes a stream.

@@ -84,7 +84,7 @@ func (c *quickTerm) ChangeCluster(_ context.Context, q arbiter.ClusterRequest) (
 	r, exists := c.ledger.FindCluster(q.Cluster)
 	if !exists {
 		if _, adds := q.Request.(cluster.AddNode); !adds {
-			return arbiter.ClusterSnapshot{}, 0, arbiter.UnknownCluster(q.Cluster)
+			return arbiter.ClusterSnapshot{}, 0, cluster.RefuseUnknown(q.Cluster)
 		}
 		r = cluster.New(pair.ID("id-"+q.Cluster), q.Cluster, q.Labels)
 	}

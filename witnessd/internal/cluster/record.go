@@ -82,6 +82,7 @@ const (
 // The reasons for a refusal, a wait or a No, in addition to those of package pair.
 const (
 	ReasonUnknownCluster pair.Reason = "UNKNOWN_CLUSTER"
+	ReasonInvalidReport  pair.Reason = "INVALID_REPORT"
 	ReasonUnverified     pair.Reason = "CLUSTER_UNVERIFIED"
 	ReasonVoteHeld       pair.Reason = "VOTE_HELD"
 	ReasonClientDown     pair.Reason = "QDEVICE_NOT_CONNECTED"
@@ -142,6 +143,11 @@ func (r Record) withHolder(host pair.HostID, incarnation string, ring vote.Ring)
 	}
 	r.Verified, r.Holder, r.Incarnation, r.Ring, r.Stranded = true, host, incarnation, ring, false
 	return r
+}
+
+// RefuseUnknown returns the refusal for a cluster that does not exist, or that the caller may not see.
+func RefuseUnknown(nameOrID string) *pair.Refusal {
+	return refuse(ReasonUnknownCluster, "see witnessctl cluster list", "there is no cluster %s", nameOrID)
 }
 
 func refuse(reason pair.Reason, do, format string, args ...any) *pair.Refusal {

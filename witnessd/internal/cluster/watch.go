@@ -82,6 +82,11 @@ func (w *Watch) HandleReport(r Record, rep Report) bool {
 	return true
 }
 
+// IsReporting reports whether the last report of the record's i-th node is recent enough to count.
+func (w *Watch) IsReporting(r Record, i int, now pair.Instant) bool {
+	return w.at(r, now).isReporting(i)
+}
+
 // Pending reports whether a command awaits [Watch.Settle].
 func (w *Watch) Pending() bool { return w.pending }
 

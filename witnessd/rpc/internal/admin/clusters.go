@@ -59,7 +59,7 @@ func (s *Service) GetCluster(
 	if req.GetStale() {
 		r, ok := s.Ledger.FindCluster(name)
 		if !ok || r.Removed || !s.CanAccess(backend.CallerOf(ctx), r.ID) {
-			return nil, s.Refuse(arbiter.UnknownCluster(name), name)
+			return nil, s.Refuse(cluster.RefuseUnknown(name), name)
 		}
 		return &witnessv1.GetClusterResponse{Cluster: convert.FromClusterRecord(r), AsOf: s.asOf(true)}, nil
 	}
@@ -68,7 +68,7 @@ func (s *Service) GetCluster(
 		return nil, err
 	}
 	if len(found) == 0 {
-		return nil, s.Refuse(arbiter.UnknownCluster(name), name)
+		return nil, s.Refuse(cluster.RefuseUnknown(name), name)
 	}
 	nodes := s.Nodes()
 	return &witnessv1.GetClusterResponse{

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/internal/place"
+	"github.com/witnessd/witnessd/internal/vote"
 	"github.com/witnessd/witnessd/internal/vote/votepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -19,11 +20,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// Limits on the parts of a cluster report that do not decide the vote.
-const (
-	maxClusterWarnings  = 16
-	maxJoinRequestBytes = 64
-)
+// maxClusterWarnings limits the warnings of a cluster report.
+const maxClusterWarnings = 16
 
 // toClusterReport converts and sanitizes a report. An invalid one is marked and not refused, because the end of the
 // session would cost the host's pairs their leases.
@@ -36,7 +34,7 @@ func toClusterReport(m *witnessv1.ClusterReport) *arbiter.ClusterReport {
 	if place.Check(m.GetPlace()) != nil {
 		m.Place = nil // no vote depends on it
 	}
-	if len(m.GetJoinRequest()) > maxJoinRequestBytes {
+	if len(m.GetJoinRequest()) > vote.MaxJoinRequestBytes {
 		m.JoinRequest = ""
 	}
 	if list := m.GetWarnings(); len(list) > maxClusterWarnings {

@@ -61,7 +61,8 @@ linters:
         pure:
           list-mode: strict
           files: ["${config-path}/witnessd/pair/*.go", "${config-path}/agent/hold/*.go", "!$test"]
-          allow: [cmp$, errors$, fmt$, iter$, maps$, math$, slices$, strconv$, strings$, time$, unicode$, unicode/utf8$]
+          allow: [cmp$, errors$, fmt$, iter$, maps$, math$, slices$, strconv$, strings$, time$, unicode$, unicode/utf8$,
+            github.com/witnessd/witnessd/internal/reporting$]
         witness:
           files: ["${config-path}/witnessd/**/*.go", "${config-path}/raftstore/*.go", "!$test"]
           deny:

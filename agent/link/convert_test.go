@@ -58,7 +58,7 @@ func fillFields(v reflect.Value) {
 		fillFields(v.Index(0))
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		if _, passedOn := v.Interface().(proto.Message); !passedOn {
+		if _, passedOn := reflect.TypeAssert[proto.Message](v); !passedOn {
 			fillFields(v.Elem())
 		}
 	case reflect.String:

@@ -32,42 +32,46 @@ const (
 	scopeNone
 )
 
+func viewerRight(s scope) right {
+	return right{kind: identity.User, minRole: identity.Viewer, scope: s}
+}
+
+func adminRight(s scope) right {
+	return right{kind: identity.User, minRole: identity.Admin, scope: s, change: true}
+}
+
 // rightsTable returns the access rules by method. A method without a row is denied to everyone, and fails a test.
 func rightsTable() map[string]right {
-	viewer := func(s scope) right { return right{kind: identity.User, minRole: identity.Viewer, scope: s} }
 	operator := right{kind: identity.User, minRole: identity.Operator, scope: scopePair, change: true}
 	hostOperator := right{kind: identity.User, minRole: identity.Operator, scope: scopeWitness, change: true}
-	admin := func(s scope) right {
-		return right{kind: identity.User, minRole: identity.Admin, scope: s, change: true}
-	}
 	return map[string]right{
 		// Health checks are open, because load balancers have no certificate.
 		healthv1.Health_Check_FullMethodName: {anyone: true},
 		healthv1.Health_List_FullMethodName:  {anyone: true},
-		healthv1.Health_Watch_FullMethodName: viewer(scopeNone),
+		healthv1.Health_Watch_FullMethodName: viewerRight(scopeNone),
 
 		// A host reports only for itself (see agents.Service.Session). A node relays for its connected agents.
 		witnessv1.AgentService_Session_FullMethodName: {kind: identity.Host},
 		witnessv1.RelayService_Relay_FullMethodName:   {kind: identity.Node},
 
 		// Reads.
-		witnessv1.AdminService_GetPair_FullMethodName:          viewer(scopePair),
-		witnessv1.AdminService_ListPairs_FullMethodName:        viewer(scopeAnswer),
-		witnessv1.AdminService_WatchPairs_FullMethodName:       viewer(scopeAnswer),
-		witnessv1.AdminService_ExplainPair_FullMethodName:      viewer(scopePair),
-		witnessv1.AdminService_ListPredictions_FullMethodName:  viewer(scopeAnswer),
-		witnessv1.AdminService_GetProcedure_FullMethodName:     viewer(scopeAnswer),
-		witnessv1.AdminService_WatchProcedure_FullMethodName:   viewer(scopeAnswer),
-		witnessv1.AdminService_ListEvents_FullMethodName:       viewer(scopeAnswer),
-		witnessv1.AdminService_WatchEvents_FullMethodName:      viewer(scopeAnswer),
-		witnessv1.WitnessService_GetStatus_FullMethodName:      viewer(scopeNone),
-		witnessv1.AdminService_ExplainDrill_FullMethodName:     viewer(scopePair),
-		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewer(scopePair),
+		witnessv1.AdminService_GetPair_FullMethodName:          viewerRight(scopePair),
+		witnessv1.AdminService_ListPairs_FullMethodName:        viewerRight(scopeAnswer),
+		witnessv1.AdminService_WatchPairs_FullMethodName:       viewerRight(scopeAnswer),
+		witnessv1.AdminService_ExplainPair_FullMethodName:      viewerRight(scopePair),
+		witnessv1.AdminService_ListPredictions_FullMethodName:  viewerRight(scopeAnswer),
+		witnessv1.AdminService_GetProcedure_FullMethodName:     viewerRight(scopeAnswer),
+		witnessv1.AdminService_WatchProcedure_FullMethodName:   viewerRight(scopeAnswer),
+		witnessv1.AdminService_ListEvents_FullMethodName:       viewerRight(scopeAnswer),
+		witnessv1.AdminService_WatchEvents_FullMethodName:      viewerRight(scopeAnswer),
+		witnessv1.WitnessService_GetStatus_FullMethodName:      viewerRight(scopeNone),
+		witnessv1.AdminService_ExplainDrill_FullMethodName:     viewerRight(scopePair),
+		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewerRight(scopePair),
 
 		// Campaigns act on hosts, which can have pairs with any label.
-		witnessv1.AdminService_ExplainCampaign_FullMethodName: viewer(scopeWitness),
-		witnessv1.AdminService_ListCampaigns_FullMethodName:   viewer(scopeWitness),
-		witnessv1.AdminService_WatchCampaign_FullMethodName:   viewer(scopeWitness),
+		witnessv1.AdminService_ExplainCampaign_FullMethodName: viewerRight(scopeWitness),
+		witnessv1.AdminService_ListCampaigns_FullMethodName:   viewerRight(scopeWitness),
+		witnessv1.AdminService_WatchCampaign_FullMethodName:   viewerRight(scopeWitness),
 		witnessv1.AdminService_StartCampaign_FullMethodName:   hostOperator,
 		witnessv1.AdminService_StopCampaign_FullMethodName:    hostOperator,
 
@@ -80,44 +84,44 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_StopDrill_FullMethodName:  operator,
 
 		// Changes to which pairs are managed and how, or that can lose commits.
-		witnessv1.AdminService_CreatePair_FullMethodName:     admin(scopeWitness),
-		witnessv1.AdminService_ForceFailover_FullMethodName:  admin(scopePair),
-		witnessv1.AdminService_SetPolicy_FullMethodName:      admin(scopePair),
-		witnessv1.AdminService_Configure_FullMethodName:      admin(scopePair),
-		witnessv1.AdminService_PromoteReplica_FullMethodName: admin(scopePair),
-		witnessv1.AdminService_RemoveReplica_FullMethodName:  admin(scopePair),
+		witnessv1.AdminService_CreatePair_FullMethodName:     adminRight(scopeWitness),
+		witnessv1.AdminService_ForceFailover_FullMethodName:  adminRight(scopePair),
+		witnessv1.AdminService_SetPolicy_FullMethodName:      adminRight(scopePair),
+		witnessv1.AdminService_Configure_FullMethodName:      adminRight(scopePair),
+		witnessv1.AdminService_PromoteReplica_FullMethodName: adminRight(scopePair),
+		witnessv1.AdminService_RemoveReplica_FullMethodName:  adminRight(scopePair),
 		// A new host has no labels that show who owns it.
-		witnessv1.AdminService_SetReplica_FullMethodName:    admin(scopeWitness),
-		witnessv1.AdminService_ReplaceMirror_FullMethodName: admin(scopeWitness),
-		witnessv1.AdminService_RemovePair_FullMethodName:    admin(scopePair),
-		witnessv1.AdminService_AdoptPair_FullMethodName:     admin(scopePair),
+		witnessv1.AdminService_SetReplica_FullMethodName:    adminRight(scopeWitness),
+		witnessv1.AdminService_ReplaceMirror_FullMethodName: adminRight(scopeWitness),
+		witnessv1.AdminService_RemovePair_FullMethodName:    adminRight(scopePair),
+		witnessv1.AdminService_AdoptPair_FullMethodName:     adminRight(scopePair),
 		// Labels define ownership, so a user who is limited by them must not change them.
-		witnessv1.AdminService_SetLabels_FullMethodName: admin(scopeWitness),
+		witnessv1.AdminService_SetLabels_FullMethodName: adminRight(scopeWitness),
 
 		// Clusters. SetCluster itself denies a change of labels to users who are limited by them.
-		witnessv1.AdminService_GetCluster_FullMethodName:     viewer(scopePair),
-		witnessv1.AdminService_ListClusters_FullMethodName:   viewer(scopeAnswer),
-		witnessv1.AdminService_AddClusterNode_FullMethodName: admin(scopeWitness),
-		witnessv1.AdminService_SetCluster_FullMethodName:     admin(scopePair),
-		witnessv1.AdminService_ForceCluster_FullMethodName:   admin(scopePair),
-		witnessv1.AdminService_RemoveCluster_FullMethodName:  admin(scopePair),
+		witnessv1.AdminService_GetCluster_FullMethodName:     viewerRight(scopePair),
+		witnessv1.AdminService_ListClusters_FullMethodName:   viewerRight(scopeAnswer),
+		witnessv1.AdminService_AddClusterNode_FullMethodName: adminRight(scopeWitness),
+		witnessv1.AdminService_SetCluster_FullMethodName:     adminRight(scopePair),
+		witnessv1.AdminService_ForceCluster_FullMethodName:   adminRight(scopePair),
+		witnessv1.AdminService_RemoveCluster_FullMethodName:  adminRight(scopePair),
 
 		// The witness itself. A backup contains all pairs.
-		witnessv1.WitnessService_AddNode_FullMethodName:            admin(scopeWitness),
-		witnessv1.WitnessService_RemoveNode_FullMethodName:         admin(scopeWitness),
-		witnessv1.WitnessService_TransferLeadership_FullMethodName: admin(scopeWitness),
-		witnessv1.WitnessService_Snapshot_FullMethodName:           admin(scopeWitness),
+		witnessv1.WitnessService_AddNode_FullMethodName:            adminRight(scopeWitness),
+		witnessv1.WitnessService_RemoveNode_FullMethodName:         adminRight(scopeWitness),
+		witnessv1.WitnessService_TransferLeadership_FullMethodName: adminRight(scopeWitness),
+		witnessv1.WitnessService_Snapshot_FullMethodName:           adminRight(scopeWitness),
 
 		// A host without a certificate presents a token, and gets a certificate for the token's host.
 		witnessv1.EnrollService_Enroll_FullMethodName:      {anyone: true, change: true},
 		witnessv1.EnrollService_Renew_FullMethodName:       {kind: identity.Host, change: true},
-		witnessv1.EnrollService_CreateToken_FullMethodName: admin(scopeWitness),
-		witnessv1.EnrollService_RevokeToken_FullMethodName: admin(scopeWitness),
-		witnessv1.EnrollService_ListTokens_FullMethodName:  viewer(scopeWitness),
+		witnessv1.EnrollService_CreateToken_FullMethodName: adminRight(scopeWitness),
+		witnessv1.EnrollService_RevokeToken_FullMethodName: adminRight(scopeWitness),
+		witnessv1.EnrollService_ListTokens_FullMethodName:  viewerRight(scopeWitness),
 
 		// Reflection, for third-party tools.
-		grpc_reflection_v1.ServerReflection_ServerReflectionInfo_FullMethodName:      viewer(scopeNone),
-		grpc_reflection_v1alpha.ServerReflection_ServerReflectionInfo_FullMethodName: viewer(scopeNone),
+		grpc_reflection_v1.ServerReflection_ServerReflectionInfo_FullMethodName:      viewerRight(scopeNone),
+		grpc_reflection_v1alpha.ServerReflection_ServerReflectionInfo_FullMethodName: viewerRight(scopeNone),
 	}
 }
 

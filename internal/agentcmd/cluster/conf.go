@@ -38,11 +38,11 @@ func (n *node) loadConf() (c conf, err error) {
 
 func (n *node) printDryRun(c conf, next corosync.File) {
 	if diff := corosync.Diff(c.file, next); diff != "" {
-		n.print("%s would change:\n%s", c.path, diff)
+		n.printf("%s would change:\n%s", c.path, diff)
 	} else {
-		n.print("%s needs no change", c.path)
+		n.printf("%s needs no change", c.path)
 	}
-	n.print("dry run: nothing was changed")
+	n.printf("dry run: nothing was changed")
 }
 
 // installConf backs the file up, replaces it and reloads corosync. A reload makes both nodes read their own files.
@@ -55,7 +55,7 @@ func (n *node) installConf(ctx context.Context, c conf, next corosync.File) erro
 		if err := replaceFile(c.path, c.file.String(), next.String()); err != nil {
 			return errors.Join(fmt.Errorf("edit %s: %w", c.path, err), safefile.Remove(backup))
 		}
-		n.print("corosync: edited %s; the backup is %s", c.path, backup)
+		n.printf("corosync: edited %s; the backup is %s", c.path, backup)
 	}
 	if c.shared {
 		if err := waitUntil(ctx, stepTimeout, func() error { return n.checkLocalCopy(next) }); err != nil {

@@ -53,18 +53,18 @@ func (n *node) obtainCertificate(ctx context.Context, token identity.Token) erro
 		if !certificate.TrustsIssuer(n.config, token) {
 			return fmt.Errorf("this host is enrolled with another witness: %s lacks the CA that the token names", files.CA)
 		}
-		n.print("certificate: keeping the existing %s; token %s was not needed", files.Cert, token.ID)
+		n.printf("certificate: keeping the existing %s; token %s was not needed", files.Cert, token.ID)
 		return nil
 	}
 	if exists(files.Key) { // from an interrupted enrollment
 		if err := os.Rename(files.Key, files.Key+".unused"); err != nil {
 			return err
 		}
-		n.print("certificate: moved a key without a certificate to %s.unused", files.Key)
+		n.printf("certificate: moved a key without a certificate to %s.unused", files.Key)
 	}
 	who, err := certificate.Enroll(ctx, n.config, token.String())
 	if err == nil {
-		n.print("certificate: enrolled as %s", who.URI())
+		n.printf("certificate: enrolled as %s", who.URI())
 	}
 	return err
 }
@@ -125,7 +125,7 @@ func (n *node) saveConfig(p configPlan) error {
 	path := p.config.File
 	switch {
 	case p.before == p.after:
-		n.print("configuration: keeping the existing %s", path)
+		n.printf("configuration: keeping the existing %s", path)
 	case p.before == "":
 		if err := safefile.MakeDir(filepath.Dir(path)); err != nil {
 			return err
@@ -133,12 +133,12 @@ func (n *node) saveConfig(p configPlan) error {
 		if err := safefile.Replace(path, []byte(p.after), true); err != nil {
 			return fmt.Errorf("write the configuration: %w", err)
 		}
-		n.print("configuration: wrote %s", path)
+		n.printf("configuration: wrote %s", path)
 	default:
 		if err := replaceFile(path, p.before, p.after); err != nil {
 			return fmt.Errorf("edit %s: %w", path, err)
 		}
-		n.print("configuration: added the cluster section to %s", path)
+		n.printf("configuration: added the cluster section to %s", path)
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (n *node) join(ctx context.Context, o Options, prepare func(context.Context
 	}
 	switch err := n.finishJoin(ctx, partnerTimeout); {
 	case errors.Is(err, errPartnerPending):
-		n.print("next: run the same command for the other node. Both nodes then switch to the witness by themselves")
+		n.printf("next: run the same command for the other node. Both nodes then switch to the witness by themselves")
 	case err != nil:
 		return fmt.Errorf("%w\nThe agent keeps trying. Repeat this command to see the result, or undo it with "+
 			"witness-agent cluster leave", err)
@@ -123,7 +123,7 @@ func (n *node) startAgent(ctx context.Context) error {
 	return waitUntil(ctx, stepTimeout, func() error {
 		s, err := n.askWitness(ctx)
 		if err == nil {
-			n.print("agent: running as node %s of cluster %s, and enabled at boot", n.config.Host, s.answer.GetName())
+			n.printf("agent: running as node %s of cluster %s, and enabled at boot", n.config.Host, s.answer.GetName())
 		}
 		return err
 	})
@@ -173,12 +173,12 @@ func (n *node) finishJoin(ctx context.Context, wait time.Duration) error {
 		return err
 	}
 	n.switched = false
-	n.print("joined: both nodes have the witness's vote")
+	n.printf("joined: both nodes have the witness's vote")
 	if c, err = n.loadConf(); err == nil {
 		err = n.checkRunning(ctx, c)
 	}
 	if err != nil {
-		n.print("warning: %v", err)
+		n.printf("warning: %v", err)
 	}
 	return n.removeState(joinFile)
 }

@@ -25,7 +25,7 @@ func (n *node) leave(ctx context.Context, dryRun bool) error {
 	// The file does not tell everything: a leave may have been interrupted, or the partner has edited a shared file.
 	s, _ := n.askAgent(ctx)
 	if !c.usesAgent && !isConnected(s.report) && (n.hasState(joinFile) || !n.hasState(formerFile)) {
-		n.print("this node does not use the witness's vote")
+		n.printf("this node does not use the witness's vote")
 		if dryRun {
 			return nil
 		}
@@ -41,7 +41,7 @@ func (n *node) leave(ctx context.Context, dryRun bool) error {
 	if err := n.switchFromAgent(ctx, c, next); err != nil {
 		return fmt.Errorf("%w\nFix the cause, then repeat this command", err)
 	}
-	n.print("next: run this command on the other node at once, if you have not yet; then witnessctl cluster remove")
+	n.printf("next: run this command on the other node at once, if you have not yet; then witnessctl cluster remove")
 	return nil
 }
 
@@ -81,9 +81,9 @@ func (n *node) switchFromAgent(ctx context.Context, c conf, next corosync.File) 
 		return err
 	}
 	if twoNode {
-		n.print("left: this node is quorate, and uses two_node again")
+		n.printf("left: this node is quorate, and uses two_node again")
 	} else {
-		n.print("left: this node is quorate, and has no quorum device")
+		n.printf("left: this node is quorate, and has no quorum device")
 	}
 	return n.removeState(formerFile)
 }
@@ -100,7 +100,7 @@ func (n *node) checkNoDevice(ctx context.Context, twoNode bool) error {
 // servers would each give one node a vote.
 func (n *node) requestFormerDevice(ctx context.Context) error {
 	if s, _ := n.askWitness(ctx); s.answer.GetPartnerReport() == nil {
-		n.print("warning: the witness has no report from the other node. If that still uses the witness, a split can " +
+		n.printf("warning: the witness has no report from the other node. If that still uses the witness, a split can " +
 			"leave both nodes quorate")
 		return n.startFormerDevice(ctx)
 	}
@@ -110,7 +110,7 @@ func (n *node) requestFormerDevice(ctx context.Context) error {
 	if err := n.finishLeave(ctx, partnerTimeout); !errors.Is(err, errPartnerPending) {
 		return err
 	}
-	n.print("corosync-qdevice: stopped; the agent starts it with the former server when the other node has left")
+	n.printf("corosync-qdevice: stopped; the agent starts it with the former server when the other node has left")
 	return nil
 }
 
@@ -161,6 +161,6 @@ func (n *node) startFormerDevice(ctx context.Context) error {
 	if err := waitUntil(ctx, stepTimeout, func() error { return n.checkDeviceVote(ctx) }); err != nil {
 		return err
 	}
-	n.print("left: this node counts the vote of its former quorum device")
+	n.printf("left: this node counts the vote of its former quorum device")
 	return n.removeState(formerFile)
 }

@@ -45,7 +45,7 @@ const (
 // node is the cluster node on this host.
 type node struct {
 	config config.Config // with a cluster section
-	print  func(format string, args ...any)
+	printf func(format string, args ...any)
 	// switched is set while a join that this process has carried out waits only for the votes.
 	switched bool
 
@@ -58,7 +58,7 @@ type node struct {
 
 func newNode(c config.Config, report func(line string)) *node {
 	return &node{
-		config: c, print: func(format string, args ...any) { report(fmt.Sprintf(format, args...)) },
+		config: c, printf: func(format string, args ...any) { report(fmt.Sprintf(format, args...)) },
 		etc: "/etc", run: runCommand, findBinary: findBinary,
 		askAgent: func(ctx context.Context) (agentStatus, error) { return fetchAgentStatus(ctx, c.HTTP.Listen) },
 	}
@@ -111,7 +111,7 @@ func (n *node) startQdevice(ctx context.Context, verb string) error {
 	if err := n.controlUnit(ctx, qdeviceUnit, verbs...); err != nil {
 		return err
 	}
-	n.print("corosync-qdevice: running, and %s", boot)
+	n.printf("corosync-qdevice: running, and %s", boot)
 	return nil
 }
 

@@ -50,7 +50,7 @@ func (n *node) resumeRequest(ctx context.Context) error {
 	}
 	lock, err := safefile.Lock(n.statePath(lockFile))
 	if err != nil {
-		return nil //nolint:nilerr // A command is working on the request.
+		return nil // A command is working on the request.
 	}
 	defer lock.Close()
 	switch {

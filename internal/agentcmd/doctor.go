@@ -110,7 +110,7 @@ func (f doctorFlags) runChecks(ctx context.Context, w io.Writer, c config.Config
 	}
 	for _, f := range found {
 		if f.Result == doctor.Bad {
-			return errors.New("the agent cannot work on this host; fix the checks marked \"error\"")
+			return errors.New("this host is not ready; fix the checks marked \"error\"")
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ func newClusterMetrics() *clusterMetrics {
 	m.warning = desc("warning_info", "1 for each code, host and severity of the cluster's warnings.")
 	m.reporting = desc("host_reporting", "1 if the node's agent is reporting, 0 if its report is overdue.")
 	m.holder = desc("host_holder", "1 if the node is recorded as having the vote alone.")
-	m.vote = desc("host_vote", "1 if corosync on the node counts the vote; absent while it is unreachable.")
+	m.vote = desc("host_vote", "1 if the node has confirmed the vote; absent while it is unreachable.")
 	m.quorate = desc("host_quorate", "1 if corosync on the node has quorum; absent unless its corosync-qdevice reports.")
 	return m
 }

@@ -32,7 +32,8 @@ func TestExplainCampaign(t *testing.T) {
 		t.Errorf("undrain of a host that is not drained: %q", why)
 	}
 	c, why := explain(drain, "host=a")
-	if why != "" || len(c.GetSteps()) != 3 || c.GetAtOnce() != planner.DefaultAtOnce {
+	const steps = 4 // the host is in three pairs and a cluster
+	if why != "" || len(c.GetSteps()) != steps || c.GetAtOnce() != planner.DefaultAtOnce {
 		t.Fatalf("a plan of %v, %q", c, why)
 	}
 	for _, s := range c.GetSteps() {

@@ -48,6 +48,7 @@ var exemptions = map[string]string{
 	"agent/engine/postgres.dialUnix":                                   "a Unix socket",
 	"agent/engine/postgres/internal/instance.Instance.DialLocalWith":   "a Unix socket",
 	"agent/pooler.parse":                                               "is for PgBouncer, which is never fenced",
+	"internal/agentcmd/cluster.fetchAgentStatus":                       "is for the agent's HTTP port, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":                  "its sockets come from its dialOptions",
 	"agent/link/internal/wire.CallOnce":                                "its sockets come from its dialOptions",
 }

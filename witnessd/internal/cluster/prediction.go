@@ -59,6 +59,8 @@ func (m *moment) predictAlone(i int, lost pair.Lost) pair.Prediction {
 	case lost.Witness:
 		return pair.Prediction{Fate: pair.FateDown, Reason: pair.ReasonWitnessLost,
 			Detail: fmt.Sprintf("%s would need the witness for quorum", rep.Host)}
+	case !m.Verified && m.hasReleased(1-i): // the vote may return once the restored record is verified
+		return fail(pair.FateUnknown, ReasonUnverified)
 	case !m.Verified:
 		return fail(pair.FateDown, ReasonUnverified)
 	case m.isHolder(1 - i):

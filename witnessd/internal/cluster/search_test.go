@@ -106,23 +106,29 @@ func TestRandomClones(t *testing.T) {
 // TestSettledClusters examines the states in which random faults leave a cluster.
 func TestSettledClusters(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		w := newWhole(t, cluster.Handover(seed%2), seed)
-		w.injectRandomly(allFaults, 6)
-		w.repairWitness()
-		for _, m := range w.machines {
-			if !m.link.reports.cut { // a link that half works never settles
-				m.link = link{}
-			}
-		}
-		w.run(w.settleDelay())
-		w.checkQuiet()
-		if ready := w.a.counts && w.b.counts; w.status().Ready != ready {
-			w.fail("status is %+v, want ready: %t", w.status(), ready)
-		}
-		w.checkElectionIsFree()
-		draw := func() bool { return w.random.IntN(3) == 0 }
-		w.checkPrediction(pair.Lost{Hosts: map[pair.HostID]bool{"a": draw(), "b": draw()}, Leader: draw(), Witness: draw()})
+		checkSettled(newWhole(t, cluster.Handover(seed%2), seed))
 	}
+}
+
+// TestPredictionAfterRestore: a node that would regain quorum through an automatic handover is not called down.
+func TestPredictionAfterRestore(t *testing.T) { checkSettled(newWhole(t, cluster.HandoverAuto, 19839)) }
+
+func checkSettled(w *world) {
+	w.injectRandomly(allFaults, 6)
+	w.repairWitness()
+	for _, m := range w.machines {
+		if !m.link.reports.cut { // a link that half works never settles
+			m.link = link{}
+		}
+	}
+	w.run(w.settleDelay())
+	w.checkQuiet()
+	if ready := w.a.counts && w.b.counts; w.status().Ready != ready {
+		w.fail("status is %+v, want ready: %t", w.status(), ready)
+	}
+	w.checkElectionIsFree()
+	draw := func() bool { return w.random.IntN(3) == 0 }
+	w.checkPrediction(pair.Lost{Hosts: map[pair.HostID]bool{"a": draw(), "b": draw()}, Leader: draw(), Witness: draw()})
 }
 
 func (w *world) checkElectionIsFree() {

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/drills"
+	"github.com/witnessd/witnessd/witnessd/internal/failback"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc"
@@ -29,6 +31,7 @@ func (n *Node) runLeader(ctx context.Context, term uint64) {
 	})
 	parts.Go(func() { n.webhooks.Run(background) })
 	parts.Go(func() { n.scheduleDrills(background) })
+	parts.Go(func() { n.scheduleFailbacks(background) })
 	err := n.arbiter.Serve(ctx, pair.Term(term))
 	if err == nil || ctx.Err() != nil {
 		return
@@ -49,6 +52,21 @@ func (n *Node) scheduleDrills(ctx context.Context) {
 		Term: func() drills.Term {
 			term, _ := n.currentTerm()
 			return term
+		},
+	}.Run(ctx)
+}
+
+// scheduleFailbacks switches pairs back to their preferred primaries until ctx ends.
+func (n *Node) scheduleFailbacks(ctx context.Context) {
+	failback.Scheduler{
+		Ledger: n.ledger, CheckNodes: n.rpc.CheckNodes, Wall: n.wall, Log: n.log,
+		Ask: func(ctx context.Context, request arbiter.AdminRequest) error {
+			term, _ := n.currentTerm()
+			if term == nil {
+				return arbiter.ErrNotLeading
+			}
+			_, err := term.Ask(ctx, request)
+			return err
 		},
 	}.Run(ctx)
 }

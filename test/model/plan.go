@@ -101,7 +101,7 @@ var ignoredFields = map[string]bool{
 	partnerMessageType + ".Addresses": true, "Procedure.Campaign": true,
 	// No pair is drilled here.
 	"Record.Drill": true, "Record.Drilled": true, "Record.DrillDone": true, "Policy.Drills": true, "Report.Drill": true,
-	"Watch.drill":   true,
+	"Watch.drill": true, "Policy.Preference": true,
 	"State.opBegan": true, "State.backoff": true, // the length of a backoff; only its existence matters
 }
 

@@ -33,6 +33,10 @@ func (t *Term) advanceCampaigns() {
 			delete(t.campaigns.watches, c.ID)
 			continue
 		}
+		if c.IsEarly(t.Wall()) { // polled, because the wall clock may be set meanwhile
+			t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now.Add(time.Second))
+			continue
+		}
 		t.campaigns.nextCheck = min(t.campaigns.nextCheck,
 			t.now+campaignInterval+campaignStepDelay*pair.Instant(len(c.Steps)))
 		if t.campaigns.proposed[c.ID] {
@@ -78,7 +82,7 @@ func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 
 // observeCampaign collects the current state of the pairs, clusters and hosts that a campaign affects.
 func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
-	s := campaign.FleetView{Now: t.now, Programs: map[pair.HostID]campaign.Program{}}
+	s := campaign.FleetView{Now: t.now, Wall: t.Wall(), Programs: map[pair.HostID]campaign.Program{}}
 	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
 	seen, clusters := map[pair.ID]bool{}, map[*clusterState]bool{}
 	add := func(ps *pairState) {

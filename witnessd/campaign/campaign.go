@@ -19,11 +19,12 @@ const (
 	Run                          // run a script on each host while it has no primary
 	SiteSwitch                   // move pairs to another site without loss
 	SiteFailover                 // promote replicas by force after the loss of a site
+	Switchover                   // switch one pair over to its mirror
 )
 
 // String names the kind.
 func (k Kind) String() string {
-	return enumName([]string{"drain", "undrain", "restart", "run", "site switch", "site failover"}, int(k))
+	return enumName([]string{"drain", "undrain", "restart", "run", "site switch", "site failover", "switchover"}, int(k))
 }
 
 // State is the progress of a step.
@@ -87,6 +88,7 @@ const (
 	ReasonCameBack   pair.Reason = "PRIMARY_CAME_BACK"
 	ReasonNotSafe    pair.Reason = "NOT_SAFE"
 	ReasonUnderWay   pair.Reason = "CAMPAIGN_UNDER_WAY"
+	ReasonMissed     pair.Reason = "SCHEDULE_MISSED"
 )
 
 // Campaign is the replicated state of a rolling operation. Its slices and its outcome are never changed in place.
@@ -94,15 +96,16 @@ type Campaign struct {
 	ID      string
 	Kind    Kind
 	Hosts   []pair.HostID // for Drain and Undrain
-	Place   string        // the KEY=VALUE location that selected Hosts, if any
+	Place   string        // the KEY=VALUE location that selected Hosts, if any; for Switchover, the pair's name
 	Program string        // for Run: the script's name in the agents' configurations
-	To      string        // for SiteSwitch and SiteFailover: the selector of the target hosts
+	To      string        // for Switchover, SiteSwitch and SiteFailover: the selector of the target hosts
 	SiteOff string        // for SiteFailover: the KEY=VALUE site that the operator has confirmed to be off
 	// AtOnce limits how many pairs the campaign may leave without a ready mirror at the same time.
 	AtOnce  int
 	By      string
 	Reason  string
 	Started int64 // wall-clock milliseconds, for display only
+	At      int64 // wall-clock milliseconds before which no step starts; 0: not scheduled
 	Steps   []Step
 	Outcome *Outcome // nil while it is under way
 }
@@ -246,7 +249,7 @@ func (c Campaign) Title() string {
 		return fmt.Sprintf("%v of %s", c.Kind, where)
 	case Run:
 		return fmt.Sprintf("run of %s", c.Program)
-	case SiteSwitch, SiteFailover:
+	case Switchover, SiteSwitch, SiteFailover:
 		return fmt.Sprintf("%v of %s to %s", c.Kind, cmp.Or(c.Place, countText(len(c.Steps), "pair")), c.targetText())
 	default:
 		return fmt.Sprintf("%v of %s", c.Kind, countText(c.countSteps(func(s *Step) bool { return !s.Replica }), "pair"))
@@ -281,7 +284,7 @@ func Drained(all []Campaign) map[pair.HostID]Campaign {
 				drained[host] = c
 			case Undrain:
 				delete(drained, host)
-			case Restart, Run, SiteSwitch, SiteFailover:
+			case Restart, Run, Switchover, SiteSwitch, SiteFailover:
 			}
 		}
 		for _, s := range c.Steps {

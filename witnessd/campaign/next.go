@@ -46,6 +46,7 @@ type FleetView struct {
 	// Drained are the hosts that drains have emptied. They may be switched off at any time, and their nodes with them.
 	Drained []pair.Member
 	Now     pair.Instant
+	Wall    int64 // Unix milliseconds; only a scheduled campaign needs it
 }
 
 // Watch is the leader's volatile state for a campaign.
@@ -97,6 +98,9 @@ type progress struct {
 // Next returns the actions to take now. After the first failed step it starts nothing more, and it ends the
 // campaign once the running steps have finished. A site failover is the exception.
 func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
+	if acts, due := c.awaitStart(s); !due {
+		return Watch{}, acts
+	}
 	if !w.begun {
 		w.begun, w.since = true, s.Now
 	}
@@ -105,7 +109,7 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 		return c.nextSiteSwitch(w, s)
 	case SiteFailover:
 		return c.nextSiteFailover(w, s)
-	case Drain, Undrain, Restart, Run:
+	case Drain, Undrain, Restart, Run, Switchover:
 	}
 	host, program := c.currentHost()
 	v := c.measureProgress(s, host)
@@ -250,6 +254,8 @@ func (c Campaign) needsStep(r pair.Record, pairSteps []Step, current pair.HostID
 		return r.Primary == current
 	case Undrain:
 		return waits >= 0 && r.Primary != pairSteps[waits].Host && mayReturn(r, pairSteps[waits].Host)
+	case Switchover: // a failover may have done the work
+		return waits >= 0 && !c.isTarget(r, r.Primary)
 	default:
 		return waits >= 0
 	}
@@ -384,6 +390,8 @@ func (c Campaign) whatWasDone() string {
 			text += "; warning: " + countText(n, "replica") + " did not restart"
 		}
 		return text
+	case Switchover:
+		return c.targetText() + " is the primary"
 	case SiteSwitch:
 		return fmt.Sprintf("switched: %d of %s", pairs, countText(len(c.Steps), "pair"))
 	default:

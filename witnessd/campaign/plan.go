@@ -40,6 +40,8 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 			s.Pairs = append(s.Pairs, Pair{Record: r})
 		}
 		return PlanSite(o, s)
+	case Switchover:
+		return c.planSwitchover(o, records)
 	case Restart:
 		for _, r := range records {
 			if slices.Contains(o.Pairs, r.ID) {
@@ -88,6 +90,26 @@ func (c Campaign) planUndrain(o Order, records []pair.Record, earlier []Campaign
 	return c, nil
 }
 
+// planSwitchover fixes the target now, so that a failover before a scheduled start cannot reverse the direction.
+func (c Campaign) planSwitchover(o Order, records []pair.Record) (Campaign, *pair.Refusal) {
+	for _, r := range records {
+		if !slices.Contains(o.Pairs, r.ID) {
+			continue
+		}
+		c.Place, c.To = r.Name, "host="+string(r.Mirror)
+		if o.To != "" && o.To != c.To {
+			return c, refuseNotMirror(r)
+		}
+		c.Steps = []Step{{Pair: r.ID, Host: r.Primary, State: Waiting}}
+	}
+	return c, nil
+}
+
+func refuseNotMirror(r pair.Record) *pair.Refusal {
+	return &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "see witnessctl pair show " + r.Name,
+		Detail: fmt.Sprintf("the target is not the mirror of pair %s; that is %s", r.Name, r.Mirror)}
+}
+
 // Conflict returns a refusal if a running campaign works on the same hosts or the same pairs. Nothing holds up a
 // site failover.
 func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
@@ -97,6 +119,10 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 		}
 		theirs := other.affectedIDs()
 		for subject := range c.affectedIDs() {
+			if theirs[subject] && other.IsScheduled() {
+				return &pair.Refusal{Reason: ReasonUnderWay, Do: "cancel it first: witnessctl fleet stop " + other.ID,
+					Detail: fmt.Sprintf("%s is %s", other.Title(), other.DescribeStart())}
+			}
 			if theirs[subject] {
 				return &pair.Refusal{Reason: ReasonUnderWay, Detail: fmt.Sprintf("%s is under way (%s)", other.Title(), other.ID),
 					Do: "wait for it to finish: " +
@@ -107,7 +133,7 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 	return nil
 }
 
-func (k Kind) selectsPairs() bool { return k == Restart || k.MovesSite() }
+func (k Kind) selectsPairs() bool { return k == Restart || k == Switchover || k.MovesSite() }
 
 // affectedIDs returns the hosts that a campaign empties or fills, or the pairs that it restarts or moves.
 func (c Campaign) affectedIDs() map[string]bool {

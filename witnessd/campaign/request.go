@@ -57,6 +57,8 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 	switch replica := c.returningReplica(r); {
 	case replica != "":
 		return c.checkFuturePrimary(p, replica, now)
+	case c.Kind == Switchover && !c.isTarget(r, r.Mirror):
+		return refuseNotMirror(r)
 	case p.Drained:
 		return &pair.Refusal{Reason: ReasonDrained, Detail: fmt.Sprintf("its mirror %s is drained too", r.Mirror),
 			Do: "undrain " + string(r.Mirror)}

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -8,6 +9,12 @@ import (
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
+
+// levelMaintenance is the format level that adds scheduled campaigns and the preferred primary.
+const levelMaintenance = 8
+
+// SupportsMaintenance reports whether every node can decode the entries of levelMaintenance.
+func (l *Ledger) SupportsMaintenance() bool { return l.Level() >= levelMaintenance }
 
 // Campaigns returns all retained campaigns, oldest first. The caller must not modify them.
 func (l *Ledger) Campaigns() []campaign.Campaign {
@@ -53,7 +60,7 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 		return e != nil && e.record.Stage != pair.StageRemoved
 	})
 	switch {
-	case c.Kind < campaign.Drain || c.Kind > campaign.SiteFailover || c.ID == "" || c.AtOnce < 1,
+	case c.Kind < campaign.Drain || c.Kind > campaign.Switchover || c.ID == "" || c.AtOnce < 1,
 		c.Kind == campaign.SiteFailover && c.SiteOff == "", s.findCampaign(c.ID) >= 0:
 		return Result{Refusal: &pair.Refusal{Reason: pair.ReasonBadSpec, Detail: "the campaign is not valid"}}, nil
 	case len(kept) >= campaign.MaxRetained && c.Kind != campaign.Undrain && c.Kind != campaign.SiteFailover:
@@ -62,12 +69,12 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 				len(kept)), Do: "undrain hosts that have been drained for a " +
 				"long time"}}, nil
 	}
-	if bad := c.Conflict(kept); bad != nil {
+	if bad := cmp.Or(c.Conflict(kept), c.CheckScheduleLimit(kept)); bad != nil {
 		return Result{Refusal: bad}, nil
 	}
 	s.campaigns = append(slices.Clip(kept), c)
 	s.drained = campaign.Drained(s.campaigns)
-	return Result{}, s.appendCampaignEvent(c, pair.FactCampaignStarted, c.Started, c.Reason)
+	return Result{}, s.appendCampaignEvent(c, pair.FactCampaignStarted, c.Started, c.DescribeStart())
 }
 
 func (s *state) moveCampaign(id string, step campaign.Step) Result {
@@ -178,7 +185,7 @@ func fromCampaign(c campaign.Campaign) *logv1.Campaign {
 	m := &logv1.Campaign{
 		Id: c.ID, Kind: fromEnum[logv1.CampaignKind](c.Kind, logv1.CampaignKind_name), Place: c.Place, Program: c.Program,
 		AtOnce: uint64(c.AtOnce), By: c.By, Reason: c.Reason, StartedMs: c.Started, Steps: fromCampaignSteps(c.Steps),
-		Outcome: fromCampaignOutcome(c.Outcome), To: c.To, SiteOff: c.SiteOff,
+		Outcome: fromCampaignOutcome(c.Outcome), To: c.To, SiteOff: c.SiteOff, AtMs: c.At,
 	}
 	for _, h := range c.Hosts {
 		m.Hosts = append(m.Hosts, &logv1.CampaignHost{Host: string(h)})
@@ -191,6 +198,7 @@ func (d *decoder) decodeCampaign(m *logv1.Campaign) campaign.Campaign {
 		ID: m.GetId(), Kind: toEnum[campaign.Kind](d, m.GetKind(), logv1.CampaignKind_name), Place: m.GetPlace(),
 		Program: m.GetProgram(), AtOnce: int(m.GetAtOnce()), By: m.GetBy(), Reason: m.GetReason(),
 		Started: m.GetStartedMs(), Steps: d.decodeCampaignSteps(m.GetSteps()), To: m.GetTo(), SiteOff: m.GetSiteOff(),
+		At: m.GetAtMs(),
 	}
 	for _, h := range m.GetHosts() {
 		c.Hosts = append(c.Hosts, pair.HostID(h.GetHost()))

@@ -94,3 +94,17 @@ func TestARestoreEndsCampaigns(t *testing.T) {
 		t.Error("the host is not drained any more")
 	}
 }
+
+// writeSchedules writes a preferred primary and a scheduled campaign.
+func (n *node) writeSchedules() {
+	n.applyEntry(EncodeRaise(levelMaintenance))
+	n.createReadyPair("id-wages", "wages")
+	policy := pair.DefaultPolicy()
+	policy.Preference = pair.Preference{Host: "alpha", Window: "daily 02:00-04:00"}
+	n.mustApply("id-wages", pair.SetPolicy{Policy: policy, By: "ann"})
+	n.applyEntry(EncodeStartCampaign(campaign.Campaign{
+		ID: "switchover-1", Kind: campaign.Switchover, Place: "wages", To: "host=beta", AtOnce: 1, By: "ann",
+		Started: 1_700_005_000_000, At: 1_700_009_000_000,
+		Steps: []campaign.Step{{Pair: "id-wages", Host: "alpha", State: campaign.Waiting}},
+	}))
+}

@@ -150,6 +150,7 @@ func fromPolicy(p pair.Policy) *logv1.Policy {
 		RpoNs:            fromTarget(p.RPO, pair.DefaultTargets().RPO),
 		Drills:           fromWindow(p.Drills),
 		Strict:           p.Strict, SpareAfterNs: int64(p.SpareAfter), SiteLimitNs: int64(p.SiteLimit),
+		PreferredPrimary: string(p.Preference.Host), FailbackWindow: p.Preference.Window,
 	}
 }
 
@@ -164,7 +165,8 @@ func (d *decoder) decodePolicy(m *logv1.Policy) pair.Policy {
 			RTO: cmp.Or(time.Duration(m.GetRtoNs()), pair.DefaultTargets().RTO),
 			RPO: cmp.Or(time.Duration(m.GetRpoNs()), pair.DefaultTargets().RPO),
 		},
-		Drills: d.decodeWindow(m.GetDrills()),
+		Drills:     d.decodeWindow(m.GetDrills()),
+		Preference: pair.Preference{Host: pair.HostID(m.GetPreferredPrimary()), Window: m.GetFailbackWindow()},
 		Protection: pair.Protection{
 			Strict: m.GetStrict(), SpareAfter: time.Duration(m.GetSpareAfterNs()), SiteLimit: time.Duration(m.GetSiteLimitNs()),
 		},

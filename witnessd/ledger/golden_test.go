@@ -160,6 +160,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeDrills()
 	n.writeReplicas()
 	n.writeClusters()
+	n.writeSchedules()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

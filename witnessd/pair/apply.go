@@ -1,6 +1,9 @@
 package pair
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // Apply executes one command on the record. Every node calls it in log order and gets the same result. entry is
 // the term of the log entry that carried the command. A refusal is normal (another command came first) and leaves
@@ -270,18 +273,21 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	if bad := b.Policy.Validate(); len(bad) > 0 {
 		return Fact{}, refuse(ReasonBadSpec, "", "%s", bad[0])
 	}
-	before, drills, protection := r.Policy.Targets, r.Policy.Drills, r.Policy.Protection
+	before := r.Policy
 	r.Policy = b.Policy
 	r.LongestLease = max(r.LongestLease, b.Policy.Lease)
 	f := r.newFact(FactPolicyChanged, r.Primary, "profile is now %s (lease %v)", b.Policy.Profile, b.Policy.Lease)
-	if before != b.Policy.Targets { // otherwise keep the wording of earlier releases; see Apply
+	if before.Targets != b.Policy.Targets { // otherwise keep the wording of earlier releases; see Apply
 		f.Cause += fmt.Sprintf(", RTO %v, RPO %v", b.Policy.RTO, b.Policy.RPO)
 	}
-	if drills != b.Policy.Drills {
+	if before.Drills != b.Policy.Drills {
 		f.Cause += fmt.Sprintf(", drills %v", b.Policy.Drills)
 	}
-	if protection != b.Policy.Protection {
+	if before.Protection != b.Policy.Protection {
 		f.Cause += ", " + b.Policy.describeSettings()
+	}
+	if p := b.Policy.Preference; before.Preference != p {
+		f.Cause += fmt.Sprintf(", preferred primary %s, failback %s", cmp.Or(p.Host, "none"), cmp.Or(p.Window, "off"))
 	}
 	f.By = b.By
 	return f, nil

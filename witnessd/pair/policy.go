@@ -27,6 +27,13 @@ type Policy struct {
 	Targets
 	Drills Window
 	Protection
+	Preference Preference
+}
+
+// Preference names the host that should be the primary. It has no effect on a failover.
+type Preference struct {
+	Host   HostID // empty: any
+	Window string // when to switch back to Host, as the operator has written it; empty: never
 }
 
 // Protection holds the settings for the loss of a mirror or a site. The zero value is the default.
@@ -79,6 +86,7 @@ func timingProfiles() map[string]Policy {
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
+	p.Preference = Preference{}
 	for name, profile := range timingProfiles() {
 		p.Profile, p.Targets, p.Drills, p.Protection = name, profile.Targets, profile.Drills, Protection{}
 		if p == profile {

@@ -17,7 +17,7 @@ func newCampaignMetrics(l *ledger.Ledger) campaignMetrics {
 	return campaignMetrics{
 		ledger: l,
 		campaigns: prometheus.NewDesc("witnessd_campaigns",
-			"Campaigns in this node's ledger, by state (under_way, done, not_done). Old campaigns are pruned.",
+			"Campaigns in this node's ledger, by state (scheduled, under_way, done, not_done). Old campaigns are pruned.",
 			[]string{"state"}, nil),
 		steps: prometheus.NewDesc("witnessd_campaign_steps",
 			"Steps of running campaigns, by state (waiting, begun, done, failed).", []string{"state"}, nil),
@@ -34,13 +34,15 @@ func (m campaignMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m campaignMetrics) Collect(ch chan<- prometheus.Metric) {
-	campaigns := map[string]int{"under_way": 0, "done": 0, "not_done": 0}
+	campaigns := map[string]int{"scheduled": 0, "under_way": 0, "done": 0, "not_done": 0}
 	steps := map[string]int{}
 	for s := campaign.Waiting; s <= campaign.Failed; s++ {
 		steps[s.String()] = 0
 	}
 	for _, c := range m.ledger.Campaigns() {
 		switch {
+		case c.IsScheduled():
+			campaigns["scheduled"]++
 		case c.UnderWay():
 			campaigns["under_way"]++
 			for _, s := range c.Steps {

@@ -132,7 +132,7 @@ func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pai
 		Place: campaign.PlaceOf(req.Where), Stay: req.Stay,
 	}
 	switch {
-	case o.Kind < campaign.Drain || o.Kind > campaign.SiteFailover:
+	case o.Kind < campaign.Drain || o.Kind > campaign.Switchover:
 		return o, apierr.BadRequest("", "the campaign kind is missing or unknown")
 	case o.AtOnce > maxAtOnce:
 		return o, apierr.BadRequest("", "%d pairs at once; the limit is %d", o.AtOnce, maxAtOnce)
@@ -140,7 +140,10 @@ func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pai
 		return o, limits.CheckName("program", o.Program)
 	case o.Kind.MovesSite():
 		return resolveSites(o, req, all)
-	case o.Kind == campaign.Restart:
+	case o.Kind == campaign.Switchover && len(req.Pairs) > 1:
+		return o, apierr.BadRequest("start one for each pair", "a switchover takes one pair")
+	case o.Kind == campaign.Restart, o.Kind == campaign.Switchover:
+		o.To = req.To
 		return resolvePairs(o, req.Pairs, all)
 	}
 	hosts, bad := selectHosts(req.Where, all)

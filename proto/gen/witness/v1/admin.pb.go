@@ -266,7 +266,9 @@ type Pair struct {
 	// How long until next_spare replaces the mirror; absent while the mirror replicates.
 	SpareIn *durationpb.Duration `protobuf:"bytes,39,opt,name=spare_in,json=spareIn,proto3" json:"spare_in,omitempty"`
 	// The pair is strict, and its primary reports that commits wait for a mirror.
-	CommitsWait   bool `protobuf:"varint,40,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
+	CommitsWait bool `protobuf:"varint,40,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
+	// The switchover or restart that is scheduled for the pair, without its steps. Only GetPair sets it.
+	Scheduled     *Campaign `protobuf:"bytes,80,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -572,6 +574,13 @@ func (x *Pair) GetCommitsWait() bool {
 		return x.CommitsWait
 	}
 	return false
+}
+
+func (x *Pair) GetScheduled() *Campaign {
+	if x != nil {
+		return x.Scheduled
+	}
+	return nil
 }
 
 // Estimate is the expected impact of losing the primary's host now. policy.rto and policy.rpo are the targets.
@@ -6215,7 +6224,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05stale\x18\x05 \x01(\bR\x05stale\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12*\n" +
-	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x92\r\n" +
+	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xd9\r\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12'\n" +
@@ -6260,7 +6269,10 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"next_spare\x18& \x01(\tR\tnextSpare\x124\n" +
 	"\bspare_in\x18' \x01(\v2\x19.google.protobuf.DurationR\aspareIn\x12!\n" +
-	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\"\xaa\x01\n" +
+	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\x127\n" +
+	"\tscheduled\x18P \x01(\v2\x14.witness.v1.CampaignH\x00R\tscheduled\x88\x01\x01B\f\n" +
+	"\n" +
+	"_scheduled\"\xaa\x01\n" +
 	"\bEstimate\x121\n" +
 	"\x06outage\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x1f\n" +
 	"\voutage_open\x18\x02 \x01(\tR\n" +
@@ -6820,25 +6832,26 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*Shared)(nil),                   // 93: witness.v1.Shared
 	(*HostDrain)(nil),                // 94: witness.v1.HostDrain
 	(*Drill)(nil),                    // 95: witness.v1.Drill
-	(ProcedureKind)(0),               // 96: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 97: witness.v1.PairReport
-	(*Hello)(nil),                    // 98: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 99: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 100: witness.v1.Setting
-	(DrillDegree)(0),                 // 101: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 102: witness.v1.Replica
-	(*Cluster)(nil),                  // 103: witness.v1.Cluster
-	(Handover)(0),                    // 104: witness.v1.Handover
-	(*ExplainCampaignRequest)(nil),   // 105: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 106: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 107: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 108: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 109: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 110: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 111: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 112: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 113: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 114: witness.v1.WatchCampaignResponse
+	(*Campaign)(nil),                 // 96: witness.v1.Campaign
+	(ProcedureKind)(0),               // 97: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 98: witness.v1.PairReport
+	(*Hello)(nil),                    // 99: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 100: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 101: witness.v1.Setting
+	(DrillDegree)(0),                 // 102: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 103: witness.v1.Replica
+	(*Cluster)(nil),                  // 104: witness.v1.Cluster
+	(Handover)(0),                    // 105: witness.v1.Handover
+	(*ExplainCampaignRequest)(nil),   // 106: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 107: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 108: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 109: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 110: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 111: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 112: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 113: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 114: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 115: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
 	84,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
@@ -6868,176 +6881,177 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	62,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
 	22,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
 	84,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
-	84,  // 27: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	84,  // 28: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	96,  // 29: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	85,  // 30: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	84,  // 31: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	84,  // 32: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
-	2,   // 33: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	84,  // 34: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	97,  // 35: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	98,  // 36: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	10,  // 37: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	9,   // 38: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	85,  // 39: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	85,  // 40: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	87,  // 41: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	89,  // 42: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	90,  // 43: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 44: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 45: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	99,  // 46: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 47: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 48: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 49: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 50: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 51: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	21,  // 52: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	22,  // 53: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	25,  // 54: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 55: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	25,  // 56: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
-	0,   // 57: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	84,  // 58: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 59: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 60: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	89,  // 61: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 62: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 63: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	90,  // 64: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 65: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	100, // 66: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 67: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 68: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	87,  // 69: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 70: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 71: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 72: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	101, // 73: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 74: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	21,  // 75: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	84,  // 76: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	84,  // 77: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	84,  // 78: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	101, // 79: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 80: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 81: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	56,  // 82: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	56,  // 83: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	91,  // 84: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	92,  // 85: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 86: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	85,  // 87: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	57,  // 88: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 89: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	57,  // 90: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	102, // 91: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
-	8,   // 92: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	84,  // 93: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
-	22,  // 94: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	102, // 95: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
-	2,   // 96: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 97: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 98: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	84,  // 99: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	84,  // 100: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
-	22,  // 101: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
-	2,   // 102: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	103, // 103: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	103, // 104: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	75,  // 105: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
-	1,   // 106: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
-	25,  // 107: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	103, // 108: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
-	1,   // 109: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	104, // 110: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	103, // 111: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	103, // 112: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	103, // 113: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
-	11,  // 114: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	13,  // 115: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	15,  // 116: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	17,  // 117: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	19,  // 118: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	23,  // 119: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	26,  // 120: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	28,  // 121: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	30,  // 122: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	32,  // 123: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	34,  // 124: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	36,  // 125: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	38,  // 126: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	40,  // 127: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	63,  // 128: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	65,  // 129: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	67,  // 130: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	69,  // 131: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	42,  // 132: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 133: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	44,  // 134: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	52,  // 135: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	54,  // 136: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	105, // 137: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	106, // 138: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	107, // 139: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	108, // 140: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	109, // 141: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	46,  // 142: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	48,  // 143: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	50,  // 144: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	71,  // 145: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	73,  // 146: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	76,  // 147: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	78,  // 148: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	80,  // 149: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	82,  // 150: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	58,  // 151: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	60,  // 152: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	12,  // 153: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	14,  // 154: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	16,  // 155: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	18,  // 156: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	20,  // 157: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	24,  // 158: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	27,  // 159: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	29,  // 160: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	31,  // 161: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	33,  // 162: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	35,  // 163: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	37,  // 164: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	39,  // 165: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	41,  // 166: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	64,  // 167: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	66,  // 168: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	68,  // 169: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	70,  // 170: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	43,  // 171: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 172: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	45,  // 173: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	53,  // 174: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	55,  // 175: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	110, // 176: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	111, // 177: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	112, // 178: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	113, // 179: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	114, // 180: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	47,  // 181: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	49,  // 182: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	51,  // 183: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	72,  // 184: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	74,  // 185: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	77,  // 186: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	79,  // 187: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	81,  // 188: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	83,  // 189: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	59,  // 190: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	61,  // 191: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	153, // [153:192] is the sub-list for method output_type
-	114, // [114:153] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	96,  // 27: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	84,  // 28: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	84,  // 29: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	97,  // 30: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	85,  // 31: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	84,  // 32: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	84,  // 33: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	2,   // 34: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
+	84,  // 35: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	98,  // 36: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	99,  // 37: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	10,  // 38: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	9,   // 39: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
+	85,  // 40: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	85,  // 41: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	87,  // 42: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	89,  // 43: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	90,  // 44: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 45: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 46: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	100, // 47: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 48: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 49: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 50: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 51: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 52: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	21,  // 53: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	22,  // 54: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	25,  // 55: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 56: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	25,  // 57: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
+	0,   // 58: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	84,  // 59: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 60: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 61: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	89,  // 62: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 63: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 64: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	90,  // 65: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 66: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	101, // 67: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 68: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 69: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	87,  // 70: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 71: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 72: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 73: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	102, // 74: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 75: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	21,  // 76: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	84,  // 77: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	84,  // 78: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	84,  // 79: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	102, // 80: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 81: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 82: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	56,  // 83: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	56,  // 84: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	91,  // 85: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	92,  // 86: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 87: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	85,  // 88: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	57,  // 89: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 90: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	57,  // 91: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	103, // 92: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	8,   // 93: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
+	84,  // 94: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	22,  // 95: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
+	103, // 96: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	2,   // 97: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 98: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 99: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
+	84,  // 100: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	84,  // 101: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	22,  // 102: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
+	2,   // 103: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
+	104, // 104: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	104, // 105: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	75,  // 106: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
+	1,   // 107: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
+	25,  // 108: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
+	104, // 109: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	1,   // 110: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
+	105, // 111: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	104, // 112: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	104, // 113: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	104, // 114: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	11,  // 115: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	13,  // 116: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	15,  // 117: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	17,  // 118: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	19,  // 119: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	23,  // 120: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	26,  // 121: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	28,  // 122: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	30,  // 123: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	32,  // 124: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	34,  // 125: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	36,  // 126: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	38,  // 127: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	40,  // 128: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	63,  // 129: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	65,  // 130: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	67,  // 131: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	69,  // 132: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	42,  // 133: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	5,   // 134: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	44,  // 135: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	52,  // 136: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	54,  // 137: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	106, // 138: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	107, // 139: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	108, // 140: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	109, // 141: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	110, // 142: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	46,  // 143: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	48,  // 144: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	50,  // 145: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	71,  // 146: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	73,  // 147: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	76,  // 148: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	78,  // 149: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	80,  // 150: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	82,  // 151: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	58,  // 152: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	60,  // 153: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	12,  // 154: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	14,  // 155: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	16,  // 156: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	18,  // 157: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	20,  // 158: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	24,  // 159: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	27,  // 160: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	29,  // 161: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	31,  // 162: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	33,  // 163: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	35,  // 164: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	37,  // 165: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	39,  // 166: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	41,  // 167: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	64,  // 168: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	66,  // 169: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	68,  // 170: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	70,  // 171: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	43,  // 172: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	6,   // 173: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	45,  // 174: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	53,  // 175: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	55,  // 176: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	111, // 177: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	112, // 178: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	113, // 179: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	114, // 180: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	115, // 181: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	47,  // 182: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	49,  // 183: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	51,  // 184: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	72,  // 185: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	74,  // 186: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	77,  // 187: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	79,  // 188: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	81,  // 189: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	83,  // 190: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	59,  // 191: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	61,  // 192: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	154, // [154:193] is the sub-list for method output_type
+	115, // [115:154] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -7051,6 +7065,7 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
+	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[61].OneofWrappers = []any{}

@@ -42,6 +42,8 @@ const (
 	CampaignKind_CAMPAIGN_KIND_SITE_SWITCH CampaignKind = 5
 	// Promotes replicas by force, for all pairs of a lost site.
 	CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER CampaignKind = 6
+	// Switches one pair over to its mirror. Unlike the call Switchover, it can be scheduled.
+	CampaignKind_CAMPAIGN_KIND_SWITCHOVER CampaignKind = 7
 )
 
 // Enum value maps for CampaignKind.
@@ -54,6 +56,7 @@ var (
 		4: "CAMPAIGN_KIND_RUN",
 		5: "CAMPAIGN_KIND_SITE_SWITCH",
 		6: "CAMPAIGN_KIND_SITE_FAILOVER",
+		7: "CAMPAIGN_KIND_SWITCHOVER",
 	}
 	CampaignKind_value = map[string]int32{
 		"CAMPAIGN_KIND_UNSPECIFIED":   0,
@@ -63,6 +66,7 @@ var (
 		"CAMPAIGN_KIND_RUN":           4,
 		"CAMPAIGN_KIND_SITE_SWITCH":   5,
 		"CAMPAIGN_KIND_SITE_FAILOVER": 6,
+		"CAMPAIGN_KIND_SWITCHOVER":    7,
 	}
 )
 
@@ -165,7 +169,7 @@ type CampaignOrder struct {
 	Kind CampaignKind `protobuf:"varint,1,opt,name=kind,proto3,enum=witness.v1.CampaignKind" json:"kind,omitempty"`
 	// All kinds but restart: host selectors, either host=NAME or a topology label such as site=north.
 	Where []string `protobuf:"bytes,2,rep,name=where,proto3" json:"where,omitempty"`
-	// Restart, site switch, site failover: names or ids of pairs.
+	// Restart, switchover, site switch, site failover: names or ids of pairs.
 	Pairs []string `protobuf:"bytes,3,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Run: the script, by its name in the agents' configurations.
 	Program string `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
@@ -174,7 +178,7 @@ type CampaignOrder struct {
 	// Undrain: allow primaries on the hosts again, but do not move any back.
 	Stay bool `protobuf:"varint,6,opt,name=stay,proto3" json:"stay,omitempty"`
 	// Site switch, site failover: selects the target hosts, like where. The pairs are those in pairs, or those whose
-	// primary matches where.
+	// primary matches where. Switchover: host=MIRROR.
 	To string `protobuf:"bytes,7,opt,name=to,proto3" json:"to,omitempty"`
 	// Site failover: the operator accepts that commits may be lost.
 	AcceptLoss bool `protobuf:"varint,8,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
@@ -303,7 +307,9 @@ type Campaign struct {
 	// The steps and their states.
 	Steps []*CampaignStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The outcome; absent while it is in progress.
-	Outcome       *CampaignOutcome `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Outcome *CampaignOutcome `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// No step starts before this time, by the leader's wall clock; absent: the campaign was not scheduled.
+	At            *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=at,proto3,oneof" json:"at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +417,13 @@ func (x *Campaign) GetSteps() []*CampaignStep {
 func (x *Campaign) GetOutcome() *CampaignOutcome {
 	if x != nil {
 		return x.Outcome
+	}
+	return nil
+}
+
+func (x *Campaign) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
 	}
 	return nil
 }
@@ -854,7 +867,9 @@ type StartCampaignRequest struct {
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	// The reason, recorded in the history.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Replaces order for a later start. An earlier release thus refuses the request instead of running it at once.
+	Scheduled     *ScheduledOrder `protobuf:"bytes,4,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -910,6 +925,68 @@ func (x *StartCampaignRequest) GetReason() string {
 	return ""
 }
 
+func (x *StartCampaignRequest) GetScheduled() *ScheduledOrder {
+	if x != nil {
+		return x.Scheduled
+	}
+	return nil
+}
+
+// ScheduledOrder is a switchover, a site switch or a restart that starts later.
+type ScheduledOrder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The requested operation.
+	Order *CampaignOrder `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
+	// The start, at most 90 days ahead. A campaign that has not begun ten minutes after it fails.
+	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduledOrder) Reset() {
+	*x = ScheduledOrder{}
+	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduledOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduledOrder) ProtoMessage() {}
+
+func (x *ScheduledOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduledOrder.ProtoReflect.Descriptor instead.
+func (*ScheduledOrder) Descriptor() ([]byte, []int) {
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ScheduledOrder) GetOrder() *CampaignOrder {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *ScheduledOrder) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
 // StartCampaignResponse confirms that the operation has begun.
 type StartCampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -921,7 +998,7 @@ type StartCampaignResponse struct {
 
 func (x *StartCampaignResponse) Reset() {
 	*x = StartCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	mi := &file_witness_v1_campaign_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1010,7 @@ func (x *StartCampaignResponse) String() string {
 func (*StartCampaignResponse) ProtoMessage() {}
 
 func (x *StartCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	mi := &file_witness_v1_campaign_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1023,7 @@ func (x *StartCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCampaignResponse.ProtoReflect.Descriptor instead.
 func (*StartCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StartCampaignResponse) GetCampaign() *Campaign {
@@ -969,7 +1046,7 @@ type StopCampaignRequest struct {
 
 func (x *StopCampaignRequest) Reset() {
 	*x = StopCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[10]
+	mi := &file_witness_v1_campaign_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1058,7 @@ func (x *StopCampaignRequest) String() string {
 func (*StopCampaignRequest) ProtoMessage() {}
 
 func (x *StopCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[10]
+	mi := &file_witness_v1_campaign_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1071,7 @@ func (x *StopCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCampaignRequest.ProtoReflect.Descriptor instead.
 func (*StopCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StopCampaignRequest) GetCampaign() string {
@@ -1022,7 +1099,7 @@ type StopCampaignResponse struct {
 
 func (x *StopCampaignResponse) Reset() {
 	*x = StopCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[11]
+	mi := &file_witness_v1_campaign_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1111,7 @@ func (x *StopCampaignResponse) String() string {
 func (*StopCampaignResponse) ProtoMessage() {}
 
 func (x *StopCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[11]
+	mi := &file_witness_v1_campaign_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1124,7 @@ func (x *StopCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCampaignResponse.ProtoReflect.Descriptor instead.
 func (*StopCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StopCampaignResponse) GetCampaign() *Campaign {
@@ -1068,7 +1145,7 @@ type ListCampaignsRequest struct {
 
 func (x *ListCampaignsRequest) Reset() {
 	*x = ListCampaignsRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[12]
+	mi := &file_witness_v1_campaign_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1157,7 @@ func (x *ListCampaignsRequest) String() string {
 func (*ListCampaignsRequest) ProtoMessage() {}
 
 func (x *ListCampaignsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[12]
+	mi := &file_witness_v1_campaign_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1170,7 @@ func (x *ListCampaignsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCampaignsRequest.ProtoReflect.Descriptor instead.
 func (*ListCampaignsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListCampaignsRequest) GetCampaign() string {
@@ -1118,7 +1195,7 @@ type ListCampaignsResponse struct {
 
 func (x *ListCampaignsResponse) Reset() {
 	*x = ListCampaignsResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[13]
+	mi := &file_witness_v1_campaign_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1207,7 @@ func (x *ListCampaignsResponse) String() string {
 func (*ListCampaignsResponse) ProtoMessage() {}
 
 func (x *ListCampaignsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[13]
+	mi := &file_witness_v1_campaign_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1220,7 @@ func (x *ListCampaignsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCampaignsResponse.ProtoReflect.Descriptor instead.
 func (*ListCampaignsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListCampaignsResponse) GetCampaigns() []*Campaign {
@@ -1178,7 +1255,7 @@ type WatchCampaignRequest struct {
 
 func (x *WatchCampaignRequest) Reset() {
 	*x = WatchCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[14]
+	mi := &file_witness_v1_campaign_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1267,7 @@ func (x *WatchCampaignRequest) String() string {
 func (*WatchCampaignRequest) ProtoMessage() {}
 
 func (x *WatchCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[14]
+	mi := &file_witness_v1_campaign_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1280,7 @@ func (x *WatchCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCampaignRequest.ProtoReflect.Descriptor instead.
 func (*WatchCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchCampaignRequest) GetCampaign() string {
@@ -1224,7 +1301,7 @@ type WatchCampaignResponse struct {
 
 func (x *WatchCampaignResponse) Reset() {
 	*x = WatchCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[15]
+	mi := &file_witness_v1_campaign_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1313,7 @@ func (x *WatchCampaignResponse) String() string {
 func (*WatchCampaignResponse) ProtoMessage() {}
 
 func (x *WatchCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[15]
+	mi := &file_witness_v1_campaign_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1326,7 @@ func (x *WatchCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCampaignResponse.ProtoReflect.Descriptor instead.
 func (*WatchCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchCampaignResponse) GetCampaign() *Campaign {
@@ -1275,7 +1352,7 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x02to\x18\a \x01(\tR\x02to\x12\x1f\n" +
 	"\vaccept_loss\x18\b \x01(\bR\n" +
 	"acceptLoss\x12\x19\n" +
-	"\bsite_off\x18\t \x01(\tR\asiteOff\"\xec\x02\n" +
+	"\bsite_off\x18\t \x01(\tR\asiteOff\"\xa4\x03\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
@@ -1288,7 +1365,9 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\astarted\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12.\n" +
 	"\x05steps\x18\n" +
 	" \x03(\v2\x18.witness.v1.CampaignStepR\x05steps\x125\n" +
-	"\aoutcome\x18\v \x01(\v2\x1b.witness.v1.CampaignOutcomeR\aoutcome\"\x8e\x02\n" +
+	"\aoutcome\x18\v \x01(\v2\x1b.witness.v1.CampaignOutcomeR\aoutcome\x12/\n" +
+	"\x02at\x18\f \x01(\v2\x1a.google.protobuf.TimestampH\x00R\x02at\x88\x01\x01B\x05\n" +
+	"\x03_at\"\x8e\x02\n" +
 	"\fCampaignStep\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12/\n" +
@@ -1320,11 +1399,15 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x16ExplainCampaignRequest\x12/\n" +
 	"\x05order\x18\x01 \x01(\v2\x19.witness.v1.CampaignOrderR\x05order\"K\n" +
 	"\x17ExplainCampaignResponse\x120\n" +
-	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign\"o\n" +
+	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign\"\xa9\x01\n" +
 	"\x14StartCampaignRequest\x12/\n" +
 	"\x05order\x18\x01 \x01(\v2\x19.witness.v1.CampaignOrderR\x05order\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"I\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x128\n" +
+	"\tscheduled\x18\x04 \x01(\v2\x1a.witness.v1.ScheduledOrderR\tscheduled\"m\n" +
+	"\x0eScheduledOrder\x12/\n" +
+	"\x05order\x18\x01 \x01(\v2\x19.witness.v1.CampaignOrderR\x05order\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"I\n" +
 	"\x15StartCampaignResponse\x120\n" +
 	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign\"A\n" +
 	"\x13StopCampaignRequest\x12\x1a\n" +
@@ -1341,7 +1424,7 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x14WatchCampaignRequest\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\"I\n" +
 	"\x15WatchCampaignResponse\x120\n" +
-	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign*\xd3\x01\n" +
+	"\bcampaign\x18\x01 \x01(\v2\x14.witness.v1.CampaignR\bcampaign*\xf1\x01\n" +
 	"\fCampaignKind\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CAMPAIGN_KIND_DRAIN\x10\x01\x12\x19\n" +
@@ -1349,7 +1432,8 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x15CAMPAIGN_KIND_RESTART\x10\x03\x12\x15\n" +
 	"\x11CAMPAIGN_KIND_RUN\x10\x04\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_SITE_SWITCH\x10\x05\x12\x1f\n" +
-	"\x1bCAMPAIGN_KIND_SITE_FAILOVER\x10\x06*\xb2\x01\n" +
+	"\x1bCAMPAIGN_KIND_SITE_FAILOVER\x10\x06\x12\x1c\n" +
+	"\x18CAMPAIGN_KIND_SWITCHOVER\x10\a*\xb2\x01\n" +
 	"\rCampaignState\x12\x1e\n" +
 	"\x1aCAMPAIGN_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CAMPAIGN_STATE_WAITING\x10\x01\x12\x18\n" +
@@ -1374,7 +1458,7 @@ func file_witness_v1_campaign_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_campaign_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_witness_v1_campaign_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_witness_v1_campaign_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_witness_v1_campaign_proto_goTypes = []any{
 	(CampaignKind)(0),               // 0: witness.v1.CampaignKind
 	(CampaignState)(0),              // 1: witness.v1.CampaignState
@@ -1387,41 +1471,46 @@ var file_witness_v1_campaign_proto_goTypes = []any{
 	(*ExplainCampaignRequest)(nil),  // 8: witness.v1.ExplainCampaignRequest
 	(*ExplainCampaignResponse)(nil), // 9: witness.v1.ExplainCampaignResponse
 	(*StartCampaignRequest)(nil),    // 10: witness.v1.StartCampaignRequest
-	(*StartCampaignResponse)(nil),   // 11: witness.v1.StartCampaignResponse
-	(*StopCampaignRequest)(nil),     // 12: witness.v1.StopCampaignRequest
-	(*StopCampaignResponse)(nil),    // 13: witness.v1.StopCampaignResponse
-	(*ListCampaignsRequest)(nil),    // 14: witness.v1.ListCampaignsRequest
-	(*ListCampaignsResponse)(nil),   // 15: witness.v1.ListCampaignsResponse
-	(*WatchCampaignRequest)(nil),    // 16: witness.v1.WatchCampaignRequest
-	(*WatchCampaignResponse)(nil),   // 17: witness.v1.WatchCampaignResponse
-	(*timestamppb.Timestamp)(nil),   // 18: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 19: google.protobuf.Duration
+	(*ScheduledOrder)(nil),          // 11: witness.v1.ScheduledOrder
+	(*StartCampaignResponse)(nil),   // 12: witness.v1.StartCampaignResponse
+	(*StopCampaignRequest)(nil),     // 13: witness.v1.StopCampaignRequest
+	(*StopCampaignResponse)(nil),    // 14: witness.v1.StopCampaignResponse
+	(*ListCampaignsRequest)(nil),    // 15: witness.v1.ListCampaignsRequest
+	(*ListCampaignsResponse)(nil),   // 16: witness.v1.ListCampaignsResponse
+	(*WatchCampaignRequest)(nil),    // 17: witness.v1.WatchCampaignRequest
+	(*WatchCampaignResponse)(nil),   // 18: witness.v1.WatchCampaignResponse
+	(*timestamppb.Timestamp)(nil),   // 19: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 20: google.protobuf.Duration
 }
 var file_witness_v1_campaign_proto_depIdxs = []int32{
 	0,  // 0: witness.v1.CampaignOrder.kind:type_name -> witness.v1.CampaignKind
 	0,  // 1: witness.v1.Campaign.kind:type_name -> witness.v1.CampaignKind
-	18, // 2: witness.v1.Campaign.started:type_name -> google.protobuf.Timestamp
+	19, // 2: witness.v1.Campaign.started:type_name -> google.protobuf.Timestamp
 	4,  // 3: witness.v1.Campaign.steps:type_name -> witness.v1.CampaignStep
 	6,  // 4: witness.v1.Campaign.outcome:type_name -> witness.v1.CampaignOutcome
-	1,  // 5: witness.v1.CampaignStep.state:type_name -> witness.v1.CampaignState
-	5,  // 6: witness.v1.CampaignStep.loss:type_name -> witness.v1.CampaignLoss
-	19, // 7: witness.v1.CampaignLoss.time:type_name -> google.protobuf.Duration
-	18, // 8: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
-	18, // 9: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	18, // 10: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
-	2,  // 11: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 12: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	2,  // 13: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 14: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 15: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 16: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
-	7,  // 17: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
-	3,  // 18: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	19, // 5: witness.v1.Campaign.at:type_name -> google.protobuf.Timestamp
+	1,  // 6: witness.v1.CampaignStep.state:type_name -> witness.v1.CampaignState
+	5,  // 7: witness.v1.CampaignStep.loss:type_name -> witness.v1.CampaignLoss
+	20, // 8: witness.v1.CampaignLoss.time:type_name -> google.protobuf.Duration
+	19, // 9: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
+	19, // 10: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	19, // 11: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
+	2,  // 12: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	3,  // 13: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	2,  // 14: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	11, // 15: witness.v1.StartCampaignRequest.scheduled:type_name -> witness.v1.ScheduledOrder
+	2,  // 16: witness.v1.ScheduledOrder.order:type_name -> witness.v1.CampaignOrder
+	19, // 17: witness.v1.ScheduledOrder.at:type_name -> google.protobuf.Timestamp
+	3,  // 18: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	3,  // 19: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	3,  // 20: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
+	7,  // 21: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
+	3,  // 22: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_campaign_proto_init() }
@@ -1429,6 +1518,7 @@ func file_witness_v1_campaign_proto_init() {
 	if File_witness_v1_campaign_proto != nil {
 		return
 	}
+	file_witness_v1_campaign_proto_msgTypes[1].OneofWrappers = []any{}
 	file_witness_v1_campaign_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1436,7 +1526,7 @@ func file_witness_v1_campaign_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_campaign_proto_rawDesc), len(file_witness_v1_campaign_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -448,6 +448,8 @@ const (
 	Reason_REASON_CAMPAIGN_ENDED Reason = 78
 	// A conflicting campaign is running.
 	Reason_REASON_CAMPAIGN_UNDER_WAY Reason = 79
+	// A scheduled campaign could not begin in time.
+	Reason_REASON_SCHEDULE_MISSED Reason = 180
 	// The campaign's step failed for a pair.
 	Reason_REASON_STEP_FAILED Reason = 80
 	// Some pairs did not become ready for the campaign's step.
@@ -595,6 +597,7 @@ var (
 		77:  "REASON_NO_SUCH_CAMPAIGN",
 		78:  "REASON_CAMPAIGN_ENDED",
 		79:  "REASON_CAMPAIGN_UNDER_WAY",
+		180: "REASON_SCHEDULE_MISSED",
 		80:  "REASON_STEP_FAILED",
 		81:  "REASON_PAIRS_NOT_READY",
 		82:  "REASON_HOST_DRAINED",
@@ -708,6 +711,7 @@ var (
 		"REASON_NO_SUCH_CAMPAIGN":             77,
 		"REASON_CAMPAIGN_ENDED":               78,
 		"REASON_CAMPAIGN_UNDER_WAY":           79,
+		"REASON_SCHEDULE_MISSED":              180,
 		"REASON_STEP_FAILED":                  80,
 		"REASON_PAIRS_NOT_READY":              81,
 		"REASON_HOST_DRAINED":                 82,
@@ -831,7 +835,7 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x1aEVENT_KIND_CLUSTER_NO_VOTE\x103\x12\x1d\n" +
 	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
-	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\xd1\x17\n" +
+	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\xee\x17\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -913,7 +917,8 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x17REASON_SESSION_REPLACED\x10L\x12\x1b\n" +
 	"\x17REASON_NO_SUCH_CAMPAIGN\x10M\x12\x19\n" +
 	"\x15REASON_CAMPAIGN_ENDED\x10N\x12\x1d\n" +
-	"\x19REASON_CAMPAIGN_UNDER_WAY\x10O\x12\x16\n" +
+	"\x19REASON_CAMPAIGN_UNDER_WAY\x10O\x12\x1b\n" +
+	"\x16REASON_SCHEDULE_MISSED\x10\xb4\x01\x12\x16\n" +
 	"\x12REASON_STEP_FAILED\x10P\x12\x1a\n" +
 	"\x16REASON_PAIRS_NOT_READY\x10Q\x12\x17\n" +
 	"\x13REASON_HOST_DRAINED\x10R\x12\x1b\n" +

@@ -664,9 +664,14 @@ type Policy struct {
 	SpareAfter *durationpb.Duration `protobuf:"bytes,22,opt,name=spare_after,json=spareAfter,proto3" json:"spare_after,omitempty"`
 	// The most that an automatic site failover may lose; zero: there is none. Absent in a response: zero; in a request:
 	// unchanged.
-	SiteFailover  *durationpb.Duration `protobuf:"bytes,23,opt,name=site_failover,json=siteFailover,proto3" json:"site_failover,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SiteFailover *durationpb.Duration `protobuf:"bytes,23,opt,name=site_failover,json=siteFailover,proto3" json:"site_failover,omitempty"`
+	// The host that should be the primary; empty: any. Absent in a response: any; in a request: unchanged.
+	PreferredPrimary *string `protobuf:"bytes,24,opt,name=preferred_primary,json=preferredPrimary,proto3,oneof" json:"preferred_primary,omitempty"`
+	// When the witness switches back to that host, in UTC: "daily 02:00-04:00" or "sat,sun 22:00-02:00"; empty: never.
+	// Absent in a response: never; in a request: unchanged.
+	FailbackWindow *string `protobuf:"bytes,25,opt,name=failback_window,json=failbackWindow,proto3,oneof" json:"failback_window,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -788,6 +793,20 @@ func (x *Policy) GetSiteFailover() *durationpb.Duration {
 		return x.SiteFailover
 	}
 	return nil
+}
+
+func (x *Policy) GetPreferredPrimary() string {
+	if x != nil && x.PreferredPrimary != nil {
+		return *x.PreferredPrimary
+	}
+	return ""
+}
+
+func (x *Policy) GetFailbackWindow() string {
+	if x != nil && x.FailbackWindow != nil {
+		return *x.FailbackWindow
+	}
+	return ""
 }
 
 // Member is one host's half of a pair.
@@ -1707,7 +1726,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x120\n" +
-	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xb6\x05\n" +
+	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xc0\x06\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12/\n" +
@@ -1722,8 +1741,12 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x06strict\x18\x15 \x01(\bH\x00R\x06strict\x88\x01\x01\x12:\n" +
 	"\vspare_after\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"spareAfter\x12>\n" +
-	"\rsite_failover\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\fsiteFailoverB\t\n" +
-	"\a_strict\"\xcf\x01\n" +
+	"\rsite_failover\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\fsiteFailover\x120\n" +
+	"\x11preferred_primary\x18\x18 \x01(\tH\x01R\x10preferredPrimary\x88\x01\x01\x12,\n" +
+	"\x0ffailback_window\x18\x19 \x01(\tH\x02R\x0efailbackWindow\x88\x01\x01B\t\n" +
+	"\a_strictB\x14\n" +
+	"\x12_preferred_primaryB\x12\n" +
+	"\x10_failback_window\"\xcf\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12!\n" +

@@ -386,6 +386,8 @@ const (
 	CampaignKind_CAMPAIGN_KIND_SITE_SWITCH CampaignKind = 5
 	// Promotes replicas by force, for all pairs of a lost site. Since level 6.
 	CampaignKind_CAMPAIGN_KIND_SITE_FAILOVER CampaignKind = 6
+	// Switches one pair over to its mirror. Since level 8.
+	CampaignKind_CAMPAIGN_KIND_SWITCHOVER CampaignKind = 7
 )
 
 // Enum value maps for CampaignKind.
@@ -398,6 +400,7 @@ var (
 		4: "CAMPAIGN_KIND_RUN",
 		5: "CAMPAIGN_KIND_SITE_SWITCH",
 		6: "CAMPAIGN_KIND_SITE_FAILOVER",
+		7: "CAMPAIGN_KIND_SWITCHOVER",
 	}
 	CampaignKind_value = map[string]int32{
 		"CAMPAIGN_KIND_UNSPECIFIED":   0,
@@ -407,6 +410,7 @@ var (
 		"CAMPAIGN_KIND_RUN":           4,
 		"CAMPAIGN_KIND_SITE_SWITCH":   5,
 		"CAMPAIGN_KIND_SITE_FAILOVER": 6,
+		"CAMPAIGN_KIND_SWITCHOVER":    7,
 	}
 )
 
@@ -4636,7 +4640,9 @@ type Campaign struct {
 	// Site switch, site failover: the selector of the target hosts. Since level 6.
 	To string `protobuf:"bytes,12,opt,name=to,proto3" json:"to,omitempty"`
 	// Site failover: the site (KEY=VALUE) whose hosts the operator has confirmed to be off. Since level 6.
-	SiteOff       string `protobuf:"bytes,13,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
+	SiteOff string `protobuf:"bytes,13,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
+	// No step starts before this wall-clock time; 0: not scheduled. Since level 8.
+	AtMs          int64 `protobuf:"varint,14,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4760,6 +4766,13 @@ func (x *Campaign) GetSiteOff() string {
 		return x.SiteOff
 	}
 	return ""
+}
+
+func (x *Campaign) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
 }
 
 // CampaignHost is one host of a campaign.
@@ -5304,9 +5317,13 @@ type Policy struct {
 	// How long the mirror may be gone before a spare replaces it. 0: 5 minutes; -1: forever. Since level 6.
 	SpareAfterNs int64 `protobuf:"varint,12,opt,name=spare_after_ns,json=spareAfterNs,proto3" json:"spare_after_ns,omitempty"`
 	// The most that an automatic site failover may lose. 0: there is none. Since level 6.
-	SiteLimitNs   int64 `protobuf:"varint,13,opt,name=site_limit_ns,json=siteLimitNs,proto3" json:"site_limit_ns,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SiteLimitNs int64 `protobuf:"varint,13,opt,name=site_limit_ns,json=siteLimitNs,proto3" json:"site_limit_ns,omitempty"`
+	// The host that should be the primary; empty: any. Since level 8.
+	PreferredPrimary string `protobuf:"bytes,14,opt,name=preferred_primary,json=preferredPrimary,proto3" json:"preferred_primary,omitempty"`
+	// When the witness switches back to that host; empty: never. Since level 8.
+	FailbackWindow string `protobuf:"bytes,15,opt,name=failback_window,json=failbackWindow,proto3" json:"failback_window,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -5428,6 +5445,20 @@ func (x *Policy) GetSiteLimitNs() int64 {
 		return x.SiteLimitNs
 	}
 	return 0
+}
+
+func (x *Policy) GetPreferredPrimary() string {
+	if x != nil {
+		return x.PreferredPrimary
+	}
+	return ""
+}
+
+func (x *Policy) GetFailbackWindow() string {
+	if x != nil {
+		return x.FailbackWindow
+	}
+	return ""
 }
 
 // Pause records who paused automatic failover, and why.
@@ -7181,7 +7212,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
 	"\arequest\x18\x03 \x01(\tR\arequest\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x18\n" +
-	"\aoutcome\x18\x05 \x01(\tR\aoutcome\"\xa6\x03\n" +
+	"\aoutcome\x18\x05 \x01(\tR\aoutcome\"\xbb\x03\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.witnesslog.v1.CampaignKindR\x04kind\x121\n" +
@@ -7197,7 +7228,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	" \x03(\v2\x1b.witnesslog.v1.CampaignStepR\x05steps\x128\n" +
 	"\aoutcome\x18\v \x01(\v2\x1e.witnesslog.v1.CampaignOutcomeR\aoutcome\x12\x0e\n" +
 	"\x02to\x18\f \x01(\tR\x02to\x12\x19\n" +
-	"\bsite_off\x18\r \x01(\tR\asiteOff\"\"\n" +
+	"\bsite_off\x18\r \x01(\tR\asiteOff\x12\x13\n" +
+	"\x05at_ms\x18\x0e \x01(\x03R\x04atMs\"\"\n" +
 	"\fCampaignHost\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"\xf3\x01\n" +
 	"\fCampaignStep\x12\x12\n" +
@@ -7233,7 +7265,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x01(\tR\x05place\"\xc7\x03\n" +
+	"\x05place\x18\a \x01(\tR\x05place\"\x9d\x04\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x12!\n" +
 	"\fheartbeat_ns\x18\x02 \x01(\x03R\vheartbeatNs\x12\x19\n" +
@@ -7248,7 +7280,9 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	" \x01(\v2\x1a.witnesslog.v1.DrillWindowR\x06drills\x12\x16\n" +
 	"\x06strict\x18\v \x01(\bR\x06strict\x12$\n" +
 	"\x0espare_after_ns\x18\f \x01(\x03R\fspareAfterNs\x12\"\n" +
-	"\rsite_limit_ns\x18\r \x01(\x03R\vsiteLimitNs\"/\n" +
+	"\rsite_limit_ns\x18\r \x01(\x03R\vsiteLimitNs\x12+\n" +
+	"\x11preferred_primary\x18\x0e \x01(\tR\x10preferredPrimary\x12'\n" +
+	"\x0ffailback_window\x18\x0f \x01(\tR\x0efailbackWindow\"/\n" +
 	"\x05Pause\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfd\x03\n" +
@@ -7419,7 +7453,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RESTART\x10\x06\x12\x19\n" +
-	"\x15PROCEDURE_STEP_EXPOSE\x10\a*\xd3\x01\n" +
+	"\x15PROCEDURE_STEP_EXPOSE\x10\a*\xf1\x01\n" +
 	"\fCampaignKind\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CAMPAIGN_KIND_DRAIN\x10\x01\x12\x19\n" +
@@ -7427,7 +7461,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x15CAMPAIGN_KIND_RESTART\x10\x03\x12\x15\n" +
 	"\x11CAMPAIGN_KIND_RUN\x10\x04\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_SITE_SWITCH\x10\x05\x12\x1f\n" +
-	"\x1bCAMPAIGN_KIND_SITE_FAILOVER\x10\x06*\xb2\x01\n" +
+	"\x1bCAMPAIGN_KIND_SITE_FAILOVER\x10\x06\x12\x1c\n" +
+	"\x18CAMPAIGN_KIND_SWITCHOVER\x10\a*\xb2\x01\n" +
 	"\rCampaignState\x12\x1e\n" +
 	"\x1aCAMPAIGN_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CAMPAIGN_STATE_WAITING\x10\x01\x12\x18\n" +

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -55,9 +56,17 @@ func (s *Service) StartCampaign(
 	if bad := s.checkSiteFailover(ctx, req.GetOrder()); bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
-	c, _, err := s.planCampaign(ctx, req.GetOrder())
+	later := req.GetScheduled()
+	c, _, err := s.planCampaign(ctx, cmp.Or(later.GetOrder(), req.GetOrder()))
 	if err != nil {
 		return nil, err
+	}
+	if later != nil {
+		c.At = later.GetAt().AsTime().UnixMilli()
+		supported := apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "scheduled operations")
+		if bad := cmp.Or(supported, c.CheckSchedule(s.Wall())); bad != nil {
+			return nil, s.Refuse(bad, "")
+		}
 	}
 	c.ID = strings.ReplaceAll(c.Kind.String(), " ", "-") + "-" + strings.ToLower(rand.Text()[:8])
 	c.By, c.Reason, c.Started = req.GetBy(), req.GetReason(), s.Wall()
@@ -124,13 +133,11 @@ func (s *Service) ListCampaigns(
 	m := &witnessv1.ListCampaignsResponse{}
 	all := s.Ledger.Campaigns()
 	for _, c := range all {
-		title := c.Title() // counts the steps
-		if !c.UnderWay() {
-			c.Steps = nil // there may be thousands
+		if c.UnderWay() {
+			m.Campaigns = append(m.Campaigns, s.campaignMessage(c))
+		} else {
+			m.Campaigns = append(m.Campaigns, campaignSummary(c))
 		}
-		shown := s.campaignMessage(c)
-		shown.Title = title
-		m.Campaigns = append(m.Campaigns, shown)
 	}
 	drained := campaign.Drained(all)
 	for _, host := range slices.Sorted(maps.Keys(drained)) {
@@ -194,7 +201,10 @@ func (s *Service) planCampaign(
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
 	kind := campaign.Kind(m.GetKind())
-	if bad := apierr.RequireSupport(!kind.MovesSite() || s.Ledger.SupportsReplicas(), "replicas"); bad != nil {
+	if bad := cmp.Or(
+		apierr.RequireSupport(!kind.MovesSite() || s.Ledger.SupportsReplicas(), "replicas"),
+		apierr.RequireSupport(kind != campaign.Switchover || s.Ledger.SupportsMaintenance(), "scheduled operations"),
+	); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
 	all, err := s.readPairs(ctx, "")
@@ -212,15 +222,21 @@ func (s *Service) planCampaign(
 }
 
 func (s *Service) campaignMessage(c campaign.Campaign) *witnessv1.Campaign {
+	m := campaignSummary(c)
+	for _, step := range c.Steps {
+		m.Steps = append(m.Steps, s.stepMessage(c, step))
+	}
+	return m
+}
+
+// campaignSummary converts all but the steps, of which there may be thousands.
+func campaignSummary(c campaign.Campaign) *witnessv1.Campaign {
 	m := &witnessv1.Campaign{
 		Id: c.ID, Kind: witnessv1.CampaignKind(c.Kind), Title: c.Title(), Program: c.Program, AtOnce: uint32(c.AtOnce),
-		By: c.By, Reason: c.Reason, Started: convert.Timestamp(c.Started),
+		By: c.By, Reason: c.Reason, Started: convert.Timestamp(c.Started), At: convert.Timestamp(c.At),
 	}
 	for _, h := range c.Hosts {
 		m.Hosts = append(m.Hosts, string(h))
-	}
-	for _, step := range c.Steps {
-		m.Steps = append(m.Steps, s.stepMessage(c, step))
 	}
 	if o := c.Outcome; o != nil {
 		m.Outcome = &witnessv1.CampaignOutcome{Done: o.Done, Reason: string(o.Reason), Detail: o.Detail,
@@ -243,6 +259,17 @@ func (s *Service) stepMessage(c campaign.Campaign, step campaign.Step) *witnessv
 		m.Loss = &witnessv1.CampaignLoss{Time: durationpb.New(t.Loss), Log: t.Log, Engine: primary.Engine}
 	}
 	return m
+}
+
+// findScheduled returns the campaign that is scheduled for a pair, or nil. It omits the steps, which may name pairs
+// that the caller cannot see.
+func (s *Service) findScheduled(id pair.ID) *witnessv1.Campaign {
+	for _, c := range s.Ledger.Campaigns() {
+		if c.IsScheduled() && slices.ContainsFunc(c.Steps, func(step campaign.Step) bool { return step.Pair == id }) {
+			return campaignSummary(c)
+		}
+	}
+	return nil
 }
 
 // hostDrains returns the drains of a pair's hosts.

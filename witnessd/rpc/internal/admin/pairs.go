@@ -8,6 +8,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/failback"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
@@ -91,6 +92,9 @@ func (s *Service) CreatePair(
 		return nil, s.Refuse(bad, req.GetName())
 	}
 	policy, bad := convert.ToPolicy(pair.DefaultPolicy(), req.GetPolicy())
+	if m := req.GetPolicy(); m.GetPreferredPrimary()+m.GetFailbackWindow() != "" {
+		bad = apierr.BadRequest("set it after the pair has been created", "a new pair cannot have a preferred primary")
+	}
 	if bad == nil {
 		bad = s.checkPolicySupport(policy)
 	}
@@ -134,6 +138,7 @@ func (s *Service) GetPair(ctx context.Context, req *witnessv1.GetPairRequest) (*
 		return nil, err
 	}
 	m := s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))
+	m.Scheduled = s.findScheduled(live.Record.ID)
 	return s.withWitness(ctx, req, &witnessv1.GetPairResponse{Pair: m})
 }
 
@@ -296,6 +301,9 @@ func (s *Service) SetPolicy(
 ) (*witnessv1.SetPolicyResponse, error) {
 	m, err := s.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
 		policy, bad := convert.ToPolicy(r.Policy, req.GetPolicy())
+		if m := req.GetPolicy(); bad == nil && m != nil {
+			policy.Preference, bad = failback.ChangePreference(r, m.PreferredPrimary, m.FailbackWindow)
+		}
 		if bad == nil {
 			bad = s.checkPolicySupport(policy)
 		}
@@ -419,6 +427,8 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 // checkPolicySupport refuses the settings of later format levels until every node can read them.
 func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
+	case p.Preference != (pair.Preference{}):
+		return apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "preferred primaries")
 	case p.Protection != (pair.Protection{}):
 		return s.checkReplicaSupport()
 	case p.Drills != (pair.Window{}) && !s.Ledger.SupportsDrills():

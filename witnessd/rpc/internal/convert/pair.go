@@ -43,6 +43,9 @@ func fromPolicy(p pair.Policy) *witnessv1.Policy {
 	if p.Strict {
 		m.Strict = new(true)
 	}
+	if p.Preference.Host != "" {
+		m.PreferredPrimary, m.FailbackWindow = new(string(p.Preference.Host)), new(p.Preference.Window)
+	}
 	return m
 }
 
@@ -58,7 +61,7 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 			return p, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "choose a profile: fast, default or patient",
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
-		p.Targets, p.Drills, p.Protection = base.Targets, base.Drills, base.Protection
+		p.Targets, p.Drills, p.Protection, p.Preference = base.Targets, base.Drills, base.Protection, base.Preference
 	}
 	if m != nil && m.Strict != nil {
 		p.Strict = m.GetStrict()

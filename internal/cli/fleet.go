@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
@@ -27,6 +28,7 @@ type campaignOptions struct {
 	order       *witnessv1.CampaignOrder
 	reason      string
 	dry, noWait bool
+	at          *timestamppb.Timestamp // nil: now
 }
 
 func (o *campaignOptions) defineFlags(flags *pflag.FlagSet) {
@@ -64,6 +66,7 @@ Replicas restart before all that, one at a time. A replica that does not restart
 		return err
 	})
 	o.defineFlags(cmd.Flags())
+	o.defineAtFlag(cmd, "dry-run")
 	cmd.Flags().BoolVar(&pending, "pending", false, "restart only pairs with settings that are pending a restart")
 	return cmd
 }

@@ -15,6 +15,9 @@ import (
 // runCampaign starts a campaign and waits for it, or prints its plan for a dry run. It returns a nil campaign if
 // none was started.
 func (r *runner) runCampaign(ctx context.Context, o *campaignOptions) (*witnessv1.Campaign, error) {
+	if o.at != nil {
+		return nil, r.scheduleCampaign(ctx, o)
+	}
 	if o.dry {
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainCampaign,
 			&witnessv1.ExplainCampaignRequest{Order: o.order})

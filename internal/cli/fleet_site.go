@@ -25,6 +25,7 @@ continue: it also takes the pairs whose primary is at the target while their mir
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error { return r.moveSite(ctx, o, args) })
 	o.defineFlags(cmd.Flags())
+	o.defineAtFlag(cmd, "dry-run")
 	r.defineSiteFlags(cmd, o.order)
 	return cmd
 }

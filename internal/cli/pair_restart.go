@@ -19,7 +19,7 @@ import (
 func (r *runner) pairRestart() *cobra.Command {
 	q := &witnessv1.RestartRequest{}
 	var e expectedState
-	var noWait bool
+	o := &campaignOptions{order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART}}
 	cmd := &cobra.Command{
 		Use: "restart NAME", Short: "restart a pair's databases, one at a time",
 		Long: `Do a rolling restart, to apply the settings that "witnessctl pair show" lists as pending. The mirror
@@ -41,6 +41,13 @@ part, and waits for it even with --no-wait. --interrupt restarts no replica.`,
 			return err
 		}
 		p := a.GetPair()
+		if o.at != nil {
+			if err := e.checkPair(p); err != nil {
+				return err
+			}
+			o.order.Pairs, o.reason = []string{p.GetId()}, q.GetReason()
+			return r.scheduleCampaign(ctx, o)
+		}
 		q.Pair, q.By = p.GetId(), r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
 		rolling := !q.GetInterrupt() && q.GetReplica() == ""
@@ -61,7 +68,7 @@ part, and waits for it even with --no-wait. --interrupt restarts no replica.`,
 		if err != nil {
 			return err
 		}
-		return r.finishProcedure(ctx, b, noWait)
+		return r.finishProcedure(ctx, b, o.noWait)
 	})
 	cmd.Flags().BoolVar(&q.Interrupt, "interrupt", false,
 		"restart the primary in place, with downtime")
@@ -70,7 +77,8 @@ part, and waits for it even with --no-wait. --interrupt restarts no replica.`,
 	registerCompletion(cmd, "replica", r.completeReplica)
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
-	noWaitFlag(cmd.Flags(), &noWait)
+	noWaitFlag(cmd.Flags(), &o.noWait)
+	o.defineAtFlag(cmd, "interrupt", "replica", "accept-warnings")
 	e.defineFlags(cmd.Flags())
 	return cmd
 }

@@ -21,6 +21,9 @@ TARGET_AT_RISK and TARGET_MISSED report violations.
 --drill-window schedules a weekly drill (see "witnessctl pair drill"). A pair that is not ready is retried
 until the window closes.
 
+--prefer names the host that should be the primary; pair show says when it is not. With --failback, the witness
+switches back to it in that window, once the pair has been armed and unchanged for five minutes.
+
 --spare-after is how long the mirror may be gone before a spare (see "witnessctl replica") replaces it.
 
 --strict never acknowledges a commit that the mirror lacks. The price: without a mirror, also after a
@@ -41,6 +44,7 @@ func (r *runner) pairSet() *cobra.Command {
 		Long: setHelp,
 		Example: `  witnessctl pair set sales --rto 1m --rpo 10s
   witnessctl pair set sales --drill-window "sat 02:00-04:00" --drill-degree pull-plug
+  witnessctl pair set sales --prefer db1 --failback "daily 02:00-04:00"
   witnessctl pair set sales --strict --spare-after 30s
   witnessctl pair set sales --site-failover 30s`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,

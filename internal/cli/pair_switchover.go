@@ -17,7 +17,7 @@ import (
 func (r *runner) pairSwitchover() *cobra.Command {
 	q := &witnessv1.SwitchoverRequest{}
 	var e expectedState
-	var noWait, dry bool
+	o := &campaignOptions{}
 	cmd := &cobra.Command{
 		Use: "switchover NAME", Short: "swap primary and mirror without data loss",
 		Long: `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
@@ -32,7 +32,8 @@ If --to names a replica, this is a planned site switch, which runs as a campaign
 replica becomes the mirror and takes over, and then a spare in its site becomes its mirror. Commits cross sites
 meanwhile, and keep doing so if there is no such spare.`,
 		Example: `  witnessctl pair switchover sales --reason "patch db1"
-  witnessctl pair switchover sales --to db3 --dry-run`,
+  witnessctl pair switchover sales --to db3 --dry-run
+  witnessctl pair switchover sales --at 02:00`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
@@ -41,17 +42,17 @@ meanwhile, and keep doing so if there is no such spare.`,
 			return err
 		}
 		p := a.GetPair()
-		if view.FindReplica(p, q.GetTarget()) != nil {
+		if o.at != nil || view.FindReplica(p, q.GetTarget()) != nil {
 			if err := e.checkPair(p); err != nil {
 				return err
 			}
-			return r.switchToReplica(ctx, p, q, &campaignOptions{reason: q.GetReason(), dry: dry, noWait: noWait})
+			return r.switchByCampaign(ctx, p, q, o)
 		}
-		if dry && q.GetTarget() != "" && q.GetTarget() != p.GetMirror() && len(p.GetReplicas()) > 0 {
+		if o.dry && q.GetTarget() != "" && q.GetTarget() != p.GetMirror() && len(p.GetReplicas()) > 0 {
 			return &client.RefusalError{Reason: "BAD_SPEC", Remedy: "see witnessctl pair show " + p.GetName(),
 				Detail: q.GetTarget() + " is neither the mirror nor a replica of pair " + p.GetName()}
 		}
-		if dry {
+		if o.dry {
 			return r.dryRunSwitchover(ctx, p.GetId(), q.GetAcceptWarnings())
 		}
 		if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
@@ -69,22 +70,31 @@ meanwhile, and keep doing so if there is no such spare.`,
 		if err != nil {
 			return err
 		}
-		return r.finishProcedure(ctx, b, noWait)
+		return r.finishProcedure(ctx, b, o.noWait)
 	})
 	cmd.Flags().StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
-	noWaitFlag(cmd.Flags(), &noWait)
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "check whether a switchover could start now, and change nothing")
+	noWaitFlag(cmd.Flags(), &o.noWait)
+	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "check whether a switchover could start now, and change nothing")
+	o.defineAtFlag(cmd, "dry-run", "accept-warnings")
 	e.defineFlags(cmd.Flags())
 	registerCompletion(cmd, "to", r.completeHost)
 	return cmd
 }
 
-// switchToReplica runs a site switch of one pair, and prints the pair's new state.
-func (r *runner) switchToReplica(
+// switchByCampaign schedules a switchover to the mirror, or runs or schedules a site switch of one pair.
+func (r *runner) switchByCampaign(
 	ctx context.Context, p *witnessv1.Pair, q *witnessv1.SwitchoverRequest, o *campaignOptions,
 ) error {
+	o.reason, o.order = q.GetReason(), &witnessv1.CampaignOrder{
+		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()},
+		To: "host=" + cmp.Or(q.GetTarget(), p.GetMirror()), AtOnce: 1,
+	}
+	if view.FindReplica(p, q.GetTarget()) == nil {
+		o.order.Kind = witnessv1.CampaignKind_CAMPAIGN_KIND_SWITCHOVER
+		return r.scheduleCampaign(ctx, o)
+	}
 	if q.GetAcceptWarnings() {
 		return &usage.Error{Text: "--accept-warnings does not apply to a replica",
 			Remedy: "make it the mirror first: witnessctl pair replace-mirror " + p.GetName() + " --host " + q.GetTarget()}
@@ -94,10 +104,6 @@ func (r *runner) switchToReplica(
 	}
 	if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
 		return err
-	}
-	o.order = &witnessv1.CampaignOrder{
-		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()}, To: "host=" + q.GetTarget(),
-		AtOnce: 1,
 	}
 	c, err := r.runCampaign(ctx, o)
 	if c.GetOutcome() != nil {

@@ -69,6 +69,7 @@ type safeguardFlags struct {
 	flags                    *pflag.FlagSet
 	strict                   bool
 	spareAfter, siteFailover durationOrOff
+	prefer, failback         *string // nil if the flag was not given
 }
 
 func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
@@ -78,15 +79,30 @@ func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
 		"new pair)")
 	flags.Var(&s.siteFailover, "site-failover", "loss limit of an automatic site failover: a `duration` from 15s to 5m, "+
 		"or off (off for a new pair)")
+	flags.Func("prefer", "the `host` that should be the primary, or off", setTextOrOff(&s.prefer))
+	flags.Func("failback", "`window` in UTC for switching back to it, such as \"daily 02:00-04:00\", or off",
+		setTextOrOff(&s.failback))
+}
+
+// setTextOrOff returns a flag's setter. The API encodes off as an empty text.
+func setTextOrOff(value **string) func(string) error {
+	return func(text string) error {
+		if text == "off" {
+			text = ""
+		}
+		*value = &text
+		return nil
+	}
 }
 
 // addToPolicy adds the given flags to a policy. A nil policy stays nil if there are none.
 func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
-	if !slices.ContainsFunc([]string{"strict", "spare-after", "site-failover"}, s.flags.Changed) {
+	if !slices.ContainsFunc([]string{"strict", "spare-after", "site-failover", "prefer", "failback"}, s.flags.Changed) {
 		return p
 	}
 	p = cmp.Or(p, &witnessv1.Policy{})
 	p.SpareAfter, p.SiteFailover = s.spareAfter.value, s.siteFailover.value
+	p.PreferredPrimary, p.FailbackWindow = s.prefer, s.failback
 	if s.flags.Changed("strict") {
 		p.Strict = &s.strict
 	}
@@ -95,8 +111,9 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 
 // checkSafeguardsSet detects a leader of an earlier release, which ignores unknown settings and reports success.
 func checkSafeguardsSet(want, got *witnessv1.Policy) error {
-	if want.GetStrict() && !got.GetStrict() || want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil {
-		return errors.New("the witness is too old for --strict and --site-failover, and has ignored them: " +
+	if want.GetStrict() && !got.GetStrict() || want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil ||
+		want.GetPreferredPrimary()+want.GetFailbackWindow() != "" && got.GetPreferredPrimary() == "" {
+		return errors.New("the witness is too old for --strict, --prefer and --site-failover, and has ignored them: " +
 			"upgrade all nodes, and repeat the command")
 	}
 	return nil

@@ -109,6 +109,9 @@ func Progress(c *witnessv1.Campaign) string {
 		default:
 		}
 	}
+	if done+under == 0 && c.GetAt() != nil {
+		return startText(c)
+	}
 	return fmt.Sprintf("%d of %d done, %d in progress", done, len(c.GetSteps()), under)
 }
 

@@ -37,12 +37,14 @@ func spareTimeout(p *witnessv1.Pair) time.Duration {
 
 func siteLimit(p *witnessv1.Pair) time.Duration { return p.GetPolicy().GetSiteFailover().AsDuration() }
 
-// Safeguards returns a row for each of strict commits, spares and site failover, if the pair has a use for it.
+// Safeguards returns a row for each of the optional settings, such as strict commits, if the pair has a use for it.
 func Safeguards(p *witnessv1.Pair) []Fact {
 	var rows factList
 	rows.addCell("strict", strictStatus(p))
 	rows.addCell("spare", spareStatus(p))
 	rows.addCell("site failover", siteStatus(p))
+	rows.addCell("preferred", preferenceStatus(p))
+	rows.addText("next", Scheduled(p.GetScheduled()))
 	return rows
 }
 

@@ -147,6 +147,9 @@ func policyText(p *witnessv1.Pair) string {
 		q.GetProfile(), formatSetting(q.GetHeartbeat()), formatSetting(q.GetLease()), formatSetting(q.GetGuard()),
 		formatSetting(q.GetMirrorTimeout()), formatSetting(q.GetReleaseTimeout()), formatSetting(q.GetPromoteTimeout()))
 	text += safeguardSettings(p)
+	if preferred := preferenceStatus(p).Text; preferred != "" {
+		text += ", preferred: " + preferred
+	}
 	if q.GetDrills() != nil {
 		text += ", drilled " + Window(q.GetDrills())
 	}

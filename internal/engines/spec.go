@@ -73,6 +73,8 @@ type Setup struct {
 	Values map[string]string
 	// Vacate clears the data directory for a clone of partner (host:port). With force, it may move user data away.
 	Vacate func(ctx context.Context, partner string, force bool) ([]engine.Fix, error)
+	// CheckNoOtherManager fails if another failover manager controls the server. It may be nil.
+	CheckNoOtherManager func() error
 }
 
 // Lookup returns the named engine, or the zero Spec if there is none.

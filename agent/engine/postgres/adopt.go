@@ -7,14 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -22,7 +22,7 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A primary that is already running at Promote is adopted without a restart. The agent controls its commits through
+// A server that is already running when it joins a pair is adopted without a restart. The agent controls it through
 // witness/adopted.conf, which rest.conf includes last, so that it overrides the server's own configuration.
 //
 // A setting that releases commits must not outlive the run (rule R10). rest.conf therefore includes the file through
@@ -88,6 +88,9 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 // adoptOrStart returns the server to promote: a running primary if it can be adopted, otherwise one that the agent
 // started.
 func (e *Engine) adoptOrStart(ctx context.Context) (*postmaster.Run, error) {
+	if err := managers.CheckTakeover(e.inst); err != nil {
+		return nil, err
+	}
 	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
@@ -147,6 +150,59 @@ func (e *Engine) adoptPrimary(ctx context.Context, r *postmaster.Run) (unfit str
 	return "", nil
 }
 
+// adoptStandby takes control of a running standby that no agent has managed before, and detaches it from its primary.
+// If it leaves the server alone, ensureRunning restarts it. After an error, the next call resumes the adoption.
+func (f *follower) adoptStandby(ctx context.Context, up *sqlconn.Upstream) error {
+	r, err := f.currentRun()
+	if err != nil || r == nil || r.Managed || !r.Adopted.Load() && !f.inst.IsUnmanagedStandby() {
+		return err
+	}
+	ask := f.actionConn.Bind(r)
+	rows, err := ask(ctx, "select current_setting('primary_slot_name') where pg_is_in_recovery()")
+	switch {
+	case errors.Is(err, sqlconn.ErrNotReady) && !r.Adopted.Load():
+		return nil
+	case err != nil || len(rows) == 0:
+		return err
+	case r.Adopted.Load() && rows[0].Text(0) == f.receiver:
+		return nil // Only a finished adoption attaches it.
+	case !r.Adopted.Load():
+		if err := f.beginAdoptedStandby(ctx, r, up); err != nil || !r.Adopted.Load() {
+			return err
+		}
+	}
+	bound := func(sql string, args ...string) ([]sqlconn.Row, error) { return ask(ctx, sql, args...) }
+	if err := errors.Join(f.awaitAdopted(ctx, r), f.resetRecovery(ctx, r, bound)); err != nil {
+		return fmt.Errorf("adopt the running standby: %w", err)
+	}
+	if err := f.stopReceiver(ctx, r); err != nil {
+		return err
+	}
+	// verifyFirstHold relies on the checkpointer having loaded the new settings, which it does before it takes a request.
+	if _, err := ask(ctx, "checkpoint"); err != nil {
+		return fmt.Errorf("write a restartpoint: %w", err)
+	}
+	f.log.InfoContext(ctx, "adopted the running standby without a restart", slog.String("run", r.ID))
+	return nil
+}
+
+// beginAdoptedStandby marks run r as adopted, unless it needs a restart.
+func (f *follower) beginAdoptedStandby(ctx context.Context, r *postmaster.Run, up *sqlconn.Upstream) error {
+	if err := checks.AwaitPrimaryAdoption(ctx, up); err != nil || f.applyDelay > 0 {
+		return err
+	}
+	unfit, err := f.checker.FitToAdoptStandby(ctx, f.actionConn.Bind(r))
+	if err == nil && unfit == "" {
+		err = f.adoptFiles(ctx, r, pgconf.HeldForNobody)
+	}
+	if r.Adopted.Load() || ctx.Err() != nil {
+		return err
+	}
+	f.log.WarnContext(ctx, "cannot adopt the running standby without a restart",
+		slog.String("why", unfit), slog.Any("error", err))
+	return nil
+}
+
 // adoptFiles writes the restart gate and adopted.conf, verifies that they take precedence, and then reloads. Commits
 // behave as before until they are held for the mirror. A failure before the reload undoes everything.
 func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string) error {
@@ -169,7 +225,7 @@ func (e *Engine) adoptFiles(ctx context.Context, r *postmaster.Run, held string)
 func (e *Engine) beginAdopted(r *postmaster.Run, held string) error {
 	e.gating.RLock()
 	defer e.gating.RUnlock()
-	err := e.writeAdopted(r, held)
+	err := e.writeAdopted(r, pgconf.RunSettings{Commits: held})
 	r.Adopted.Store(err == nil)
 	return err
 }
@@ -209,14 +265,14 @@ func (e *Engine) awaitAdopted(ctx context.Context, r *postmaster.Run) error {
 // cacheAdoptedSettings computes, once per run, the settings that writeAdopted adds.
 func (e *Engine) cacheAdoptedSettings(ctx context.Context, r *postmaster.Run) (err error) {
 	if r.Kept == nil {
-		r.Kept, err = e.adoptedSettings(ctx, r)
+		r.Kept, err = e.checker.AdoptedSettings(ctx, r, e.actionConn.Bind(r))
 	}
 	return err
 }
 
-// writeAdopted sets synchronous_standby_names for the adopted run's next reload. It adds those of the agent's defaults
+// writeAdopted writes the settings for the adopted run's next reload. It adds those of the agent's defaults
 // and configured "settings" that need no restart (cacheAdoptedSettings).
-func (e *Engine) writeAdopted(r *postmaster.Run, commits string) error {
+func (e *Engine) writeAdopted(r *postmaster.Run, s pgconf.RunSettings) error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
 		return err
@@ -226,35 +282,8 @@ func (e *Engine) writeAdopted(r *postmaster.Run, commits string) error {
 		return err
 	}
 	text := r.RunNote() + "# Written by witness-agent for this run of the server, and read by no other.\n" +
-		pgconf.Format(r.Kept) + pgconf.Format([]pgconf.Setting{{Name: "synchronous_standby_names", Value: commits}})
+		pgconf.Format(r.Kept) + pgconf.Format(s.Pairs())
 	return files.Write(postmaster.AdoptedFile, []byte(text), 0o600, false)
-}
-
-// adoptedSettings returns the agent's settings that need no restart: its defaults where the administrator has set
-// nothing, and its configured settings.
-func (e *Engine) adoptedSettings(ctx context.Context, r *postmaster.Run) ([]pgconf.Setting, error) {
-	rows, err := e.actionConn.Query(ctx, r, `select name, source = 'default' or coalesce(sourcefile, '') = $1
-		from pg_settings where context not in ('internal', 'postmaster')`, r.AdoptedPath())
-	if err != nil {
-		return nil, err
-	}
-	free := map[string]bool{}
-	for _, row := range rows {
-		free[row.Text(0)] = row.Bool(1)
-	}
-	kept := []pgconf.Setting{}
-	for _, s := range pgconf.DefaultSettings() {
-		if free[s.Name] {
-			kept = append(kept, s)
-		}
-	}
-	for name, value := range e.cfg.Settings {
-		if _, reloads := free[strings.ToLower(name)]; reloads {
-			kept = append(kept, pgconf.Setting{Name: name, Value: value})
-		}
-	}
-	slices.SortStableFunc(kept, func(a, b pgconf.Setting) int { return strings.Compare(a.Name, b.Name) })
-	return kept, nil
 }
 
 // checkAdopted verifies in pg_file_settings that the agent's settings take precedence, and that all commits would be

@@ -40,7 +40,7 @@ func (f *follower) hasReplicas() bool { return f.peer.Async || f.peer.Verify }
 func (f *follower) setApplyDelay(ctx context.Context) error {
 	f.applyDelay = min(f.peer.Delay, maxApplyDelay)
 	r, err := f.currentRun()
-	if err != nil || r == nil || !r.Managed {
+	if err != nil || r == nil || !r.Governed() {
 		return err
 	}
 	args, err := postmaster.ServerArguments(r)
@@ -83,6 +83,10 @@ func (f *follower) detach(ctx context.Context, r *postmaster.Run) error {
 	if !f.hasReplicas() {
 		return nil
 	}
+	return f.stopReceiver(ctx, r)
+}
+
+func (f *follower) stopReceiver(ctx context.Context, r *postmaster.Run) error {
 	if err := f.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldForNobody}); err != nil {
 		return err
 	}

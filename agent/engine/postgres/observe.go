@@ -103,6 +103,7 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 	if files := e.archiving.Load(); state.Step == "" && files > 0 {
 		state.Step = fmt.Sprintf("archive the former primary's remaining WAL (files left: %d)", files)
 	}
+	state.Warnings = append(state.Warnings, e.checker.TakeoverWarnings(r)...)
 	state.Promotable = state.NotPromotable == ""
 	return state, nil
 }

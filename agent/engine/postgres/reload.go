@@ -74,15 +74,12 @@ func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	return files.Write(pgconf.RunFile, []byte(pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, s)), 0o600, false)
 }
 
-// applySettings changes a running server's settings and waits until they are in effect. An adopted run is a
-// primary, and has no upstream.
+// applySettings changes a running server's settings and waits until they are in effect.
 func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
-	wanted := s.Pairs()
 	var err error
 	if r.Adopted.Load() {
-		wanted = wanted[:1]
 		if err = e.cacheAdoptedSettings(ctx, r); err == nil {
-			err = e.writeAdopted(r, s.Commits)
+			err = e.writeAdopted(r, s)
 		}
 	} else {
 		err = e.writeRunFile(s)
@@ -96,7 +93,7 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, sqlconn.ErrNotTaken)
 	defer cancel()
 	for began, diagnosed := clock.Now(), false; ; {
-		other, err := e.pendingSetting(ctx, r, wanted)
+		other, err := e.pendingSetting(ctx, r, s.Pairs())
 		if err != nil || other == "" {
 			return err
 		}
@@ -117,9 +114,12 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 // pendingSetting returns the name of a wanted setting that is not in force, or "".
 func (e *Engine) pendingSetting(ctx context.Context, r *postmaster.Run, wanted []pgconf.Setting) (string, error) {
 	rows, err := e.actionConn.Query(ctx, r, `select current_setting('synchronous_standby_names'),
-		current_setting('primary_conninfo'), current_setting('primary_slot_name')`)
+		current_setting('primary_conninfo'), current_setting('primary_slot_name'), pg_is_in_recovery()`)
 	if err != nil {
 		return "", err
+	}
+	if r.Adopted.Load() && !rows[0].Bool(3) {
+		wanted = wanted[:1] // postgresql.auto.conf may still name an upstream, which a primary ignores.
 	}
 	for i, want := range wanted {
 		if rows[0].Text(i) != want.Value {

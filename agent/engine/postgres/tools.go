@@ -8,6 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/setup"
 )
 
@@ -36,4 +37,13 @@ func Find() ([]Config, error) { return setup.Find() }
 // database. configFile is its postgresql.conf, if that is outside dir. Each change is passed to report.
 func FreeCopy(dir, configFile string, report func(string)) error {
 	return setup.FreeCopy(dir, configFile, report)
+}
+
+// CheckNoOtherManager fails if Patroni, repmgr or pg_auto_failover manages the instance. It changes nothing.
+func CheckNoOtherManager(cfg Config) error {
+	inst, err := instance.New(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil //nolint:nilerr // Nothing can change such an instance, and the doctor reports the error.
+	}
+	return managers.FindConflict(inst).Err()
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
@@ -72,13 +73,19 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.dropSlots(ctx, r); err != nil {
 			return err
 		}
+		if err := managers.DropPatroniStandbyNames(e.inst); err != nil {
+			return err
+		}
 		if err := e.removeGate(ctx, r); err != nil {
 			return err
 		}
-		if r != nil && !r.Managed {
-			if err := e.reloadPlain(ctx, r); err != nil {
-				return err
-			}
+		if r != nil && r.Managed {
+			err = e.yieldStandbyNames(ctx)
+		} else if r != nil {
+			err = e.reloadPlain(ctx, r)
+		}
+		if err != nil {
+			return err
 		}
 		e.inst.StartAtBoot(ctx)
 		e.warnOfNextStart(ctx, r)
@@ -307,6 +314,16 @@ func (e *Engine) warnOfNextStart(ctx context.Context, r *postmaster.Run) {
 		e.log.WarnContext(ctx, "the server's own configuration sets a different value, which applies at the next start",
 			slog.String("setting", s.Name), slog.String("value", s.Value), slog.String("config", e.inst.AdminFile()))
 	}
+}
+
+// yieldStandbyNames lets the administrator's configuration override synchronous_standby_names in run.conf, so that the
+// next failover manager needs no restart. It does nothing if that would make commits wait at the next reload.
+func (e *Engine) yieldStandbyNames(ctx context.Context) error {
+	const name = "synchronous_standby_names"
+	if names, err := e.inst.PlainValue(ctx, name); err != nil || names != pgconf.NotHeld {
+		return nil //nolint:nilerr // warnOfNextStart logs both.
+	}
+	return e.editRunFile(func(text string) string { return name + " = ''\n" + pgconf.WithoutSetting(text, name) })
 }
 
 // reloadPlain reloads a server that the agent did not start, which releases the commits that rest.conf held.

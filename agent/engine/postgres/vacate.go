@@ -9,9 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -19,10 +17,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/setup"
 )
 
 // Vacate prepares a future mirror for its clone by moving the existing cluster aside, provided that it has no user
@@ -52,6 +50,9 @@ type vacater struct {
 }
 
 func (v *vacater) vacate(ctx context.Context) error {
+	if err := managers.CheckTakeover(v.inst); err != nil {
+		return err
+	}
 	switch data, why := v.inst.Data(); {
 	case data == engine.DataEmpty:
 		return nil
@@ -103,7 +104,7 @@ func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 		return false, errors.New("cannot check it for user data because its server is not running; start it and retry, " +
 			"or " + do)
 	}
-	found, err := v.listUserObjects(ctx)
+	found, err := setup.ListUserObjects(ctx, v.inst, v.run, v.actionConn.Bind(v.run))
 	switch {
 	case v.all:
 		return err == nil && len(found) == 0, nil
@@ -113,90 +114,6 @@ func (v *vacater) proveEmpty(ctx context.Context) (proved bool, err error) {
 		return false, fmt.Errorf("it contains user data: %s; %s", strings.Join(found, ", "), do)
 	}
 	return true, nil
-}
-
-// maxListedObjects limits the objects that the error lists.
-const maxListedObjects = 4
-
-// listUserObjects names user-created objects, which have an OID of at least 16384 (FirstNormalObjectId) in every
-// catalog.
-func (v *vacater) listUserObjects(ctx context.Context) ([]string, error) {
-	databases, err := v.actionConn.Query(ctx, v.run,
-		"select datname from pg_database where datallowconn or datname <> 'template0' order by oid")
-	if err != nil {
-		return nil, err
-	}
-	var found []string
-	for _, row := range databases {
-		in, err := v.contentOf(ctx, row.Text(0))
-		if err != nil {
-			return nil, err
-		}
-		for _, what := range in {
-			if !slices.Contains(found, what) { // Some catalogs are shared by all databases.
-				found = append(found, what)
-			}
-		}
-		if len(found) >= maxListedObjects {
-			return append(found[:maxListedObjects], "and maybe more"), nil
-		}
-	}
-	return found, nil
-}
-
-func (v *vacater) contentOf(ctx context.Context, database string) ([]string, error) {
-	beside := &instance.Instance{Cfg: *v.cfg, User: v.user, Log: v.log}
-	beside.Cfg.Database = database
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	conn, err := beside.DialLocal(ctx, v.run, sqlconn.AgentName, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer sqlconn.CloseConn(ctx, conn)
-	// List familiar kinds of objects first. Rows of the other catalogs have no description.
-	rows, err := sqlconn.Query(ctx, conn, `select c.oid, c.relname, current_database(), coalesce(array_position(
-			array['pg_database', 'pg_authid', 'pg_tablespace', 'pg_namespace', 'pg_extension', 'pg_class', 'pg_proc', 'pg_type'],
-			c.relname::text), 99)
-		from pg_class c join pg_attribute a on a.attrelid = c.oid and a.attname = 'oid'
-		where c.relnamespace = 'pg_catalog'::regnamespace and c.relkind = 'r' order by 4, 2`)
-	if err != nil {
-		return nil, err
-	}
-	var found []string
-	for _, row := range rows {
-		catalog := row.Text(1)
-		if row.Text(2) != database { // DialLocal falls back to another database.
-			return nil, fmt.Errorf("database %s accepts no connections", database)
-		}
-		what, which := "'an entry of "+catalog+"'", "oid >= 16384"
-		if row.Text(3) != "99" {
-			what = "pg_describe_object(" + row.Text(0) + ", oid, 0)"
-		}
-		switch catalog {
-		case "pg_authid":
-			// An earlier setup may have created the role.
-			which += " and rolname <> '" + strings.ReplaceAll(v.cfg.ReplicationUser, "'", "''") + "'"
-		case "pg_namespace":
-			which += ` and nspname !~ '^pg_(toast_)?temp_'` // They outlast the sessions that had temporary tables.
-		case "pg_type":
-			which += " and typtype <> 'c' and typcategory <> 'A'" // Skip row and array types, which are created implicitly.
-		case "pg_largeobject_metadata":
-			which = "true" // Users can choose these OIDs.
-		}
-		rows, err := sqlconn.Query(ctx, conn, fmt.Sprintf("select distinct %s from pg_catalog.%s where %s limit %d",
-			what, catalog, which, maxListedObjects))
-		if err != nil {
-			return nil, err
-		}
-		for _, row := range rows {
-			found = append(found, row.Text(0))
-		}
-		if len(found) >= maxListedObjects {
-			break
-		}
-	}
-	return found, nil
 }
 
 // setAsideInfix names a cluster that setup has moved. It differs from DivergedInfix, which means lost transactions.

@@ -55,7 +55,7 @@ func (s *setup) ensureConfig() (config.Config, error) {
 	c, err := config.Load(s.path)
 	if err == nil {
 		s.reportKeptConfig(c)
-		return c, nil
+		return c, checkNoOtherManager(c)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return c, cmdio.UsageError(err)
@@ -71,12 +71,28 @@ func (s *setup) ensureConfig() (config.Config, error) {
 	if c, err = config.Parse([]byte(text)); err != nil {
 		return c, cmdio.UsageError(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
 	}
+	if err := checkNoOtherManager(c); err != nil {
+		return c, err
+	}
 	if err := s.writeConfig(text); err != nil {
 		return c, err
 	}
 	s.printLine("configuration: wrote %s, for the database in %s", s.path, database.Spec().DataDir)
 	c.File = s.path
 	return c, nil
+}
+
+// checkNoOtherManager fails if another failover manager controls an instance. It comes before the first change, and
+// before the token is used up.
+func checkNoOtherManager(c config.Config) error {
+	for _, i := range c.Instances {
+		if s := i.Spec().Setup; s != nil && s.CheckNoOtherManager != nil {
+			if err := s.CheckNoOtherManager(); err != nil {
+				return fmt.Errorf("nothing was changed: %w. See \"Coming from Patroni\" in the manual", err)
+			}
+		}
+	}
+	return nil
 }
 
 // selectDatabase chooses among the discovered databases, prompting if necessary.

@@ -71,6 +71,9 @@ MariaDB data; it prints the commands to do so.
 --replica does the same for a further copy of an existing pair, whose primary is the --partner. Then add the
 host with "witnessctl replica add". SQL Server has no replicas.
 
+A running PostgreSQL standby keeps its data. Setup changes nothing while Patroni, repmgr or pg_auto_failover
+manages the server.
+
 For SQL Server, setup creates the agent's login. It needs an administrator's login once and does not store
 it. It chooses the engine from the existing availability groups or mirroring sessions. If there are none, it
 prints the T-SQL to create them and the commands for the other hosts. --mirror only marks the second host

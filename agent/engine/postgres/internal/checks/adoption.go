@@ -7,12 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
@@ -63,6 +66,15 @@ func (ch *Checker) FitToAdopt(ctx context.Context, ask sqlconn.QueryFunc) (unfit
 			row.Text(2), ch.ListenHost()), nil
 	}
 	return ch.fitToReplicate(ctx, row)
+}
+
+// TakeoverWarnings reports another failover manager while the agent does not control the server; r may be nil. The
+// result must be in the first observation, because it keeps a new pair from forming.
+func (ch *Checker) TakeoverWarnings(r *postmaster.Run) []engine.Warning {
+	if ch.HasGate() && (r == nil || r.Governed()) {
+		return nil
+	}
+	return managers.FindConflict(ch.Instance).Warnings()
 }
 
 // fitToReplicate checks settings that need a restart. A restart helps only if the files already have sufficient values.
@@ -116,7 +128,7 @@ func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
 		return true
 	}
 	if engine.IsWildcardHost(want) {
-		return false
+		return slices.Contains(have, "0.0.0.0") && slices.Contains(have, "::")
 	}
 	wanted, err := sqlconn.Lookup(ctx, want)
 	if err != nil {
@@ -139,19 +151,52 @@ func (ch *Checker) listensAsWanted(ctx context.Context, addresses string) bool {
 	})
 }
 
-// AdoptionWarnings returns the warnings for a server that the agent controls but did not start.
+// AdoptedSettings returns the agent's settings that need no restart: its defaults where the administrator has set
+// nothing, and its configured settings.
+func (ch *Checker) AdoptedSettings(
+	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]pgconf.Setting, error) {
+	rows, err := ask(ctx, `select name, source = 'default' or coalesce(sourcefile, '') = $1
+		from pg_settings where context not in ('internal', 'postmaster')`, r.AdoptedPath())
+	if err != nil {
+		return nil, err
+	}
+	free := map[string]bool{}
+	for _, row := range rows {
+		free[row.Text(0)] = row.Bool(1)
+	}
+	kept := []pgconf.Setting{}
+	for _, s := range pgconf.DefaultSettings() {
+		if free[s.Name] {
+			kept = append(kept, s)
+		}
+	}
+	for name, value := range ch.Cfg.Settings {
+		if _, reloads := free[strings.ToLower(name)]; reloads {
+			kept = append(kept, pgconf.Setting{Name: name, Value: value})
+		}
+	}
+	slices.SortStableFunc(kept, func(a, b pgconf.Setting) int { return strings.Compare(a.Name, b.Name) })
+	return kept, nil
+}
+
+// AdoptionWarnings returns the warnings for a server that the agent controls but did not start, or has taken over from
+// another failover manager.
 func (ch *Checker) AdoptionWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
+	var all []engine.Warning
+	if r.Governed() && ch.HasGate() && len(managers.ListFormer(ch.Instance)) > 0 { // Otherwise see TakeoverWarnings.
+		all = managers.FindConflict(ch.Instance).Warnings()
+	}
 	if !r.Adopted.Load() {
-		return nil, nil
+		return all, nil
 	}
 	rows, err := ask(ctx, `select current_setting('wal_log_hints') = 'off' and
 		current_setting('data_checksums') = 'off', current_setting('unix_socket_directories')`)
 	if err != nil {
 		return nil, err
 	}
-	var all []engine.Warning
 	if rows[0].Bool(0) {
 		all = append(all, engine.Warning{
 			Code: "rewind_unavailable", Severity: engine.SeverityWarning,
@@ -159,7 +204,7 @@ func (ch *Checker) AdoptionWarnings(
 			Remedy: "switch over or restart when convenient: the agent starts the server with wal_log_hints on",
 		})
 	}
-	if dirs := rows[0].Text(1); dirs != ch.Cfg.SocketDir {
+	if dirs := rows[0].Text(1); filepath.Clean(dirs) != filepath.Clean(ch.Cfg.SocketDir) {
 		all = append(all, engine.Warning{
 			Code: "socket_dir_differs", Severity: engine.SeverityWarning,
 			Text: fmt.Sprintf("its sockets are in %s, but will be in %s (socket_dir) when the agent next starts it",

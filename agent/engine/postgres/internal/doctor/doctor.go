@@ -69,6 +69,7 @@ func (x *examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 	x.checkConfigFile(ctx, data)
 	x.checkSecrets(data)
 	x.checkOtherStarters()
+	x.checkOtherManagers()
 	if err := x.connectServer(ctx); err != nil {
 		x.Bad("connection", "let "+x.Cfg.Superuser+" in over the socket, by peer or trust (pg_hba.conf: local all "+
 			x.Cfg.Superuser+" peer)", "%v", err)

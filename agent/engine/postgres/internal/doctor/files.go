@@ -154,7 +154,8 @@ func (x *examiner) checkSecrets(data engine.Data) {
 			continue
 		}
 		info, err := os.Stat(path)
-		if data == engine.DataEmpty && name == "replication_passfile" && errors.Is(err, fs.ErrNotExist) {
+		joins := data == engine.DataEmpty || x.IsUnmanagedStandby()
+		if joins && name == "replication_passfile" && errors.Is(err, fs.ErrNotExist) {
 			x.Good(name, "the partner's agent provides the password when this host becomes its mirror")
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
@@ -47,6 +48,9 @@ func (m *fixer) applySQL(ctx context.Context, what, statement string) {
 // Mend applies the fixes that need no administrator's decision. Changes inside the database are made on the primary
 // only, and replicate. It reloads the server but never restarts it.
 func (x *examiner) Mend(ctx context.Context, partner string, dry bool) []engine.Fix {
+	if managers.FindConflict(x.Instance) != nil {
+		return nil // The files are the other manager's. Examine reports it.
+	}
 	m := &fixer{examiner: x, dry: dry}
 	m.fixDirectories()
 	m.fixAutostart()

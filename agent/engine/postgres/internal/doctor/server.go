@@ -209,12 +209,12 @@ func (x *examiner) checkServer(ctx context.Context, partner string) {
 	x.checkRole(ctx)
 	x.checkHBA(ctx, partner)
 	x.checkLeftBehind(ctx)
-	if !x.copy {
+	if !x.copy || x.IsUnmanagedStandby() {
 		x.checkAdoption(ctx)
 	}
 }
 
-// checkAdoption reports whether the first promotion needs a restart.
+// checkAdoption reports whether joining a pair needs a restart.
 func (x *examiner) checkAdoption(ctx context.Context) {
 	const name = "adoption"
 	if x.run.Managed {
@@ -226,6 +226,9 @@ func (x *examiner) checkAdoption(ctx context.Context) {
 		return
 	}
 	unfit, err := x.FitToAdopt(ctx, x.query)
+	if x.copy && err == nil {
+		unfit, err = x.FitToAdoptStandby(ctx, x.query)
+	}
 	switch {
 	case err != nil:
 		x.Bad(name, "see the message", "cannot be adopted: %s", firstLine(err))
@@ -247,7 +250,9 @@ func (x *examiner) checkAutoConf(ctx context.Context) {
 	}
 	var names []string
 	for _, row := range rows {
-		names = append(names, row.Text(0))
+		if !x.copy || !x.IsUnmanagedStandby() || !pgconf.ControlsRecovery(row.Text(0)) { // The agent resets these.
+			names = append(names, row.Text(0))
+		}
 	}
 	if len(names) > 0 {
 		do := "run ALTER SYSTEM RESET for each"

@@ -94,7 +94,8 @@ func splitHostPort(address string) [2]string {
 
 // AwaitsPassword reports whether a login failed because a new mirror has not yet received the password.
 func (in *Instance) AwaitsPassword(refused error, data engine.Data) bool {
-	return sqlconn.HasCode(refused, sqlconn.CodeNoPassword) && data == engine.DataEmpty && in.AnyPassword() == ""
+	return sqlconn.HasCode(refused, sqlconn.CodeNoPassword) && in.AnyPassword() == "" &&
+		(data == engine.DataEmpty || in.IsUnmanagedStandby())
 }
 
 // DialWithTheirs retries a refused login with the password from the primary's agent, and saves it if it works. The role

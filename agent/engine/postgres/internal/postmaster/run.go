@@ -137,6 +137,9 @@ func ReadPidFile(dataDir string) (PidFileContents, error) {
 	if len(lines) > 4 {
 		port, _ := strconv.ParseUint(lines[3], 10, 16)
 		file.Port, file.SocketDir = uint16(port), lines[4]
+		if file.SocketDir != "" && !strings.ContainsAny(file.SocketDir[:1], "/@") { // Patroni's examples use ".".
+			file.SocketDir = filepath.Join(dataDir, file.SocketDir)
+		}
 	}
 	if len(lines) > 6 {
 		if fields := strings.Fields(lines[6]); len(fields) == 2 {

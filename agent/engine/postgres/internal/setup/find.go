@@ -64,10 +64,25 @@ func findBelow(root string, running []string) []instance.Config {
 	}
 	for _, dir := range running {
 		c := instance.Default()
-		c.DataDir = dir
+		c.DataDir, c.ConfigFile = dir, findOutsideConfig(dir)
 		add(c)
 	}
 	return found
+}
+
+// findOutsideConfig returns the config_file on a running server's command line, if it is outside the data directory.
+func findOutsideConfig(dataDir string) string {
+	server, err := postmaster.ReadPidFile(dataDir)
+	if err != nil {
+		return ""
+	}
+	line, _ := os.ReadFile("/proc/" + strconv.Itoa(server.PID) + "/cmdline") // The server may have exited.
+	file := postmaster.CommandLineSetting(strings.Split(string(line), "\x00"), "config_file")
+	if dir, err := filepath.EvalSymlinks(filepath.Dir(file)); err != nil || !filepath.IsAbs(file) ||
+		fsutil.IsWithin(dataDir, dir) {
+		return ""
+	}
+	return file
 }
 
 // completeConfig adds the data's owner and the listen address, from the running server or its files.
@@ -91,7 +106,7 @@ func completeConfig(c instance.Config) instance.Config {
 	if server, err := postmaster.ReadPidFile(c.DataDir); err == nil && server.Port != 0 &&
 		postmaster.InDataDir(server.PID, c.DataDir) {
 		port = strconv.Itoa(int(server.Port))
-		if server.SocketDir != "" {
+		if server.SocketDir != "" && !fsutil.IsWithin(c.DataDir, server.SocketDir) {
 			c.SocketDir = server.SocketDir
 		}
 	}
@@ -105,6 +120,9 @@ func completeConfig(c instance.Config) instance.Config {
 // externalAddress returns the first non-loopback entry of listen_addresses, or "" for all addresses. A server in a pair
 // cannot listen on loopback only.
 func externalAddress(addresses string) (first string) {
+	if addresses == "0.0.0.0" {
+		return addresses // Adding IPv6 would take a restart.
+	}
 	for address := range strings.SplitSeq(addresses, ",") {
 		address = strings.TrimSpace(address)
 		ip := net.ParseIP(address)

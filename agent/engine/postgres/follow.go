@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -89,7 +90,10 @@ func (f *follower) reportPeriodically(ctx context.Context, what func() engine.Pr
 }
 
 func (f *follower) follow(ctx context.Context) error {
-	var err error
+	err := managers.CheckTakeover(f.inst)
+	if err != nil {
+		return err
+	}
 	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
 		return err
 	}
@@ -160,7 +164,7 @@ func (f *follower) follow(ctx context.Context) error {
 // send and receipt times both equal the receiver's start time.
 func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error) {
 	r, err := f.currentRun()
-	if err != nil || r == nil || !r.Managed {
+	if err != nil || r == nil || !r.Governed() {
 		return nil, err
 	}
 	const sql = `select current_setting('primary_conninfo'), current_setting('primary_slot_name'),
@@ -249,6 +253,9 @@ func (f *follower) resumeIncomplete(ctx context.Context, up *sqlconn.Upstream) e
 
 // rejoin makes a former member of the pair a standby by the cheapest method.
 func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
+	if err := f.adoptStandby(ctx, up); err != nil {
+		return err
+	}
 	r, err := f.runAsStandby(ctx)
 	if err != nil {
 		return err

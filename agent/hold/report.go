@@ -121,6 +121,10 @@ func (s State) Status(now Instant) Status {
 	}
 }
 
+// codeOtherManager is the warning that another failover manager controls the database. It is reported as an error while
+// the pair is forming, so that the pair does not begin and the agent neither changes nor fences the database.
+const codeOtherManager = "other_manager"
+
 // problemText returns the error or condition that an operator should know of, or "".
 func (s *State) problemText() string {
 	if s.File.Duplicate {
@@ -129,6 +133,11 @@ func (s *State) problemText() string {
 	if s.leftAlone() {
 		return "the database was stopped manually while the pair is paused; start it yourself, or resume the pair to " +
 			"have it started"
+	}
+	for _, w := range s.engine.Warnings {
+		if s.File.Epoch == 0 && w.Code == codeOtherManager {
+			return JoinWarnings([]Warning{w})
+		}
 	}
 	return s.complaint
 }

@@ -111,6 +111,8 @@ type State struct {
 	RefusesClients bool
 	// ReplicasWait is true while a new primary is not ready for replicas to connect.
 	ReplicasWait bool
+	// UpgradePending is true while a major upgrade is neither committed nor reverted; see [Upgrader].
+	UpgradePending bool
 
 	// Shown is displayed to users unchanged.
 	hold.Shown

@@ -62,6 +62,9 @@ const (
 type MirrorStatus struct {
 	Attached bool     // the mirror receives changes right now
 	Flushed  Position // what the mirror has confirmed to have on disk, on the primary's timeline
+	// CommitWait is how long recent commits waited for the mirror's acknowledgment, for display. It is zero if the engine
+	// does not measure it, or if there was no recent commit.
+	CommitWait time.Duration
 }
 
 // State is the result of one health check. No field is older than the Observe call that returned it.

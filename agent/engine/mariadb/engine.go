@@ -71,9 +71,10 @@ type Engine struct {
 	step     string // what a long Follow is doing
 
 	mirror            mirrorPoller
-	binlogEnd         binlog.EndCache // used only by Observe
-	backlog           backlog         // used only by Observe
-	lastAcknowledging time.Time       // used only by Observe; see PollReplica
+	binlogEnd         binlog.EndCache        // used only by Observe
+	backlog           backlog                // used only by Observe
+	lastAcknowledging time.Time              // used only by Observe; see PollReplica
+	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe
 	dump              dumpWatch
 	health            health
 	storage           storageWatch

@@ -216,6 +216,7 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return err
 	}
 	state.Commits = e.commitMode(r, found, status)
+	state.Mirror.CommitWait, e.lastSemiSync = status.MeanWaitSince(e.lastSemiSync), status
 	if err := e.observeBackups(ctx, r, status, all, state); err != nil {
 		return err
 	}

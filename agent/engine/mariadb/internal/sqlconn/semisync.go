@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 )
@@ -20,6 +21,7 @@ type SemiSyncStatus struct {
 	Clients      uint64 // replicas that may acknowledge commits
 	Acknowledged uint64 // commits that a replica acknowledged
 	Async        AsyncCounters
+	Waited       time.Duration // by all commits together
 }
 
 // SemiSyncStatus returns the primary's semi-synchronous replication counters.
@@ -39,8 +41,18 @@ func (s *Session) SemiSyncStatus(ctx context.Context) (SemiSyncStatus, error) {
 	}
 	return SemiSyncStatus{
 		Clients: number("clients"), Acknowledged: number("yes_tx"),
-		Async: AsyncCounters{Transactions: number("no_tx"), Times: number("no_times")},
+		Async:  AsyncCounters{Transactions: number("no_tx"), Times: number("no_times")},
+		Waited: time.Duration(number("tx_wait_time")) * time.Microsecond,
 	}, nil
+}
+
+// MeanWaitSince returns how long a commit waited on average since an earlier status. It returns zero if there was no
+// commit, or if the counters were reset.
+func (s SemiSyncStatus) MeanWaitSince(before SemiSyncStatus) time.Duration {
+	if before.Acknowledged == 0 || s.Acknowledged <= before.Acknowledged || s.Waited < before.Waited {
+		return 0
+	}
+	return (s.Waited - before.Waited) / time.Duration(s.Acknowledged-before.Acknowledged)
 }
 
 // BinlogReaders lists the clients that stream the primary's binlog.

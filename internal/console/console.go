@@ -32,6 +32,10 @@ type Options struct {
 	Warning string
 	// Zone is the time zone for display.
 	Zone *time.Location
+	// Name is the witness's name, from its certificates. If it is empty, pages show the names of its nodes.
+	Name string
+	// Record keeps sampling the pairs for the charts while no page is open.
+	Record bool
 }
 
 // Console is an HTTP handler with a cache that all browsers share.

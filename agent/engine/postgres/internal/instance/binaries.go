@@ -24,6 +24,9 @@ func MajorOf(version string) int {
 // minVersion is the oldest supported major version. Earlier ones lack READ_REPLICATION_SLOT.
 const minVersion = 15
 
+// newestTested is the last of the major versions that the tests cover.
+const newestTested = 18
+
 // binDirPatterns returns where packages put PostgreSQL's binaries: Debian's, then Red Hat's and SUSE's.
 func binDirPatterns() []string {
 	return []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/lib/postgresql*/bin"}
@@ -84,7 +87,7 @@ func knownVersion(major string) (tested bool, err error) {
 		return false, fmt.Errorf("the data is from PostgreSQL %d, but a pair needs %d or later; upgrade it with pg_upgrade",
 			n, minVersion)
 	}
-	return n == 15 || n == 17 || n == 18, nil
+	return n <= newestTested, nil
 }
 
 // ChooseBinDir returns the directory of the binaries for the current data. A clone may have changed the major version.

@@ -27,8 +27,8 @@ func TestFindPrograms(t *testing.T) {
 	if _, err := knownVersion("14"); err == nil {
 		t.Error("PostgreSQL 14 is accepted")
 	}
-	if tested, err := knownVersion("16"); err != nil || tested {
-		t.Errorf("PostgreSQL 16: %v, %v", tested, err)
+	if tested, err := knownVersion("19"); err != nil || tested {
+		t.Errorf("PostgreSQL 19: %v, %v", tested, err)
 	}
 }
 

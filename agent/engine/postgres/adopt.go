@@ -282,7 +282,7 @@ func (e *Engine) writeAdopted(r *postmaster.Run, s pgconf.RunSettings) error {
 		return err
 	}
 	text := r.RunNote() + "# Written by witness-agent for this run of the server, and read by no other.\n" +
-		pgconf.Format(r.Kept) + pgconf.Format(s.Pairs())
+		pgconf.Format(r.Kept) + pgconf.Format(s.Logical) + pgconf.Format(s.Pairs())
 	return files.Write(postmaster.AdoptedFile, []byte(text), 0o600, false)
 }
 

@@ -25,7 +25,8 @@ import (
 
 // blockersSQL terminates the sessions that block replay. pg_locks identifies lock holders. Snapshot and buffer pin
 // conflicts cannot be attributed from outside, but the oldest snapshot surely conflicts, so the $1 oldest sessions are
-// terminated. The query uses functions because views would wait for catalog locks.
+// terminated. The query uses functions because views would wait for catalog locks. A promotion also waits for the slot
+// sync worker, which in some releases keeps waiting for a lost primary.
 const blockersSQL = `
 with activity as materialized (
 	select * from pg_stat_get_activity(null)
@@ -42,10 +43,14 @@ with activity as materialized (
 	where s.wait_event_type <> 'Lock' and a.backend_xmin is not null and a.backend_type <> 'walsender' and a.pid <> s.pid
 		and a.pid <> pg_backend_pid()
 	order by age(a.backend_xmin) desc, a.xact_start limit $1::int
+), blockers as (
+	select s.*, b.pid as blocker from startup s, (select pid from lockers union select pid from readers) b
+	union all
+	select s.pid, s.wait_event_type, s.wait_event, a.pid from activity s, activity a
+	where s.wait_event = 'ReplicationSlotsyncShutdown' and a.backend_type = 'slotsync worker'
 )
 select s.pid, s.wait_event, a.pid, a.application_name, pg_terminate_backend(a.pid)
-from startup s, activity a
-where a.pid <> pg_backend_pid() and a.pid in (select pid from lockers union select pid from readers)`
+from blockers s, activity a where a.pid = s.blocker and a.pid <> pg_backend_pid()`
 
 // blockersDelay delays the first check: most promotions finish sooner, and another session would slow them.
 const blockersDelay = 50 * time.Millisecond

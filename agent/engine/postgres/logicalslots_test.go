@@ -6,8 +6,12 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 )
 
 // TestLogicalSlots checks that a former primary's logical slots are dropped before they can harm it as a mirror.
@@ -16,7 +20,8 @@ func TestLogicalSlots(t *testing.T) {
 	startLongTest(t)
 	text, err := os.ReadFile(filepath.Join(templateDir(t, "one"), "PG_VERSION"))
 	check(t, err)
-	synced := parseNumber(t, strings.TrimSpace(string(text))) >= 17
+	major := parseNumber(t, strings.TrimSpace(string(text)))
+	synced := major >= 17
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{"wal_level": "logical"}
 		if synced {
@@ -57,11 +62,11 @@ func TestLogicalSlots(t *testing.T) {
 		check(t, err)
 		to.becomePrimary(from)
 		from.rejoin(to)
-		if got := slots(to); synced != strings.Contains(got, "subscriber") {
+		if got := slots(to); (synced || major == 16 && to == a) != strings.Contains(got, "subscriber") {
 			t.Errorf("the new primary's slots: %q", got)
 		}
 		// From 16 on a mirror can serve a logical slot, so one without failover stays until a person drops it.
-		if got := slots(from); !synced && got != "" || synced && from == a && !strings.Contains(got, "left") {
+		if got := slots(from); major == 15 && got != "" || major > 15 && from == a && !strings.Contains(got, "left") {
 			t.Errorf("the former primary's slots: %q", got)
 		}
 		for _, sql := range []string{"insert into t select generate_series(1, 1000)", "vacuum full t", "checkpoint"} {
@@ -74,4 +79,60 @@ func TestLogicalSlots(t *testing.T) {
 			t.Errorf("the former primary: %+v", got)
 		}
 	}
+}
+
+// awaitSlotWarning waits for a warning with the given code, whose text or remedy contains part.
+func (h *host) awaitSlotWarning(code, part string) {
+	h.awaitState(code+" with "+part, func(s engine.State) bool {
+		h.warnings.expire()
+		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
+			return w.Code == code && strings.Contains(w.Text+w.Remedy, part)
+		})
+	})
+}
+
+// TestLogicalConsumers checks that the consumer of a failover slot waits for the mirror exactly while commits do, and
+// that slots which would not survive a failover are reported.
+func TestLogicalConsumers(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t, withSettings(map[string]string{"wal_level": "logical"}))
+	a.becomePrimary(b)
+	a.mustExec("select pg_create_logical_replication_slot('ordinary', 'test_decoding')")
+	a.awaitSlotWarning("logical_slots", "(ordinary)")
+	if !logical.HasFailoverSlots(a.inst) {
+		return
+	}
+	a.mustExec("select pg_create_logical_replication_slot('cdc', 'test_decoding', failover => true)")
+	b.becomeMirror(a)
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
+	b.awaitSlotWarning("logical_slot_not_synchronized", "sync_replication_slots = on")
+
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.mustExec("set synchronous_commit = local; create table t (n int)")
+	consumer, consumed := a.newClient(), make(chan error, 1)
+	go func() {
+		consumed <- consumer.exec("select pg_logical_slot_get_changes('cdc', null, null)", eventTimeout)
+	}()
+	eventually(t, "the consumer waits for the mirror", func() error {
+		const sql = "select count(*) from pg_stat_activity where wait_event = 'WaitForStandbyConfirmation'"
+		if n := a.queryValue(sql); n != "1" {
+			return errors.New(n)
+		}
+		return nil
+	})
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	check(t, <-consumed)
+
+	// A promotion without a mirror is followed by a release only once the witness agrees.
+	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	alone := b.asPeer()
+	alone.Alone = true
+	check(t, a.Promote(timeoutContext(t, eventTimeout), alone))
+	if got := a.queryValue("show synchronized_standby_slots"); got == "" {
+		t.Error("consumers do not wait after a promotion")
+	}
+
+	a.mustExec("alter system set synchronized_standby_slots = ''")
+	a.mustExec("select pg_reload_conf()")
+	a.awaitSlotWarning("logical_slots_not_held", "ALTER SYSTEM RESET")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -167,6 +168,9 @@ func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 	if err := e.reserveTimelines(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "the archive may already use the new timeline ID", slog.Any("error", err))
 	}
+	if err := e.holdConsumers(ctx, r); err != nil {
+		e.log.WarnContext(ctx, "logical consumers may not wait until commits are held or released", slog.Any("error", err))
+	}
 	// Until standby.signal is restored, a manual start would be a primary, but rest.conf holds its commits.
 	//
 	// Manually paused replay would notice the promotion up to a second late.
@@ -193,6 +197,15 @@ func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
 			return fmt.Errorf("wait for the end of recovery: %w", err)
 		}
 	}
+}
+
+// holdConsumers makes the consumers of a standby's failover slots wait from the moment of its promotion, because the
+// former primary may still take over again.
+func (e *Engine) holdConsumers(ctx context.Context, r *postmaster.Run) error {
+	if needed, err := logical.NeedsHold(ctx, e.inst, e.actionConn.Bind(r)); !needed {
+		return err
+	}
+	return e.applySettings(ctx, r, pgconf.RunSettings{Commits: pgconf.HeldForNobody})
 }
 
 // verifyFirstHold verifies that a standby will hold its first commit as a primary. The checkpointer must have

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -75,7 +76,7 @@ func (e *Engine) releaseUnverified(ctx context.Context, r *postmaster.Run, refus
 	if r.Adopted.Load() {
 		err = e.releaseAdopted()
 	} else {
-		err = e.writeRunFile(pgconf.RunSettings{Commits: pgconf.NotHeld})
+		err = e.writeRunFile(pgconf.RunSettings{Commits: pgconf.NotHeld, Logical: logical.Released(e.inst)})
 		if _, invalid := e.plainCommits(ctx); err == nil && errors.Is(invalid, errCannotStart) && e.validSettings(r) != "" {
 			err = e.freezeRunFile(ctx, r)
 		}
@@ -90,7 +91,7 @@ func (e *Engine) releaseUnverified(ctx context.Context, r *postmaster.Run, refus
 	return nil
 }
 
-// releaseAdopted changes only synchronous_standby_names in adopted.conf, because the other settings would need a query.
+// releaseAdopted appends to adopted.conf, because the other settings would need a query.
 func (e *Engine) releaseAdopted() error {
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {
@@ -102,6 +103,7 @@ func (e *Engine) releaseAdopted() error {
 		return fmt.Errorf("read the settings of the adopted server: %w", err)
 	}
 	text = append(text, pgconf.Format([]pgconf.Setting{{Name: "synchronous_standby_names", Value: pgconf.NotHeld}})...)
+	text = append(text, pgconf.Format(logical.Released(e.inst))...)
 	return files.Write(postmaster.AdoptedFile, text, 0o600, false)
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -77,6 +78,9 @@ func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 // applySettings changes a running server's settings and waits until they are in effect.
 func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
 	var err error
+	if s.Logical, err = logical.Settings(ctx, e.inst, r, e.actionConn.Bind(r), s.Commits); err != nil {
+		return err
+	}
 	if r.Adopted.Load() {
 		if err = e.cacheAdoptedSettings(ctx, r); err == nil {
 			err = e.writeAdopted(r, s)

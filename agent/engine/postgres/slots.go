@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
@@ -39,6 +40,9 @@ func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 	for _, row := range rows {
 		e.log.InfoContext(ctx, "dropped a slot left over from when this host was the primary",
 			slog.String("slot", row.Text(0)))
+	}
+	if logical.HasFailoverSlots(e.inst) {
+		e.warnings.expire() // A switchover waits for the comparison with the primary's slots.
 	}
 	return nil
 }
@@ -110,7 +114,8 @@ func (e *Engine) adjustSlotBound(ctx context.Context, r *postmaster.Run, list []
 
 // slotWarnings covers the slots that keep WAL for the pair's other hosts and for former ones.
 func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
-	list, err := e.listSlots(ctx, ask)
+	receiver := e.currentReceiver()
+	list, err := e.checker.ListSlots(ctx, ask, receiver)
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +127,9 @@ func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlcon
 		})
 	}
 	for _, s := range list {
+		if s.Name != receiver {
+			s.Former, s.Replica = e.replicas.IsFormer(s.Name, receiver), e.replicas.HostOf(s.Name)
+		}
 		w := s.Warning()
 		if w.Code == checks.CodeFormerSlot {
 			w.Command, w.CommandHost = e.dropSlotCommand(s.Name), e.inst.HostName()
@@ -135,52 +143,4 @@ func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlcon
 
 func (e *Engine) dropSlotCommand(name string) string {
 	return e.inst.Location("", "").Psql("select pg_drop_replication_slot(" + sqlconn.QuoteSQL(name) + ")")
-}
-
-// listSlots returns a primary's slots for other hosts, the mirror's first, or a standby's keep slot.
-func (e *Engine) listSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]checks.SlotState, error) {
-	e.mu.Lock()
-	receiver := e.receiver
-	e.mu.Unlock()
-	rows, err := ask(ctx, `select slot_name, coalesce(wal_status, ''), active,
-			coalesce(case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end
-				- restart_lsn, 0)::bigint,
-			(select setting from pg_settings where name = 'max_slot_wal_keep_size'),
-			(select setting from pg_settings where name = 'max_wal_size')
-		from pg_replication_slots
-		where slot_name like 'witness\_%' and slot_type = 'physical' and pg_is_in_recovery() = (slot_name = $2)
-		order by slot_name <> $1, slot_name`, receiver, slots.Keep)
-	if err != nil {
-		return nil, err
-	}
-	var disk unix.Statfs_t
-	known := unix.Statfs(e.inst.Path("pg_wal"), &disk) == nil
-	var list []checks.SlotState
-	for _, row := range rows {
-		held, err := strconv.ParseInt(row.Text(3), 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("size of the slot's retained WAL: %w", err)
-		}
-		megabytes, err := strconv.ParseInt(row.Text(4), 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("max_slot_wal_keep_size: %w", err)
-		}
-		between, err := strconv.ParseInt(row.Text(5), 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("max_wal_size: %w", err)
-		}
-		s := checks.SlotState{
-			Name: row.Text(0), Status: row.Text(1), Active: row.Bool(2), Held: held, Bound: megabytes << 20,
-			Between: 2 * between << 20, // WAL exceeds max_wal_size during a slow checkpoint
-		}
-		s.Former, s.Keep = e.replicas.IsFormer(s.Name, receiver), s.Name == slots.Keep
-		if s.Name != receiver {
-			s.Replica = e.replicas.HostOf(s.Name)
-		}
-		if known {
-			s.Disk, s.Free = int64(disk.Blocks)*disk.Frsize, int64(disk.Bavail)*disk.Frsize
-		}
-		list = append(list, s)
-	}
-	return list, nil
 }

@@ -76,7 +76,7 @@ func (e *Engine) logForeignSlots(ctx context.Context) {
 	entries, _ := os.ReadDir(e.inst.Path("pg_replslot"))
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), pgconf.ReceiverPrefix) {
-			e.log.WarnContext(ctx, "the rewind removes a replication slot; create it on the primary if it is still needed",
+			e.log.WarnContext(ctx, "the rewind removes a replication slot; check that the primary has it if it is needed",
 				slog.String("slot", entry.Name()))
 		}
 	}

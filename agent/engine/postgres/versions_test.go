@@ -13,7 +13,7 @@ import (
 
 // everyVersion selects the tests that exercise every engine operation, and thus the differences between versions.
 var everyVersion = []string{"TestLife", "TestExits", "TestSharedArchive", "TestHandOver", "TestLowerSettings",
-	"TestRecoveryTargetLeft", "TestLetGo", "TestStartByHand"}
+	"TestRecoveryTargetLeft", "TestLetGo", "TestStartByHand", "TestLogicalConsumers"}
 
 // TestVersions runs a few tests with each supported PostgreSQL version other than the installed one. With
 // POSTGRES_MAJOR=17, all tests of the package run with that version.

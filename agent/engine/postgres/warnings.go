@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -43,7 +44,7 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("other replication slots", e.foreignSlotWarnings),
 		e.checkedSource("saved data directories", e.discardedWarning),
 		e.checkedSource("the adopted server's settings", e.checker.AdoptionWarnings),
-		e.checkedSource("logical slots", e.checker.LogicalWarning),
+		e.checkedSource("logical slots", logical.Checker{Instance: e.inst, IsReplica: e.replicas.IsReplica()}.Warnings),
 		e.checkedSource("how the hosts differ", e.drift.DifferenceWarnings),
 		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
 		e.refreshArchivedTimelines,

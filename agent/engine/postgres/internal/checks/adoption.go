@@ -215,23 +215,6 @@ func (ch *Checker) AdoptionWarnings(
 	return all, nil
 }
 
-// LogicalWarning warns of logical slots: PostgreSQL before 17 does not copy them to a mirror.
-func (ch *Checker) LogicalWarning(
-	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
-) ([]engine.Warning, error) {
-	rows, err := ask(ctx, logicalSlots)
-	if err != nil || rows[0].Text(0) == "" {
-		return nil, err
-	}
-	return []engine.Warning{{
-		Code: "logical_slots", Severity: engine.SeverityWarning, Text: SlotsLost(rows[0].Text(0)),
-	}}, nil
-}
-
-// logicalSlots lists the primary's logical replication slots, which the mirror lacks.
-const logicalSlots = `select coalesce(string_agg(slot_name, ', ' order by slot_name), '')
-	from pg_replication_slots where slot_type = 'logical' and not temporary and not pg_is_in_recovery()`
-
 // SlotsLost explains what a failover does to logical slots.
 func SlotsLost(names string) string {
 	return "logical slots (" + names + ") stay behind at a failover or switchover: their subscribers must recreate " +

@@ -3,9 +3,15 @@
 package checks
 
 import (
+	"context"
 	"fmt"
+	"strconv"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // MinSlotWAL is the limit, in bytes, on even the fullest disk: a mirror needs some WAL to reconnect.
@@ -116,4 +122,47 @@ func (s SlotState) boundText() string {
 		return ""
 	}
 	return " (" + engine.Bytes(s.Bound) + ")"
+}
+
+// ListSlots returns a primary's slots for other hosts, the mirror's first, or a standby's keep slot. The caller
+// sets Former and Replica.
+func (ch *Checker) ListSlots(ctx context.Context, ask sqlconn.QueryFunc, receiver string) ([]SlotState, error) {
+	rows, err := ask(ctx, `select slot_name, coalesce(wal_status, ''), active,
+			coalesce(case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end
+				- restart_lsn, 0)::bigint,
+			(select setting from pg_settings where name = 'max_slot_wal_keep_size'),
+			(select setting from pg_settings where name = 'max_wal_size')
+		from pg_replication_slots
+		where slot_name like 'witness\_%' and slot_type = 'physical' and pg_is_in_recovery() = (slot_name = $2)
+		order by slot_name <> $1, slot_name`, receiver, slots.Keep)
+	if err != nil {
+		return nil, err
+	}
+	var disk unix.Statfs_t
+	known := unix.Statfs(ch.Path("pg_wal"), &disk) == nil
+	var list []SlotState
+	for _, row := range rows {
+		held, err := strconv.ParseInt(row.Text(3), 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("size of the slot's retained WAL: %w", err)
+		}
+		megabytes, err := strconv.ParseInt(row.Text(4), 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("max_slot_wal_keep_size: %w", err)
+		}
+		between, err := strconv.ParseInt(row.Text(5), 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("max_wal_size: %w", err)
+		}
+		s := SlotState{
+			Name: row.Text(0), Status: row.Text(1), Active: row.Bool(2), Held: held, Bound: megabytes << 20,
+			Between: 2 * between << 20, // WAL exceeds max_wal_size during a slow checkpoint
+		}
+		s.Keep = s.Name == slots.Keep
+		if known {
+			s.Disk, s.Free = int64(disk.Blocks)*disk.Frsize, int64(disk.Bavail)*disk.Frsize
+		}
+		list = append(list, s)
+	}
+	return list, nil
 }

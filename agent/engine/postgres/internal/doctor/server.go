@@ -295,7 +295,8 @@ func (x *examiner) reportWarnings(name string, warnings []engine.Warning) {
 // leftBehind lists objects that need attention after a failover.
 const leftBehind = `select
 	(select coalesce(string_agg(slot_name, ', ' order by slot_name), '')
-		from pg_replication_slots where slot_type = 'logical' and not temporary),
+		from pg_replication_slots s where slot_type = 'logical' and not temporary
+			and (to_jsonb(s) ->> 'failover')::bool is not true),
 	(select count(*) from pg_class where relpersistence = 'u' and relkind = 'r'),
 	(select count(*) from pg_prepared_xacts),
 	(select count(*) from pg_tablespace where spcname not in ('pg_default', 'pg_global')),
@@ -310,7 +311,7 @@ func (x *examiner) checkLeftBehind(ctx context.Context) {
 	}
 	row := rows[0]
 	if names := row.Text(0); names != "" {
-		x.Weak("logical slots", "plan for it", "%s", checks.SlotsLost(names))
+		x.Weak("logical slots", "from PostgreSQL 17 on, set failover = true on them", "%s", checks.SlotsLost(names))
 	}
 	if n := row.Text(1); n != "0" {
 		x.Weak("unlogged tables", "alter table ... set logged, for those whose rows matter",

@@ -46,7 +46,7 @@ func RunText(adminFile string, extra map[string]string, s RunSettings) string {
 		Format(DefaultSettings()) +
 		"include_if_exists " + Quote(filepath.Base(SlotsFile)) + "\n" +
 		IncludeAdmin(adminFile) +
-		Format(more) + Format(slices.Concat(FixedSettings(), RecoverySettings(), s.Pairs()))
+		Format(more) + Format(slices.Concat(FixedSettings(), RecoverySettings(), s.Logical, s.Pairs()))
 }
 
 // IncludeAdmin returns the line of run.conf that includes the administrator's configuration.

@@ -45,11 +45,22 @@ const NotHeld = ""
 // HeldFor returns a synchronous_standby_names that only the named receiver satisfies.
 func HeldFor(receiver string) string { return `FIRST 1 ("` + receiver + `")` }
 
+// ReceiverIn is the inverse of HeldFor. It returns "" for any other value.
+func ReceiverIn(commits string) string {
+	receiver := strings.TrimSuffix(strings.TrimPrefix(commits, `FIRST 1 ("`), `")`)
+	if commits != HeldFor(receiver) || !strings.HasPrefix(receiver, ReceiverPrefix) {
+		return ""
+	}
+	return receiver
+}
+
 // RunSettings are the settings that change while a server runs. The agent always starts it with HeldForNobody.
 type RunSettings struct {
 	Commits  string // synchronous_standby_names
 	Upstream string // primary_conninfo
 	Slot     string // primary_slot_name
+	// Logical makes logical consumers wait as commits do, in the versions that can.
+	Logical []Setting
 }
 
 // Pairs returns the values with their PostgreSQL names, synchronous_standby_names first.

@@ -25,6 +25,8 @@ type Control struct {
 	// Rewindable means that pg_rewind can find the pages that changed.
 	Rewindable  bool
 	SegmentSize uint64
+	// Logical means that the WAL was written with wal_level = logical, whatever a standby's own setting is.
+	Logical bool
 	// Required holds a standby's minimum value for each of RequiredSettings.
 	Required [pgconf.RequiredCount]int
 }
@@ -90,6 +92,7 @@ func ParseControl(text string) (Control, error) {
 		Backup: place("Backup start location") != 0 ||
 			fields["End-of-backup record required"] == "yes",
 		Rewindable:  fields["wal_log_hints setting"] == "on" || number("Data page checksum version") != 0,
+		Logical:     fields["wal_level setting"] == "logical",
 		SegmentSize: number("Bytes per WAL segment"),
 	}
 	if c.SystemID == "" || c.SegmentSize == 0 {

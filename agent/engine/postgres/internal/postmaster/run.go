@@ -100,6 +100,9 @@ type Run struct {
 
 	Own     bool  // the postmaster is a child of this agent process
 	LogFrom int64 // offset in the server log at which this run begins
+
+	// Version caches server_version_num, or is 0. The installed binaries may be newer.
+	Version atomic.Int32
 }
 
 // NewRun opens a handle on a running postmaster.

@@ -122,6 +122,13 @@ func (k *Keeper) HostOf(slot string) string {
 	return ""
 }
 
+// IsReplica reports whether this host is neither the primary nor the mirror.
+func (k *Keeper) IsReplica() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.isReplica && len(k.others) > 0
+}
+
 // IsFormer reports whether a slot belongs to a host that has left the pair whose mirror is receiver.
 func (k *Keeper) IsFormer(slot, receiver string) bool {
 	return slot != receiver && pgconf.SamePair(slot, receiver) && k.HostOf(slot) == ""

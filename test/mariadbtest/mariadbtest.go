@@ -27,9 +27,12 @@ const Client = "app"
 
 // Base returns the directory with MariaDB's bin and share: that of the installed version, unless VersionVariable
 // selects one that deploy/ci/unpack-mariadb has unpacked.
-func Base() (string, error) {
+func Base() (string, error) { return BaseOf(os.Getenv(VersionVariable)) }
+
+// BaseOf is Base for an unpacked version, or for the installed one if version is empty.
+func BaseOf(version string) (string, error) {
 	base, script := "/usr", "install-mariadb"
-	if version := os.Getenv(VersionVariable); version != "" {
+	if version != "" {
 		unpacked := os.Getenv("MARIADB_VERSIONS")
 		if unpacked == "" {
 			unpacked = "/var/cache/witnessd-tests/mariadb"

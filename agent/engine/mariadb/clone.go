@@ -93,6 +93,9 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string,
 			return nil, err
 		}
 	}
+	if err := f.checkCloneVersion(ctx, why); err != nil {
+		return nil, err
+	}
 	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
 		return nil, err
 	} else if mount {

@@ -73,7 +73,9 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 		cutOff, err := e.cutOffReplicas(ctx, s)
 		add("replica_cut_off", cutOff, "point them at a position that this server has, or clone them again")
 		if !primary {
-			return err
+			older, errOlder := e.describeOlderVersion(ctx, s)
+			add("version_older", older, "finish the upgrade on this host")
+			return errors.Join(err, errOlder)
 		}
 		// Until the events have their state from the last primary, the table is the only record of it.
 		if writes && e.inst.ReadMeta().Events != eventsAll {

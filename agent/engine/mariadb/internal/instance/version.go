@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 )
 
@@ -13,6 +14,12 @@ import (
 type Version [3]int
 
 func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v[0], v[1], v[2]) }
+
+// Series returns the release series, such as "10.11".
+func (v Version) Series() string { return fmt.Sprintf("%d.%d", v[0], v[1]) }
+
+// IsOlderSeries reports whether v belongs to an earlier release series than other.
+func (v Version) IsOlderSeries(other Version) bool { return slices.Compare(v[:2], other[:2]) < 0 }
 
 // ParseVersion parses the first version number in text, such as "10.11.19-MariaDB-0+deb12u1".
 func ParseVersion(text string) (Version, error) {

@@ -6211,6 +6211,435 @@ func (x *RemoveClusterResponse) GetCluster() *Cluster {
 	return nil
 }
 
+// RecloneRequest clones a standby again.
+type RecloneRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the pair.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The mirror or a replica.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Revision that the pair must still have; zero skips the check. Set it to make a retry safe.
+	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecloneRequest) Reset() {
+	*x = RecloneRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecloneRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecloneRequest) ProtoMessage() {}
+
+func (x *RecloneRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecloneRequest.ProtoReflect.Descriptor instead.
+func (*RecloneRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *RecloneRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *RecloneRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RecloneRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *RecloneRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *RecloneRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// RecloneResponse returns the started procedure.
+type RecloneResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current state of the pair.
+	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// Id of the procedure, for WatchProcedure.
+	Procedure     string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecloneResponse) Reset() {
+	*x = RecloneResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecloneResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecloneResponse) ProtoMessage() {}
+
+func (x *RecloneResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecloneResponse.ProtoReflect.Descriptor instead.
+func (*RecloneResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *RecloneResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
+func (x *RecloneResponse) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
+}
+
+// UpgradeRequest starts a major upgrade.
+type UpgradeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the pair.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The new major version.
+	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Stop after the checks, which need no downtime.
+	CheckOnly bool `protobuf:"varint,3,opt,name=check_only,json=checkOnly,proto3" json:"check_only,omitempty"`
+	// Wait for DecideUpgrade after the conversion, with the primary stopped.
+	Hold bool `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Revision that the pair must still have; zero skips the check. Set it to make a retry safe.
+	ExpectedRevision uint64 `protobuf:"varint,5,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeRequest) Reset() {
+	*x = UpgradeRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeRequest) ProtoMessage() {}
+
+func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
+func (*UpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *UpgradeRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *UpgradeRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *UpgradeRequest) GetCheckOnly() bool {
+	if x != nil {
+		return x.CheckOnly
+	}
+	return false
+}
+
+func (x *UpgradeRequest) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+func (x *UpgradeRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *UpgradeRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *UpgradeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// UpgradeResponse returns the started procedure.
+type UpgradeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current state of the pair.
+	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// Id of the procedure, for WatchProcedure.
+	Procedure     string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeResponse) Reset() {
+	*x = UpgradeResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeResponse) ProtoMessage() {}
+
+func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
+func (*UpgradeResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *UpgradeResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
+func (x *UpgradeResponse) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
+}
+
+// DecideUpgradeRequest continues an upgrade or rolls it back.
+type DecideUpgradeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id of the pair.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// Id of the upgrade.
+	Procedure string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	// Return to the old version.
+	Rollback bool `protobuf:"varint,3,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// Revision that the pair must still have; zero skips the check.
+	ExpectedRevision uint64 `protobuf:"varint,4,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
+	// The reason, recorded in the history.
+	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideUpgradeRequest) Reset() {
+	*x = DecideUpgradeRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideUpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideUpgradeRequest) ProtoMessage() {}
+
+func (x *DecideUpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideUpgradeRequest.ProtoReflect.Descriptor instead.
+func (*DecideUpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *DecideUpgradeRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *DecideUpgradeRequest) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
+}
+
+func (x *DecideUpgradeRequest) GetRollback() bool {
+	if x != nil {
+		return x.Rollback
+	}
+	return false
+}
+
+func (x *DecideUpgradeRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *DecideUpgradeRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *DecideUpgradeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// DecideUpgradeResponse returns the pair.
+type DecideUpgradeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The current state of the pair.
+	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideUpgradeResponse) Reset() {
+	*x = DecideUpgradeResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideUpgradeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideUpgradeResponse) ProtoMessage() {}
+
+func (x *DecideUpgradeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideUpgradeResponse.ProtoReflect.Descriptor instead.
+func (*DecideUpgradeResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *DecideUpgradeResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
 var File_witness_v1_admin_proto protoreflect.FileDescriptor
 
 const file_witness_v1_admin_proto_rawDesc = "" +
@@ -6659,14 +7088,44 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"F\n" +
 	"\x15RemoveClusterResponse\x12-\n" +
-	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster*^\n" +
+	"\acluster\x18\x01 \x01(\v2\x13.witness.v1.ClusterR\acluster\"\x8d\x01\n" +
+	"\x0eRecloneRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12+\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"U\n" +
+	"\x0fRecloneResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
+	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xc6\x01\n" +
+	"\x0eUpgradeRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1d\n" +
+	"\n" +
+	"check_only\x18\x03 \x01(\bR\tcheckOnly\x12\x12\n" +
+	"\x04hold\x18\x04 \x01(\bR\x04hold\x12+\n" +
+	"\x11expected_revision\x18\x05 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
+	"\x02by\x18\x06 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\"U\n" +
+	"\x0fUpgradeResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12\x1c\n" +
+	"\tprocedure\x18\x02 \x01(\tR\tprocedure\"\xb9\x01\n" +
+	"\x14DecideUpgradeRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1c\n" +
+	"\tprocedure\x18\x02 \x01(\tR\tprocedure\x12\x1a\n" +
+	"\brollback\x18\x03 \x01(\bR\brollback\x12+\n" +
+	"\x11expected_revision\x18\x04 \x01(\x04R\x10expectedRevision\x12\x0e\n" +
+	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"=\n" +
+	"\x15DecideUpgradeResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair*^\n" +
 	"\x04Fate\x12\x14\n" +
 	"\x10FATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tFATE_DOWN\x10\x01\x12\x10\n" +
 	"\fFATE_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
 	"FATE_MOVES\x10\x03\x12\x0f\n" +
-	"\vFATE_SERVES\x10\x042\xc9\x18\n" +
+	"\vFATE_SERVES\x10\x042\xa7\x1a\n" +
 	"\fAdminService\x12K\n" +
 	"\n" +
 	"CreatePair\x12\x1d.witness.v1.CreatePairRequest\x1a\x1e.witness.v1.CreatePairResponse\x12B\n" +
@@ -6683,7 +7142,10 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x06Resume\x12\x19.witness.v1.ResumeRequest\x1a\x1a.witness.v1.ResumeResponse\x12H\n" +
 	"\tSetPolicy\x12\x1c.witness.v1.SetPolicyRequest\x1a\x1d.witness.v1.SetPolicyResponse\x12H\n" +
 	"\tConfigure\x12\x1c.witness.v1.ConfigureRequest\x1a\x1d.witness.v1.ConfigureResponse\x12B\n" +
-	"\aRestart\x12\x1a.witness.v1.RestartRequest\x1a\x1b.witness.v1.RestartResponse\x12T\n" +
+	"\aRestart\x12\x1a.witness.v1.RestartRequest\x1a\x1b.witness.v1.RestartResponse\x12B\n" +
+	"\aReclone\x12\x1a.witness.v1.RecloneRequest\x1a\x1b.witness.v1.RecloneResponse\x12B\n" +
+	"\aUpgrade\x12\x1a.witness.v1.UpgradeRequest\x1a\x1b.witness.v1.UpgradeResponse\x12T\n" +
+	"\rDecideUpgrade\x12 .witness.v1.DecideUpgradeRequest\x1a!.witness.v1.DecideUpgradeResponse\x12T\n" +
 	"\rReplaceMirror\x12 .witness.v1.ReplaceMirrorRequest\x1a!.witness.v1.ReplaceMirrorResponse\x12K\n" +
 	"\n" +
 	"SetReplica\x12\x1d.witness.v1.SetReplicaRequest\x1a\x1e.witness.v1.SetReplicaResponse\x12T\n" +
@@ -6734,7 +7196,7 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_witness_v1_admin_proto_goTypes = []any{
 	(Fate)(0),                        // 0: witness.v1.Fate
 	(*AsOf)(nil),                     // 1: witness.v1.AsOf
@@ -6820,88 +7282,94 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*ForceClusterResponse)(nil),     // 81: witness.v1.ForceClusterResponse
 	(*RemoveClusterRequest)(nil),     // 82: witness.v1.RemoveClusterRequest
 	(*RemoveClusterResponse)(nil),    // 83: witness.v1.RemoveClusterResponse
-	(*durationpb.Duration)(nil),      // 84: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 85: google.protobuf.Timestamp
-	(Stage)(0),                       // 86: witness.v1.Stage
-	(*Member)(nil),                   // 87: witness.v1.Member
-	(Right)(0),                       // 88: witness.v1.Right
-	(Mode)(0),                        // 89: witness.v1.Mode
-	(*Policy)(nil),                   // 90: witness.v1.Policy
-	(*Procedure)(nil),                // 91: witness.v1.Procedure
-	(*Outcome)(nil),                  // 92: witness.v1.Outcome
-	(*Shared)(nil),                   // 93: witness.v1.Shared
-	(*HostDrain)(nil),                // 94: witness.v1.HostDrain
-	(*Drill)(nil),                    // 95: witness.v1.Drill
-	(*Campaign)(nil),                 // 96: witness.v1.Campaign
-	(ProcedureKind)(0),               // 97: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 98: witness.v1.PairReport
-	(*Hello)(nil),                    // 99: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 100: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 101: witness.v1.Setting
-	(DrillDegree)(0),                 // 102: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 103: witness.v1.Replica
-	(*Cluster)(nil),                  // 104: witness.v1.Cluster
-	(Handover)(0),                    // 105: witness.v1.Handover
-	(*ExplainCampaignRequest)(nil),   // 106: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 107: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 108: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 109: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 110: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 111: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 112: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 113: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 114: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 115: witness.v1.WatchCampaignResponse
+	(*RecloneRequest)(nil),           // 84: witness.v1.RecloneRequest
+	(*RecloneResponse)(nil),          // 85: witness.v1.RecloneResponse
+	(*UpgradeRequest)(nil),           // 86: witness.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 87: witness.v1.UpgradeResponse
+	(*DecideUpgradeRequest)(nil),     // 88: witness.v1.DecideUpgradeRequest
+	(*DecideUpgradeResponse)(nil),    // 89: witness.v1.DecideUpgradeResponse
+	(*durationpb.Duration)(nil),      // 90: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 91: google.protobuf.Timestamp
+	(Stage)(0),                       // 92: witness.v1.Stage
+	(*Member)(nil),                   // 93: witness.v1.Member
+	(Right)(0),                       // 94: witness.v1.Right
+	(Mode)(0),                        // 95: witness.v1.Mode
+	(*Policy)(nil),                   // 96: witness.v1.Policy
+	(*Procedure)(nil),                // 97: witness.v1.Procedure
+	(*Outcome)(nil),                  // 98: witness.v1.Outcome
+	(*Shared)(nil),                   // 99: witness.v1.Shared
+	(*HostDrain)(nil),                // 100: witness.v1.HostDrain
+	(*Drill)(nil),                    // 101: witness.v1.Drill
+	(*Campaign)(nil),                 // 102: witness.v1.Campaign
+	(ProcedureKind)(0),               // 103: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 104: witness.v1.PairReport
+	(*Hello)(nil),                    // 105: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 106: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 107: witness.v1.Setting
+	(DrillDegree)(0),                 // 108: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 109: witness.v1.Replica
+	(*Cluster)(nil),                  // 110: witness.v1.Cluster
+	(Handover)(0),                    // 111: witness.v1.Handover
+	(*ExplainCampaignRequest)(nil),   // 112: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 113: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 114: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 115: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 116: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 117: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 118: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 119: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 120: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 121: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	84,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	85,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	86,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	87,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	88,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	89,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	90,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	91,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	92,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	93,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	94,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	95,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
 	7,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	90,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	84,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	91,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	92,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	85,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	85,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	96,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	90,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	97,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	98,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	91,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	91,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
 	8,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
 	22,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	84,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	90,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	93,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	99,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
 	3,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
 	4,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	94,  // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	95,  // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	85,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	100, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	101, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	91,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
 	25,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
 	62,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
 	22,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
-	84,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
-	96,  // 27: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
-	84,  // 28: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	84,  // 29: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	97,  // 30: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	85,  // 31: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	84,  // 32: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	84,  // 33: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	90,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
+	102, // 27: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	90,  // 28: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	90,  // 29: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	103, // 30: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	91,  // 31: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	90,  // 32: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	90,  // 33: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
 	2,   // 34: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	84,  // 35: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	98,  // 36: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	99,  // 37: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	90,  // 35: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	104, // 36: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	105, // 37: witness.v1.HostState.agent:type_name -> witness.v1.Hello
 	10,  // 38: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
 	9,   // 39: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	85,  // 40: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	85,  // 41: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	87,  // 42: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	89,  // 43: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	90,  // 44: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	91,  // 40: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	91,  // 41: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	93,  // 42: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	95,  // 43: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	96,  // 44: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
 	2,   // 45: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 46: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	100, // 47: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	106, // 47: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
 	2,   // 48: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
 	1,   // 49: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
 	2,   // 50: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
@@ -6913,145 +7381,154 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	1,   // 56: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
 	25,  // 57: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
 	0,   // 58: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	84,  // 59: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	90,  // 59: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
 	2,   // 60: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
 	2,   // 61: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	89,  // 62: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	95,  // 62: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
 	2,   // 63: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
 	2,   // 64: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	90,  // 65: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	96,  // 65: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
 	2,   // 66: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	101, // 67: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	107, // 67: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
 	2,   // 68: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
 	2,   // 69: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	87,  // 70: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	93,  // 70: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
 	2,   // 71: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
 	2,   // 72: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 73: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	102, // 74: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	108, // 74: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
 	2,   // 75: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
 	21,  // 76: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	84,  // 77: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	84,  // 78: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	84,  // 79: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	102, // 80: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	90,  // 77: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	90,  // 78: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	90,  // 79: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	108, // 80: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
 	2,   // 81: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
 	2,   // 82: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
 	56,  // 83: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
 	56,  // 84: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	91,  // 85: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	92,  // 86: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	97,  // 85: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	98,  // 86: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
 	1,   // 87: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	85,  // 88: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	91,  // 88: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
 	57,  // 89: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
 	1,   // 90: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
 	57,  // 91: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	103, // 92: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	109, // 92: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
 	8,   // 93: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	84,  // 94: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	90,  // 94: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
 	22,  // 95: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	103, // 96: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	109, // 96: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
 	2,   // 97: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
 	2,   // 98: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
 	2,   // 99: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	84,  // 100: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	84,  // 101: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	90,  // 100: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	90,  // 101: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
 	22,  // 102: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
 	2,   // 103: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	104, // 104: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	104, // 105: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	110, // 104: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	110, // 105: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
 	75,  // 106: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
 	1,   // 107: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
 	25,  // 108: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	104, // 109: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	110, // 109: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
 	1,   // 110: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	105, // 111: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	104, // 112: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	104, // 113: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	104, // 114: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
-	11,  // 115: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	13,  // 116: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	15,  // 117: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	17,  // 118: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	19,  // 119: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	23,  // 120: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	26,  // 121: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	28,  // 122: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	30,  // 123: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	32,  // 124: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	34,  // 125: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	36,  // 126: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	38,  // 127: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	40,  // 128: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	63,  // 129: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	65,  // 130: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	67,  // 131: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	69,  // 132: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	42,  // 133: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 134: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	44,  // 135: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	52,  // 136: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	54,  // 137: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	106, // 138: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	107, // 139: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	108, // 140: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	109, // 141: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	110, // 142: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	46,  // 143: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	48,  // 144: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	50,  // 145: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	71,  // 146: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	73,  // 147: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	76,  // 148: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	78,  // 149: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	80,  // 150: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	82,  // 151: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	58,  // 152: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	60,  // 153: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	12,  // 154: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	14,  // 155: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	16,  // 156: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	18,  // 157: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	20,  // 158: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	24,  // 159: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	27,  // 160: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	29,  // 161: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	31,  // 162: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	33,  // 163: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	35,  // 164: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	37,  // 165: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	39,  // 166: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	41,  // 167: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	64,  // 168: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	66,  // 169: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	68,  // 170: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	70,  // 171: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	43,  // 172: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 173: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	45,  // 174: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	53,  // 175: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	55,  // 176: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	111, // 177: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	112, // 178: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	113, // 179: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	114, // 180: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	115, // 181: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	47,  // 182: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	49,  // 183: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	51,  // 184: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	72,  // 185: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	74,  // 186: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	77,  // 187: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	79,  // 188: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	81,  // 189: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	83,  // 190: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	59,  // 191: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	61,  // 192: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	154, // [154:193] is the sub-list for method output_type
-	115, // [115:154] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	111, // 111: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	110, // 112: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	110, // 113: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	110, // 114: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	2,   // 115: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
+	2,   // 116: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
+	2,   // 117: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
+	11,  // 118: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	13,  // 119: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	15,  // 120: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	17,  // 121: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	19,  // 122: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	23,  // 123: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	26,  // 124: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	28,  // 125: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	30,  // 126: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	32,  // 127: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	34,  // 128: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	36,  // 129: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	38,  // 130: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	84,  // 131: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	86,  // 132: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	88,  // 133: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	40,  // 134: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	63,  // 135: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	65,  // 136: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	67,  // 137: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	69,  // 138: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	42,  // 139: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	5,   // 140: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	44,  // 141: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	52,  // 142: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	54,  // 143: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	112, // 144: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	113, // 145: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	114, // 146: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	115, // 147: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	116, // 148: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	46,  // 149: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	48,  // 150: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	50,  // 151: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	71,  // 152: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	73,  // 153: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	76,  // 154: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	78,  // 155: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	80,  // 156: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	82,  // 157: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	58,  // 158: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	60,  // 159: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	12,  // 160: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	14,  // 161: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	16,  // 162: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	18,  // 163: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	20,  // 164: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	24,  // 165: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	27,  // 166: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	29,  // 167: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	31,  // 168: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	33,  // 169: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	35,  // 170: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	37,  // 171: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	39,  // 172: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	85,  // 173: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	87,  // 174: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	89,  // 175: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	41,  // 176: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	64,  // 177: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	66,  // 178: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	68,  // 179: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	70,  // 180: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	43,  // 181: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	6,   // 182: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	45,  // 183: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	53,  // 184: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	55,  // 185: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	117, // 186: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	118, // 187: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	119, // 188: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	120, // 189: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	121, // 190: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	47,  // 191: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	49,  // 192: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	51,  // 193: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	72,  // 194: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	74,  // 195: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	77,  // 196: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	79,  // 197: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	81,  // 198: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	83,  // 199: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	59,  // 200: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	61,  // 201: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	160, // [160:202] is the sub-list for method output_type
+	118, // [118:160] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -7075,7 +7552,7 @@ func file_witness_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   83,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,9 @@ const (
 	AdminService_SetPolicy_FullMethodName        = "/witness.v1.AdminService/SetPolicy"
 	AdminService_Configure_FullMethodName        = "/witness.v1.AdminService/Configure"
 	AdminService_Restart_FullMethodName          = "/witness.v1.AdminService/Restart"
+	AdminService_Reclone_FullMethodName          = "/witness.v1.AdminService/Reclone"
+	AdminService_Upgrade_FullMethodName          = "/witness.v1.AdminService/Upgrade"
+	AdminService_DecideUpgrade_FullMethodName    = "/witness.v1.AdminService/DecideUpgrade"
 	AdminService_ReplaceMirror_FullMethodName    = "/witness.v1.AdminService/ReplaceMirror"
 	AdminService_SetReplica_FullMethodName       = "/witness.v1.AdminService/SetReplica"
 	AdminService_RemoveReplica_FullMethodName    = "/witness.v1.AdminService/RemoveReplica"
@@ -103,6 +106,12 @@ type AdminServiceClient interface {
 	Configure(ctx context.Context, in *ConfigureRequest, opts ...grpc.CallOption) (*ConfigureResponse, error)
 	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
+	// Reclone replaces the data of the mirror or a replica with a new clone.
+	Reclone(ctx context.Context, in *RecloneRequest, opts ...grpc.CallOption) (*RecloneResponse, error)
+	// Upgrade moves a pair to another major version of its database, with write downtime.
+	Upgrade(ctx context.Context, in *UpgradeRequest, opts ...grpc.CallOption) (*UpgradeResponse, error)
+	// DecideUpgrade continues an upgrade that is on hold, or rolls back one that has not opened the new version.
+	DecideUpgrade(ctx context.Context, in *DecideUpgradeRequest, opts ...grpc.CallOption) (*DecideUpgradeResponse, error)
 	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(ctx context.Context, in *ReplaceMirrorRequest, opts ...grpc.CallOption) (*ReplaceMirrorResponse, error)
 	// SetReplica adds a replica, or changes the options of an existing one.
@@ -301,6 +310,36 @@ func (c *adminServiceClient) Restart(ctx context.Context, in *RestartRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RestartResponse)
 	err := c.cc.Invoke(ctx, AdminService_Restart_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) Reclone(ctx context.Context, in *RecloneRequest, opts ...grpc.CallOption) (*RecloneResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecloneResponse)
+	err := c.cc.Invoke(ctx, AdminService_Reclone_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) Upgrade(ctx context.Context, in *UpgradeRequest, opts ...grpc.CallOption) (*UpgradeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpgradeResponse)
+	err := c.cc.Invoke(ctx, AdminService_Upgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) DecideUpgrade(ctx context.Context, in *DecideUpgradeRequest, opts ...grpc.CallOption) (*DecideUpgradeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DecideUpgradeResponse)
+	err := c.cc.Invoke(ctx, AdminService_DecideUpgrade_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -637,6 +676,12 @@ type AdminServiceServer interface {
 	Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error)
 	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
+	// Reclone replaces the data of the mirror or a replica with a new clone.
+	Reclone(context.Context, *RecloneRequest) (*RecloneResponse, error)
+	// Upgrade moves a pair to another major version of its database, with write downtime.
+	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
+	// DecideUpgrade continues an upgrade that is on hold, or rolls back one that has not opened the new version.
+	DecideUpgrade(context.Context, *DecideUpgradeRequest) (*DecideUpgradeResponse, error)
 	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error)
 	// SetReplica adds a replica, or changes the options of an existing one.
@@ -740,6 +785,15 @@ func (UnimplementedAdminServiceServer) Configure(context.Context, *ConfigureRequ
 }
 func (UnimplementedAdminServiceServer) Restart(context.Context, *RestartRequest) (*RestartResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Restart not implemented")
+}
+func (UnimplementedAdminServiceServer) Reclone(context.Context, *RecloneRequest) (*RecloneResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Reclone not implemented")
+}
+func (UnimplementedAdminServiceServer) Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Upgrade not implemented")
+}
+func (UnimplementedAdminServiceServer) DecideUpgrade(context.Context, *DecideUpgradeRequest) (*DecideUpgradeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecideUpgrade not implemented")
 }
 func (UnimplementedAdminServiceServer) ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplaceMirror not implemented")
@@ -1063,6 +1117,60 @@ func _AdminService_Restart_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).Restart(ctx, req.(*RestartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_Reclone_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecloneRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).Reclone(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_Reclone_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).Reclone(ctx, req.(*RecloneRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_Upgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).Upgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_Upgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).Upgrade(ctx, req.(*UpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_DecideUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecideUpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DecideUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DecideUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DecideUpgrade(ctx, req.(*DecideUpgradeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1568,6 +1676,18 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Restart",
 			Handler:    _AdminService_Restart_Handler,
+		},
+		{
+			MethodName: "Reclone",
+			Handler:    _AdminService_Reclone_Handler,
+		},
+		{
+			MethodName: "Upgrade",
+			Handler:    _AdminService_Upgrade_Handler,
+		},
+		{
+			MethodName: "DecideUpgrade",
+			Handler:    _AdminService_DecideUpgrade_Handler,
 		},
 		{
 			MethodName: "ReplaceMirror",

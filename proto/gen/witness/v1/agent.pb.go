@@ -128,6 +128,87 @@ func (SiteRequest) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_agent_proto_rawDescGZIP(), []int{1}
 }
 
+// TaskKind is a host's part in a step of a reclone or an upgrade.
+type TaskKind int32
+
+const (
+	// No task.
+	TaskKind_TASK_KIND_UNSPECIFIED TaskKind = 0
+	// The primary exposes the pair, releases commits, and does not arm.
+	TaskKind_TASK_KIND_EXPOSE TaskKind = 1
+	// A standby replaces its data, at most once for each procedure.
+	TaskKind_TASK_KIND_RECLONE TaskKind = 2
+	// The host checks an upgrade.
+	TaskKind_TASK_KIND_CHECK TaskKind = 3
+	// The host checks an upgrade, and prepares what needs no downtime.
+	TaskKind_TASK_KIND_PREPARE TaskKind = 4
+	// The primary stops, converts its data, and stays stopped.
+	TaskKind_TASK_KIND_CONVERT TaskKind = 5
+	// The primary gives up the old version, and opens the new one.
+	TaskKind_TASK_KIND_COMMIT TaskKind = 6
+	// The primary undoes the conversion, and opens the old version.
+	TaskKind_TASK_KIND_REVERT TaskKind = 7
+	// A standby leaves its database as it is.
+	TaskKind_TASK_KIND_WAIT TaskKind = 8
+	// A standby replaces its data with that of the upgraded primary.
+	TaskKind_TASK_KIND_FOLLOW TaskKind = 9
+)
+
+// Enum value maps for TaskKind.
+var (
+	TaskKind_name = map[int32]string{
+		0: "TASK_KIND_UNSPECIFIED",
+		1: "TASK_KIND_EXPOSE",
+		2: "TASK_KIND_RECLONE",
+		3: "TASK_KIND_CHECK",
+		4: "TASK_KIND_PREPARE",
+		5: "TASK_KIND_CONVERT",
+		6: "TASK_KIND_COMMIT",
+		7: "TASK_KIND_REVERT",
+		8: "TASK_KIND_WAIT",
+		9: "TASK_KIND_FOLLOW",
+	}
+	TaskKind_value = map[string]int32{
+		"TASK_KIND_UNSPECIFIED": 0,
+		"TASK_KIND_EXPOSE":      1,
+		"TASK_KIND_RECLONE":     2,
+		"TASK_KIND_CHECK":       3,
+		"TASK_KIND_PREPARE":     4,
+		"TASK_KIND_CONVERT":     5,
+		"TASK_KIND_COMMIT":      6,
+		"TASK_KIND_REVERT":      7,
+		"TASK_KIND_WAIT":        8,
+		"TASK_KIND_FOLLOW":      9,
+	}
+)
+
+func (x TaskKind) Enum() *TaskKind {
+	p := new(TaskKind)
+	*p = x
+	return p
+}
+
+func (x TaskKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TaskKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_agent_proto_enumTypes[2].Descriptor()
+}
+
+func (TaskKind) Type() protoreflect.EnumType {
+	return &file_witness_v1_agent_proto_enumTypes[2]
+}
+
+func (x TaskKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TaskKind.Descriptor instead.
+func (TaskKind) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{2}
+}
+
 // SessionRequest is a message from an agent.
 type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -908,7 +989,13 @@ type PairReport struct {
 	// The host that SITE_REQUEST_ARM names.
 	SiteStandby string `protobuf:"bytes,58,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
 	// Replica: time left on the last site lease that it granted.
-	SitePromise   *durationpb.Duration `protobuf:"bytes,59,opt,name=site_promise,json=sitePromise,proto3" json:"site_promise,omitempty"`
+	SitePromise *durationpb.Duration `protobuf:"bytes,59,opt,name=site_promise,json=sitePromise,proto3" json:"site_promise,omitempty"`
+	// The result of the current task; absent until it has ended.
+	Task *TaskResult `protobuf:"bytes,60,opt,name=task,proto3" json:"task,omitempty"`
+	// The agent and its engine can clone a standby on request.
+	CanReclone bool `protobuf:"varint,61,opt,name=can_reclone,json=canReclone,proto3" json:"can_reclone,omitempty"`
+	// The agent and its engine can upgrade to another major version.
+	CanUpgrade    bool `protobuf:"varint,62,opt,name=can_upgrade,json=canUpgrade,proto3" json:"can_upgrade,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1326,6 +1413,27 @@ func (x *PairReport) GetSitePromise() *durationpb.Duration {
 		return x.SitePromise
 	}
 	return nil
+}
+
+func (x *PairReport) GetTask() *TaskResult {
+	if x != nil {
+		return x.Task
+	}
+	return nil
+}
+
+func (x *PairReport) GetCanReclone() bool {
+	if x != nil {
+		return x.CanReclone
+	}
+	return false
+}
+
+func (x *PairReport) GetCanUpgrade() bool {
+	if x != nil {
+		return x.CanUpgrade
+	}
+	return false
 }
 
 // ProgramOrder asks a host to run a script listed in its agent's configuration.
@@ -1805,7 +1913,9 @@ type PairAnswer struct {
 	// The site standby if site_armed is set, and otherwise the replica that the primary may name as one.
 	SiteStandby string `protobuf:"bytes,44,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
 	// The primary needs a site lease.
-	SiteArmed     bool `protobuf:"varint,45,opt,name=site_armed,json=siteArmed,proto3" json:"site_armed,omitempty"`
+	SiteArmed bool `protobuf:"varint,45,opt,name=site_armed,json=siteArmed,proto3" json:"site_armed,omitempty"`
+	// This host's part in a reclone or an upgrade. It is repeated for as long as it applies.
+	Task          *TaskOrder `protobuf:"bytes,46,opt,name=task,proto3" json:"task,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2050,6 +2160,13 @@ func (x *PairAnswer) GetSiteArmed() bool {
 	return false
 }
 
+func (x *PairAnswer) GetTask() *TaskOrder {
+	if x != nil {
+		return x.Task
+	}
+	return nil
+}
+
 // ReplicaLag holds ages at the time of a replica's report, on its own clock. An absent age is unknown.
 type ReplicaLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2114,6 +2231,125 @@ func (x *ReplicaLag) GetContact() *durationpb.Duration {
 	return nil
 }
 
+// TaskOrder assigns a task. It names no path and no command.
+type TaskOrder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to do.
+	Kind TaskKind `protobuf:"varint,1,opt,name=kind,proto3,enum=witness.v1.TaskKind" json:"kind,omitempty"`
+	// Id of the procedure; empty for a task that outlasts it.
+	Procedure string `protobuf:"bytes,2,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	// The major version of an upgrade.
+	Version       uint32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskOrder) Reset() {
+	*x = TaskOrder{}
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskOrder) ProtoMessage() {}
+
+func (x *TaskOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
+func (*TaskOrder) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *TaskOrder) GetKind() TaskKind {
+	if x != nil {
+		return x.Kind
+	}
+	return TaskKind_TASK_KIND_UNSPECIFIED
+}
+
+func (x *TaskOrder) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
+}
+
+func (x *TaskOrder) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// TaskResult reports a task that has ended.
+type TaskResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The order as it was received.
+	Order *TaskOrder `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
+	// Why it failed; empty: it succeeded.
+	Error         string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskResult) Reset() {
+	*x = TaskResult{}
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskResult) ProtoMessage() {}
+
+func (x *TaskResult) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
+func (*TaskResult) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *TaskResult) GetOrder() *TaskOrder {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *TaskResult) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_witness_v1_agent_proto protoreflect.FileDescriptor
 
 const file_witness_v1_agent_proto_rawDesc = "" +
@@ -2167,7 +2403,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x9f\x11\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x8d\x12\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2231,7 +2467,12 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x0fstops_if_frozen\x188 \x01(\bR\rstopsIfFrozen\x12:\n" +
 	"\fsite_request\x189 \x01(\x0e2\x17.witness.v1.SiteRequestR\vsiteRequest\x12!\n" +
 	"\fsite_standby\x18: \x01(\tR\vsiteStandby\x12<\n" +
-	"\fsite_promise\x18; \x01(\v2\x19.google.protobuf.DurationR\vsitePromise\"D\n" +
+	"\fsite_promise\x18; \x01(\v2\x19.google.protobuf.DurationR\vsitePromise\x12*\n" +
+	"\x04task\x18< \x01(\v2\x16.witness.v1.TaskResultR\x04task\x12\x1f\n" +
+	"\vcan_reclone\x18= \x01(\bR\n" +
+	"canReclone\x12\x1f\n" +
+	"\vcan_upgrade\x18> \x01(\bR\n" +
+	"canUpgrade\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -2262,7 +2503,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
 	"\x04rest\x18\a \x01(\bR\x04rest\x12B\n" +
 	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\x123\n" +
-	"\acluster\x18\t \x01(\v2\x19.witness.v1.ClusterAnswerR\acluster\"\xe0\b\n" +
+	"\acluster\x18\t \x01(\v2\x19.witness.v1.ClusterAnswerR\acluster\"\x8b\t\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -2296,12 +2537,21 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x05hosts\x18+ \x03(\v2\x13.witness.v1.ReplicaR\x05hosts\x12!\n" +
 	"\fsite_standby\x18, \x01(\tR\vsiteStandby\x12\x1d\n" +
 	"\n" +
-	"site_armed\x18- \x01(\bR\tsiteArmed\"\xad\x01\n" +
+	"site_armed\x18- \x01(\bR\tsiteArmed\x12)\n" +
+	"\x04task\x18. \x01(\v2\x15.witness.v1.TaskOrderR\x04task\"\xad\x01\n" +
 	"\n" +
 	"ReplicaLag\x125\n" +
 	"\breplayed\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\breplayed\x123\n" +
 	"\amissing\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\amissing\x123\n" +
-	"\acontact\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\acontact*G\n" +
+	"\acontact\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\acontact\"m\n" +
+	"\tTaskOrder\x12(\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x14.witness.v1.TaskKindR\x04kind\x12\x1c\n" +
+	"\tprocedure\x18\x02 \x01(\tR\tprocedure\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"O\n" +
+	"\n" +
+	"TaskResult\x12+\n" +
+	"\x05order\x18\x01 \x01(\v2\x15.witness.v1.TaskOrderR\x05order\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error*G\n" +
 	"\aRequest\x12\x17\n" +
 	"\x13REQUEST_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vREQUEST_ARM\x10\x01\x12\x12\n" +
@@ -2309,7 +2559,18 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\vSiteRequest\x12\x1c\n" +
 	"\x18SITE_REQUEST_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10SITE_REQUEST_ARM\x10\x01\x12\x17\n" +
-	"\x13SITE_REQUEST_DISARM\x10\x022V\n" +
+	"\x13SITE_REQUEST_DISARM\x10\x02*\xeb\x01\n" +
+	"\bTaskKind\x12\x19\n" +
+	"\x15TASK_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10TASK_KIND_EXPOSE\x10\x01\x12\x15\n" +
+	"\x11TASK_KIND_RECLONE\x10\x02\x12\x13\n" +
+	"\x0fTASK_KIND_CHECK\x10\x03\x12\x15\n" +
+	"\x11TASK_KIND_PREPARE\x10\x04\x12\x15\n" +
+	"\x11TASK_KIND_CONVERT\x10\x05\x12\x14\n" +
+	"\x10TASK_KIND_COMMIT\x10\x06\x12\x14\n" +
+	"\x10TASK_KIND_REVERT\x10\a\x12\x12\n" +
+	"\x0eTASK_KIND_WAIT\x10\b\x12\x14\n" +
+	"\x10TASK_KIND_FOLLOW\x10\t2V\n" +
 	"\fAgentService\x12F\n" +
 	"\aSession\x12\x1a.witness.v1.SessionRequest\x1a\x1b.witness.v1.SessionResponse(\x010\x01B\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
@@ -2329,99 +2590,106 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 	return file_witness_v1_agent_proto_rawDescData
 }
 
-var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
 	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
-	(*SessionRequest)(nil),      // 2: witness.v1.SessionRequest
-	(*SessionResponse)(nil),     // 3: witness.v1.SessionResponse
-	(*Hello)(nil),               // 4: witness.v1.Hello
-	(*Welcome)(nil),             // 5: witness.v1.Welcome
-	(*WitnessNode)(nil),         // 6: witness.v1.WitnessNode
-	(*Nudge)(nil),               // 7: witness.v1.Nudge
-	(*Heartbeat)(nil),           // 8: witness.v1.Heartbeat
-	(*Pulse)(nil),               // 9: witness.v1.Pulse
-	(*PairReport)(nil),          // 10: witness.v1.PairReport
-	(*ProgramOrder)(nil),        // 11: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 12: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 13: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 14: witness.v1.HookResult
-	(*Answer)(nil),              // 15: witness.v1.Answer
-	(*PairAnswer)(nil),          // 16: witness.v1.PairAnswer
-	(*ReplicaLag)(nil),          // 17: witness.v1.ReplicaLag
-	(*durationpb.Duration)(nil), // 18: google.protobuf.Duration
-	(*ClusterReport)(nil),       // 19: witness.v1.ClusterReport
-	(*Member)(nil),              // 20: witness.v1.Member
-	(*EngineState)(nil),         // 21: witness.v1.EngineState
-	(*SharedState)(nil),         // 22: witness.v1.SharedState
-	(*DrillState)(nil),          // 23: witness.v1.DrillState
-	(*Replica)(nil),             // 24: witness.v1.Replica
-	(*ClusterAnswer)(nil),       // 25: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 26: witness.v1.Stage
-	(Right)(0),                  // 27: witness.v1.Right
-	(Mode)(0),                   // 28: witness.v1.Mode
-	(*Policy)(nil),              // 29: witness.v1.Policy
-	(*Procedure)(nil),           // 30: witness.v1.Procedure
-	(*Shared)(nil),              // 31: witness.v1.Shared
-	(*DrillOrder)(nil),          // 32: witness.v1.DrillOrder
+	(TaskKind)(0),               // 2: witness.v1.TaskKind
+	(*SessionRequest)(nil),      // 3: witness.v1.SessionRequest
+	(*SessionResponse)(nil),     // 4: witness.v1.SessionResponse
+	(*Hello)(nil),               // 5: witness.v1.Hello
+	(*Welcome)(nil),             // 6: witness.v1.Welcome
+	(*WitnessNode)(nil),         // 7: witness.v1.WitnessNode
+	(*Nudge)(nil),               // 8: witness.v1.Nudge
+	(*Heartbeat)(nil),           // 9: witness.v1.Heartbeat
+	(*Pulse)(nil),               // 10: witness.v1.Pulse
+	(*PairReport)(nil),          // 11: witness.v1.PairReport
+	(*ProgramOrder)(nil),        // 12: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 13: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 14: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 15: witness.v1.HookResult
+	(*Answer)(nil),              // 16: witness.v1.Answer
+	(*PairAnswer)(nil),          // 17: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 18: witness.v1.ReplicaLag
+	(*TaskOrder)(nil),           // 19: witness.v1.TaskOrder
+	(*TaskResult)(nil),          // 20: witness.v1.TaskResult
+	(*durationpb.Duration)(nil), // 21: google.protobuf.Duration
+	(*ClusterReport)(nil),       // 22: witness.v1.ClusterReport
+	(*Member)(nil),              // 23: witness.v1.Member
+	(*EngineState)(nil),         // 24: witness.v1.EngineState
+	(*SharedState)(nil),         // 25: witness.v1.SharedState
+	(*DrillState)(nil),          // 26: witness.v1.DrillState
+	(*Replica)(nil),             // 27: witness.v1.Replica
+	(*ClusterAnswer)(nil),       // 28: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 29: witness.v1.Stage
+	(Right)(0),                  // 30: witness.v1.Right
+	(Mode)(0),                   // 31: witness.v1.Mode
+	(*Policy)(nil),              // 32: witness.v1.Policy
+	(*Procedure)(nil),           // 33: witness.v1.Procedure
+	(*Shared)(nil),              // 34: witness.v1.Shared
+	(*DrillOrder)(nil),          // 35: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
-	4,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
-	8,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
-	5,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	15, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
-	7,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
-	6,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	18, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
-	10, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
-	9,  // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	18, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	19, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
-	20, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	18, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
+	9,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
+	6,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
+	16, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	8,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
+	7,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
+	21, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	11, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
+	10, // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
+	21, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	22, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	23, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	21, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	18, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	18, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	21, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	14, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	22, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	13, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	23, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	12, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	18, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	24, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	17, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	21, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	21, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	24, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	15, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	25, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	14, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	26, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	13, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	21, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	27, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	18, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
 	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	18, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	11, // 27: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	18, // 28: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	16, // 29: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	18, // 30: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	25, // 31: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	26, // 32: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	27, // 33: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	28, // 34: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	29, // 35: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	18, // 36: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	30, // 37: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	20, // 38: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	18, // 39: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	31, // 40: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	32, // 41: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	11, // 42: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	18, // 43: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	24, // 44: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	18, // 45: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	18, // 46: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	18, // 47: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 48: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	3,  // 49: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	49, // [49:50] is the sub-list for method output_type
-	48, // [48:49] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	21, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	20, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
+	12, // 28: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	21, // 29: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	17, // 30: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	21, // 31: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	28, // 32: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	29, // 33: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	30, // 34: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	31, // 35: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	32, // 36: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	21, // 37: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	33, // 38: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	23, // 39: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	21, // 40: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	34, // 41: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	35, // 42: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	12, // 43: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	21, // 44: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	27, // 45: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	19, // 46: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	21, // 47: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	21, // 48: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	21, // 49: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 50: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	19, // 51: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 52: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 53: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	53, // [53:54] is the sub-list for method output_type
+	52, // [52:53] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -2446,8 +2714,8 @@ func file_witness_v1_agent_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   16,
+			NumEnums:      3,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

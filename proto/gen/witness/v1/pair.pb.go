@@ -220,21 +220,27 @@ const (
 	ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA ProcedureKind = 8
 	// Automatic promotion of the site standby.
 	ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER ProcedureKind = 9
+	// A standby's data is replaced by a new clone.
+	ProcedureKind_PROCEDURE_KIND_RECLONE ProcedureKind = 10
+	// Upgrade to another major version of the database.
+	ProcedureKind_PROCEDURE_KIND_UPGRADE ProcedureKind = 11
 )
 
 // Enum value maps for ProcedureKind.
 var (
 	ProcedureKind_name = map[int32]string{
-		0: "PROCEDURE_KIND_UNSPECIFIED",
-		1: "PROCEDURE_KIND_FAILOVER",
-		2: "PROCEDURE_KIND_SWITCHOVER",
-		3: "PROCEDURE_KIND_FORCED",
-		4: "PROCEDURE_KIND_REINSTATE",
-		5: "PROCEDURE_KIND_REMOVE",
-		6: "PROCEDURE_KIND_RESTART",
-		7: "PROCEDURE_KIND_EXCHANGE",
-		8: "PROCEDURE_KIND_FORCED_REPLICA",
-		9: "PROCEDURE_KIND_SITE_FAILOVER",
+		0:  "PROCEDURE_KIND_UNSPECIFIED",
+		1:  "PROCEDURE_KIND_FAILOVER",
+		2:  "PROCEDURE_KIND_SWITCHOVER",
+		3:  "PROCEDURE_KIND_FORCED",
+		4:  "PROCEDURE_KIND_REINSTATE",
+		5:  "PROCEDURE_KIND_REMOVE",
+		6:  "PROCEDURE_KIND_RESTART",
+		7:  "PROCEDURE_KIND_EXCHANGE",
+		8:  "PROCEDURE_KIND_FORCED_REPLICA",
+		9:  "PROCEDURE_KIND_SITE_FAILOVER",
+		10: "PROCEDURE_KIND_RECLONE",
+		11: "PROCEDURE_KIND_UPGRADE",
 	}
 	ProcedureKind_value = map[string]int32{
 		"PROCEDURE_KIND_UNSPECIFIED":    0,
@@ -247,6 +253,8 @@ var (
 		"PROCEDURE_KIND_EXCHANGE":       7,
 		"PROCEDURE_KIND_FORCED_REPLICA": 8,
 		"PROCEDURE_KIND_SITE_FAILOVER":  9,
+		"PROCEDURE_KIND_RECLONE":        10,
+		"PROCEDURE_KIND_UPGRADE":        11,
 	}
 )
 
@@ -297,19 +305,40 @@ const (
 	ProcedureStep_PROCEDURE_STEP_RESTART ProcedureStep = 6
 	// The primary exposes the pair.
 	ProcedureStep_PROCEDURE_STEP_EXPOSE ProcedureStep = 7
+	// Every host checks the upgrade.
+	ProcedureStep_PROCEDURE_STEP_CHECK ProcedureStep = 8
+	// The primary stops and converts its data.
+	ProcedureStep_PROCEDURE_STEP_CONVERT ProcedureStep = 9
+	// An operator continues the upgrade or rolls it back.
+	ProcedureStep_PROCEDURE_STEP_CONFIRM ProcedureStep = 10
+	// The primary accepts writes with the new version.
+	ProcedureStep_PROCEDURE_STEP_OPEN ProcedureStep = 11
+	// The primary accepts writes with the old version again.
+	ProcedureStep_PROCEDURE_STEP_ROLLBACK ProcedureStep = 12
+	// A standby is cloned.
+	ProcedureStep_PROCEDURE_STEP_CLONE ProcedureStep = 13
+	// The mirror catches up, and the pair is armed.
+	ProcedureStep_PROCEDURE_STEP_ARM ProcedureStep = 14
 )
 
 // Enum value maps for ProcedureStep.
 var (
 	ProcedureStep_name = map[int32]string{
-		0: "PROCEDURE_STEP_UNSPECIFIED",
-		1: "PROCEDURE_STEP_RELEASE",
-		2: "PROCEDURE_STEP_WITHHOLD",
-		3: "PROCEDURE_STEP_FENCE",
-		4: "PROCEDURE_STEP_PROMOTE",
-		5: "PROCEDURE_STEP_UNMANAGE",
-		6: "PROCEDURE_STEP_RESTART",
-		7: "PROCEDURE_STEP_EXPOSE",
+		0:  "PROCEDURE_STEP_UNSPECIFIED",
+		1:  "PROCEDURE_STEP_RELEASE",
+		2:  "PROCEDURE_STEP_WITHHOLD",
+		3:  "PROCEDURE_STEP_FENCE",
+		4:  "PROCEDURE_STEP_PROMOTE",
+		5:  "PROCEDURE_STEP_UNMANAGE",
+		6:  "PROCEDURE_STEP_RESTART",
+		7:  "PROCEDURE_STEP_EXPOSE",
+		8:  "PROCEDURE_STEP_CHECK",
+		9:  "PROCEDURE_STEP_CONVERT",
+		10: "PROCEDURE_STEP_CONFIRM",
+		11: "PROCEDURE_STEP_OPEN",
+		12: "PROCEDURE_STEP_ROLLBACK",
+		13: "PROCEDURE_STEP_CLONE",
+		14: "PROCEDURE_STEP_ARM",
 	}
 	ProcedureStep_value = map[string]int32{
 		"PROCEDURE_STEP_UNSPECIFIED": 0,
@@ -320,6 +349,13 @@ var (
 		"PROCEDURE_STEP_UNMANAGE":    5,
 		"PROCEDURE_STEP_RESTART":     6,
 		"PROCEDURE_STEP_EXPOSE":      7,
+		"PROCEDURE_STEP_CHECK":       8,
+		"PROCEDURE_STEP_CONVERT":     9,
+		"PROCEDURE_STEP_CONFIRM":     10,
+		"PROCEDURE_STEP_OPEN":        11,
+		"PROCEDURE_STEP_ROLLBACK":    12,
+		"PROCEDURE_STEP_CLONE":       13,
+		"PROCEDURE_STEP_ARM":         14,
 	}
 )
 
@@ -1842,7 +1878,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\rSTAGE_FORMING\x10\x01\x12\x0f\n" +
 	"\vSTAGE_READY\x10\x02\x12\x12\n" +
 	"\x0eSTAGE_RESTORED\x10\x03\x12\x11\n" +
-	"\rSTAGE_REMOVED\x10\x04*\xbd\x02\n" +
+	"\rSTAGE_REMOVED\x10\x04*\xf5\x02\n" +
 	"\rProcedureKind\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCEDURE_KIND_FAILOVER\x10\x01\x12\x1d\n" +
@@ -1853,7 +1889,10 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x16PROCEDURE_KIND_RESTART\x10\x06\x12\x1b\n" +
 	"\x17PROCEDURE_KIND_EXCHANGE\x10\a\x12!\n" +
 	"\x1dPROCEDURE_KIND_FORCED_REPLICA\x10\b\x12 \n" +
-	"\x1cPROCEDURE_KIND_SITE_FAILOVER\x10\t*\xf2\x01\n" +
+	"\x1cPROCEDURE_KIND_SITE_FAILOVER\x10\t\x12\x1a\n" +
+	"\x16PROCEDURE_KIND_RECLONE\x10\n" +
+	"\x12\x1a\n" +
+	"\x16PROCEDURE_KIND_UPGRADE\x10\v*\xac\x03\n" +
 	"\rProcedureStep\x12\x1e\n" +
 	"\x1aPROCEDURE_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RELEASE\x10\x01\x12\x1b\n" +
@@ -1862,7 +1901,15 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RESTART\x10\x06\x12\x19\n" +
-	"\x15PROCEDURE_STEP_EXPOSE\x10\a*f\n" +
+	"\x15PROCEDURE_STEP_EXPOSE\x10\a\x12\x18\n" +
+	"\x14PROCEDURE_STEP_CHECK\x10\b\x12\x1a\n" +
+	"\x16PROCEDURE_STEP_CONVERT\x10\t\x12\x1a\n" +
+	"\x16PROCEDURE_STEP_CONFIRM\x10\n" +
+	"\x12\x17\n" +
+	"\x13PROCEDURE_STEP_OPEN\x10\v\x12\x1b\n" +
+	"\x17PROCEDURE_STEP_ROLLBACK\x10\f\x12\x18\n" +
+	"\x14PROCEDURE_STEP_CLONE\x10\r\x12\x16\n" +
+	"\x12PROCEDURE_STEP_ARM\x10\x0e*f\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NOTICE\x10\x01\x12\x14\n" +

@@ -238,21 +238,27 @@ const (
 	ProcedureKind_PROCEDURE_KIND_FORCED_PROMOTION ProcedureKind = 8
 	// The witness promotes the site standby. Since level 6.
 	ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER ProcedureKind = 9
+	// A standby's data is replaced by a new clone. Since level 8.
+	ProcedureKind_PROCEDURE_KIND_RECLONE ProcedureKind = 10
+	// Upgrade to another major version of the database. Since level 8.
+	ProcedureKind_PROCEDURE_KIND_UPGRADE ProcedureKind = 11
 )
 
 // Enum value maps for ProcedureKind.
 var (
 	ProcedureKind_name = map[int32]string{
-		0: "PROCEDURE_KIND_UNSPECIFIED",
-		1: "PROCEDURE_KIND_FAILOVER",
-		2: "PROCEDURE_KIND_SWITCHOVER",
-		3: "PROCEDURE_KIND_FORCED_FAILOVER",
-		4: "PROCEDURE_KIND_REINSTATE",
-		5: "PROCEDURE_KIND_REMOVE",
-		6: "PROCEDURE_KIND_RESTART",
-		7: "PROCEDURE_KIND_MIRROR_EXCHANGE",
-		8: "PROCEDURE_KIND_FORCED_PROMOTION",
-		9: "PROCEDURE_KIND_SITE_FAILOVER",
+		0:  "PROCEDURE_KIND_UNSPECIFIED",
+		1:  "PROCEDURE_KIND_FAILOVER",
+		2:  "PROCEDURE_KIND_SWITCHOVER",
+		3:  "PROCEDURE_KIND_FORCED_FAILOVER",
+		4:  "PROCEDURE_KIND_REINSTATE",
+		5:  "PROCEDURE_KIND_REMOVE",
+		6:  "PROCEDURE_KIND_RESTART",
+		7:  "PROCEDURE_KIND_MIRROR_EXCHANGE",
+		8:  "PROCEDURE_KIND_FORCED_PROMOTION",
+		9:  "PROCEDURE_KIND_SITE_FAILOVER",
+		10: "PROCEDURE_KIND_RECLONE",
+		11: "PROCEDURE_KIND_UPGRADE",
 	}
 	ProcedureKind_value = map[string]int32{
 		"PROCEDURE_KIND_UNSPECIFIED":      0,
@@ -265,6 +271,8 @@ var (
 		"PROCEDURE_KIND_MIRROR_EXCHANGE":  7,
 		"PROCEDURE_KIND_FORCED_PROMOTION": 8,
 		"PROCEDURE_KIND_SITE_FAILOVER":    9,
+		"PROCEDURE_KIND_RECLONE":          10,
+		"PROCEDURE_KIND_UPGRADE":          11,
 	}
 )
 
@@ -315,19 +323,40 @@ const (
 	ProcedureStep_PROCEDURE_STEP_RESTART ProcedureStep = 6
 	// The primary exposes the pair. Since level 6.
 	ProcedureStep_PROCEDURE_STEP_EXPOSE ProcedureStep = 7
+	// Every host checks the upgrade. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_CHECK ProcedureStep = 8
+	// The primary stops and converts its data. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_CONVERT ProcedureStep = 9
+	// An operator continues the upgrade or rolls it back. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_CONFIRM ProcedureStep = 10
+	// The primary accepts writes with the new version. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_OPEN ProcedureStep = 11
+	// The primary accepts writes with the old version again. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_ROLLBACK ProcedureStep = 12
+	// A standby is cloned. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_CLONE ProcedureStep = 13
+	// The mirror catches up, and the pair is armed. Since level 8.
+	ProcedureStep_PROCEDURE_STEP_ARM ProcedureStep = 14
 )
 
 // Enum value maps for ProcedureStep.
 var (
 	ProcedureStep_name = map[int32]string{
-		0: "PROCEDURE_STEP_UNSPECIFIED",
-		1: "PROCEDURE_STEP_RELEASE",
-		2: "PROCEDURE_STEP_WITHHOLD",
-		3: "PROCEDURE_STEP_FENCE",
-		4: "PROCEDURE_STEP_PROMOTE",
-		5: "PROCEDURE_STEP_UNMANAGE",
-		6: "PROCEDURE_STEP_RESTART",
-		7: "PROCEDURE_STEP_EXPOSE",
+		0:  "PROCEDURE_STEP_UNSPECIFIED",
+		1:  "PROCEDURE_STEP_RELEASE",
+		2:  "PROCEDURE_STEP_WITHHOLD",
+		3:  "PROCEDURE_STEP_FENCE",
+		4:  "PROCEDURE_STEP_PROMOTE",
+		5:  "PROCEDURE_STEP_UNMANAGE",
+		6:  "PROCEDURE_STEP_RESTART",
+		7:  "PROCEDURE_STEP_EXPOSE",
+		8:  "PROCEDURE_STEP_CHECK",
+		9:  "PROCEDURE_STEP_CONVERT",
+		10: "PROCEDURE_STEP_CONFIRM",
+		11: "PROCEDURE_STEP_OPEN",
+		12: "PROCEDURE_STEP_ROLLBACK",
+		13: "PROCEDURE_STEP_CLONE",
+		14: "PROCEDURE_STEP_ARM",
 	}
 	ProcedureStep_value = map[string]int32{
 		"PROCEDURE_STEP_UNSPECIFIED": 0,
@@ -338,6 +367,13 @@ var (
 		"PROCEDURE_STEP_UNMANAGE":    5,
 		"PROCEDURE_STEP_RESTART":     6,
 		"PROCEDURE_STEP_EXPOSE":      7,
+		"PROCEDURE_STEP_CHECK":       8,
+		"PROCEDURE_STEP_CONVERT":     9,
+		"PROCEDURE_STEP_CONFIRM":     10,
+		"PROCEDURE_STEP_OPEN":        11,
+		"PROCEDURE_STEP_ROLLBACK":    12,
+		"PROCEDURE_STEP_CLONE":       13,
+		"PROCEDURE_STEP_ARM":         14,
 	}
 )
 
@@ -5552,7 +5588,15 @@ type Procedure struct {
 	// The members that the promotion of a replica takes to be off (rule R21). Since level 6.
 	Off []*Host `protobuf:"bytes,15,rep,name=off,proto3" json:"off,omitempty"`
 	// Those of them that the fencing command must cut off. Since level 6.
-	Fence         []*Host `protobuf:"bytes,16,rep,name=fence,proto3" json:"fence,omitempty"`
+	Fence []*Host `protobuf:"bytes,16,rep,name=fence,proto3" json:"fence,omitempty"`
+	// The major version that an upgrade leads to. Since level 8.
+	UpgradeVersion uint32 `protobuf:"varint,17,opt,name=upgrade_version,json=upgradeVersion,proto3" json:"upgrade_version,omitempty"`
+	// The upgrade ends after its checks. Since level 8.
+	UpgradeCheckOnly bool `protobuf:"varint,18,opt,name=upgrade_check_only,json=upgradeCheckOnly,proto3" json:"upgrade_check_only,omitempty"`
+	// The upgrade waits for an operator before it opens the new version. Since level 8.
+	UpgradeHold bool `protobuf:"varint,19,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"`
+	// Why the upgrade is being rolled back. Since level 8.
+	RollbackCause string `protobuf:"bytes,20,opt,name=rollback_cause,json=rollbackCause,proto3" json:"rollback_cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5697,6 +5741,34 @@ func (x *Procedure) GetFence() []*Host {
 		return x.Fence
 	}
 	return nil
+}
+
+func (x *Procedure) GetUpgradeVersion() uint32 {
+	if x != nil {
+		return x.UpgradeVersion
+	}
+	return 0
+}
+
+func (x *Procedure) GetUpgradeCheckOnly() bool {
+	if x != nil {
+		return x.UpgradeCheckOnly
+	}
+	return false
+}
+
+func (x *Procedure) GetUpgradeHold() bool {
+	if x != nil {
+		return x.UpgradeHold
+	}
+	return false
+}
+
+func (x *Procedure) GetRollbackCause() string {
+	if x != nil {
+		return x.RollbackCause
+	}
+	return ""
 }
 
 // Host is one host in a list.
@@ -5879,9 +5951,15 @@ type Pair struct {
 	// The replicas, in the order in which spares are chosen. Since level 6.
 	Replicas []*Replica `protobuf:"bytes,24,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// The replica whose site lease the primary needs; only it may be promoted automatically. Since level 6.
-	SiteStandby   string `protobuf:"bytes,25,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SiteStandby string `protobuf:"bytes,25,opt,name=site_standby,json=siteStandby,proto3" json:"site_standby,omitempty"`
+	// The major version that the primary was told to open, while copies of the old one may remain. Since level 8.
+	UpgradedVersion uint32 `protobuf:"varint,26,opt,name=upgraded_version,json=upgradedVersion,proto3" json:"upgraded_version,omitempty"`
+	// The system identifier of those copies. Since level 8.
+	OutdatedSystemId string `protobuf:"bytes,27,opt,name=outdated_system_id,json=outdatedSystemId,proto3" json:"outdated_system_id,omitempty"`
+	// The revision that withdrew an order to clone the mirror, until the pair is armed again. Since level 8.
+	RecloneWithdrawn uint64 `protobuf:"varint,28,opt,name=reclone_withdrawn,json=recloneWithdrawn,proto3" json:"reclone_withdrawn,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Pair) Reset() {
@@ -6087,6 +6165,27 @@ func (x *Pair) GetSiteStandby() string {
 		return x.SiteStandby
 	}
 	return ""
+}
+
+func (x *Pair) GetUpgradedVersion() uint32 {
+	if x != nil {
+		return x.UpgradedVersion
+	}
+	return 0
+}
+
+func (x *Pair) GetOutdatedSystemId() string {
+	if x != nil {
+		return x.OutdatedSystemId
+	}
+	return ""
+}
+
+func (x *Pair) GetRecloneWithdrawn() uint64 {
+	if x != nil {
+		return x.RecloneWithdrawn
+	}
+	return 0
 }
 
 // Event is one history entry. The history is stored so that it survives the loss of the leader.
@@ -7285,7 +7384,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0ffailback_window\x18\x0f \x01(\tR\x0efailbackWindow\"/\n" +
 	"\x05Pause\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xfd\x03\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x9e\x05\n" +
 	"\tProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\x04kind\x120\n" +
@@ -7306,7 +7405,11 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x03run\x18\r \x01(\tR\x03run\x12\x1a\n" +
 	"\bcampaign\x18\x0e \x01(\tR\bcampaign\x12%\n" +
 	"\x03off\x18\x0f \x03(\v2\x13.witnesslog.v1.HostR\x03off\x12)\n" +
-	"\x05fence\x18\x10 \x03(\v2\x13.witnesslog.v1.HostR\x05fence\"\x1a\n" +
+	"\x05fence\x18\x10 \x03(\v2\x13.witnesslog.v1.HostR\x05fence\x12'\n" +
+	"\x0fupgrade_version\x18\x11 \x01(\rR\x0eupgradeVersion\x12,\n" +
+	"\x12upgrade_check_only\x18\x12 \x01(\bR\x10upgradeCheckOnly\x12!\n" +
+	"\fupgrade_hold\x18\x13 \x01(\bR\vupgradeHold\x12%\n" +
+	"\x0erollback_cause\x18\x14 \x01(\tR\rrollbackCause\"\x1a\n" +
 	"\x04Host\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xa0\x01\n" +
 	"\aOutcome\x126\n" +
@@ -7314,7 +7417,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x19\n" +
-	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xba\a\n" +
+	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xc0\b\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12*\n" +
@@ -7344,7 +7447,10 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"drill_done\x18\x17 \x01(\bR\tdrillDone\x122\n" +
 	"\breplicas\x18\x18 \x03(\v2\x16.witnesslog.v1.ReplicaR\breplicas\x12!\n" +
-	"\fsite_standby\x18\x19 \x01(\tR\vsiteStandby\"\xc7\x02\n" +
+	"\fsite_standby\x18\x19 \x01(\tR\vsiteStandby\x12)\n" +
+	"\x10upgraded_version\x18\x1a \x01(\rR\x0fupgradedVersion\x12,\n" +
+	"\x12outdated_system_id\x18\x1b \x01(\tR\x10outdatedSystemId\x12+\n" +
+	"\x11reclone_withdrawn\x18\x1c \x01(\x04R\x10recloneWithdrawn\"\xc7\x02\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -7433,7 +7539,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\rSTAGE_FORMING\x10\x01\x12\x0f\n" +
 	"\vSTAGE_READY\x10\x02\x12\x12\n" +
 	"\x0eSTAGE_RESTORED\x10\x03\x12\x11\n" +
-	"\rSTAGE_REMOVED\x10\x04*\xcf\x02\n" +
+	"\rSTAGE_REMOVED\x10\x04*\x87\x03\n" +
 	"\rProcedureKind\x12\x1e\n" +
 	"\x1aPROCEDURE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCEDURE_KIND_FAILOVER\x10\x01\x12\x1d\n" +
@@ -7444,7 +7550,10 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x16PROCEDURE_KIND_RESTART\x10\x06\x12\"\n" +
 	"\x1ePROCEDURE_KIND_MIRROR_EXCHANGE\x10\a\x12#\n" +
 	"\x1fPROCEDURE_KIND_FORCED_PROMOTION\x10\b\x12 \n" +
-	"\x1cPROCEDURE_KIND_SITE_FAILOVER\x10\t*\xf2\x01\n" +
+	"\x1cPROCEDURE_KIND_SITE_FAILOVER\x10\t\x12\x1a\n" +
+	"\x16PROCEDURE_KIND_RECLONE\x10\n" +
+	"\x12\x1a\n" +
+	"\x16PROCEDURE_KIND_UPGRADE\x10\v*\xac\x03\n" +
 	"\rProcedureStep\x12\x1e\n" +
 	"\x1aPROCEDURE_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RELEASE\x10\x01\x12\x1b\n" +
@@ -7453,7 +7562,15 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x16PROCEDURE_STEP_PROMOTE\x10\x04\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_UNMANAGE\x10\x05\x12\x1a\n" +
 	"\x16PROCEDURE_STEP_RESTART\x10\x06\x12\x19\n" +
-	"\x15PROCEDURE_STEP_EXPOSE\x10\a*\xf1\x01\n" +
+	"\x15PROCEDURE_STEP_EXPOSE\x10\a\x12\x18\n" +
+	"\x14PROCEDURE_STEP_CHECK\x10\b\x12\x1a\n" +
+	"\x16PROCEDURE_STEP_CONVERT\x10\t\x12\x1a\n" +
+	"\x16PROCEDURE_STEP_CONFIRM\x10\n" +
+	"\x12\x17\n" +
+	"\x13PROCEDURE_STEP_OPEN\x10\v\x12\x1b\n" +
+	"\x17PROCEDURE_STEP_ROLLBACK\x10\f\x12\x18\n" +
+	"\x14PROCEDURE_STEP_CLONE\x10\r\x12\x16\n" +
+	"\x12PROCEDURE_STEP_ARM\x10\x0e*\xf1\x01\n" +
 	"\fCampaignKind\x12\x1d\n" +
 	"\x19CAMPAIGN_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CAMPAIGN_KIND_DRAIN\x10\x01\x12\x19\n" +

@@ -143,7 +143,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,
-			SiteCandidate: decision.SiteCandidate,
+			SiteCandidate: decision.SiteCandidate, Task: decision.Task,
 		})
 	}
 	for _, id := range q.unmatchedPairs {

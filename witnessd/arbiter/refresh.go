@@ -47,7 +47,7 @@ func (t *Term) runWithFreshReports(ctx context.Context, handle func(*adminCall))
 // needsReports reports whether a request is decided on the state of the hosts.
 func needsReports(wish pair.AdminRequest) bool {
 	switch wish.(type) {
-	case pair.CommandRequest, pair.WaiveEpochFileRequest, pair.StopDrillRequest:
+	case pair.CommandRequest, pair.WaiveEpochFileRequest, pair.StopDrillRequest, pair.DecideUpgradeRequest:
 		return false
 	}
 	return true

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -75,11 +76,12 @@ type PairAnswer struct {
 	Run    ProgramOrder // zero: no program is to run on the host
 	// MirrorDrained asks the primary to release commits and not to arm.
 	MirrorDrained bool
-	// IncumbentAge, PartnerIncarnation, Challenge and SiteCandidate are those of [pair.Answer].
+	// IncumbentAge, PartnerIncarnation, Challenge, SiteCandidate and Task are those of [pair.Answer].
 	IncumbentAge       time.Duration
 	PartnerIncarnation string
 	Challenge          pair.Instant
 	SiteCandidate      pair.HostID
+	Task               task.Order
 }
 
 // Answer answers one heartbeat.

@@ -19,6 +19,8 @@ func fromRecord(r pair.Record) *logv1.Pair {
 		Shared: fromShared(r.Shared), Former: fromShared(r.Former), Cost: fromCost(r.Cost),
 		Drill: fromDrill(r.Drill), DrilledMs: r.Drilled, DrillDone: r.DrillDone,
 		Replicas: fromReplicas(r.Replicas), SiteStandby: string(r.SiteStandby),
+		UpgradedVersion: r.Upgraded.Version, OutdatedSystemId: r.Upgraded.OldSystemID,
+		RecloneWithdrawn: uint64(r.RecloneWithdrawn),
 	}
 	if p := r.Procedure; p != nil {
 		m.Procedure = fromProcedure(*p)
@@ -45,6 +47,8 @@ func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 		Shared: toShared(m.GetShared()), Former: toShared(m.GetFormer()), Cost: d.decodeCost(m.GetCost()),
 		Drill: d.decodeDrill(m.GetDrill()), Drilled: m.GetDrilledMs(),
 		DrillDone: m.GetDrillDone(), Replicas: toReplicas(m.GetReplicas()), SiteStandby: pair.HostID(m.GetSiteStandby()),
+		Upgraded:         pair.Upgraded{Version: m.GetUpgradedVersion(), OldSystemID: m.GetOutdatedSystemId()},
+		RecloneWithdrawn: pair.Revision(m.GetRecloneWithdrawn()),
 	}
 	if m.GetProcedure() != nil {
 		p := d.decodeProcedure(m.GetProcedure())
@@ -99,7 +103,8 @@ func fromProcedure(p pair.Procedure) *logv1.Procedure {
 		Epoch: uint64(p.Epoch), Target: string(p.Target), TimeoutNs: int64(p.Timeout),
 		AcceptLoss: p.AcceptLoss, HostOff: string(p.HostOff), Limits: fromTexts(p.Limits),
 		By: p.By, Reason: p.Reason, StartedMs: p.Started, Run: p.Run, Campaign: p.Campaign,
-		Off: fromHosts(p.Off), Fence: fromHosts(p.Fence),
+		Off: fromHosts(p.Off), Fence: fromHosts(p.Fence), RollbackCause: p.RollbackCause,
+		UpgradeVersion: p.Upgrade.Version, UpgradeCheckOnly: p.Upgrade.CheckOnly, UpgradeHold: p.Upgrade.Hold,
 	}
 }
 
@@ -111,6 +116,9 @@ func (d *decoder) decodeProcedure(m *logv1.Procedure) pair.Procedure {
 		HostOff: pair.HostID(m.GetHostOff()), Limits: toTexts(m.GetLimits()),
 		By: m.GetBy(), Reason: m.GetReason(), Started: m.GetStartedMs(), Run: m.GetRun(),
 		Campaign: m.GetCampaign(), Off: toHosts(m.GetOff()), Fence: toHosts(m.GetFence()),
+		RollbackCause: m.GetRollbackCause(), Upgrade: pair.UpgradeOptions{
+			Version: m.GetUpgradeVersion(), CheckOnly: m.GetUpgradeCheckOnly(), Hold: m.GetUpgradeHold(),
+		},
 	}
 }
 

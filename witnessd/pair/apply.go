@@ -3,6 +3,8 @@ package pair
 import (
 	"cmp"
 	"fmt"
+
+	"github.com/witnessd/witnessd/internal/task"
 )
 
 // Apply executes one command on the record. Every node calls it in log order and gets the same result. entry is
@@ -187,12 +189,16 @@ func (r *Record) applyArm(b Arm) (Fact, *Refusal) {
 		return Fact{}, r.refuseBusy()
 	}
 	r.Right = RightLeased
+	r.clearMaintenance()
 	return r.newFact(FactArmed, b.Host, "%s is synchronized; armed", r.Mirror), nil
 }
 
-// procedureBlocksArming exempts the restart of a replica, for which nothing may wait (rule R19).
+// procedureBlocksArming exempts work on a replica, for which nothing may wait (rule R19).
 func (r *Record) procedureBlocksArming() bool {
 	p := r.Procedure
+	if r.InMaintenance() {
+		return r.stepOrder(r.Primary).KeepsExposed()
+	}
 	return p != nil && p.Step != StepPromote && !(p.Step == StepRestart && r.IsReplica(p.Target))
 }
 
@@ -308,21 +314,21 @@ func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
 		return Fact{}, r.refuseBusy()
-	case p.Kind < KindFailover || p.Kind > KindSiteFailover || p.Step < StepRelease || p.Step > StepExpose:
+	case p.Kind < KindFailover || p.Kind > KindUpgrade || p.Step < StepRelease || p.Step > StepArm:
 		return Fact{}, refuse(ReasonBadSpec, "", "procedure is not valid")
 	case p.Epoch != r.Epoch:
 		return Fact{}, refuse(ReasonStaleEpoch, "reload the pair and retry",
 			"the request is based on epoch %d of pair %s, which is now at %d", p.Epoch, r.Name, r.Epoch)
 	}
 	r.Procedure = &p
-	return r.newFact(FactProcedureStarted, p.Target, "%v to %s started: %s", p.Kind, p.Target, orNone(p.Reason)), nil
+	return r.newFact(FactProcedureStarted, p.Target, "%s started: %s", p.formatTitle(), orNone(p.Reason)), nil
 }
 
 func (r *Record) stepProcedure(b StepProcedure) (Fact, *Refusal) {
 	if r.Procedure == nil || r.Procedure.ID != b.ID {
 		return Fact{}, r.noProcedure(b.ID)
 	}
-	if b.Step < StepRelease || b.Step > StepRestart {
+	if b.Step < StepRelease || b.Step > StepArm || b.Step > StepRestart && !r.InMaintenance() {
 		return Fact{}, refuse(ReasonBadSpec, "", "step of procedure %s is not valid", b.ID)
 	}
 	p := *r.Procedure
@@ -330,6 +336,7 @@ func (r *Record) stepProcedure(b StepProcedure) (Fact, *Refusal) {
 	if p.Kind == KindRestart && p.Step == StepRelease {
 		p.Kind = KindSwitchover // the switchover restarts the former primary's database
 	}
+	r.recordUpgradeStep(&p, b.Cause)
 	r.Procedure = &p
 	return r.newFact(FactProcedureStepped, p.Target, "%v: %v (%s)", p.Kind, p.Step, b.Cause), nil
 }
@@ -345,11 +352,14 @@ func (r *Record) endProcedure(b EndProcedure, at int64) (Fact, *Refusal) {
 	kind, word := FactProcedureDone, "done"
 	if !b.Done {
 		kind, word = FactProcedureFailed, "failed"
+		if r.stepOrder(r.Mirror).Kind == task.Reclone {
+			r.RecloneWithdrawn = r.Revision + 1 // the revision of this command
+		}
 	} else if r.Cost.isOpenFor(b.ID) {
 		r.Cost = r.Cost.completedAt(at)
 		b.Detail += "; " + r.costText()
 	}
-	f := r.newFact(kind, p.Target, "%v to %s %s: %s", p.Kind, p.Target, word, orNone(b.Detail))
+	f := r.newFact(kind, p.Target, "%s %s: %s", p.formatTitle(), word, orNone(b.Detail))
 	r.Last = &Outcome{Procedure: p, Done: b.Done, Reason: b.Reason, Detail: b.Detail, Ended: at}
 	r.Procedure = nil
 	return f, nil

@@ -27,6 +27,11 @@ func Due(r Record, w Watch, now Instant) Instant {
 		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy),
 			w.SpareDue(r), w.Since.Add(r.LongestLease))
 	}
+	if r.InMaintenance() {
+		for _, m := range r.Hosts() {
+			deadlines = append(deadlines, w.lostAt(r, m.Host))
+		}
+	}
 	for _, at := range deadlines {
 		switch { // some deadlines are inclusive, others exclusive
 		case at > now:

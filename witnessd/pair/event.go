@@ -1,6 +1,10 @@
 package pair
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
 
 // Event is an input to [Step]. Only the types below implement it.
 type Event interface{ isEvent() }
@@ -167,6 +171,30 @@ type PromoteReplicaRequest struct {
 	Reason     string
 }
 
+// RecloneRequest replaces the data of the mirror or a replica.
+type RecloneRequest struct {
+	Host   HostID
+	By     string
+	Reason string
+}
+
+// UpgradeRequest starts a major upgrade.
+type UpgradeRequest struct {
+	UpgradeOptions
+	By     string
+	Reason string
+}
+
+// DecideUpgradeRequest continues an upgrade that is on hold, or rolls it back.
+type DecideUpgradeRequest struct {
+	Procedure string
+	Rollback  bool
+	By        string
+}
+
+func (RecloneRequest) isAdminRequest()        {}
+func (UpgradeRequest) isAdminRequest()        {}
+func (DecideUpgradeRequest) isAdminRequest()  {}
 func (AddReplicaRequest) isAdminRequest()     {}
 func (ExchangeRequest) isAdminRequest()       {}
 func (PromoteReplicaRequest) isAdminRequest() {}
@@ -199,6 +227,8 @@ type Answer struct {
 	Challenge Instant
 	// SiteCandidate is as returned by [SiteCandidate], for the primary only.
 	SiteCandidate HostID
+	// Task is the host's part in a reclone or an upgrade.
+	Task task.Order
 }
 
 // Propose puts a command into the log. Token is not zero if an operator waits for the outcome.

@@ -23,6 +23,12 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 		body, bad = planRemoval(r, w, wish, now)
 	case RestartRequest:
 		body, bad = planRestart(r, w, wish, now)
+	case RecloneRequest:
+		body, bad = planReclone(r, w, wish, now)
+	case UpgradeRequest:
+		body, bad = planUpgrade(r, w, wish, now)
+	case DecideUpgradeRequest:
+		body, bad = planUpgradeDecision(r, wish)
 	case DrillRequest:
 		body, bad = planDrill(r, w, wish, now)
 	case StopDrillRequest:
@@ -40,7 +46,7 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 	default:
 		panic(fmt.Sprintf("pair: unknown admin request %T", wish))
 	}
-	if bad != nil {
+	if bad := cmp.Or(bad, checkMaintenanceAllows(&r, body)); bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
 	}
 	if isNoOp(r, body) {
@@ -52,6 +58,8 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 // isNoOp reports whether the command would change nothing. Such a command is not recorded in the history.
 func isNoOp(r Record, b Body) bool {
 	switch b := b.(type) {
+	case nil:
+		return true
 	case SetMode:
 		return r.Mode == b.Mode && r.Pause == b.Pause
 	case SetPolicy:
@@ -132,6 +140,9 @@ func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instan
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
 		return nil, r.refuseBusy()
+	case r.IsOutdated(r.Mirror):
+		return nil, refuse(ReasonNotPromotable, "bring the primary back, or see docs/guides/postgresql-upgrade.md", "%s",
+			r.outdatedText(r.Mirror))
 	case req.HostOff != "" && req.HostOff != r.Primary:
 		return nil, refuse(ReasonBadSpec, "type the name of the host that is off",
 			"%s is not the primary of pair %s (%s is)", req.HostOff, r.Name, r.Primary)
@@ -236,6 +247,8 @@ func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 		return advanceForcedReplica(r, w, now, late)
 	case r.SiteStandby != "" && maySiteFailOver(r, &w, now):
 		return proposeEnd(r, w, false, ReasonHostsLost, "both hosts are unreachable")
+	case r.InMaintenance():
+		return advanceMaintenance(r, w, now, late)
 	}
 	switch p.Step {
 	case StepExpose:
@@ -261,7 +274,7 @@ func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 			}
 			return forceWithoutRelease(r, w)
 		}
-	case StepWithhold:
+	case StepWithhold, StepCheck, StepConvert, StepConfirm, StepOpen, StepRollback, StepClone, StepArm:
 	}
 	if late {
 		v := FailoverVerdict(r, w, now)

@@ -1,6 +1,9 @@
 package pair
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Member is one host's half of a pair: its name and the details that its agent has announced.
 type Member struct {
@@ -49,6 +52,22 @@ type Procedure struct {
 	By       string
 	Reason   string
 	Started  int64 // wall-clock milliseconds of the leader that started it, for display only
+
+	Upgrade       UpgradeOptions
+	RollbackCause string // why an upgrade is at StepRollback
+}
+
+// formatTitle names the procedure in the history. See [Record.Apply] before changing the wording.
+func (p *Procedure) formatTitle() string {
+	switch {
+	case p.Kind == KindReclone:
+		return fmt.Sprintf("reclone of %s", p.Target)
+	case p.Upgrade.CheckOnly:
+		return fmt.Sprintf("upgrade check for version %d", p.Upgrade.Version)
+	case p.Kind == KindUpgrade:
+		return fmt.Sprintf("upgrade to version %d", p.Upgrade.Version)
+	}
+	return fmt.Sprintf("%v to %s", p.Kind, p.Target)
 }
 
 // Outcome is the result of a procedure. The record keeps the latest outcome for clients that wait on a
@@ -93,6 +112,11 @@ type Record struct {
 	Replicas *Replicas
 	// SiteStandby is the replica whose site lease the primary needs; empty: the pair is not site-armed (rule R23).
 	SiteStandby HostID
+
+	// Upgraded is set from when the primary is told to open a new major version. See [Record.IsOutdated].
+	Upgraded Upgraded
+	// RecloneWithdrawn is the revision that withdrew an order to clone the mirror; 0 once the pair is armed again.
+	RecloneWithdrawn Revision
 }
 
 // Member returns the half of the pair on that host.

@@ -1,6 +1,10 @@
 package pair
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
 
 // Request is a change to the right that a primary's agent requests (rule R8).
 type Request int
@@ -150,6 +154,9 @@ type Report struct {
 	SiteRequest   SiteRequest   // for RequestRevision
 	SiteStandby   HostID        // the host that SiteRequestArm names
 	SitePromise   time.Duration // replica: time left on the last site lease that it granted
+
+	Task                   task.Result
+	CanReclone, CanUpgrade bool // the agent and its engine support these procedures
 
 	// Shown is the host's full report in the caller's own format, for display. This package never reads it, so
 	// display-only data needs no field above.

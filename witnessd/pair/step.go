@@ -208,7 +208,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	if a, refused := refuseIncarnation(r, &w, e); refused {
 		return w, []Action{a}
 	}
-	a := Answer{Host: e.Host}
+	a := Answer{Host: e.Host, Task: orderTask(&r, &w, e.Host)}
 	a.PartnerIncarnation, a.Challenge = incumbentOf(r, &w, r.PeerOf(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
 	if r.Policy.SiteLimit > 0 && e.Host == r.Primary {
 		a.SiteCandidate = SiteCandidate(r, w, e.Receipt)

@@ -123,6 +123,10 @@ const (
 	KindForcedReplica
 	// KindSiteFailover promotes the site standby automatically (rule R24).
 	KindSiteFailover
+	// KindReclone replaces a standby's data with a new clone.
+	KindReclone
+	// KindUpgrade moves the pair to another major version of its database.
+	KindUpgrade
 )
 
 // String names the kind. The names enter the hash chain (see measuredCost in package ledger) and must never
@@ -130,7 +134,7 @@ const (
 func (k ProcedureKind) String() string {
 	return enumName([]string{
 		"failover", "switchover", "forced failover", "reinstate", "remove", "restart", "mirror exchange",
-		"forced promotion", "site failover",
+		"forced promotion", "site failover", "reclone", "upgrade",
 	}, int(k))
 }
 
@@ -153,11 +157,28 @@ const (
 	StepRestart
 	// StepExpose waits for the primary to rely on a sole right (rule R20).
 	StepExpose
+	// StepCheck waits for every host to check an upgrade.
+	StepCheck
+	// StepConvert waits for the primary to stop and convert its data.
+	StepConvert
+	// StepConfirm waits for an operator to continue an upgrade or roll it back.
+	StepConfirm
+	// StepOpen waits for the primary to serve with the new version.
+	StepOpen
+	// StepRollback waits for the primary to serve with the old version again.
+	StepRollback
+	// StepClone waits for a standby to be cloned.
+	StepClone
+	// StepArm waits for the primary to arm the pair.
+	StepArm
 )
 
 // String names the step.
 func (s ProcedureStep) String() string {
-	return enumName([]string{"release", "withhold", "fence", "promote", "unmanage", "restart", "expose"}, int(s))
+	return enumName([]string{
+		"release", "withhold", "fence", "promote", "unmanage", "restart", "expose",
+		"check", "convert", "confirm", "open", "rollback", "clone", "arm",
+	}, int(s))
 }
 
 // enumName returns the name of an enum value. Enums start at 1, so that the zero value is never valid.

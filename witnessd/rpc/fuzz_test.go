@@ -86,6 +86,9 @@ func changeSeeds() map[string][]proto.Message {
 			&witnessv1.ConfigureRequest{Pair: "sales", Allow: []string{long, "host a a all md5"}},
 			&witnessv1.ConfigureRequest{},
 		},
+		"AdminService.Reclone":       {&witnessv1.RecloneRequest{Pair: "sales", Host: long}, &witnessv1.RecloneRequest{Pair: "sales"}},
+		"AdminService.Upgrade":       {&witnessv1.UpgradeRequest{Pair: "sales", Version: 17, Hold: true, Reason: long}},
+		"AdminService.DecideUpgrade": {&witnessv1.DecideUpgradeRequest{Pair: "sales", Procedure: long, Rollback: true}},
 		"AdminService.Restart": {
 			&witnessv1.RestartRequest{Pair: "copies", Replica: long},
 			&witnessv1.RestartRequest{Pair: "sales", By: "ann", Reason: long},

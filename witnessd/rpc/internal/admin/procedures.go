@@ -131,7 +131,7 @@ func waitsFor(l arbiter.PairSnapshot, id string) string {
 	case pair.StepRestart:
 		return "the database of " + string(p.Target) + " restarts"
 	default:
-		return p.Step.String()
+		return maintenanceWaitsFor(l)
 	}
 }
 

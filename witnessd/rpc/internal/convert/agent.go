@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/task"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -197,6 +198,9 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		SiteRequest:               pair.SiteRequest(m.GetSiteRequest()),
 		SiteStandby:               pair.HostID(m.GetSiteStandby()),
 		SitePromise:               m.GetSitePromise().AsDuration(),
+		Task:                      toTaskResult(m.GetTask()),
+		CanReclone:                m.GetCanReclone(),
+		CanUpgrade:                m.GetCanUpgrade(),
 		Shown:                     m,
 	}}, nil
 }
@@ -220,6 +224,14 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
 		Critical:          firstWarning(m, isCritical),
+	}
+}
+
+func toTaskResult(m *witnessv1.TaskResult) task.Result {
+	o := m.GetOrder()
+	return task.Result{
+		Order: task.Order{Kind: task.Kind(o.GetKind()), Procedure: o.GetProcedure(), Version: o.GetVersion()},
+		Err:   m.GetError(),
 	}
 }
 
@@ -287,8 +299,12 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	m.Primary, m.Mirror = string(r.Primary), string(r.Mirror)
 	m.Right, m.Mode = witnessv1.Right(r.Right), witnessv1.Mode(r.Mode)
 	m.Policy, m.LongestLease = fromPolicy(r.Policy), durationpb.New(r.LongestLease)
-	if r.Procedure == nil || r.Procedure.Kind != pair.KindRestart { // an older agent would discard the whole answer
+	// An older agent would discard the whole answer over a kind of procedure that it does not know.
+	if r.Procedure != nil && r.Procedure.Kind != pair.KindRestart && !r.InMaintenance() {
 		m.Procedure = FromProcedure(r.Procedure)
+	}
+	if t := p.Task; t.Kind != task.None {
+		m.Task = &witnessv1.TaskOrder{Kind: witnessv1.TaskKind(t.Kind), Procedure: t.Procedure, Version: t.Version}
 	}
 	m.Restart = r.RestartOf(host)
 	m.Drill = fromDrillTask(r, host)

@@ -131,12 +131,16 @@ func FromProcedure(p *pair.Procedure) *witnessv1.Procedure {
 	if p == nil {
 		return nil
 	}
-	return &witnessv1.Procedure{
+	m := &witnessv1.Procedure{
 		Id: p.ID, Kind: witnessv1.ProcedureKind(p.Kind), Step: witnessv1.ProcedureStep(p.Step),
 		Epoch: uint64(p.Epoch), Target: string(p.Target), Timeout: durationpb.New(p.Timeout),
 		AcceptLoss: p.AcceptLoss, HostOff: string(p.HostOff), By: p.By, Reason: p.Reason,
 		Started: Timestamp(p.Started), HostsOff: FromHostIDs(p.Off),
 	}
+	if p.Step == pair.StepCheck || p.Step == pair.StepConvert || p.Step == pair.StepConfirm || p.Step == pair.StepClone {
+		m.Timeout = nil // these steps wait for as long as the hosts are reporting
+	}
+	return m
 }
 
 // FromOutcome converts a procedure's outcome, which may be nil.

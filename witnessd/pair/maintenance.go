@@ -1,0 +1,206 @@
+package pair
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
+
+// This file has what reclones and upgrades share. Their steps take as long as the data requires, so they wait for as
+// long as the host that has the task is reporting.
+
+// armTimeout is how long a procedure waits for a new clone to catch up.
+const armTimeout = 10 * time.Minute
+
+// InMaintenance reports whether a reclone or an upgrade is under way.
+func (r *Record) InMaintenance() bool {
+	return r.Procedure != nil && (r.Procedure.Kind == KindReclone || r.Procedure.Kind == KindUpgrade)
+}
+
+// orderTask returns the task for a host's next response.
+func orderTask(r *Record, w *Watch, h HostID) task.Order {
+	switch order := r.stepOrder(h); {
+	case r.RecloneWithdrawn != 0 && h == r.Primary && w.lastReport(*r, r.Mirror).Report.Revision < r.RecloneWithdrawn &&
+		!order.KeepsExposed():
+		return task.Order{Kind: task.Expose} // the mirror may still act on the order
+	case order.Kind == task.None && r.IsOutdated(h) && !r.IsOutdated(r.Primary):
+		return task.Order{Kind: task.Follow, Version: r.Upgraded.Version}
+	default:
+		return order
+	}
+}
+
+// stepOrder returns a host's task in the procedure's current step.
+func (r *Record) stepOrder(h HostID) task.Order {
+	if !r.InMaintenance() {
+		return task.Order{}
+	}
+	kind := r.recloneTask(h)
+	if r.Procedure.Kind == KindUpgrade {
+		kind = r.upgradeTask(h)
+	}
+	if kind == task.None {
+		return task.Order{}
+	}
+	return task.Order{Kind: kind, Procedure: r.Procedure.ID, Version: r.Procedure.Upgrade.Version}
+}
+
+// readResult returns whether a host has completed its task, or else why it has failed; "" if it is still working.
+func readResult(r Record, w *Watch, h HostID, now Instant) (done bool, failure string) {
+	s := w.lastReport(r, h)
+	switch result := s.Report.Task; {
+	case w.isLost(r, h, now):
+		return false, w.reportAgeText(r, h, now)
+	case s.Heard && !s.Report.supports(r.Procedure.Kind):
+		return false, fmt.Sprintf("the agent of %s was replaced by an earlier release", h)
+	case result.Order.Kind == task.None || result.Order != orderTask(&r, w, h):
+		return false, ""
+	case result.Err != "":
+		return false, fmt.Sprintf("%s: %s", h, result.Err)
+	}
+	return w.Fresh(r, h, now), ""
+}
+
+func (rep *Report) supports(k ProcedureKind) bool {
+	return k == KindReclone && rep.CanReclone || k == KindUpgrade && rep.CanUpgrade
+}
+
+// lostAt returns when a procedure stops waiting for an unreachable host. That leaves time to restart its agent.
+func (w *Watch) lostAt(r Record, h HostID) Instant {
+	return later(w.Since, w.lastReport(r, h).At).Add(r.Policy.PromoteTimeout)
+}
+
+func (w *Watch) isLost(r Record, h HostID, now Instant) bool {
+	return w.isUnreachable(r, h, now) && now >= w.lostAt(r, h)
+}
+
+// checkMaintenance returns why a reclone or an upgrade that needs these hosts cannot start, or nil.
+func checkMaintenance(r Record, w *Watch, k ProcedureKind, hosts []HostID, now Instant) *Refusal {
+	switch _, serves := servingReport(r, w, now); {
+	case r.Stage != StageReady:
+		return refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
+	case r.Procedure != nil:
+		return r.refuseBusy()
+	case r.Drill != nil:
+		return refuse(ReasonDrillUnderWay, "wait for it to finish", "a drill of pair %s is under way", r.Name)
+	case r.Former != nil:
+		return refuse(ReasonChangeUndecided, "try again", "the hosts of pair %s are applying new settings", r.Name)
+	case !serves:
+		return refuse(ReasonNotServing, "see witnessctl pair explain "+r.Name, "%s is not known to accept writes", r.Primary)
+	}
+	for _, h := range hosts {
+		switch m, _ := r.Host(h); {
+		case !w.Fresh(r, h, now):
+			return refuse(ReasonHostSilent, "bring its agent back", "%s", w.reportAgeText(r, h, now))
+		case !w.lastReport(r, h).Report.supports(k):
+			return refuse(ReasonBadSpec, fmt.Sprintf("witnessctl pair %v --help names the supported engines", k),
+				"%s cannot %v: engine %s does not support that, or the agent is of an earlier release", h, k, m.Engine)
+		case r.IsReplica(h) && !w.lastReport(r, h).Report.HearsPartner:
+			return refuse(ReasonHostSilent, "restore the link between the agents", "%s cannot reach the agent of %s", h,
+				r.Primary)
+		case r.IsOutdated(h):
+			return refuse(ReasonNotFollowing, "its agent clones it by itself: see witnessctl pair show "+r.Name, "%s",
+				r.outdatedText(h))
+		}
+	}
+	return nil
+}
+
+// checkMaintenanceAllows refuses a change to what was checked when the running reclone or upgrade started.
+func checkMaintenanceAllows(r *Record, b Body) *Refusal {
+	if !r.InMaintenance() {
+		return nil
+	}
+	switch b := b.(type) {
+	case SetReplica, RemoveReplica, Share:
+		return r.refuseBusy()
+	case SetPolicy:
+		if b.Policy.Protection != r.Policy.Protection {
+			return r.refuseBusy()
+		}
+	}
+	return nil
+}
+
+// advanceMaintenance ends the procedure as soon as it would block a failover, and otherwise advances it.
+func advanceMaintenance(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
+	p, leased := r.Procedure, r.Right == RightLeased
+	stuck := w.idle && now.Sub(w.idleSince) >= r.Policy.PromoteTimeout
+	var b Body
+	switch {
+	case w.epochReleased(r):
+		b = r.failProcedure(ReasonReleased, fmt.Sprintf("%s has stepped down", r.Primary))
+	case leased && now >= w.LeaseUntil && w.isUnreachable(r, r.Primary, now), w.isLost(r, r.Primary, now):
+		b = r.failProcedure(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
+	case leased && stuck, (leased || r.IsReplica(p.Target)) && needsRoleChange(r, w, now):
+		b = r.failProcedure(ReasonAborted, "the pair needs another primary or mirror first")
+	case p.Step == StepExpose:
+		b = awaitExposure(r, &w, now, late)
+	case p.Step == StepArm:
+		b = awaitArming(r, &w, now, late)
+	case p.Kind == KindReclone:
+		b = awaitReclone(r, &w, now)
+	default:
+		b = advanceUpgrade(r, &w, now, late)
+	}
+	if b == nil {
+		return w, nil
+	}
+	return propose(r, w, b, 0, nil)
+}
+
+// awaitExposure lets no data be touched until no failover is possible and no commit waits for the mirror.
+func awaitExposure(r Record, w *Watch, now Instant, late bool) Body {
+	switch exposed := MirrorIsOptional(r, *w, now) && w.knowsRecord(r, r.Primary); {
+	case exposed && r.Procedure.Kind == KindReclone:
+		return r.enterStep(StepClone, "the pair is exposed")
+	case exposed:
+		return r.enterStep(StepConvert, "the pair is exposed")
+	case late:
+		return r.failProcedure(ReasonTimedOut,
+			fmt.Sprintf("%s did not expose the pair within %v; no data was changed", r.Primary, r.Procedure.Timeout))
+	}
+	return nil
+}
+
+func awaitArming(r Record, w *Watch, now Instant, late bool) Body {
+	cloned := fmt.Sprintf("%s was cloned", r.Mirror)
+	if v := r.Procedure.Upgrade.Version; v != 0 {
+		cloned = fmt.Sprintf("%s and %s run version %d", r.Primary, r.Mirror, v)
+	}
+	follows := w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Following
+	switch {
+	case follows && r.Armed():
+		return r.completeProcedure(cloned + ", and the pair is armed" + r.outdatedReplicasText())
+	case follows && (r.Mode != ModeAutomatic || MirrorIsOptional(r, *w, now) && w.knowsRecord(r, r.Primary)):
+		return r.completeProcedure(cloned + "; the pair is not armed while it is paused or that host is drained")
+	case late || w.isLost(r, r.Mirror, now):
+		return r.failProcedure(ReasonNotFollowing, cloned+", but the mirror has not caught up")
+	}
+	return nil
+}
+
+func (r *Record) enterStep(s ProcedureStep, cause string) Body {
+	b := StepProcedure{ID: r.Procedure.ID, Step: s, Timeout: r.Policy.PromoteTimeout, Cause: cause}
+	if s == StepArm {
+		b.Timeout = armTimeout
+	}
+	return b
+}
+
+func (r *Record) completeProcedure(detail string) Body {
+	return EndProcedure{ID: r.Procedure.ID, Done: true, Detail: detail}
+}
+
+func (r *Record) failProcedure(reason Reason, detail string) Body {
+	return EndProcedure{ID: r.Procedure.ID, Reason: reason, Detail: detail}
+}
+
+// clearMaintenance drops what arming has made obsolete. A primary that arms with the old data was not upgraded.
+func (r *Record) clearMaintenance() {
+	r.RecloneWithdrawn = 0
+	if r.IsOutdated(r.Primary) || len(r.outdatedReplicas()) == 0 {
+		r.Upgraded = Upgraded{}
+	}
+}

@@ -1,0 +1,59 @@
+package pair
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
+
+// A reclone of the mirror has the steps expose, clone and arm: a new clone lacks acknowledged commits until it has
+// caught up, so the pair must not be armed meanwhile (rule R8). A replica needs only the clone.
+
+func planReclone(r Record, w Watch, req RecloneRequest, now Instant) (Body, *Refusal) {
+	switch {
+	case !r.hasHost(req.Host):
+		return nil, refuse(ReasonBadSpec, "see witnessctl pair show "+r.Name, "%q is not a host of pair %s", req.Host, r.Name)
+	case req.Host == r.Primary:
+		return nil, refuse(ReasonBadSpec, "switch over first", "%s is the primary of pair %s", req.Host, r.Name)
+	case req.Host == r.Mirror && r.Policy.Strict:
+		return nil, refuse(ReasonStrict, "make a replica the mirror first, or turn --strict off with witnessctl pair set",
+			"pair %s is strict, so commits would wait until %s is cloned", r.Name, req.Host)
+	case req.Host == r.SiteStandby:
+		return nil, refuse(ReasonBadSpec, "turn site failover off first with witnessctl pair set",
+			"%s is the site standby of pair %s", req.Host, r.Name)
+	}
+	if bad := checkMaintenance(r, &w, KindReclone, []HostID{req.Host, r.Primary}, now); bad != nil {
+		return nil, bad
+	}
+	p := Procedure{
+		ID: r.procedureID(), Kind: KindReclone, Step: StepClone, Epoch: r.Epoch, Target: req.Host,
+		Timeout: r.Policy.PromoteTimeout, By: req.By, Reason: req.Reason,
+	}
+	if req.Host == r.Mirror {
+		p.Step = StepExpose
+	}
+	return StartProcedure{Procedure: p}, nil
+}
+
+func (r *Record) recloneTask(h HostID) task.Kind {
+	switch p := r.Procedure; {
+	case h == r.Primary && p.Target == r.Mirror && p.Step != StepArm:
+		return task.Expose
+	case h == p.Target && p.Step == StepClone:
+		return task.Reclone
+	}
+	return task.None
+}
+
+func awaitReclone(r Record, w *Watch, now Instant) Body {
+	target := r.Procedure.Target
+	switch done, failure := readResult(r, w, target, now); {
+	case failure != "":
+		return r.failProcedure(ReasonAborted, failure)
+	case !done:
+		return nil
+	case target == r.Mirror:
+		return r.enterStep(StepArm, fmt.Sprintf("%s was cloned", target))
+	}
+	return r.completeProcedure(fmt.Sprintf("replica %s was cloned and is replicating", target))
+}

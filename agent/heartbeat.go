@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -178,9 +179,12 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 			Drill:   i.drill.State(),
 			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "",
 		}
+		_, r.CanReclone = i.engine.(engine.Recloner)
+		_, r.CanUpgrade = i.engine.(engine.Upgrader)
 		r.Engine = i.state.Report(now).Engine
 		if i.managed {
 			r.Report = i.state.Report(now)
+			r.Task = cmp.Or(i.upgrade.currentResult(), r.Task)
 			if r.Request == hold.RequestArm && !i.mayArm() {
 				r.Request = hold.RequestNone // retried with the next heartbeat
 			}

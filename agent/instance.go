@@ -81,6 +81,7 @@ type instance struct {
 	hooks     hookNotifier
 	drill     drillParticipant
 	stopOrder stopOrder
+	upgrade   upgradeCheck
 
 	wantsExclusiveGate bool // cached, because every loop iteration needs it
 }
@@ -174,6 +175,7 @@ func (a *Agent) initComponents(i *instance) {
 	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.kernel}
 	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
 	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.cert, file: i.file, spawn: i.ended.Go}
+	i.upgrade = upgradeCheck{engine: i.engine, spawn: i.ended.Go, changed: reportNow}
 	i.stopOrder = stopOrder{engine: i.engine, log: i.log, spawn: a.background.Go}
 }
 
@@ -188,6 +190,7 @@ func (i *instance) pairFile() *hold.File {
 // close is called after the loop has exited.
 func (i *instance) close() {
 	i.stopSteps()
+	i.upgrade.stop()
 	if i.cancelOp != nil {
 		i.cancelOp() // an exit with ErrUnsafe must not wait for a clone that takes hours
 	}

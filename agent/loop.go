@@ -365,6 +365,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 			i.accepting = accepting
 			a.heartbeat.sendPartners = true // clients wait at the partner's gate
 		}
+		i.upgrade.applyOrder(ctx, i.state.Task(), st.Primary)
 		i.resumePoolers(ctx, st)
 		a.reviewBarredHosts(ctx, i, st, now)
 	}

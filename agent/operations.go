@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/task"
 )
 
 // operation is one engine call, requested by a hold.Do.
@@ -18,6 +19,7 @@ type operation struct {
 	id      uint64
 	op      hold.Op
 	peer    engine.Peer
+	task    task.Order
 	inPlace bool // see hold.Do.InPlace
 	// notice runs the hooks that precede a handover, and waits for them.
 	notice func(ctx context.Context)
@@ -66,6 +68,8 @@ func (i *instance) runOperation(op operation, clock func() hold.Instant) hold.En
 		err = i.engine.Stop(op.ctx)
 	case hold.OpLetGo:
 		err = i.engine.LetGo(op.ctx)
+	case hold.OpTask:
+		err = i.runTask(op)
 	case hold.OpNone:
 	default:
 		panic(fmt.Sprintf("agent: unknown operation %d", op.op))
@@ -113,14 +117,15 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 	default:
 	}
 	mirror := do.Peer.Host + "=" + do.Peer.Instance
-	if do.Op == hold.OpFollow {
+	if do.Op == hold.OpFollow || do.Op == hold.OpTask {
 		mirror = i.state.Self + "=" + i.name
 	}
-	i.ops <- operation{ctx: opCtx, id: do.ID, op: do.Op, inPlace: do.InPlace, notice: notice, peer: engine.Peer{
+	peer := engine.Peer{
 		Pair: pair, Mirror: mirror, Host: do.Peer.Host, Address: do.Peer.ServiceAddress, SystemID: do.Peer.SystemID,
 		Alone: do.Alone, KeepReleased: do.KeepReleased, Async: do.Async, Delay: do.Delay, Verify: do.Verify,
 		OnDiverged: i.hooks.newDivergenceRecorder(&i.state.File),
 		Lease:      max(i.state.File.Longest, i.state.File.Timing.Lease),
 		Password:   func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
-	}}
+	}
+	i.ops <- operation{ctx: opCtx, id: do.ID, op: do.Op, task: do.Task, inPlace: do.InPlace, notice: notice, peer: peer}
 }

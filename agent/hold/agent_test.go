@@ -171,7 +171,7 @@ func (a *agent) finishOp(changes ...func(*hold.EngineDone)) []hold.Action {
 			e.Commits = hold.CommitsAlone
 		case hold.OpHandOver, hold.OpStop:
 			e.Running, e.Role, e.MirrorAttached, e.Commits = false, hold.RoleNone, false, hold.CommitsUnknown
-		case hold.OpLetGo, hold.OpNone:
+		case hold.OpLetGo, hold.OpTask, hold.OpNone:
 		}
 	}
 	a.do = hold.Do{}

@@ -1,6 +1,10 @@
 package hold
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
 
 // Event is an input to [Step]. Only types of this package implement it.
 type Event interface{ isEvent() }
@@ -41,6 +45,7 @@ type WitnessResponse struct {
 	Hosts  *Roster // nil if the pair has no replicas; a replica's Peer is the primary
 	Strict bool    // commits are never released (rule R26)
 	Site   SiteOrder
+	Task   task.Order
 }
 
 // Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.
@@ -163,6 +168,8 @@ type Do struct {
 	Delay time.Duration
 	// Verify marks an OpFollow that must compare the copy with the primary's history even if it is streaming.
 	Verify bool
+	// Task is what an OpTask does.
+	Task task.Order
 }
 
 // SendWitness sends a heartbeat to the witness immediately.
@@ -202,9 +209,12 @@ const (
 	OpHandOver
 	OpStop
 	OpLetGo
+	OpTask // a step of a reclone or an upgrade
 )
 
 // String names the operation.
 func (o Op) String() string {
-	return [...]string{"none", "follow", "promote", "hold commits", "release commits", "hand over", "stop", "let go"}[o]
+	return [...]string{
+		"none", "follow", "promote", "hold commits", "release commits", "hand over", "stop", "let go", "maintenance",
+	}[o]
 }

@@ -3,6 +3,8 @@ package hold
 import (
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/task"
 )
 
 // FenceTime is how long a fence may take to stop service. It equals the witness's MinimumGuard
@@ -111,6 +113,7 @@ type State struct {
 	spareHost       string // the spare that last sent a message, at spareSeen
 	spareSeen       Instant
 	site            siteState
+	task            taskState
 }
 
 // Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
@@ -357,13 +360,14 @@ type witnessTrigger struct {
 	term                         uint64
 	siteRequest                  SiteRequest
 	sitePromised, commitsWait    bool
+	task                         task.Result
 }
 
 func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
 	return witnessTrigger{
 		epoch: s.File.Epoch, released: s.File.Released, partnerOver: s.partnerReleased, revision: s.File.Revision,
 		promised: now < s.promise, serving: s.takesWrites(now), unmanaged: s.unmanaged,
-		promotable: s.engine.Promotable, following: s.isFollowing(),
+		promotable: s.engine.Promotable, following: s.isFollowing(), task: s.task.result,
 		siteRequest: s.site.request, sitePromised: now < s.site.promise, commitsWait: s.commitsWait(now),
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
 		request: s.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,

@@ -13,7 +13,7 @@ import (
 //   - A sole primary or a mirror is restarted in place, after a longer wait, because no other host can take over.
 //
 // The time is summed over failed health checks instead of being read from the clock, so that a frozen or starved
-// agent does not blame the database. Checks that fail during a promotion never count.
+// agent does not blame the database. Checks that fail during a promotion or a task never count.
 
 const (
 	// hungLeases is how long a leased primary may be unresponsive before it is treated as dead, in leases.
@@ -55,7 +55,7 @@ func (s *State) handleObservationFailed(e ObservationFailed, now Instant) {
 	h := &s.hung
 	lasted := min(now.Sub(max(s.engine.Began, s.Started, h.silentAt)), maxCheckInterval)
 	h.silentAt = now
-	if s.op == OpPromote {
+	if s.op == OpPromote || s.op == OpTask {
 		return
 	}
 	h.failing += lasted

@@ -22,6 +22,7 @@ func (s *State) driveEngine(now Instant, o *out) {
 	s.considerShutdown(now, o)
 	s.considerRestart(now, o)
 	s.updateFence(now, o)
+	s.failInterruptedReclone()
 	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
 	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
 	if s.order == OrderUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
@@ -62,7 +63,10 @@ func (s *State) startOp(op Op, o *out) {
 		do.Alone = s.exposeNow || s.prepareAgain
 		do.KeepReleased = s.prepareAgain && s.prepared != "" && s.prepared == s.engine.Run && s.trustedSole() && !s.strict
 	}
-	if op == OpFollow && (s.File.Hosts != nil || s.IsReplica()) {
+	if op == OpTask {
+		do.Task = s.beginTask(o)
+	}
+	if (op == OpFollow || op == OpTask) && (s.File.Hosts != nil || s.IsReplica()) {
 		do.Async, do.Delay, do.Verify = s.IsReplica(), s.File.delayOf(s.Self), s.File.Followed != s.File.Epoch
 	}
 	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async
@@ -72,7 +76,7 @@ func (s *State) startOp(op Op, o *out) {
 // mayPreempt reports whether op may cancel the running operation. Stops and role changes may; OpHold must wait.
 func (s *State) mayPreempt(op Op) bool {
 	switch op {
-	case OpStop, OpHandOver, OpFollow:
+	case OpStop, OpHandOver, OpFollow, OpTask:
 		return true
 	case OpPromote:
 		return s.op == OpFollow || s.op == OpStop || s.op == OpHandOver
@@ -99,6 +103,10 @@ func (s *State) nextOp(now Instant) Op {
 	case s.shutdown.stopping:
 		return s.nextShutdownOp()
 	case s.shutdown.begun && !s.isPrimary():
+		return OpNone
+	case s.op == OpTask || s.taskIsDue(now):
+		return OpTask
+	case s.taskBlocksEngine():
 		return OpNone
 	case s.leftAlone() && s.order == OrderUnmanage && s.isPrimary() && s.trustedSole():
 		return OpLetGo // leave it stopped; the operator starts it as a standalone database
@@ -242,13 +250,16 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 	if e.Cut {
 		return
 	}
+	if e.Op == OpTask {
+		s.finishTask(e.Err)
+	}
 	if e.Err != "" {
 		s.handleOpFailure(e, now, o)
 		return
 	}
 	s.complaint, s.foreign, s.retryAt, s.backoff = "", false, 0, backoff{}
 	switch e.Op {
-	case OpNone:
+	case OpNone, OpTask:
 	case OpPromote:
 		s.prepared, s.failures = e.Engine.Run, 0
 		s.prepareAgain = s.opKeepsReleased && s.strict // the pair has become strict meanwhile
@@ -278,14 +289,14 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	s.failedOp, s.retryAt = e.Op, now.Add(wait)
 	s.foreign = e.Foreign
 	s.complaint = fmt.Sprintf("%v: %s", e.Op, e.Err)
-	if !e.Foreign {
+	if !e.Foreign && (e.Op != OpTask || isRetried(s.task.running.Kind)) {
 		s.complaint += s.backoff.retryText(wait)
 	}
 	if s.backoff.shouldLog() {
 		o.note(true, "%s", s.complaint)
 	}
 	switch e.Op {
-	case OpNone, OpFollow, OpHold, OpReleaseCommits, OpStop, OpLetGo:
+	case OpNone, OpFollow, OpHold, OpReleaseCommits, OpStop, OpLetGo, OpTask:
 	case OpPromote:
 		s.failures++
 	case OpHandOver:

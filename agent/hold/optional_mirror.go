@@ -32,6 +32,8 @@ func (s *State) mirrorLeaves(now Instant) string {
 		return ""
 	case s.order == OrderExpose:
 		return " is being replaced"
+	case s.task.order.KeepsExposed():
+		return " is under maintenance"
 	case s.strict:
 		return ""
 	case s.partnerShuttingDown(now):

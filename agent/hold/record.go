@@ -113,6 +113,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	}
 	s.right, s.automatic, s.order, s.orderEpoch, s.orderAt = e.Right, e.Automatic, e.Ask, e.AskEpoch, e.Sent
 	s.restart = e.Restart
+	s.applyTask(e.Task, o)
 	if e.Sent >= s.termSent { // a drain does not change the revision
 		s.mirrorDrained = e.MirrorDrained
 	}
@@ -145,6 +146,7 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	s.request, s.proof, s.mark, s.prepared = RequestNone, syncProof{}, Mark{}, ""
 	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
 	s.restart = "" // the restart was meant for the host's former role
+	s.task = taskState{}
 	// Until the record of this epoch arrives, the right is treated as leased, which is the safe assumption.
 	s.right, s.order = RightUnknown, OrderNone
 	if s.isOverridden() {

@@ -1,6 +1,10 @@
 package hold
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
 
 // Report is this host's state for one pair, as sent to the witness in a heartbeat.
 type Report struct {
@@ -50,6 +54,8 @@ type Report struct {
 	SiteRequest SiteRequest   // for RequestRevision
 	SiteStandby string        // the host that SiteRequestArm names
 	SitePromise time.Duration // replica: time left on the last site lease that it granted
+
+	Task task.Result
 }
 
 // Report returns the report to send at now. Call it only after all actions of the last Step have been executed.
@@ -68,8 +74,8 @@ func (s State) Report(now Instant) Report {
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
-		HungFor: s.hung.silence,
-		Hosts:   s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
+		HungFor: s.hung.silence, Task: s.task.result,
+		Hosts: s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		SiteRequest: s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}

@@ -161,6 +161,8 @@ type File struct {
 	Override bool
 	// Duplicate is set if this machine was found to be a copy of the host (rule R17).
 	Duplicate bool
+	// Recloned is the last procedure for which a clone was started.
+	Recloned string
 
 	// The remaining fields are zero for a pair without replicas.
 	Hosts *Roster
@@ -201,6 +203,8 @@ type Observation struct {
 	RefusesClients bool
 	// ReplicasWait is set while a new primary is not ready for replicas to connect.
 	ReplicasWait bool
+	// UpgradePending is set while a major upgrade is neither committed nor reverted.
+	UpgradePending bool
 
 	Shown
 }

@@ -9,7 +9,7 @@ func (s *State) Urgent(now Instant) bool {
 	case s.IsReplica():
 		return s.mayBeCopy() // nothing waits for a replica, and the witness polls one that it needs
 	case s.order != OrderNone, s.request != RequestNone, s.site.request != SiteRequestNone, s.shutdown.begun,
-		s.mayBeCopy(), max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
+		s.task.order.KeepsExposed(), s.mayBeCopy(), max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
 		return true
 	case !s.isPrimary():
 		return !s.partnerReachable(now) || now >= s.partnerLeaseOverdue()

@@ -84,6 +84,9 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		SiteRequest:               encodeSiteRequest(p.SiteRequest),
 		SiteStandby:               wire.ToUTF8(p.SiteStandby),
 		SitePromise:               wire.EncodeDuration(p.SitePromise),
+		Task:                      encodeTaskResult(p.Task),
+		CanReclone:                p.CanReclone,
+		CanUpgrade:                p.CanUpgrade,
 	}
 }
 
@@ -223,6 +226,9 @@ func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
 	if says.Ask, says.AskEpoch, err = decodeProcedure(m.GetProcedure()); err != nil {
 		return says, err
 	}
+	if says.Task, err = decodeTask(m.GetTask()); err != nil {
+		return says, err
+	}
 	says.Revision, says.Epoch = hold.Revision(m.GetRevision()), hold.Epoch(m.GetEpoch())
 	says.Primary, says.Mirror = m.GetPrimary(), m.GetMirror()
 	says.Timing, says.Longest = decodeTiming(m.GetPolicy()), m.GetLongestLease().AsDuration()
@@ -277,6 +283,7 @@ func decodeProcedure(p *witnessv1.Procedure) (hold.Order, hold.Epoch, error) {
 	return asked, hold.Epoch(p.GetEpoch()), err
 }
 
+// askOf knows no reclones and upgrades: the witness sends only their tasks.
 func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Order, error) {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD,

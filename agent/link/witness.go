@@ -68,6 +68,8 @@ type PairReport struct {
 
 	Lag           ReplicaLag
 	StopsIfFrozen bool // a watchdog stops the database within one lease if the agent hangs
+
+	CanReclone, CanUpgrade bool // the engine has these capabilities
 }
 
 // ProgramOrder asks for a program by its name in this host's configuration. It is run once for each campaign.

@@ -43,6 +43,7 @@ type epochContent struct {
 	Peer               hold.Peer     `json:"peer"`
 	Override           bool          `json:"override,omitempty"`
 	Duplicate          bool          `json:"duplicate,omitempty"`
+	Recloned           string        `json:"recloned,omitempty"`
 	Hosts              *hold.Roster  `json:"hosts,omitempty"`
 	Followed           hold.Epoch    `json:"followed,omitempty"`
 	Site               hold.SiteFile `json:"site,omitzero"`

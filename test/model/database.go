@@ -254,7 +254,7 @@ func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) 
 	h := s.mutableHost(x)
 	d, p := &h.db, &s.partner(x).db
 	switch do.Op {
-	case hold.OpNone, hold.OpLetGo:
+	case hold.OpNone, hold.OpLetGo, hold.OpTask:
 	case hold.OpFollow:
 		from := sideOf(do.Peer.Host)
 		if p = &s.hosts[from].db; !s.connected(x, from) || !p.running || !p.primary {

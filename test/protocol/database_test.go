@@ -212,7 +212,7 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 		return "the login is refused", false, false
 	}
 	switch op {
-	case hold.OpNone, hold.OpLetGo:
+	case hold.OpNone, hold.OpLetGo, hold.OpTask:
 	case hold.OpFollow:
 		switch {
 		case p == nil || !d.canReach(p):

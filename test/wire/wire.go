@@ -38,6 +38,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 		KnowsReplicas: true, Sole: r.Sole, CommitsWait: r.CommitsWait, EpochMirror: pair.HostID(r.Mirror),
 		EpochHosts: convertRoster(r.Hosts), Followed: pair.Epoch(r.Followed), PrimaryPosition: r.PrimaryPosition,
 		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
+		Task: r.Task, CanReclone: true, CanUpgrade: true,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,
@@ -62,7 +63,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		Peer:  convertMember(peer),
 		Lease: a.Lease, Refused: string(a.Refused), Released: hold.Epoch(released),
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
-		Hosts: buildRoster(&r), Strict: r.Policy.Strict,
+		Hosts: buildRoster(&r), Strict: r.Policy.Strict, Task: a.Task,
 		Site: hold.SiteOrder{Limit: r.Policy.SiteLimit, Standby: string(a.SiteCandidate), Armed: r.SiteStandby != "",
 			Withheld: r.SiteLeasesWithheld()},
 	}

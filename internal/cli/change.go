@@ -33,6 +33,8 @@ type startedProcedure struct {
 	kind     witnessv1.ProcedureKind
 	target   string        // tells procedures of one kind and epoch apart; empty: any
 	response proto.Message // nil if the response was lost and the procedure was looked up
+	// repeatable is set if the pair's previous procedure can look the same as this one.
+	repeatable bool
 }
 
 // startProcedure starts a procedure. The request carries the pair's id and expected epoch, so it can be resent to
@@ -55,6 +57,9 @@ func (r *runner) startProcedure(
 		return b, err
 	}
 	for _, q := range []*witnessv1.Procedure{now.GetPair().GetProcedure(), now.GetPair().GetLast().GetProcedure()} {
+		if b.repeatable && q.GetId() == b.pair.GetLast().GetProcedure().GetId() {
+			continue
+		}
 		if q.GetKind() == b.kind && q.GetEpoch() == b.pair.GetEpoch() && q.GetBy() == r.globals.by &&
 			q.GetReason() == reason && (b.target == "" || q.GetTarget() == b.target) {
 			b.id = q.GetId()
@@ -62,6 +67,33 @@ func (r *runner) startProcedure(
 		}
 	}
 	return b, err
+}
+
+// startAtRevision is startProcedure for a procedure that keeps the epoch, so that a resent request could start it
+// again. The request carries the pair's revision instead, which is read again if another change came first.
+func (r *runner) startAtRevision(
+	ctx context.Context, b startedProcedure, reason string, e *expectedState,
+	start func(revision uint64) (string, proto.Message, error),
+) (startedProcedure, error) {
+	const attempts = 5
+	b.repeatable = true
+	for n := 1; ; n++ {
+		if err := e.checkPair(b.pair); err != nil {
+			return b, err
+		}
+		started, err := r.startProcedure(ctx, b, reason, func() (string, proto.Message, error) {
+			return start(b.pair.GetRevision())
+		})
+		refusal, ok := errors.AsType[*client.RefusalError](err)
+		if !ok || refusal.Reason != "STALE_REVISION" || refusal.OutcomeUnknown || n == attempts {
+			return started, err
+		}
+		now, err := r.getPair(ctx, b.pair.GetId(), false)
+		if err != nil {
+			return b, err
+		}
+		b.pair = now.GetPair()
+	}
 }
 
 // finishProcedure waits for a started procedure or, with noWait, prints the command that does.

@@ -18,7 +18,8 @@ func (r *runner) pairCommand() *cobra.Command {
 		"A pair is one database service: a primary, its mirror (a synchronous standby) and any replicas.",
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
 		r.pairSwitchover(), r.pairDrill(), r.pairFailover(), r.pairPause(), r.pairResume(), r.pairRemove(),
-		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt())
+		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt(),
+		r.pairReclone(), r.pairUpgrade())
 }
 
 // staleFlag defines --stale. It is for reads only: changes always go through the leader.

@@ -26,7 +26,7 @@ STATE is the most serious condition of a pair:
   at risk              would fail over, but a host has a critical warning
   forming              new, and waiting for both agents
   failing over, switching over, forced failover, forced promotion, site failover, replacing mirror,
-  reinstating, restarting, removing
+  reinstating, restarting, recloning, upgrading, removing
                        a procedure is in progress
   paused, observing    automatic failover is turned off
   watched              only monitored: the witness does not manage its failover

@@ -25,6 +25,7 @@ type procedureWatcher struct {
 	what    string
 	start   time.Time // when the procedure started, on this machine's clock
 	step    witnessv1.ProcedureStep
+	until   witnessv1.ProcedureStep // ends the watch, unless it is unspecified
 	shown   bool
 	status  atomic.Pointer[string] // text of the progress line
 	outcome *witnessv1.Outcome
@@ -34,24 +35,35 @@ type procedureWatcher struct {
 // followProcedure is watchProcedure, followed by the command's result.
 func (r *runner) followProcedure(ctx context.Context, id, what string, started bool) error {
 	w, err := r.watchProcedure(ctx, id, what, started)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !w.outcome.GetDone():
-		return errors.Join(w.printResult(ctx), &notDoneError{w.outcome})
-	default:
-		return w.printResult(ctx)
 	}
+	return w.reportOutcome(ctx)
+}
+
+// reportOutcome prints the result, and returns an error unless the procedure was done.
+func (w *procedureWatcher) reportOutcome(ctx context.Context) error {
+	if !w.outcome.GetDone() {
+		return errors.Join(w.printResult(ctx), &notDoneError{w.outcome})
+	}
+	return w.printResult(ctx)
 }
 
 // watchProcedure prints the steps of a procedure until it finishes, and reconnects if a node fails. started means
 // that the procedure is known to exist, so that a refusal concerns only the watch.
 func (r *runner) watchProcedure(ctx context.Context, id, what string, started bool) (*procedureWatcher, error) {
+	return r.watchUntilStep(ctx, id, what, started, witnessv1.ProcedureStep_PROCEDURE_STEP_UNSPECIFIED)
+}
+
+// watchUntilStep is watchProcedure, but also returns, without an outcome, when the procedure is at the given step.
+func (r *runner) watchUntilStep(
+	ctx context.Context, id, what string, started bool, until witnessv1.ProcedureStep,
+) (*procedureWatcher, error) {
 	nodes, err := r.apiClient()
 	if err != nil {
 		return nil, err
 	}
-	w := &procedureWatcher{run: r, what: what, start: clock.Now()}
+	w := &procedureWatcher{run: r, what: what, start: clock.Now(), until: until}
 	text := "waiting for the witness"
 	w.status.Store(&text)
 	stop := r.progress.Start(func() string { return *w.status.Load() })
@@ -90,7 +102,7 @@ func (w *procedureWatcher) handleUpdate(m *witnessv1.WatchProcedureResponse) (do
 		return false, nil
 	}
 	w.shown, w.step = true, s.GetProcedure().GetStep()
-	return false, w.run.printInfo("%s  %s\n", elapsed, line)
+	return w.until != 0 && w.step == w.until, w.run.printInfo("%s  %s\n", elapsed, line)
 }
 
 // printResult prints the final message as JSON or YAML, or else the pair's new state. Failing to read the pair is not

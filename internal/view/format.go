@@ -77,9 +77,10 @@ func procedureTitle(q *witnessv1.Procedure) string {
 	switch q.GetKind() {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED:
 		return "procedure"
-	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE:
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE, witnessv1.ProcedureKind_PROCEDURE_KIND_UPGRADE:
 		return Kind(q.GetKind())
-	case witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE, witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA:
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_REINSTATE, witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA,
+		witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE:
 		return Kind(q.GetKind()) + " of " + q.GetTarget()
 	default:
 		return Kind(q.GetKind()) + " to " + q.GetTarget()

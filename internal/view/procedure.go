@@ -23,7 +23,11 @@ func (v View) Procedure(s *witnessv1.ProcedureState) string {
 	}
 	row("procedure", q.GetId())
 	row("pair", cmp.Or(s.GetPairName(), s.GetPair()))
-	if q.GetKind() != witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED {
+	switch q.GetKind() {
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_UNSPECIFIED:
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, witnessv1.ProcedureKind_PROCEDURE_KIND_UPGRADE:
+		row("what", procedureTitle(q))
+	default:
 		row("what", fmt.Sprintf("%s, ends epoch %d", procedureTitle(q), q.GetEpoch()))
 	}
 	if q.GetStarted() != nil {

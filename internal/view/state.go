@@ -188,6 +188,10 @@ func procedureState(k witnessv1.ProcedureKind) string {
 		return "removing"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
 		return "restarting"
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE:
+		return "recloning"
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_UPGRADE:
+		return "upgrading"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
 		return "replacing mirror"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA, witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER:

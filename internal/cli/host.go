@@ -68,7 +68,7 @@ mirror, so that host is safe only after "pair replace-mirror".
 The drain runs in the witness. It continues if you interrupt this command or the leader fails. To stop it,
 use "fleet stop".`,
 		Example: `  witnessctl host drain db7 --dry-run
-  witnessctl host drain db7 --reason "new kernel" && ssh db7 reboot
+  witnessctl host drain db7 --reason "new kernel" && ssh db7 sudo reboot
   witnessctl host undrain db7`,
 		Args: atLeastOneArg("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
 	}

@@ -44,7 +44,7 @@ standard input to "witness-agent setup", or to "witness-agent enroll" if the age
 
 --cluster also makes the host a node of a corosync cluster, as "cluster add" does. "witness-agent enroll" then
 sets up the quorum device. The host stays in the cluster if the token expires or is revoked.`,
-		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2
+		Example: `  witnessctl token create --host db1 | ssh db1 sudo witness-agent setup --witness w1,w2,w3 --partner db2
   witnessctl token create --host pve1 --cluster files | ssh root@pve1 witness-agent enroll`,
 		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}

@@ -157,6 +157,7 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 		UpgradePending: st.UpgradePending,
 	}
 	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
+	e.CommitWait = st.Mirror.CommitWait
 	e.Databases = slices.Clone(st.Databases)
 	for n := range e.Databases {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)

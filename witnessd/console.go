@@ -41,5 +41,9 @@ func (n *Node) newConsole(o Options) (*readOnlyConsole, error) {
 			names = append(names, name)
 		}
 	}
-	return &readOnlyConsole{console.New(console.Options{Witness: api, Names: names, Zone: time.Local}), api}, nil
+	options := console.Options{Witness: api, Names: names, Zone: time.Local, Record: true}
+	if n.identity != nil {
+		options.Name = n.identity.Self().Witness
+	}
+	return &readOnlyConsole{console.New(options), api}, nil
 }

@@ -227,6 +227,8 @@ type Shown struct {
 	// LacksMore marks it as a lower bound.
 	Lacks     time.Duration
 	LacksMore bool
+	// CommitWait is, on a primary, how long recent commits waited for the mirror; 0: not measured.
+	CommitWait time.Duration
 	// Databases lists, in order, the instance's databases that fail over together. It is empty for engines that
 	// replicate the whole instance.
 	Databases []Database

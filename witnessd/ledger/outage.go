@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -30,11 +31,12 @@ func (s *state) measuredCost(before, after pair.Record) string {
 		after.Policy.RPO.Milliseconds())
 }
 
-// endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill. Stored events name the
-// kind of their procedure only at the start of their text.
+// endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill, or moves or
+// withholds a cluster's vote. Stored events name the kind of their procedure only at the start of their text.
 func endsIncident(f pair.Fact) bool {
 	switch f.Kind {
-	case pair.FactOutage, pair.FactBreakGlass, pair.FactDrillDone, pair.FactDrillFailed:
+	case pair.FactOutage, pair.FactBreakGlass, pair.FactDrillDone, pair.FactDrillFailed,
+		cluster.FactVoteMoved, cluster.FactNoVote, cluster.FactForced:
 		return true
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
 		kinds := []pair.ProcedureKind{pair.KindFailover, pair.KindForced, pair.KindForcedReplica, pair.KindSiteFailover}

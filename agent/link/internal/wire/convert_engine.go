@@ -34,6 +34,7 @@ func EngineState(e hold.Observation) *witnessv1.EngineState {
 		Run:            LimitText(e.Run),
 		Lacks:          EncodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
+		CommitWait:     EncodeDuration(e.CommitWait),
 		ServerVersion:  LimitText(e.ServerVersion),
 		MaxReplicas:    uint32(max(0, e.MaxReplicas)),
 		ReplicaLimit:   LimitText(e.ReplicaLimit),
@@ -80,7 +81,8 @@ func engineOf(m *witnessv1.EngineState) hold.Observation {
 			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
-			Warnings: warningsOf(m.GetWarnings()), Retain: m.GetRetain(), Async: m.GetAsync(),
+			CommitWait: m.GetCommitWait().AsDuration(),
+			Warnings:   warningsOf(m.GetWarnings()), Retain: m.GetRetain(), Async: m.GetAsync(),
 			MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: LimitText(m.GetReplicaLimit()),
 		},
 	}

@@ -4496,8 +4496,8 @@ type ListEventsRequest struct {
 	// Return only the long-term history, which is kept for years: changes of primary, their causes and impact, and
 	// operator changes. Sequences then have gaps. Nodes of earlier releases return all kinds of events.
 	Lasting bool `protobuf:"varint,5,opt,name=lasting,proto3" json:"lasting,omitempty"`
-	// From the long-term history, return only the events that end a failover, an outage or a drill. Nodes of earlier
-	// releases ignore this field.
+	// From the long-term history, return only the events that end a failover, an outage or a drill, and those in which a
+	// cluster's vote moves or is withheld. Nodes of earlier releases ignore this field.
 	Incidents     bool `protobuf:"varint,6,opt,name=incidents,proto3" json:"incidents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1010,7 +1010,9 @@ type EngineState struct {
 	// Replica: it is known to be unable to acknowledge commits.
 	Async bool `protobuf:"varint,36,opt,name=async,proto3" json:"async,omitempty"`
 	// Primary: it is not ready for replicas to connect.
-	ReplicasWait  bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
+	ReplicasWait bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
+	// Primary: how long recent commits waited for the mirror's acknowledgment, for display; absent: not measured.
+	CommitWait    *durationpb.Duration `protobuf:"bytes,45,opt,name=commit_wait,json=commitWait,proto3" json:"commit_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1260,6 +1262,13 @@ func (x *EngineState) GetReplicasWait() bool {
 		return x.ReplicasWait
 	}
 	return false
+}
+
+func (x *EngineState) GetCommitWait() *durationpb.Duration {
+	if x != nil {
+		return x.CommitWait
+	}
+	return nil
 }
 
 // Warning is one thing that an operator should fix. No warning prevents an automatic failover.
@@ -1790,7 +1799,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\xa6\b\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\xe2\b\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -1827,7 +1836,9 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\rreplica_limit\x18\" \x01(\tR\freplicaLimit\x12\x16\n" +
 	"\x06retain\x18# \x01(\x04R\x06retain\x12\x14\n" +
 	"\x05async\x18$ \x01(\bR\x05async\x12#\n" +
-	"\rreplicas_wait\x18% \x01(\bR\freplicasWait\"\xbd\x02\n" +
+	"\rreplicas_wait\x18% \x01(\bR\freplicasWait\x12:\n" +
+	"\vcommit_wait\x18- \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"commitWait\"\xbd\x02\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +
@@ -1978,15 +1989,16 @@ var file_witness_v1_pair_proto_depIdxs = []int32{
 	15, // 19: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
 	17, // 20: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
 	11, // 21: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
-	5,  // 22: witness.v1.Warning.severity:type_name -> witness.v1.Severity
-	13, // 23: witness.v1.Shared.settings:type_name -> witness.v1.Setting
-	9,  // 24: witness.v1.Replica.member:type_name -> witness.v1.Member
-	17, // 25: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	17, // 22: witness.v1.EngineState.commit_wait:type_name -> google.protobuf.Duration
+	5,  // 23: witness.v1.Warning.severity:type_name -> witness.v1.Severity
+	13, // 24: witness.v1.Shared.settings:type_name -> witness.v1.Setting
+	9,  // 25: witness.v1.Replica.member:type_name -> witness.v1.Member
+	17, // 26: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_pair_proto_init() }

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,6 +59,17 @@ func inspectData(dir string) (kv.Status, error) {
 
 // Follow makes demodb a mirror or a replica of the peer and returns once it has caught up.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
+	return e.followPeer(ctx, peer, progress, false)
+}
+
+var _ engine.Recloner = (*Engine)(nil)
+
+// Reclone replaces demodb's log with a full copy of the peer's.
+func (e *Engine) Reclone(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
+	return e.followPeer(ctx, peer, progress, true)
+}
+
+func (e *Engine) followPeer(ctx context.Context, peer engine.Peer, progress func(engine.Progress), reclone bool) error {
 	return e.runCall(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Pair == "" || peer.Address == "" {
 			return errors.New("the peer's pair or address is not known")
@@ -71,10 +83,11 @@ func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(eng
 		if err != nil {
 			return err
 		}
-		if peer.Verify || !followsPeer(st.Upstream, peer) { // every new connection compares the logs
+		if reclone || peer.Verify || !followsPeer(st.Upstream, peer) { // every new connection compares the logs
 			_, err := kv.SendOrder(ctx, e.socketPath(), kv.Order{
-				Do: kv.Follow, Address: peer.Address, Receiver: peer.Receiver(), System: peer.SystemID,
+				Do: kv.Follow, Address: peer.Address, Receiver: peer.Receiver(), System: cmp.Or(peer.SystemID, st.System),
 				Copy: e.cfg.Rejoin.AllowClone, Keep: e.cfg.Rejoin.KeepDiverged, Async: peer.Async, Delay: peer.Delay,
+				Reclone: reclone,
 			})
 			if err != nil {
 				return err

@@ -39,6 +39,10 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 			return err
 		}
 	}
+	// A running replica has applied more since the last query, which would count as diverged.
+	if err := f.queryPrimary(ctx); err != nil {
+		return err
+	}
 	dir, whole := f.cfg.DataDir+instance.CloningSuffix, f.cfg.DataDir+instance.ClonedSuffix
 	for _, left := range []string{dir, whole} {
 		if err := os.RemoveAll(left); err != nil {
@@ -85,7 +89,7 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 
 // checkClone rejects a clone that is not allowed or cannot succeed. It returns the settings from the option files.
 func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string, error) {
-	if data, _ := f.inst.DataState(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone {
+	if data, _ := f.inst.DataState(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone && !f.reclone {
 		return nil, fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
 	for _, name := range []string{instance.BackupProgram, instance.UnpackProgram} { // Check before stopping the server.

@@ -28,11 +28,21 @@ import (
 // Follow makes the instance a running mirror or replica of its peer. It resumes replication if possible, and
 // otherwise clones.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
-	e.setPeer(peer)
-	f := &rejoin{Engine: e, peer: peer, progress: progress}
+	return (&rejoin{Engine: e, peer: peer, progress: progress}).runExclusive(ctx, "follow "+peer.Host)
+}
+
+var _ engine.Recloner = (*Engine)(nil)
+
+// Reclone replaces the data directory with a clone, and then follows the peer.
+func (e *Engine) Reclone(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
+	return (&rejoin{Engine: e, peer: peer, progress: progress, reclone: true}).runExclusive(ctx, "reclone from "+peer.Host)
+}
+
+func (f *rejoin) runExclusive(ctx context.Context, doing string) error {
+	f.setPeer(f.peer)
 	defer f.setStep("")
 	defer f.reportDiverged()
-	return e.turn.Call(ctx, "follow "+peer.Host, f.follow)
+	return f.turn.Call(ctx, doing, f.follow)
 }
 
 // rejoin holds the state of one Follow call.
@@ -47,6 +57,8 @@ type rejoin struct {
 	saved summary
 	// retrying is true if the applier restarts at a transaction on which it has failed before.
 	retrying bool
+	// reclone is true if an operator has asked for a clone.
+	reclone bool
 }
 
 // reportProgress reports a step, and shows it in State.
@@ -69,7 +81,9 @@ func (f *rejoin) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r != nil {
+	if f.reclone {
+		f.cloneHistory().Forget()
+	} else if r != nil {
 		if done, err := f.isReplicating(ctx); err != nil {
 			return err
 		} else if done {
@@ -96,6 +110,9 @@ func (f *rejoin) follow(ctx context.Context) error {
 	}
 	if err := f.checkSystemID(ctx, r); err != nil {
 		return err
+	}
+	if f.reclone {
+		return f.clone(ctx, "an operator requested it")
 	}
 	r, err = f.startReadOnly(ctx, r)
 	if errors.Is(err, errInconsistent) || errors.Is(err, errDamaged) {

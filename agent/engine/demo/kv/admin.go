@@ -20,6 +20,7 @@ type Order struct {
 	System   string `json:"system,omitempty"`  // the database that is expected there; empty: any
 	Copy     bool   `json:"copy,omitempty"`    // a copy may replace data that cannot follow
 	Keep     bool   `json:"keep,omitempty"`    // keep the replaced log
+	Reclone  bool   `json:"reclone,omitempty"` // copy even if the log could follow
 
 	Async        bool          `json:"async,omitempty"`         // follow as a replica, which releases no commit
 	Delay        time.Duration `json:"delay,omitempty"`         // hide each commit from readers for this long

@@ -125,7 +125,7 @@ const retryDelay = 100 * time.Millisecond
 
 // followUpstream replicates from the upstream and reconnects after errors.
 func (s *server) followUpstream(ctx context.Context, o Order) {
-	fullCopy := false
+	fullCopy := o.Reclone
 	for ctx.Err() == nil {
 		err := s.connectUpstream(ctx, o, &fullCopy)
 		s.updateState(func() {

@@ -152,6 +152,13 @@ instances:
         keep_diverged: 1
         # Rate limit for a clone ("100M" is 100 MB/s); empty: no limit.
         clone_rate: ""
+        # Shell command that restores a base backup into $PGDATA, such as "pgbackrest --stanza=sales restore". A clone
+        # tries it first, and falls back to pg_basebackup.
+        clone_command: ""
+      # Physical replication slots that must survive a failover, such as [barman]. Use the same list on all hosts.
+      backup_slots: []
+      # What `witnessctl pair configure` may add to shared_preload_libraries. A library runs with os_user's privileges.
+      allowed_libraries: [auto_explain, pg_prewarm, pg_stat_statements, pg_trgm]
       # Settings that override postgresql.conf when the agent starts the server.
       settings: {}
       # Environment variables of the server, such as {PGBACKREST_STANZA: sales}. They override the file "environment"

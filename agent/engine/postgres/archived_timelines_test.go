@@ -52,7 +52,7 @@ func TestTakenTimelineCut(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return b.reserveTimelines(ctx, r)
+		return b.archived.Reserve(ctx, r, b.actionConn.Bind(r))
 	}))
 	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
 		t.Fatal("the promotion did not start")
@@ -65,14 +65,7 @@ func TestTakenTimelineCut(t *testing.T) {
 func (h *host) awaitArchiveScan() {
 	h.t.Helper()
 	eventually(h.t, "the mirror has scanned the archive", func() error {
-		h.observeState()
-		h.archived.mu.Lock()
-		defer h.archived.mu.Unlock()
-		if len(h.archived.files) == 0 {
-			h.warnings.mu.Lock()
-			h.warnings.checkedAt = h.warnings.checkedAt.Add(-warningsInterval)
-			h.warnings.mu.Unlock()
-			h.archived.scannedAt = h.archived.scannedAt.Add(-archiveScanInterval)
+		if r := mustRun(h.t, h); h.archived.Scan(h.t.Context(), r, h.warningConn.Bind(r)) == 0 {
 			return errors.New("not yet")
 		}
 		return nil

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -56,13 +56,8 @@ func (f *follower) segmentRemoved(ctx context.Context, segment string) bool {
 	if !ok {
 		return false
 	}
-	up, err := f.connectUpstream(ctx, f.peer)
-	if err != nil {
-		return false
-	}
-	defer up.Close(ctx)
-	_, err = up.Fetch(ctx, up.History.Before(at+1).Timeline, at, at+1)
-	return sqlconn.HasCode(err, sqlconn.CodeUndefinedFile)
+	has, err := archive.PrimaryHas(ctx, f.connectPrimary, at)
+	return err == nil && !has
 }
 
 // distance measures a mirror's progress since the first sample.
@@ -76,7 +71,7 @@ func (d *distance) progress(at, end pgwal.LSN) engine.Progress {
 }
 
 // awaitChanges waits until the WAL receiver streams on the primary's timeline; on an older timeline it would disconnect
-// once more. Progress extends the timeout.
+// once more. A restored backup must also receive all WAL that the primary had. Progress extends the timeout.
 func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select coalesce(received_tli, 0) >= $1::int, coalesce(flushed_lsn, '0/0'),
 		coalesce(latest_end_lsn, '0/0') from pg_stat_wal_receiver where status = 'streaming'`
@@ -93,7 +88,7 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 				return err
 			}
 			p := way.progress(at, max(at, end, f.end.At))
-			if rows[0].Bool(0) {
+			if rows[0].Bool(0) && (!f.restored || at >= f.end.At) {
 				f.reportProgress(p)
 				return nil
 			}

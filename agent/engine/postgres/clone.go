@@ -25,10 +25,10 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// clonePrimary takes a base backup beside the data directory, which stays untouched until the backup is complete. why
-// explains why neither streaming nor pg_rewind can work.
+// clonePrimary restores or takes a base backup beside the data directory, which stays untouched until the copy is
+// complete. why explains why neither streaming nor pg_rewind can work.
 func (f *follower) clonePrimary(ctx context.Context, why string) error {
-	if !f.cfg.Rejoin.AllowClone {
+	if !f.cfg.Rejoin.AllowClone && !f.reclone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
 	// Fail early rather than after hours of copying.
@@ -64,32 +64,67 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if err := f.freeSlot(ctx); err != nil {
 		return err
 	}
+	// A backup gets one attempt, because the same backup would fail in the same way.
+	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.restored && !f.cloneHistory().Tried()
 	ended := f.cloneHistory().Begin(why)
-	err = f.baseBackup(ctx, dir, s)
-	ended(err)
-	if err != nil {
+	restored := mayRestore && f.restoreBackup(ctx, dir, s)
+	step := restoreStep
+	if !restored {
+		step, err = "clone", f.baseBackup(ctx, dir, s)
+	}
+	if ended(err); err != nil {
 		return err
 	}
-	// Read again, to keep edits made during the backup.
-	if err := f.readOwn(); err != nil {
+	if err := f.finishClone(ctx, dir, step, s); err != nil {
 		return err
 	}
-	if err := f.prepareCopy(dir, "clone"); err != nil {
+	f.log.InfoContext(ctx, "clone complete", slog.Bool("from_backup", restored),
+		slog.Duration("took", clock.Since(began).Round(logPrecision)))
+	if restored {
+		return f.startRestored(ctx)
+	}
+	f.cloneHistory().Installed()
+	return f.startCopy(ctx)
+}
+
+// cloneOnRequest clones a standby that may be healthy. If it has nothing that the primary lacks, its old directory
+// counts towards rejoin.keep_diverged; otherwise that is kept.
+func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) error {
+	if r, _ := f.currentRun(); r != nil {
+		rows, _ := f.actionConn.Query(ctx, r, `select from pg_stat_wal_receiver
+			where status = 'streaming' and current_setting('primary_conninfo') = $1`, f.conninfo)
+		own, segmentSize, err := f.localHistory(ctx, r)
+		if len(rows) > 0 && err == nil && up.Refresh(ctx) == nil {
+			f.lost = &walreport.Divergence{Own: own, Relation: pgwal.Relate(own, up.History), SegmentSize: segmentSize}
+		}
+	}
+	up.Close(ctx)
+	f.cloneHistory().Forget()
+	return f.clonePrimary(ctx, "an operator requested it")
+}
+
+// finishClone makes a complete copy this host's data directory.
+func (f *follower) finishClone(ctx context.Context, dir, step string, s cloneLayout) error {
+	// Read again, to keep edits made during the backup. The files of a backup that failed are not this host's.
+	if !f.restored {
+		if err := f.readOwn(); err != nil {
+			return err
+		}
+	}
+	if err := f.prepareCopy(dir, step); err != nil {
 		return err
 	}
 	if err := f.placeTablespaces(dir, s.spaces); err != nil {
 		return err
 	}
-	if err := copies.Rename(dir, whole); err != nil {
+	if err := copies.Rename(dir, f.cfg.DataDir+instance.ClonedSuffix); err != nil {
 		return err
 	}
 	if err := f.installClone(ctx); err != nil {
 		return err
 	}
-	f.cloneHistory().Installed()
 	f.removeCloneMarks(ctx)
-	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", clock.Since(began).Round(logPrecision)))
-	return f.startCopy(ctx)
+	return nil
 }
 
 // startCopy starts a complete clone or rewound directory. Another clone would not fix a failure here.
@@ -239,7 +274,7 @@ func (f *follower) prepareCopy(dir, step string) error {
 	if err := errors.Join(files.Remove(pgconf.RunFile), files.Remove(drift.NewMirrorFile)); err != nil {
 		return err
 	}
-	if step == "clone" && len(f.own) == 0 {
+	if step != "rewind" && len(f.own) == 0 {
 		if err := files.Write(drift.NewMirrorFile, nil, 0o600, true); err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
@@ -82,8 +83,10 @@ type Engine struct {
 	catchUpState catchUp      // used only by the current observation
 	replay       replayState  // used only by the current observation
 	applied      applyTracker // used only by the current observation
-	archived     archivedTimelines
+	archived     archive.Timelines
 	health       health
+
+	backfilledRun string // used only by the current round of warning checks
 
 	checkCache checkCache
 	highWater  highWaterState
@@ -94,7 +97,8 @@ type Engine struct {
 	// These belong to the call that holds the turn.
 	earlyCrash earlyCrash
 	faults     faults
-	applyDelay time.Duration // for the next start
+	applyDelay time.Duration    // for the next start
+	preload    []pgconf.Setting // overrides shared_preload_libraries in the next start
 }
 
 // New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that
@@ -122,9 +126,10 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e := &Engine{
 		inst: inst, cfg: &inst.Cfg, log: logger, user: inst.User,
 		checker: &checks.Checker{Instance: inst}, drift: drift.New(inst), replicas: replicas.New(inst),
-		turn:    turn.New(),
-		polls:   turn.NewHealthChecks(),
-		closing: make(chan struct{}),
+		archived: archive.Timelines{Inst: inst},
+		turn:     turn.New(),
+		polls:    turn.NewHealthChecks(),
+		closing:  make(chan struct{}),
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
 		instance.NewSession(e.inst), instance.NewSession(e.inst)

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -25,10 +26,18 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Follow makes the instance a mirror or replica of its peer. It tries streaming, then pg_rewind, then pg_basebackup.
+// Follow makes the instance a mirror or replica of its peer. It tries streaming, then pg_rewind, then a clone.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	f := &follower{Engine: e, peer: peer, receiver: e.setReceiver(peer), progress: progress}
 	return e.runExclusive(ctx, "follow "+peer.Host, f.follow)
+}
+
+var _ engine.Recloner = (*Engine)(nil)
+
+// Reclone replaces the data directory with a clone, and then follows the peer.
+func (e *Engine) Reclone(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
+	f := &follower{Engine: e, peer: peer, receiver: e.setReceiver(peer), progress: progress, reclone: true}
+	return e.runExclusive(ctx, "reclone from "+peer.Host, f.follow)
 }
 
 // follower holds the state of one Follow call.
@@ -46,6 +55,11 @@ type follower struct {
 	lost *walreport.Divergence
 	// saved describes the diverged WAL once it is saved.
 	saved walreport.Summary
+	// archive supplies the WAL that this host or the primary has removed. fetchedFrom is where the last catch-up began.
+	archive     archive.Source
+	fetchedFrom pgwal.LSN
+	// reclone is true if an operator has asked for a clone, and restored once a backup has replaced the data directory.
+	reclone, restored bool
 
 	progressMu sync.Mutex // guards meter, which tool output and a ticker both update
 	meter      engine.Meter
@@ -136,9 +150,17 @@ func (f *follower) follow(ctx context.Context) error {
 	if err := up.EnsureSlot(ctx, f.receiver, f.slotLost(ctx, up)); err != nil {
 		return fmt.Errorf("reserve WAL on %s: %w", f.peer.Host, err)
 	}
-	if err := f.readOwn(); err != nil {
+	if err := errors.Join(f.readOwn(), f.openArchive(ctx, up)); err != nil {
 		return err
 	}
+	if f.reclone {
+		return f.cloneOnRequest(ctx, up)
+	}
+	return f.chooseMethod(ctx, up, data, why)
+}
+
+// chooseMethod rejoins, resumes or clones. why explains data that is not usable.
+func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data engine.Data, why string) error {
 	if data != engine.DataEmpty {
 		if why := f.corruptionReason(ctx); why != "" {
 			up.Close(ctx)
@@ -152,6 +174,8 @@ func (f *follower) follow(ctx context.Context) error {
 	switch {
 	case data == engine.DataEmpty:
 		return f.clonePrimary(ctx, "the data directory is empty")
+	case f.isRestoring():
+		return f.startRestored(ctx)
 	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
 		return f.resumeIncomplete(ctx, up)
 	default:
@@ -164,7 +188,7 @@ func (f *follower) follow(ctx context.Context) error {
 // send and receipt times both equal the receiver's start time.
 func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error) {
 	r, err := f.currentRun()
-	if err != nil || r == nil || !r.Governed() {
+	if err != nil || r == nil || !r.Governed() || f.reclone || f.isRestoring() {
 		return nil, err
 	}
 	const sql = `select current_setting('primary_conninfo'), current_setting('primary_slot_name'),
@@ -282,9 +306,8 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 		slog.String("primary_end", up.End.String()), slog.String("common", rel.Common.String()),
 		slog.Uint64("to_discard", rel.Discard))
 	f.end = up.End
-	err = f.compareTail(ctx, up, own, rel.Common.At, segmentSize)
-	up.Close(ctx) // The connection is in copy mode and cannot be reused.
 	f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
+	canStream, err := f.compareWithArchive(ctx, up)
 	if errors.Is(err, errWALDiffers) {
 		f.lost.FromBegin() // The WAL diverged at an unknown earlier LSN.
 	} else if rel.Diverged && !rel.SameTimeline {
@@ -295,6 +318,8 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 		return f.clonePrimary(ctx, err.Error())
 	case err != nil:
 		return err
+	case !rel.Diverged && !canStream:
+		return f.catchUpFromArchive(ctx, r)
 	case !rel.Diverged:
 		if r, err = f.dropAbandonedWAL(ctx, r, up.History); err != nil {
 			return err
@@ -305,7 +330,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	case !f.cfg.Rejoin.AllowRewind:
 		return f.clonePrimary(ctx, "rejoin.allow_rewind is false")
 	}
-	if err = f.rewind(ctx, r); errors.Is(err, errNoRewind) && ctx.Err() == nil {
+	if err = f.rewind(ctx, r, up.History); errors.Is(err, errNoRewind) && ctx.Err() == nil {
 		f.log.WarnContext(ctx, "rewind did not succeed", slog.Any("error", err))
 		return f.clonePrimary(ctx, err.Error())
 	}
@@ -323,7 +348,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 		return nil, err
 	}
 	if r == nil {
-		f.archiveRemaining(ctx) // A standby would recycle the files without archiving them.
+		archive.PushRemaining(ctx, f.inst) // A standby would recycle the files without archiving them.
 	}
 	if r, err = f.ensureRunning(ctx); err != nil {
 		return nil, err
@@ -335,7 +360,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	if err := f.stopServer(ctx, r); err != nil {
 		return nil, err
 	}
-	f.archiveRemaining(ctx)
+	archive.PushRemaining(ctx, f.inst)
 	return f.ensureRunning(ctx)
 }
 
@@ -409,9 +434,25 @@ var errSlow = errors.New("no WAL has arrived yet; the agent keeps waiting and ta
 // awaitStreaming waits until the standby is consistent and streaming, then removes what only a primary or an unfinished
 // clone needs.
 func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error {
-	if err := f.awaitConsistent(ctx, r); err != nil {
+	err := f.awaitConsistent(ctx, r)
+	if err == nil && !f.restored { // A backup is consistent long before it has every acknowledged commit.
+		err = f.markComplete()
+	}
+	if err != nil {
 		return err
 	}
+	if err := f.awaitDelayedWAL(ctx, r); err != nil {
+		return err
+	}
+	if err := f.awaitChanges(ctx, r); err != nil {
+		return err
+	}
+	f.cloneHistory().Forget()
+	return errors.Join(f.markComplete(), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
+}
+
+// markComplete allows a clone or rewound directory to be promoted.
+func (f *follower) markComplete() error {
 	files, err := owner.Open(f.cfg.DataDir, f.user)
 	if err != nil {
 		return err
@@ -422,15 +463,5 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 		// would leave data that looks like a restored older disk.
 		f.clearHighWater()
 	}
-	if err := files.Remove(pgconf.IncompleteFile); err != nil {
-		return err
-	}
-	if err := f.awaitDelayedWAL(ctx, r); err != nil {
-		return err
-	}
-	if err := f.awaitChanges(ctx, r); err != nil {
-		return err
-	}
-	f.cloneHistory().Forget()
-	return errors.Join(f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
+	return files.Remove(pgconf.IncompleteFile)
 }

@@ -70,7 +70,7 @@ func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, 
 	if pgwal.Relate(own, up.History).Diverged {
 		return false, nil
 	}
-	err = f.compareTail(ctx, up, own, own.End().At, segmentSize)
+	err = f.compareTail(ctx, up.Fetch, own, own.End().At, segmentSize)
 	if errors.Is(err, errWALDiffers) || errors.Is(err, errWALRemoved) || errors.Is(err, errLocalWALMissing) {
 		return false, nil
 	}

@@ -165,7 +165,7 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 
 // endRecovery promotes a standby to a primary that holds all commits. PostgreSQL first replays all received WAL.
 func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
-	if err := e.reserveTimelines(ctx, r); err != nil {
+	if err := e.archived.Reserve(ctx, r, e.actionConn.Bind(r)); err != nil {
 		e.log.WarnContext(ctx, "the archive may already use the new timeline ID", slog.Any("error", err))
 	}
 	if err := e.holdConsumers(ctx, r); err != nil {

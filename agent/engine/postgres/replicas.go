@@ -4,10 +4,10 @@ package postgres
 
 import (
 	"context"
+	"os"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
@@ -39,22 +39,20 @@ func (e *Engine) observeReplicas(ctx context.Context, r *postmaster.Run, row sql
 	})
 }
 
-// dropKeepSlot drops the keep slot of an instance that has left its pair. The slot would
+// dropKeepSlot drops the keep slot and the copies of backup_slots on a standby that has left its pair. They would
 // retain WAL forever if the data were used again.
 func (e *Engine) dropKeepSlot(ctx context.Context) error {
-	const dir = "pg_replslot/" + slots.Keep
-	if !fsutil.Exists(e.inst.Path(dir)) {
-		return nil
+	r, err := e.currentRun()
+	for _, name := range append([]string{slots.Keep}, e.cfg.BackupSlots...) {
+		switch dir := e.inst.Path("pg_replslot/" + name); {
+		case err != nil || !fsutil.Exists(dir):
+		case r == nil:
+			err = e.user.Do(func() error { return os.RemoveAll(dir) })
+		case name == slots.Keep:
+			err = slots.Drop(ctx, e.actionConn.Bind(r), func(slot string) bool { return slot == name })
+		default:
+			err = slots.DropCopy(ctx, e.actionConn.Bind(r), name)
+		}
 	}
-	if r, err := e.currentRun(); err != nil {
-		return err
-	} else if r != nil {
-		return slots.Drop(ctx, e.actionConn.Bind(r), func(slot string) bool { return slot == slots.Keep })
-	}
-	files, err := owner.Open(e.cfg.DataDir, e.user)
-	if err != nil {
-		return err
-	}
-	defer files.Close()
-	return files.Root.RemoveAll(dir)
+	return err
 }

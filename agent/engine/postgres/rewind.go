@@ -14,9 +14,11 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
@@ -26,7 +28,7 @@ var errNoRewind = errors.New("cannot rewind")
 
 // rewind discards diverged changes with pg_rewind. The directory is renamed meanwhile, so that a half-rewound one
 // cannot be started.
-func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
+func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.History) error {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
 		return err
@@ -43,6 +45,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	if err := f.stopAtReplayEnd(ctx, r); err != nil {
 		return err
 	}
+	f.fetchDivergedWAL(ctx) // Again, because the shutdown may have removed it.
 	if err := f.saveTail(ctx); err != nil {
 		return fmt.Errorf("%w: %w", errNoRewind, err) // A clone keeps the whole directory.
 	}
@@ -64,7 +67,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 	if err := copies.Rename(f.cfg.DataDir, dir); err != nil {
 		return err
 	}
-	if changed, err := f.rewindDirectory(ctx, dir); err != nil {
+	if changed, err := f.rewindDirectory(ctx, dir, primary); err != nil {
 		if changed {
 			f.reportDivergence()
 			return fmt.Errorf("%w: %w", errNoRewind, err)
@@ -86,17 +89,24 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run) error {
 }
 
 // rewindDirectory rewinds dir. After an error, changed reports whether the directory has become unusable.
-func (f *follower) rewindDirectory(ctx context.Context, dir string) (changed bool, err error) {
+func (f *follower) rewindDirectory(ctx context.Context, dir string, primary pgwal.History) (changed bool, err error) {
 	files, err := owner.Open(dir, f.user)
 	if err != nil {
 		return false, err
 	}
 	defer files.Close()
 	undo, err := f.prepareTarget(ctx, files)
-	if err == nil {
+	source := f.archive.Into(dir)
+	// Only pg_rewind finds out how far back the last common checkpoint is.
+	for count, retry := 4, err == nil; retry; count *= 2 {
 		restoreWAL := f.protectCommonWAL(ctx, dir)
 		changed, err = f.runRewind(ctx, dir)
 		restoreWAL()
+		retry = err != nil && !changed && strings.Contains(err.Error(), "could not find previous WAL record") &&
+			source.FetchEarlier(ctx, f.lost.Own, f.lost.Common.At, count)
+	}
+	if start, errLabel := archive.ReadBackupStart(files); err == nil && errLabel == nil {
+		source.FetchMissing(ctx, primary, start.At)
 	}
 	if err == nil || changed {
 		return changed, err

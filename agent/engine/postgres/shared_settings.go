@@ -108,12 +108,13 @@ func (s *sharing) revertSettings(ctx context.Context, want engine.Shared) error 
 		for line := range bytes.Lines(text) {
 			name, _ := pgconf.ParseLine(string(line))
 			value, known := mine[name]
-			if !known {
+			i := slices.IndexFunc(want.Settings, func(one engine.Setting) bool { return strings.EqualFold(one.Name, name) })
+			// Whether these two are safe depends on their value, which only a running server checks.
+			if !known || i >= 0 && (name == settings.PreloadSetting || name == settings.ArchiveSetting) {
 				next = append(next, line...)
 				continue
 			}
-			same := func(one engine.Setting) bool { return strings.EqualFold(one.Name, name) }
-			if i := slices.IndexFunc(want.Settings, same); i >= 0 {
+			if i >= 0 {
 				value = &want.Settings[i].Value
 			}
 			if value != nil {
@@ -127,4 +128,11 @@ func (s *sharing) revertSettings(ctx context.Context, want engine.Shared) error 
 			slog.String("file", pgconf.AutoConf))
 		return files.Write(pgconf.AutoConf, next, 0o600, true)
 	})
+}
+
+// choosePreload keeps a library that was set for the pair from preventing the next start.
+func (e *Engine) choosePreload(ctx context.Context) {
+	e.adopting.Lock() // The check writes postmaster.pid, and must not be taken for a server.
+	defer e.adopting.Unlock()
+	e.preload = settings.LoadablePreload(ctx, e.inst, e.serverArgs(nil))
 }

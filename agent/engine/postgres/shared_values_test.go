@@ -29,6 +29,7 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 		{settings.PreloadSetting, "auto_explain,../lib/pg_stat_statements", "not the plain name"},
 		{settings.PreloadSetting, "auto_explain,", "not the plain name"},
 		{settings.PreloadSetting, "pg_stat_statements", "own configuration preloads auto_explain"},
+		{settings.PreloadSetting, "auto_explain,auth_delay", "add it to allowed_libraries"},
 		{settings.PreloadSetting, "", "use --unset"},
 		{settings.ArchiveSetting, "on", "no archive_command"},
 		{settings.ArchiveSetting, "always", "only on and off"},
@@ -44,9 +45,16 @@ func TestSharedPreloadAndArchive(t *testing.T) {
 	wantTexts(t, "refuses", state.Refused)
 	wantTexts(t, "waits", state.RestartPending, settings.ArchiveSetting, settings.PreloadSetting)
 	check(t, a.Stop(timeoutContext(t, eventTimeout)))
+	// A library that has been uninstalled must not prevent the start, and a stopped server accepts no unchecked one.
+	check(t, appendLine(a.inst.Path("postgresql.auto.conf"),
+		"shared_preload_libraries = 'auto_explain, uninstalled, pg_stat_statements'"))
+	unchecked := []engine.Setting{archive, {Name: settings.PreloadSetting, Value: "auto_explain,auth_delay"}}
+	if _, err := s.Apply(t.Context(), &engine.Shared{Settings: unchecked}); err == nil {
+		t.Error("a stopped server has applied settings")
+	}
 	a.becomePrimary(b)
 	if got := a.settingValue(settings.PreloadSetting) + " " +
-		a.settingValue(settings.ArchiveSetting); got != "auto_explain, pg_stat_statements on" {
+		a.settingValue(settings.ArchiveSetting); got != "auto_explain,pg_stat_statements on" {
 		t.Errorf("after the restart: %s", got)
 	}
 

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	walarchive "github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
@@ -42,14 +43,14 @@ func (h *host) startHungReceiver(watch *client, program string, args ...string) 
 	check(h.t, cmd.Process.Signal(unix.SIGSTOP))
 }
 
-// archive is a slow WAL archive shared by both hosts. It accepts nothing while it is shut.
-type archive struct {
+// testArchive is a slow WAL archive shared by both hosts. It accepts nothing while it is shut.
+type testArchive struct {
 	t         *testing.T
 	dir, shut string
 }
 
-func newArchive(t *testing.T) (*archive, func(*Config)) {
-	a := &archive{t: t}
+func newArchive(t *testing.T) (*testArchive, func(*Config)) {
+	a := &testArchive{t: t}
 	return a, func(c *Config) {
 		if a.dir == "" {
 			a.dir = filepath.Join(filepath.Dir(c.SocketDir), "archive")
@@ -65,13 +66,13 @@ func newArchive(t *testing.T) (*archive, func(*Config)) {
 	}
 }
 
-func (a *archive) has(name string) error {
+func (a *testArchive) has(name string) error {
 	_, err := os.Stat(filepath.Join(a.dir, name))
 	return err
 }
 
 // assertNoGap checks that the archive has no gap, across all timelines.
-func (a *archive) assertNoGap() {
+func (a *testArchive) assertNoGap() {
 	a.t.Helper()
 	entries, err := os.ReadDir(a.dir)
 	check(a.t, err)
@@ -114,7 +115,7 @@ func TestHandOverPastHungReceivers(t *testing.T) {
 	if err != nil || !done.MirrorHasEverything {
 		t.Fatalf("%+v %v", done, err)
 	}
-	left, err := a.listUnarchived()
+	left, err := walarchive.ListReady(a.inst)
 	if err != nil || len(left) == 0 {
 		t.Fatalf("everything is archived: %v", err)
 	}
@@ -140,7 +141,7 @@ func TestHandOverPastHungReceivers(t *testing.T) {
 func (h *host) allArchived() {
 	h.t.Helper()
 	eventually(h.t, "everything is archived", func() error {
-		left, err := h.listUnarchived()
+		left, err := walarchive.ListReady(h.inst)
 		if len(left) > 0 {
 			err = errors.New(strings.Join(left, " "))
 		}
@@ -201,7 +202,7 @@ func TestArchiveLeft(t *testing.T) {
 	a.mustExec("create table t (n int)")
 	a.mustExec("select pg_switch_wal()")
 	a.crashServer()
-	left, err := a.listUnarchived()
+	left, err := walarchive.ListReady(a.inst)
 	if err != nil || len(left) == 0 {
 		t.Fatalf("nothing is left: %v", err)
 	}
@@ -210,11 +211,11 @@ func TestArchiveLeft(t *testing.T) {
 	const refused = "000000010000000000000001"
 	check(t, os.WriteFile(filepath.Join(archive.dir, refused), nil, 0o644))
 	check(t, os.WriteFile(a.inst.Path("pg_wal/archive_status/"+refused+".ready"), nil, 0o644))
-	a.archiveRemaining(timeoutContext(t, eventTimeout))
+	walarchive.PushRemaining(timeoutContext(t, eventTimeout), a.inst)
 	for _, name := range left {
 		check(t, archive.has(name))
 	}
-	left, err = a.listUnarchived()
+	left, err = walarchive.ListReady(a.inst)
 	check(t, err)
 	wantTexts(t, "left", left, refused)
 }

@@ -35,8 +35,8 @@ func (e *Engine) foreignSlotWarnings(
 			coalesce(greatest(pg_last_wal_replay_lsn() - restart_lsn, 0), 0)::bigint
 		from pg_replication_slots s
 		where pg_is_in_recovery() and not active and not temporary and slot_name not like 'witness\_%'
-			and not coalesce((to_jsonb(s) ->> 'synced')::bool, false)
-		order by 1`)
+			and not coalesce((to_jsonb(s) ->> 'synced')::bool, false) and slot_name <> all (string_to_array($1, ','))
+		order by 1`, strings.Join(e.cfg.BackupSlots, ","))
 	if err != nil {
 		return nil, err
 	}

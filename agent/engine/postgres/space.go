@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"syscall"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -96,7 +94,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 	if err != nil {
 		return err
 	}
-	if len(doomed) > 0 && lacks.Dir == parent && diskUsage(doomed...) >= lacks.Need-lacks.Free {
+	if len(doomed) > 0 && lacks.Dir == parent && instance.DiskUsage(doomed...) >= lacks.Need-lacks.Free {
 		for _, dir := range doomed {
 			f.log.WarnContext(ctx, "replaced data directory deleted to make room for a clone", slog.String("dir", dir))
 			if err := f.removeSavedDir(dir); err != nil {
@@ -108,7 +106,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 		}
 	}
 	hint := "free some space"
-	if held := diskUsage(all...); held > 0 {
+	if held := instance.DiskUsage(all...); held > 0 {
 		hint = fmt.Sprintf("free some space: directories saved by earlier rejoins use %s (%s*)", engine.Bytes(held),
 			f.cfg.DataDir+instance.DivergedInfix)
 	}
@@ -128,31 +126,4 @@ func (f *follower) prunableDirs() (doomed, all []string, err error) {
 		stay--
 	}
 	return walreport.Paths(walreport.Prunable(kept, stay)), walreport.Paths(kept), nil
-}
-
-// diskUsage returns the bytes that data directories and their tablespaces occupy.
-func diskUsage(dirs ...string) int64 {
-	total := int64(0)
-	for _, dir := range dirs {
-		places := []string{dir}
-		links, _ := instance.OwnTablespaces(dir)
-		for _, target := range links {
-			places = append(places, target)
-		}
-		for _, place := range places {
-			_ = filepath.WalkDir(place, func(_ string, entry os.DirEntry, err error) error {
-				if err != nil {
-					return nil //nolint:nilerr // What cannot be counted counts nothing.
-				}
-				if info, err := entry.Info(); err == nil {
-					if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-						const block = 512
-						total += stat.Blocks * block
-					}
-				}
-				return nil
-			})
-		}
-	}
-	return total
 }

@@ -98,7 +98,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if err := e.stripRecoverySettings(ctx); err != nil {
 		return nil, err
 	}
-	if err := e.dropReservedTimelines(ctx); err != nil {
+	if err := e.archived.DropReserved(ctx); err != nil {
 		return nil, err
 	}
 	raised, err := e.inst.RaisedSettings(ctx)
@@ -113,6 +113,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if err := e.writeRunFile(s); err != nil {
 		return nil, err
 	}
+	e.choosePreload(ctx)
 	if err := e.recoverIfNeeded(ctx); err != nil {
 		return nil, err
 	}
@@ -204,7 +205,7 @@ func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd
 
 func (e *Engine) serverArgs(more []pgconf.Setting) []string {
 	args := []string{"-D", e.cfg.DataDir}
-	config := append([]pgconf.Setting{{Name: "config_file", Value: e.inst.Path(pgconf.RunFile)}}, more...)
+	config := slices.Concat([]pgconf.Setting{{Name: "config_file", Value: e.inst.Path(pgconf.RunFile)}}, e.preload, more)
 	if e.inst.Major() == "15" {
 		config = append(config, pgconf.Setting{Name: pgconf.TriggerFile, Value: ""})
 	}

@@ -3,20 +3,14 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"log/slog"
-	"os"
-	"runtime"
-	"slices"
-	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -51,7 +45,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 		if e.promoting.Load() > 0 {
 			return e.awaitExit(ctx, r, 0)
 		}
-		waiting, err := e.listUnarchived()
+		waiting, err := archive.ListReady(e.inst)
 		if err != nil {
 			return err
 		}
@@ -69,86 +63,27 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 	}
 }
 
-// listUnarchived returns the WAL files that await archiving, in the archiver's order.
-func (e *Engine) listUnarchived() ([]string, error) {
-	entries, err := os.ReadDir(e.inst.Path("pg_wal/archive_status"))
-	if err != nil {
-		return nil, fmt.Errorf("list unarchived WAL: %w", err)
+// watchArchive lets a standby scan the archive's timelines, and a new primary archive what the former one did not. It
+// returns no warnings, but runs as a warning source because it may be slow.
+func (e *Engine) watchArchive(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
+	e.archived.Refresh(ctx, r, ask)
+	if e.backfilledRun == r.ID || !r.Governed() {
+		return nil
 	}
-	var names []string
-	for _, entry := range entries {
-		if name, ready := strings.CutSuffix(entry.Name(), ".ready"); ready {
-			names = append(names, name)
+	if rows, _ := ask(ctx, "select current_setting('archive_mode') where not pg_is_in_recovery()"); len(rows) > 0 {
+		if e.backfilledRun = r.ID; rows[0].Text(0) == "on" {
+			e.goBackground(func() {
+				ctx, cancel := e.runContext(ctx, r, 0)
+				defer cancel()
+				archive.Backfill(ctx, e.inst, r)
+			})
 		}
-	}
-	slices.SortStableFunc(names, func(a, b string) int { // Timeline history files come first.
-		if x, y := strings.HasSuffix(a, ".history"), strings.HasSuffix(b, ".history"); x != y {
-			if x {
-				return -1
-			}
-			return 1
-		}
-		return strings.Compare(a, b)
-	})
-	return names, nil
-}
-
-// archiveRemaining runs archive_command for a stopped former primary's remaining WAL before it becomes a standby.
-// Failures are logged and must not block the rejoin.
-func (e *Engine) archiveRemaining(ctx context.Context) {
-	names, err := e.listUnarchived()
-	if err != nil || len(names) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeoutCause(ctx, archiverTimeout, errors.New("archive_command takes too long"))
-	defer cancel()
-	mode, err := e.configuredValue(ctx, "archive_mode")
-	if err == nil && mode != "on" {
-		return // Archiving is off, or "always", in which case a standby archives too.
-	}
-	command := ""
-	if err == nil {
-		command, err = e.configuredValue(ctx, "archive_command")
-	}
-	left := names
-	if err == nil { // A rejected file, often a duplicate, must not block the others.
-		left = slices.DeleteFunc(names, func(name string) bool {
-			failed := e.archiveFile(ctx, command, name)
-			err = cmp.Or(err, failed)
-			return failed == nil
-		})
-	}
-	if len(left) > 0 {
-		e.log.ErrorContext(ctx, "the archive lacks WAL files that this host, now a mirror, does not keep: point-in-time "+
-			"recovery cannot pass the gap; take a new base backup", slog.String("files", strings.Join(left, ", ")),
-			slog.Any("error", err))
-	}
-}
-
-// configuredValue returns a setting's value in a server that the agent starts.
-func (e *Engine) configuredValue(ctx context.Context, name string) (string, error) {
-	if value, set := e.cfg.Settings[name]; set {
-		return value, nil
-	}
-	return e.inst.PlainValue(ctx, name)
-}
-
-// archiveFile runs archive_command for one file, as the archiver does.
-func (e *Engine) archiveFile(ctx context.Context, command, name string) error {
-	if command == "" {
-		return errors.New("archive_command is not set")
-	}
-	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
-	defer runtime.UnlockOSThread()
-	line := strings.NewReplacer("%p", "pg_wal/"+name, "%f", name, "%%", "%").Replace(command)
-	cmd := e.inst.Command(ctx, "postgres")
-	cmd.Path, cmd.Args, cmd.Dir = "/bin/sh", []string{"sh", "-c", line}, e.cfg.DataDir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", line, err, strings.TrimSpace(string(out)))
-	}
-	status := e.inst.Path("pg_wal/archive_status/" + name)
-	if err := unix.Rename(status+".ready", status+".done"); err != nil {
-		return fmt.Errorf("mark %s as archived: %w", name, err)
 	}
 	return nil
+}
+
+func (e *Engine) copyBackupSlots(
+	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
+	return slots.CopyBackupSlots(ctx, e.inst, ask)
 }

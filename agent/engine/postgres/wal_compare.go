@@ -28,9 +28,12 @@ var (
 	errLocalWALMissing = errors.New("this host's WAL does not reach back to the point of divergence")
 )
 
+// walReader returns a range of the primary's WAL.
+type walReader func(ctx context.Context, timeline uint32, start, end pgwal.LSN) ([]byte, error)
+
 // compareTail compares the bytes before p in the instance's own WAL and in the upstream's.
 func (e *Engine) compareTail(
-	ctx context.Context, u *sqlconn.Upstream, own pgwal.History, p pgwal.LSN, segmentSize uint64,
+	ctx context.Context, fetch walReader, own pgwal.History, p pgwal.LSN, segmentSize uint64,
 ) error {
 	if p == 0 {
 		return errWALDiffers
@@ -41,7 +44,7 @@ func (e *Engine) compareTail(
 	if err != nil {
 		return err
 	}
-	theirs, err := u.Fetch(ctx, part.Timeline, start, p)
+	theirs, err := fetch(ctx, part.Timeline, start, p)
 	if sqlconn.HasCode(err, sqlconn.CodeUndefinedFile) {
 		return errWALRemoved
 	}

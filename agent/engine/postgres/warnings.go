@@ -47,7 +47,8 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("logical slots", logical.Checker{Instance: e.inst, IsReplica: e.replicas.IsReplica()}.Warnings),
 		e.checkedSource("how the hosts differ", e.drift.DifferenceWarnings),
 		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
-		e.refreshArchivedTimelines,
+		e.checkedSource("backup_slots", e.copyBackupSlots),
+		e.watchArchive,
 	}
 }
 

@@ -123,3 +123,6 @@ func (c Clones) Forget() {
 		c.Log.Warn("cannot remove the clone history", slog.Any("error", err))
 	}
 }
+
+// Tried reports whether a clone has begun since this host was last a working mirror.
+func (c Clones) Tried() bool { return c.readHistory().Count > 0 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -51,6 +52,10 @@ type Config struct {
 	ReplicationTLS map[string]string `yaml:"replication_tls"`
 
 	Rejoin Rejoin `yaml:"rejoin"`
+	// BackupSlots names physical replication slots, such as Barman's, that a standby copies from its primary.
+	BackupSlots []string `yaml:"backup_slots"`
+	// AllowedLibraries lists what "pair configure" may add to shared_preload_libraries.
+	AllowedLibraries []string `yaml:"allowed_libraries"`
 
 	// StateFile stores the mirror's high-water mark. It is outside DataDir so that a restored older disk is detected. The
 	// agent sets it; "" stores nothing.
@@ -74,6 +79,9 @@ type Rejoin struct {
 	KeepDiverged int `yaml:"keep_diverged"`
 	// CloneRate limits the transfer rate of pg_basebackup ("100M" is 100 MB/s). Empty means no limit.
 	CloneRate string `yaml:"clone_rate"`
+	// CloneCommand is a shell command that restores a base backup into the empty directory $PGDATA. A clone tries it
+	// before pg_basebackup.
+	CloneCommand string `yaml:"clone_command"`
 }
 
 // Default returns a configuration that lacks only data_dir and listen.
@@ -85,6 +93,8 @@ func Default() Config {
 		Database:        "postgres",
 		ReplicationUser: "witness_replication",
 		Rejoin:          Rejoin{AllowRewind: true, AllowClone: true, KeepDiverged: 1},
+
+		AllowedLibraries: []string{"auto_explain", "pg_prewarm", "pg_stat_statements", "pg_trgm"},
 	}
 }
 
@@ -134,7 +144,7 @@ func (c Config) Validate() error {
 			report("%s must be set", key)
 		}
 	}
-	wrong = append(wrong, c.validateMaps()...)
+	wrong = slices.Concat(wrong, c.validateMaps(), c.validateLists())
 	wrong = append(wrong, owner.CheckEnvironment(c.Environment))
 	if c.Rejoin.KeepDiverged < 0 {
 		report("rejoin.keep_diverged (%d) must be 0 or more", c.Rejoin.KeepDiverged)
@@ -156,6 +166,29 @@ func (c Config) validateMaps() (wrong []error) {
 		}
 		if !pgconf.PlainName(name) {
 			wrong = append(wrong, fmt.Errorf("settings.%s is not a valid setting name", name))
+		}
+	}
+	return wrong
+}
+
+var (
+	slotName    = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+	libraryName = regexp.MustCompile(`^\w[-\w]*$`)
+)
+
+// IsLibraryName reports whether name is a library without a directory or an extension.
+func IsLibraryName(name string) bool { return libraryName.MatchString(name) }
+
+func (c Config) validateLists() (wrong []error) {
+	for _, name := range c.BackupSlots {
+		if !slotName.MatchString(name) || strings.HasPrefix(name, pgconf.ReceiverPrefix) {
+			wrong = append(wrong, fmt.Errorf("backup_slots: %q must have up to 63 lower-case letters, digits and "+
+				"underscores, and must not begin with a digit or %s", name, pgconf.ReceiverPrefix))
+		}
+	}
+	for _, name := range c.AllowedLibraries {
+		if !IsLibraryName(name) {
+			wrong = append(wrong, fmt.Errorf("allowed_libraries: %q must be a plain name, such as pgaudit", name))
 		}
 	}
 	return wrong

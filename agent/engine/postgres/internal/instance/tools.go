@@ -58,9 +58,29 @@ func (in *Instance) Output(ctx context.Context, program string, args ...string) 
 func (in *Instance) StreamTool(
 	ctx context.Context, line func(string), program string, args ...string,
 ) error {
+	return streamOutput(ctx, in.Command(ctx, program, args...), program, line)
+}
+
+// RunShell runs an administrator's command for the data directory dir, which may be a clone beside the real one. name
+// identifies the command in errors, because its text may hold secrets.
+func (in *Instance) RunShell(ctx context.Context, name, command, dir string) error {
+	// The agent's death signals only its own child, so an outer shell passes that on to the whole process group.
+	cmd := in.Command(ctx, "sh")
+	cmd.Args = []string{"sh", "-c", `trap 'kill -KILL 0' TERM; /bin/sh -c "$0" & wait $!`, command}
+	cmd.Path, cmd.Dir, cmd.SysProcAttr.Pdeathsig = "/bin/sh", dir, syscall.SIGTERM
+	if dir != in.Cfg.DataDir {
+		// pgBackRest would otherwise use the directory from its configuration.
+		cmd.Env = append(cmd.Env, "PGDATA="+dir, "PGBACKREST_PG1_PATH="+dir)
+	}
+	if err := streamOutput(ctx, cmd, name, func(string) {}); !errors.Is(err, exec.ErrWaitDelay) {
+		return err
+	}
+	return nil // It has succeeded, and left a background process that prefetches or uploads.
+}
+
+func streamOutput(ctx context.Context, cmd *exec.Cmd, program string, line func(string)) error {
 	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
-	cmd := in.Command(ctx, program, args...)
 	reader, writer := io.Pipe()
 	cmd.Stdout, cmd.Stderr = writer, writer
 	var last []string

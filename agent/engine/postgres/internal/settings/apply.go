@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -300,4 +301,29 @@ func (s *Applier) leaveFormer(ask sqlconn.BoundQueryFunc, pair string) error {
 		return err
 	}
 	return files.Write(sharedPairFile, []byte(pair), 0o600, true) // Last, so that an interrupted call is repeated.
+}
+
+// KeepRecord copies the host's record of shared settings into a restored backup, whose own record is older than the
+// postgresql.auto.conf that the host keeps.
+func KeepRecord(in *instance.Instance, backup *owner.Files) error {
+	if !fsutil.Exists(in.Path(pgconf.AutoConf)) {
+		return nil
+	}
+	own, err := owner.Open(in.Cfg.DataDir, in.User)
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	for _, name := range []string{sharedFile, sharedPairFile} {
+		text, err := own.Root.ReadFile(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = backup.Remove(name)
+		} else if err == nil {
+			err = errors.Join(backup.Mkdir(pgconf.AgentDir), backup.Ensure(name, text))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

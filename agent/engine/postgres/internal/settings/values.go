@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // Two common settings reach beyond the database, and are accepted only with values that the host's own administrator
-// has made possible: libraries that are installed, and archiving by a command that is configured. PostgreSQL itself
-// checks neither before its next start.
+// has made possible: libraries that are allowed and installed, and archiving by a command that is configured.
+// PostgreSQL itself checks neither before its next start.
 const (
 	PreloadSetting = "shared_preload_libraries"
 	ArchiveSetting = "archive_mode"
@@ -76,7 +76,7 @@ func (s *Applier) refusedPreload(ask sqlconn.BoundQueryFunc, value string) (stri
 	if err != nil {
 		return "", err
 	}
-	return refusedLibraries(listElements(value), listElements(own), dir[0]), nil
+	return refusedLibraries(listElements(value), listElements(own), s.Inst.Cfg.AllowedLibraries, dir[0]), nil
 }
 
 // ownPreload returns the value that this host would have without the pair's.
@@ -99,11 +99,9 @@ func (s *Applier) ownPreload(ask sqlconn.BoundQueryFunc) (string, error) {
 	return "", err
 }
 
-var libraryName = regexp.MustCompile(`^\w[-\w]*$`)
-
-// refusedLibraries checks a list against the libraries that the host preloads by itself and those installed in dir.
+// refusedLibraries checks a list against the libraries that the host preloads by itself, allows, and has in dir.
 // The host's own must stay: the data may need them, or an auditor.
-func refusedLibraries(want, own []string, dir string) string {
+func refusedLibraries(want, own, allowed []string, dir string) string {
 	if len(want) == 0 {
 		return "the list is empty; use --unset"
 	}
@@ -115,13 +113,15 @@ func refusedLibraries(want, own []string, dir string) string {
 	for _, name := range want {
 		switch info, err := os.Stat(filepath.Join(dir, name+".so")); {
 		case slices.Contains(own, name):
-		case !libraryName.MatchString(name):
+		case !instance.IsLibraryName(name):
 			return fmt.Sprintf("%q is not the plain name of a library, such as pg_stat_statements", name)
 		case name == "sepgsql":
 			return "sepgsql locks every client out of a database that was not prepared for it"
 		case err != nil || !info.Mode().IsRegular():
 			return fmt.Sprintf("%s.so is not installed in %s, so the server would not start; install it on both hosts",
 				name, dir)
+		case !slices.Contains(allowed, name):
+			return name + " would run code on the host; add it to allowed_libraries in each host's witness-agent.yaml"
 		}
 	}
 	return ""

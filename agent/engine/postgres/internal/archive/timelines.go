@@ -1,25 +1,20 @@
 //go:build linux
 
-package postgres
+package archive
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"os"
-	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -32,45 +27,51 @@ import (
 // command in the background, and puts the history files into pg_wal before a promotion.
 
 const (
-	// archiveScanInterval is long because each scan runs the administrator's command.
-	archiveScanInterval = time.Minute
-	// archiveScanTimeout bounds one scan. Timelines that it does not reach stay unknown.
-	archiveScanTimeout = 3 * time.Second
+	// scanInterval is long because each scan runs the administrator's command.
+	scanInterval = time.Minute
+	// scanTimeout bounds one scan. Timelines that it does not reach stay unknown.
+	scanTimeout = 3 * time.Second
 	// maxArchivedTimelines limits how many consecutive timelines one scan fetches.
 	maxArchivedTimelines = 100
 )
 
-// archivedTimelines holds, by timeline ID, the history files that are in the archive but not in the local WAL.
-type archivedTimelines struct {
+// Timelines holds, by timeline ID, the history files that are in the archive but not in the local WAL.
+type Timelines struct {
+	Inst *instance.Instance
+
+	scanning sync.Mutex // held during a scan
+
 	mu        sync.Mutex
 	run       string
 	scannedAt time.Time
 	files     map[uint32]string
 }
 
-// refreshArchivedTimelines scans the archive for timeline IDs in use. It returns no warnings, but runs as a warning
-// source because it may be slow.
-func (e *Engine) refreshArchivedTimelines(
-	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
-) []engine.Warning {
-	t := &e.archived
+// Refresh scans the archive for timeline IDs in use, unless it has done so recently in this run.
+func (t *Timelines) Refresh(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) {
 	t.mu.Lock()
-	due := t.run != r.ID || clock.Now().Sub(t.scannedAt) >= archiveScanInterval
+	due := t.run != r.ID || clock.Since(t.scannedAt) >= scanInterval
 	t.mu.Unlock()
-	if !due {
-		return nil
+	if due {
+		t.Scan(ctx, r, ask)
 	}
-	files, err := e.scanArchive(ctx, ask)
+}
+
+// Scan reads the history files that follow a standby's own timeline.
+func (t *Timelines) Scan(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) (found int) {
+	t.scanning.Lock()
+	defer t.scanning.Unlock()
+	files, err := t.scanArchive(ctx, ask)
 	if err != nil {
-		e.log.DebugContext(ctx, "could not list the timelines in the archive", slog.Any("error", err))
+		t.Inst.Log.DebugContext(ctx, "could not list the timelines in the archive", slog.Any("error", err))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.run, t.scannedAt, t.files = r.ID, clock.Now(), files
-	return nil
+	return len(files)
 }
 
-func (e *Engine) scanArchive(ctx context.Context, ask sqlconn.QueryFunc) (map[uint32]string, error) {
+func (t *Timelines) scanArchive(ctx context.Context, ask sqlconn.QueryFunc) (map[uint32]string, error) {
 	// Use the last non-empty value, because the agent's own is empty.
 	rows, err := ask(ctx, `select setting, (select timeline_id from pg_control_checkpoint()) from pg_file_settings
 		where name = 'restore_command' and setting <> '' and pg_is_in_recovery() order by seqno desc limit 1`)
@@ -81,53 +82,28 @@ func (e *Engine) scanArchive(ctx context.Context, ask sqlconn.QueryFunc) (map[ui
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, archiveScanTimeout)
+	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
-	files := map[uint32]string{}
+	files, source := map[uint32]string{}, Source{Inst: t.Inst, Command: rows[0].Text(0), Dir: t.Inst.Cfg.DataDir}
 	for n := uint32(timeline) + 1; n <= uint32(timeline)+maxArchivedTimelines; n++ {
-		text, err := e.restoreFromArchive(ctx, rows[0].Text(0), pgwal.HistoryName(n))
-		if err != nil || text == "" {
-			return files, err
+		text, err := source.readFile(ctx, pgwal.HistoryName(n))
+		if err != nil || len(text) == 0 {
+			return files, ctx.Err() // A nonzero exit means that the file does not exist.
 		}
-		files[n] = text
+		files[n] = string(text)
 	}
 	return files, nil
 }
 
-// restoreFromArchive runs restore_command as PostgreSQL does, in the data directory and as its owner. It returns ""
-// for a file that the archive does not have.
-func (e *Engine) restoreFromArchive(ctx context.Context, command, name string) (string, error) {
-	const place = pgconf.AgentDir + "/from_archive"
-	defer func() { _ = os.Remove(e.inst.Path(place)) }()
-	text := strings.NewReplacer("%%", "%", "%f", name, "%p", place, "%r", strings.Repeat("0", 24)).Replace(command)
-	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
-	defer runtime.UnlockOSThread()
-	cmd := e.inst.Command(ctx, "sh", "-c", text)
-	cmd.Path, cmd.Dir = "/bin/sh", e.cfg.DataDir
-	err := cmd.Run()
-	if ctx.Err() != nil {
-		return "", fmt.Errorf("restore_command timed out after %v", archiveScanTimeout)
-	}
-	if err != nil {
-		return "", nil // A nonzero exit means that the file does not exist.
-	}
-	found, err := os.ReadFile(e.inst.Path(place))
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
-	return string(found), err
-}
-
-// reserveTimelines makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or
+// Reserve makes the next promotion choose an unused timeline ID. It omits a timeline that branches at or
 // after the end of this standby's WAL, because the standby would follow it.
-func (e *Engine) reserveTimelines(ctx context.Context, r *postmaster.Run) error {
-	t := &e.archived
+func (t *Timelines) Reserve(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.run != r.ID || len(t.files) == 0 {
 		return nil
 	}
-	rows, err := e.actionConn.Query(ctx, r, "select pg_last_wal_replay_lsn()")
+	rows, err := ask(ctx, "select pg_last_wal_replay_lsn()")
 	if err != nil {
 		return err
 	}
@@ -135,7 +111,7 @@ func (e *Engine) reserveTimelines(ctx context.Context, r *postmaster.Run) error 
 	if err != nil {
 		return err
 	}
-	files, err := owner.Open(e.inst.Path("pg_wal"), e.user) // It may be a link to another disk.
+	files, err := owner.Open(t.Inst.Path("pg_wal"), t.Inst.User) // It may be a link to another disk.
 	if err != nil {
 		return err
 	}
@@ -152,23 +128,24 @@ func (e *Engine) reserveTimelines(ctx context.Context, r *postmaster.Run) error 
 		if err := files.Write(name, []byte(reservedMark+t.files[n]), 0o600, false); err != nil {
 			return err
 		}
-		e.log.InfoContext(ctx, "skipping a timeline ID that the archive already uses", slog.Uint64("timeline", uint64(n)))
+		t.Inst.Log.InfoContext(ctx, "skipping a timeline ID that the archive already uses",
+			slog.Uint64("timeline", uint64(n)))
 	}
 	return nil
 }
 
-// reservedMark is the comment that starts each history file written by reserveTimelines.
+// reservedMark is the comment that starts each history file written by Reserve.
 const reservedMark = "# witness-agent: taken in the archive\n"
 
-// dropReservedTimelines removes the history files of an interrupted promotion. A standby recovers towards the
+// DropReserved removes the history files of an interrupted promotion. A standby recovers towards the
 // newest timeline, and would wait forever for a foreign one's WAL. Files below its own timeline stay, because
 // mirrors request them.
-func (e *Engine) dropReservedTimelines(ctx context.Context) error {
-	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+func (t *Timelines) DropReserved(ctx context.Context) error {
+	c, err := t.Inst.ReadControl(ctx, t.Inst.Cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	files, err := owner.Open(e.inst.Path("pg_wal"), e.user)
+	files, err := owner.Open(t.Inst.Path("pg_wal"), t.Inst.User)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,133 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+)
+
+// withArchive gives hosts a shared archive beside their directories, and lets them remove WAL early.
+func withArchive(t *testing.T) func(*Config) {
+	return func(c *Config) {
+		check(t, postgrestest.OwnDir(filepath.Join(c.DataDir, "../../archive"), postgrestest.OSUser()))
+		c.Settings = map[string]string{
+			"archive_mode": "on", "archive_command": "cp %p ../../archive/%f", "restore_command": "cp ../../archive/%f %p",
+			"wal_keep_size": "0", "max_slot_wal_keep_size": "2MB",
+		}
+	}
+}
+
+// outrunMirror adds six rows, and leaves the WAL of the first ones only in the archive.
+func (h *host) outrunMirror() {
+	h.t.Helper()
+	first := h.queryValue("select pg_walfile_name(pg_current_wal_lsn())")
+	h.fillSegments(6)
+	h.allArchived()
+	h.mustExec("checkpoint")
+	if fsutil.Exists(h.inst.Path("pg_wal/" + first)) {
+		h.t.Fatalf("%s still has %s", h.name, first)
+	}
+}
+
+func (h *host) runShell(command string) {
+	h.t.Helper()
+	check(h.t, h.inst.RunShell(h.t.Context(), command, command, h.cfg.DataDir))
+}
+
+func TestRejoinFromArchive(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, withArchive(t))
+	check(t, a.ReleaseCommits(t.Context()))
+	rejoin := func(h, primary *host, wantClones int) {
+		t.Helper()
+		if clones, err := h.followCountingClones(3, eventTimeout, primary); err != nil || clones != wantClones {
+			t.Fatalf("got %d clones and %v, want %d", clones, err, wantClones)
+		}
+		h.awaitRows(primary.countRows())
+	}
+
+	t.Log("catch up across a change of timeline")
+	check(t, b.Stop(t.Context()))
+	a.fillSegments(2)
+	check(t, a.Stop(t.Context()))
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(t.Context()))
+	a.outrunMirror()
+	rejoin(b, a, 0)
+
+	t.Log("rewind after both hosts have removed the WAL around the divergence")
+	a.fillSegments(1)
+	a.mustExec("insert into t values (1)")
+	b.awaitRows(a.countRows())
+	check(t, b.Stop(t.Context()))
+	a.outrunMirror()
+	takeOver(t, a, b)
+	b.outrunMirror()
+	rejoin(a, b, 0)
+	if got := a.readSummary().Committed; got < 6 {
+		t.Errorf("%d diverged commits were saved, want at least 6", got)
+	}
+
+	t.Log("clone if the archived WAL is damaged")
+	check(t, a.Stop(t.Context()))
+	b.fillSegments(1)
+	damaged := b.queryValue("select pg_walfile_name(pg_current_wal_insert_lsn())")
+	b.outrunMirror()
+	b.runShell("dd if=/dev/zero bs=48 seek=1 count=1 conv=notrunc of=../../archive/" + damaged)
+	rejoin(a, b, 1)
+}
+
+func TestCloneCommand(t *testing.T) {
+	t.Parallel()
+	a, b := serveAlone(t, withArchive(t))
+	a.runShell(fmt.Sprintf("%s/pg_basebackup -h %s -p %s -U postgres -c fast -N -X none -D ../../archive/base && "+
+		"touch ../../archive/base/restored", a.inst.BinDir(), a.cfg.SocketDir, a.inst.ListenPort()))
+	a.outrunMirror()
+	b.Engine.cfg.Rejoin.AllowClone = false // A request overrides it.
+	reclone := func(then string, wantBackup bool) {
+		t.Helper()
+		b.Engine.cfg.Rejoin.CloneCommand = `cp -R ../../archive/base/. "$PGDATA" && ` + then
+		eventually(t, then, func() error { return b.Reclone(timeoutContext(t, eventTimeout), a.asPeer(), nil) })
+		if got := fsutil.Exists(b.inst.Path("restored")); got != wantBackup {
+			t.Errorf("%s: cloned from the backup: %v, want %v", then, got, wantBackup)
+		}
+		b.awaitRows("6")
+	}
+
+	// Interrupt the first clone when it is consistent, but lacks what is not archived yet.
+	b.Engine.cfg.Rejoin.CloneCommand = "cp -R ../../archive/base/. ."
+	ctx, cancel := context.WithCancel(timeoutContext(t, eventTimeout))
+	defer cancel()
+	err := b.Reclone(ctx, a.asPeer(), func(p engine.Progress) {
+		if p.Step == "attach" {
+			cancel()
+		}
+	})
+	if state := b.observeState(); !errors.Is(err, context.Canceled) || state.Promotable || !state.Running {
+		t.Fatalf("after %v: %+v", err, state)
+	}
+	if err := b.Promote(t.Context(), a.asPeer()); !errors.Is(err, engine.ErrNoData) {
+		t.Fatalf("promoting a backup that has not caught up: %v", err)
+	}
+	b.rejoin(a)
+
+	reclone("sed -i /CHECKPOINT/d backup_label", false) // It passes the checks, but does not start.
+	if saved := b.savedDirs(); len(saved) != 1 {
+		t.Errorf("saved directories: %v, want one", saved)
+	}
+	check(t, b.Stop(t.Context()))
+	b.moveWAL(b.cfg.SocketDir)
+	reclone("true", true)
+	if walLink(b.cfg.DataDir) == "" {
+		t.Error("the WAL has left its disk")
+	}
+	reclone("rm ../../archive/0*", false)
+}

@@ -1,0 +1,38 @@
+//go:build linux
+
+package backups
+
+import (
+	"testing"
+
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/lab"
+)
+
+func TestReclone(t *testing.T) {
+	for _, name := range []string{"demo", "postgres", "mariadb"} {
+		t.Run(name, func(t *testing.T) {
+			if name != "demo" {
+				requireLong(t)
+			}
+			l := lab.Start(t, name, fleet.Setup{})
+			primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
+			l.StartWriters()
+			l.AwaitWrites(primary)
+			reclone(l, mirror)
+			l.AwaitArmed()
+			l.AwaitWrites(primary)
+			l.StopWriters(primary, mirror)
+			l.AwaitReport("saved_data", false)
+		})
+	}
+}
+
+func reclone(l *lab.Lab, h *fleet.Host) {
+	before, err := h.CopyID()
+	l.Check(err)
+	l.Log(l.Ctl("pair reclone sales " + h.Name))
+	if after, err := h.CopyID(); err != nil || after == before {
+		l.Fatalf("%s has no new copy: %v", h.Name, err)
+	}
+}

@@ -1,0 +1,138 @@
+//go:build linux
+
+package backups
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/lab"
+)
+
+var long = flag.Bool("long", false, "run the tests that take minutes")
+
+func requireLong(t *testing.T) {
+	t.Helper()
+	if !*long {
+		t.Skip("needs -long")
+	}
+}
+
+// site is a pair and a directory for its backup tool.
+type site struct {
+	*lab.Lab
+	bin, dir string // PostgreSQL's binaries; the tool's files
+}
+
+func startSite(t *testing.T, outside bool) *site {
+	requireLong(t)
+	s := &site{bin: postgrestest.Require(t)}
+	s.Lab = lab.Start(t, "postgres", fleet.Setup{SmallSegments: true, Outside: outside})
+	s.dir = filepath.Join(s.Fleet.Dir(), "backups")
+	s.Check(postgrestest.OwnDir(s.dir, postgrestest.OSUser()))
+	s.StartWriters()
+	return s
+}
+
+// readBlock returns an example from the guide, with pairs of old and new text replaced.
+func (s *site) readBlock(heading, language string, replace ...string) string {
+	return strings.NewReplacer(replace...).Replace(lab.Block(s.T, "backups.md", heading, language))
+}
+
+func dataDir(h *fleet.Host) string { return h.Path(fleet.DataDir) + "/data" }
+
+func configFile(h *fleet.Host) string {
+	if h.Made.Outside {
+		return h.Path(fleet.ConfigDir) + "/postgresql.conf"
+	}
+	return dataDir(h) + "/postgresql.conf"
+}
+
+func portOf(h *fleet.Host) string { return h.Database[strings.LastIndex(h.Database, ":")+1:] }
+
+func (s *site) backRestConfig(h *fleet.Host) string { return filepath.Join(s.dir, h.Name+".conf") }
+
+// command prepares a shell command of the database's user on a host. No tool reads this machine's configuration.
+func (s *site) command(h *fleet.Host, line string) *exec.Cmd {
+	user := postgrestest.OSUser()
+	cmd := exec.CommandContext(s.Context(), "setpriv", "--reuid", user, "--regid", user, "--clear-groups", "sh", "-ec", line)
+	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.Env = []string{
+		"PATH=" + s.bin + ":/usr/bin:/bin", "HOME=" + s.dir, "PGBACKREST_CONFIG=" + s.backRestConfig(h),
+		"PGHOST=" + h.Path(fleet.SocketDir), "PGPORT=" + portOf(h),
+	}
+	return cmd
+}
+
+// runScript runs commands, one on each line, and returns the output of the last.
+func (s *site) runScript(h *fleet.Host, script string) (output string) {
+	s.Helper()
+	pgCtl := fmt.Sprintf(`pg_ctl -D %[1]s -l %[1]s.log -o "-k $PGHOST -p $PGPORT -c config_file=%s"`, dataDir(h), configFile(h))
+	script = strings.NewReplacer("sudo -u postgres ", "", "pg_ctlcluster 15 main", pgCtl).Replace(script)
+	for line := range strings.SplitSeq(script, "\n") {
+		if args, ok := strings.CutPrefix(line, "witnessctl "); ok {
+			output = s.Ctl(args)
+			continue
+		}
+		out, err := s.command(h, line).CombinedOutput()
+		if output = string(out); err != nil {
+			s.Fatalf("%s: %v\n%s", line, err, out)
+		}
+	}
+	return output
+}
+
+func (s *site) query(h *fleet.Host, sql string) string {
+	s.Helper()
+	value, err := h.SQL(s.Context(), sql)
+	s.Check(err)
+	return value
+}
+
+func (s *site) awaitTrue(h *fleet.Host, sql string) {
+	s.Helper()
+	s.Await(h.Name+": "+sql, func() error {
+		if got, err := h.SQL(s.Context(), sql); got != "t" {
+			return errors.Join(errors.New("not true"), err)
+		}
+		return nil
+	})
+}
+
+// configureAgents restarts the agents with more keys.
+func (s *site) configureAgents(yaml func(*fleet.Host) string) {
+	for _, h := range s.Pair.Hosts {
+		s.Check(h.AddEngineConfig(yaml(h)))
+		h.KillAgent()
+		s.Check(h.Start())
+	}
+}
+
+// awaitRoles waits until the pair is armed and accepts writes.
+func (s *site) awaitRoles() (primary, mirror *fleet.Host) {
+	s.Await("the pair has a primary", func() (err error) {
+		s.AwaitArmed()
+		primary, mirror, err = s.Pair.Primary()
+		return err
+	})
+	s.AwaitWrites(primary)
+	return primary, mirror
+}
+
+// fillSegments completes WAL segments that hold the writers' commits, and returns the name of the last.
+func (s *site) fillSegments(h *fleet.Host, count int) (last string) {
+	for range count {
+		s.AwaitWrites(h)
+		last = s.query(h, "select pg_walfile_name(pg_switch_wal())")
+	}
+	return last
+}

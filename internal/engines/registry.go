@@ -68,7 +68,7 @@ func postgresSpec(c *postgres.Config) Spec {
 		Validate:     c.Validate,
 		Open: func(statePrefix string, log *slog.Logger) (engine.Engine, error) {
 			c.StateFile = statePrefix + ".reached"
-			return postgres.New(*c, log)
+			return postgres.NewUpgradable(*c, log)
 		},
 		CheckSecrets: func(instance string) error {
 			return safefile.CheckPrivate("replication_passfile of instance "+instance, c.ReplicationPassfile)

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -21,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -104,10 +106,29 @@ type Engine struct {
 // New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that
 // only observes must leave no trace.
 func New(cfg Config, logger *slog.Logger) (*Engine, error) {
+	return openEngine(cfg, logger, nil)
+}
+
+// NewUpgradable is New for an engine that is also an [engine.Upgrader].
+func NewUpgradable(cfg Config, logger *slog.Logger) (engine.Engine, error) {
+	var exits chan engine.Exit
+	return upgrade.New(cfg, func() (upgrade.Server, *instance.Instance, error) {
+		e, err := openEngine(cfg, logger, exits)
+		if err != nil {
+			return nil, nil, err
+		}
+		exits = e.watcher.Exits
+		return e, e.inst, nil
+	})
+}
+
+// openEngine returns an engine that delivers exits to the given channel, or to a new one for nil.
+func openEngine(cfg Config, logger *slog.Logger, exits chan engine.Exit) (*Engine, error) {
 	e, err := newEngine(cfg, logger)
 	if err != nil {
 		return nil, err
 	}
+	e.watcher.Exits = cmp.Or(exits, e.watcher.Exits)
 	if err := e.inst.CheckVersion(); err != nil {
 		return nil, err
 	}

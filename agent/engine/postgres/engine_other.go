@@ -14,3 +14,6 @@ var errLinuxOnly = errors.New("PostgreSQL is supported on Linux only; run it and
 
 // New always fails on this platform.
 func New(Config, *slog.Logger) (engine.Engine, error) { return nil, errLinuxOnly }
+
+// NewUpgradable always fails on this platform.
+func NewUpgradable(Config, *slog.Logger) (engine.Engine, error) { return nil, errLinuxOnly }

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,7 +37,7 @@ func walLink(dataDir string) string {
 func (f *follower) createWALDir() (string, error) {
 	own := walLink(f.cfg.DataDir)
 	if own == "" {
-		own = walLink(f.cfg.DataDir + instance.RewindingSuffix)
+		own = cmp.Or(walLink(f.cfg.DataDir+instance.RewindingSuffix), walLink(f.cfg.DataDir+instance.BeforeUpgradeSuffix))
 	}
 	if own == "" {
 		return "", nil

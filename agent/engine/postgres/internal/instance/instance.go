@@ -166,6 +166,9 @@ func New(cfg Config, logger *slog.Logger) (*Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg, err = applyUpgrades(cfg); err != nil {
+		return nil, err
+	}
 	if dir, err := copies.Resolve(cfg.DataDir); err == nil {
 		cfg.DataDir = dir
 	} else if missing := (&Instance{Cfg: cfg}).CheckMounted(); missing == nil { // Otherwise it may appear later.

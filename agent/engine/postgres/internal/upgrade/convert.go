@@ -1,0 +1,173 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+)
+
+func (j *job) readClusterSpec() (spec clusterSpec, err error) {
+	text, err := os.ReadFile(j.workPath(clusterFile))
+	if err != nil {
+		return spec, fmt.Errorf("the check's result is missing; start the upgrade again: %w", err)
+	}
+	err = json.Unmarshal(text, &spec)
+	return spec, err
+}
+
+// ensureNewCluster runs initdb, unless the check has left an unused cluster.
+func (j *job) ensureNewCluster(ctx context.Context) error {
+	if fsutil.Exists(j.workPath(readyFile)) && pgwal.DataClosed(j.stagingDir()) {
+		return nil
+	}
+	spec, err := j.readClusterSpec()
+	if err != nil {
+		return err
+	}
+	if err := runAll(func() error { return j.stopTools(ctx) }, j.asOwner(j.removeNewCluster)); err != nil {
+		return err
+	}
+	args := append(spec.InitdbArgs, "--pgdata="+j.stagingDir(), "--username="+spec.Superuser, "--auth=reject")
+	if wal := j.chooseWALDir(); wal != "" {
+		args = append(args, "--waldir="+wal)
+	}
+	if out, err := j.runTool(ctx, "initdb", args...); err != nil {
+		return fmt.Errorf("initdb: %w: %s", err, lastLines(out))
+	}
+	return j.old.User.Do(func() error {
+		// The old version's files take the place of these, which must not apply where it had none.
+		return cmp.Or(removeAll(glob(j.stagingDir(), "*.conf")...), writeFile(j.workPath(readyFile), nil, 0o600))
+	})
+}
+
+// checkpoint shortens the shutdown. A server that is already stopped needs none.
+func (j *job) checkpoint(ctx context.Context) {
+	if _, err := j.query(ctx, j.old.Cfg.Database, "checkpoint"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		j.old.Log.WarnContext(ctx, "checkpoint failed; the shutdown will take longer", slog.Any("error", err))
+	}
+}
+
+// runLiveCheck runs pg_upgrade --check against the running server.
+func (j *job) runLiveCheck(ctx context.Context) error {
+	file, err := postmaster.ReadPidFile(j.old.Cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	// pg_upgrade tries to start the old server, to see whether it runs. That must fail even if it has just stopped.
+	return j.runPgUpgrade(ctx, "--check", "--old-datadir="+j.old.Cfg.DataDir,
+		fmt.Sprint("--old-port=", file.Port), fmt.Sprint("--new-port=", file.Port^1), // They only have to differ.
+		"--old-options="+formatOptions("config_file="+j.workPath("missing")))
+}
+
+// disabledSignal is standby.signal while pg_upgrade needs the old cluster as a primary. A rename needs no space.
+const disabledSignal = pgconf.StandbySignal + instance.BeforeUpgradeSuffix
+
+// convert runs pg_upgrade, which also flushes the new cluster to disk.
+func (j *job) convert(ctx context.Context) error {
+	saved := j.savedDir() + "/"
+	return runAll(
+		j.asOwner(func() error { return removeAll(j.workPath(readyFile)) }),
+		j.asOwner(func() error { return move(saved+pgconf.StandbySignal, saved+disabledSignal) }),
+		func() error {
+			// archive_mode stays, so that the old cluster keeps its unarchived WAL for a revert.
+			return j.runPgUpgrade(ctx, "--old-datadir="+j.savedDir(), "--old-options="+j.serverOptions(),
+				fmt.Sprint("--jobs=", min(runtime.NumCPU(), maxJobs)))
+		},
+		func() error { return j.saveRecord(instance.UpgradeConverted) },
+	)
+}
+
+// maxJobs limits the databases that are converted, or tables that are analyzed, at once.
+const maxJobs = 8
+
+// serverOptions configures a server of pg_upgrade: the instance's libraries and limits, but no effects outside its
+// directory, no timeouts, and little memory, because the check runs beside the real server.
+func (j *job) serverOptions(more ...string) string {
+	return formatOptions(append(more,
+		"config_file="+j.workPath(settingsFile), "hba_file="+j.workPath(hbaFile), "ident_file="+os.DevNull,
+		"archive_command=", "archive_library=", "synchronous_standby_names=", "ssl=off",
+		"logging_collector=off", "log_destination=stderr", "log_statement=none", "lc_messages=C",
+		"statement_timeout=0", "idle_session_timeout=0", "default_transaction_read_only=off",
+		"shared_buffers=128MB", "huge_pages=off", "max_slot_wal_keep_size=-1")...)
+}
+
+// formatOptions quotes settings for two shells: pg_upgrade puts them in double quotes for the shell that runs pg_ctl,
+// which passes them to another.
+func formatOptions(settings ...string) string {
+	var words []string
+	for _, s := range settings {
+		words = append(words, "-c", instance.ShellWord(s))
+	}
+	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`").Replace(strings.Join(words, " "))
+}
+
+func (j *job) runPgUpgrade(ctx context.Context, args ...string) error {
+	spec, err := j.readClusterSpec()
+	if err != nil {
+		return err
+	}
+	oldBinDir := j.old.Cfg.BinDir
+	if oldBinDir == "" { // The instance cannot choose while its data is moved away.
+		if oldBinDir, err = instance.FindBinDirOf("", j.From); err != nil {
+			return err
+		}
+	}
+	if err := j.old.User.Do(func() error {
+		return cmp.Or(removeAll(j.socketDir()), os.Mkdir(j.socketDir(), 0o700))
+	}); err != nil {
+		return err
+	}
+	out, err := j.runTool(ctx, "pg_upgrade", append(args, "--link", "--username="+spec.Superuser,
+		"--old-bindir="+oldBinDir, "--new-bindir="+j.next.BinDir(), "--new-datadir="+j.stagingDir(),
+		"--socketdir="+j.socketDir(), "--new-options="+j.serverOptions("archive_mode=off"))...)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return j.old.User.Do(func() error { return j.explainFailure(out, err) })
+}
+
+// socketDir is private to pg_upgrade. The work directory's path may be too long for a socket.
+func (j *job) socketDir() string { return filepath.Join(j.old.Cfg.SocketDir, "up"+j.old.ListenPort()) }
+
+var (
+	passedCheck = regexp.MustCompile(`(?s)^.* ok\n`)
+	loggedError = regexp.MustCompile(`(?:ERROR|FATAL): +(.*)`)
+)
+
+// explainFailure saves pg_upgrade's logs, and returns an error with the cause that they name.
+func (j *job) explainFailure(output string, cause error) error {
+	from, logs := filepath.Join(j.stagingDir(), "pg_upgrade_output.d"), j.old.Cfg.DataDir+".upgrade-logs"
+	unsaved := cmp.Or(removeAll(logs), move(from, logs))
+	reason := strings.ReplaceAll(passedCheck.ReplaceAllString(output, ""), from, logs)
+	for _, name := range glob(logs, "*/log/pg_upgrade_server.log") {
+		text, _ := os.ReadFile(name)
+		if found := loggedError.FindAllSubmatch(text, -1); found != nil && strings.Contains(output, "*failure*") {
+			reason = string(found[len(found)-1][1]) + "; see " + filepath.Dir(name)
+		}
+	}
+	reason = engine.OneLine(strings.ReplaceAll(reason, "Failure, exiting", ""))
+	return errors.Join(fmt.Errorf("pg_upgrade: %w: %s", cause, reason), unsaved)
+}
+
+func lastLines(output string) string {
+	lines := strings.Split(strings.TrimSpace(output), "\n")
+	return strings.Join(lines[max(0, len(lines)-4):], "; ")
+}

@@ -1,0 +1,131 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// finishRetryInterval is the time between attempts to finish an upgrade.
+const finishRetryInterval = 30 * time.Second
+
+// finisher runs the work that follows a commit in the background, one attempt at a time.
+type finisher struct {
+	workers sync.WaitGroup
+
+	mu      sync.Mutex
+	cancel  context.CancelFunc // not nil during an attempt
+	retryAt time.Time
+	err     error // of the last attempt
+}
+
+// start begins an attempt if one is due, and returns the last attempt's error.
+func (f *finisher) start(ctx context.Context, attempt func(context.Context) error) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.cancel != nil || f.err != nil && clock.Now().Before(f.retryAt) {
+		return f.err
+	}
+	ctx, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	f.workers.Go(func() {
+		err := attempt(ctx)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.cancel()
+		f.cancel, f.err, f.retryAt = nil, err, clock.Now().Add(finishRetryInterval)
+	})
+	return f.err
+}
+
+func (f *finisher) stop() {
+	f.mu.Lock()
+	if f.cancel != nil {
+		f.cancel()
+	}
+	f.mu.Unlock()
+	f.workers.Wait()
+}
+
+// observeUnfinished finishes a committed upgrade once the new version is in service, and warns until that is done.
+func (e *Engine) observeUnfinished(ctx context.Context, s *snapshot, state *engine.State) {
+	primary := state.Commits == engine.CommitsAlone || state.Mirror.Attached
+	if !primary && !state.Following {
+		return
+	}
+	warning := engine.Warning{
+		Code: "upgrade_unfinished", Severity: engine.SeverityNotice,
+		Text: "planner statistics are being rebuilt after the upgrade, so queries may be slow", Remedy: "wait",
+	}
+	if err := e.finisher.start(ctx, func(ctx context.Context) error { return e.finish(ctx, s, primary) }); err != nil {
+		warning.Severity, warning.Text = engine.SeverityWarning, "could not finish the upgrade: "+engine.OneLine(err.Error())
+		warning.Remedy = "fix the cause; the agent retries"
+	} else if !primary {
+		return
+	}
+	state.Warnings = append(slices.Clip(state.Warnings), warning)
+}
+
+// finish moves the systemd drop-ins, rebuilds a primary's statistics and deletes what the upgrade has left.
+func (e *Engine) finish(ctx context.Context, s *snapshot, primary bool) error {
+	j := newJob(s.inst, s.committed)
+	err := e.OverrideUnits(ctx, true)
+	if primary {
+		err = errors.Join(err, j.analyze(ctx))
+	}
+	if err != nil {
+		return err
+	}
+	return e.runStep("clean up", func(s *snapshot) error {
+		if s.committed != j.UpgradeRecord {
+			return nil // An earlier attempt has just succeeded.
+		}
+		return runAll(j.asOwner(j.removeOldCluster), func() error { return j.saveRecord(instance.UpgradeFinished) })
+	})
+}
+
+// analyze creates rough statistics first. From PostgreSQL 18 on, pg_upgrade keeps most of them.
+func (j *job) analyze(ctx context.Context) error {
+	in := j.next
+	args := []string{
+		"--all", "--analyze-in-stages", "--no-password", "--host=" + in.Cfg.SocketDir, "--port=" + in.ListenPort(),
+		"--username=" + in.Cfg.Superuser, fmt.Sprint("--jobs=", min(max(1, runtime.NumCPU()/2), maxJobs)),
+		"--maintenance-db=" + sqlconn.DSN(map[string]string{
+			"dbname": in.Cfg.Database, "options": "-c statement_timeout=0 -c lock_timeout=0 -c synchronous_commit=local",
+		}),
+	}
+	if j.To >= 18 {
+		args = append(args, "--missing-stats-only")
+	}
+	_, err := in.Output(ctx, "vacuumdb", args...)
+	return err
+}
+
+// removeOldCluster deletes a converted cluster: it is unusable, and its links would keep dropped tables on the disk.
+// A standby's old data still has its pg_control and is intact, so only an operator deletes it.
+func (j *job) removeOldCluster() error {
+	switch {
+	case fsutil.Exists(filepath.Join(j.savedDir(), "global/pg_control")):
+	case j.Unarchived:
+		j.old.Log.Warn("the old version has unarchived WAL; archive it if needed, then delete the directory",
+			slog.String("dir", j.savedDir()))
+	default:
+		if err := removeCluster(j.savedDir(), j.From); err != nil {
+			return err
+		}
+	}
+	return removeAll(j.workDir(), j.socketDir())
+}

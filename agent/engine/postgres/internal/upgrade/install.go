@@ -1,0 +1,129 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// installConfig copies Debian's configuration directory, and renames the old postgresql.conf. Debian's tools then no
+// longer see the old cluster, so purging its package deletes no data.
+func (j *job) installConfig() error {
+	if !j.movesConfig() || !fsutil.Exists(j.old.AdminFile()) {
+		return nil
+	}
+	if err := j.copyHostFiles(configDir(j.old), configDir(j.next)); err != nil {
+		return err
+	}
+	return move(j.old.AdminFile(), j.old.AdminFile()+instance.BeforeUpgradeSuffix)
+}
+
+// installData gives the converted cluster the host's files and the restart gate (rule R10), and moves it into place.
+func (j *job) installData() error {
+	from, to := j.savedDir()+"/", j.stagingDir()+"/"
+	if !fsutil.Exists(j.stagingDir()) {
+		return nil
+	}
+	return runAll(
+		func() error { return j.copyHostFiles(from, to) },
+		func() error { return j.copyHostFiles(from+pgconf.AgentDir, to+pgconf.AgentDir) },
+		func() error { return removeAll(to+"postmaster.opts", to+pgconf.RunFile, to+postmaster.AdoptedFile) },
+		func() error { return writeFile(to+pgconf.RestFile, []byte(pgconf.RestText()), 0o600) },
+		func() error { return move(to+disabledSignal, to+pgconf.StandbySignal) },
+		func() error { return move(j.workPath("update_extensions.sql"), j.DataDir+".update_extensions.sql") },
+		func() error { return move(j.stagingDir(), j.DataDir) },
+	)
+}
+
+// verifyConfig has the new version read the installed configuration, which may have changed since the check.
+func (j *job) verifyConfig(ctx context.Context) error {
+	dir, err := j.next.PlainValue(ctx, "data_directory")
+	if err == nil && !fsutil.SameFile(dir, j.DataDir) {
+		return fmt.Errorf("the new configuration has data_directory = '%s'; set it only in %s", dir, j.old.AdminFile())
+	}
+	return cmp.Or(err, j.next.CheckUsable())
+}
+
+// copyHostFiles durably copies all of a directory that is not the database: configuration, certificates, logs, scripts.
+func (j *job) copyHostFiles(from, to string) error {
+	err := fs.WalkDir(os.DirFS(from), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case !hostfiles.BelongsToDatabase(name):
+			return j.copyEntry(filepath.Join(from, name), filepath.Join(to, name), entry)
+		case entry.IsDir():
+			return fs.SkipDir
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("copy the files in %s as user %s: %w", from, j.old.User.Name, err)
+	}
+	return nil
+}
+
+func (j *job) copyEntry(from, to string, entry fs.DirEntry) error {
+	info, err := entry.Info()
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return makeDir(to, info.Mode().Perm())
+	}
+	if err := removeAll(to); err != nil {
+		return err
+	}
+	if target, err := os.Readlink(from); err == nil {
+		return cmp.Or(os.Symlink(string(j.replacePaths([]byte(target))), to), safefile.SyncDir(filepath.Dir(to)))
+	}
+	// Server logs can be large, and clients are waiting.
+	if !info.Mode().IsRegular() || !isConfigFile(from) && os.Link(from, to) == nil {
+		return safefile.SyncDir(filepath.Dir(to))
+	}
+	text, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	mode := info.Mode().Perm()
+	if isConfigFile(from) {
+		text = j.replacePaths(text)
+	} else if owner.Of(info, j.old.User).UID != j.old.User.UID {
+		mode &= 0o700 // PostgreSQL refuses a key of its own that the group may read.
+	}
+	return writeFile(to, text, mode)
+}
+
+func isConfigFile(name string) bool { return filepath.Ext(name) == ".conf" }
+
+// replacePaths replaces the old version's directories, and Debian's cluster_name and PID file.
+func (j *job) replacePaths(text []byte) []byte {
+	replace := func(from, to string) {
+		whole := regexp.MustCompile(`(^|[^-.\w])` + regexp.QuoteMeta(from) + `($|[^-.\w])`)
+		text = whole.ReplaceAll(text, []byte("${1}"+strings.ReplaceAll(to, "$", "$$")+"${2}"))
+	}
+	replace(j.old.Cfg.DataDir, j.DataDir)
+	if j.movesConfig() {
+		replace(configDir(j.old), configDir(j.next))
+		cluster := filepath.Base(configDir(j.old))
+		for _, format := range []string{"'%d/%s'", "%d-%s.pid"} {
+			replace(fmt.Sprintf(format, j.From, cluster), fmt.Sprintf(format, j.To, cluster))
+		}
+	}
+	return text
+}

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,6 +80,7 @@ func newKit(engine string, h *Host) (engineKit, error) {
 		if err != nil {
 			return nil, err
 		}
+		bin = cmp.Or(h.Made.BinDir, bin)
 		k := &postgresKit{h: h, bin: bin, own: bin}
 		if h.clock != nil {
 			k.own = filepath.Join(h.dir, "programs")
@@ -175,7 +177,9 @@ type postgresKit struct {
 	own string // the same for the host's agent, with the host's clock if it has one
 }
 
-func (k *postgresKit) dataDir() string { return filepath.Join(k.h.dataDir(), "data") }
+func (k *postgresKit) dataDir() string {
+	return filepath.Join(k.h.dataDir(), cmp.Or(k.h.Made.clusterDir(), "data"))
+}
 
 func (k *postgresKit) initDatabase(ctx context.Context) error {
 	if err := k.createDirs(); err != nil {
@@ -220,7 +224,13 @@ func (k *postgresKit) initOptions() postgrestest.Options {
 
 // createDirs creates the directories that the database's user writes to.
 func (k *postgresKit) createDirs() error {
-	for _, dir := range []string{k.h.dataDir(), k.h.walDir(), k.socketDir(), k.h.Path(LogDir)} {
+	dirs := []string{k.h.dataDir(), k.h.walDir(), k.socketDir(), k.h.Path(LogDir)}
+	if version := k.h.Made.Version; version != "" {
+		for _, top := range []string{k.h.dataDir(), k.h.Path(ConfigDir)} {
+			dirs = append(dirs, top, filepath.Join(top, "postgresql"), filepath.Join(top, "postgresql", version))
+		}
+	}
+	for _, dir := range dirs {
 		if err := postgrestest.OwnDir(dir, postgrestest.OSUser()); err != nil {
 			return err
 		}

@@ -23,6 +23,10 @@ type Setup struct {
 	Settings map[string]string
 	// Outside keeps each host's configuration outside the data directory, as Debian does.
 	Outside bool
+	// Version puts the data, and with Outside the configuration, into directories named postgresql/VERSION/main.
+	Version string
+	// BinDir is the agents' bin_dir; "" is that of the version under test.
+	BinDir string
 	// SmallSegments makes WAL segments 1 MB instead of 16 MB.
 	SmallSegments bool
 	// LogApart makes pg_wal a symlink to another directory.
@@ -53,10 +57,18 @@ type Setup struct {
 	Edition string
 }
 
+// clusterDir returns the versioned part of a cluster's paths, or "".
+func (s Setup) clusterDir() string {
+	if s.Version == "" {
+		return ""
+	}
+	return filepath.Join("postgresql", s.Version, "main")
+}
+
 // configDir returns the directory of postgresql.conf and pg_hba.conf.
 func (k *postgresKit) configDir() string {
 	if k.h.Made.Outside {
-		return k.h.Path(ConfigDir)
+		return filepath.Join(k.h.Path(ConfigDir), k.h.Made.clusterDir())
 	}
 	return k.dataDir()
 }

@@ -1,0 +1,130 @@
+//go:build linux
+
+package upgrade
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/lab"
+)
+
+var long = flag.Bool("long", false, "run all scenarios")
+
+func requireLong(t *testing.T) {
+	t.Helper()
+	if !*long {
+		t.Skip("needs -long")
+	}
+}
+
+// pairLab is a pair on PostgreSQL 15 whose hosts also have versions 17 and 18.
+type pairLab struct {
+	*lab.Lab
+	a, b *fleet.Host // the first primary and its mirror
+	dir  string      // belongs to the server's user
+}
+
+func debianLayout() fleet.Setup { return fleet.Setup{Version: "15", Outside: true} }
+
+func startPair(t *testing.T, setup fleet.Setup, initdbArgs ...string) *pairLab {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "upgrade") //nolint:usetesting // The server's user cannot enter t.TempDir.
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	err = postgrestest.OwnDir(dir, postgrestest.OSUser())
+	for _, version := range []string{"15", "17", "18"} {
+		err = errors.Join(err, os.Symlink(postgrestest.RequireMajor(t, version), filepath.Join(dir, "bin-"+version)))
+	}
+	setup.BinDir, setup.SmallSegments = filepath.Join(dir, "bin-15"), true
+	if err == nil && initdbArgs != nil {
+		setup.Template = filepath.Join(dir, "template")
+		err = postgrestest.InitPrimary(t.Context(),
+			postgrestest.Options{BinDir: setup.BinDir, DataDir: setup.Template, InitArgs: initdbArgs})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := lab.Start(t, "postgres", setup)
+	return &pairLab{Lab: l, a: l.Pair.Hosts[0], b: l.Pair.Hosts[1], dir: dir}
+}
+
+// readCommands returns the arguments of the commands in a section of the guide.
+func (l *pairLab) readCommands(heading string) []string {
+	block := lab.Block(l.T, "postgresql-upgrade.md", heading, "sh")
+	return strings.Split(strings.ReplaceAll(block, "witnessctl ", ""), "\n")
+}
+
+func (l *pairLab) query(h *fleet.Host, sql string) string {
+	l.Helper()
+	got, err := h.SQL(l.Context(), sql)
+	l.Check(err)
+	return got
+}
+
+func (l *pairLab) awaitResult(h *fleet.Host, sql, want string) {
+	l.Helper()
+	l.Await(h.Name+": "+sql, func() error {
+		got, err := h.SQL(l.Context(), sql)
+		if err == nil && got != want {
+			err = fmt.Errorf("got %q, want %q", got, want)
+		}
+		return err
+	})
+}
+
+// awaitVersion waits until the pair is armed on a version and accepts writes.
+func (l *pairLab) awaitVersion(version string) {
+	l.Helper()
+	for _, h := range l.Pair.Hosts {
+		l.awaitResult(h, "select current_setting('server_version_num')::int / 10000", version)
+	}
+	l.AwaitArmed()
+	l.AwaitWrites(l.a)
+}
+
+// awaitFiles waits until a pattern has that many matches.
+func (l *pairLab) awaitFiles(pattern string, want int) {
+	l.Helper()
+	l.Await(fmt.Sprint(want, " of ", pattern), func() error {
+		if found, _ := filepath.Glob(pattern); len(found) != want {
+			return fmt.Errorf("found %q", found)
+		}
+		return nil
+	})
+}
+
+func (l *pairLab) wantFailure(args string, texts ...string) {
+	l.Helper()
+	out, err := l.Fleet.Ctl(l.Context(), strings.Fields(args)...)
+	l.Log(out)
+	for _, text := range texts {
+		if err == nil || !strings.Contains(strings.Join(strings.Fields(out+err.Error()), " "), text) {
+			l.Fatalf("witnessctl %s: %v; want a failure with %q", args, err, text)
+		}
+	}
+}
+
+func (l *pairLab) restartAgent(h *fleet.Host) {
+	l.Helper()
+	h.KillAgent()
+	l.Check(h.Start())
+}
+
+// failOver loses the primary's host and lets it rejoin.
+func (l *pairLab) failOver() {
+	l.Helper()
+	l.a.Kill()
+	l.AwaitWrites(l.b)
+	l.Check(l.a.Start())
+	l.AwaitArmed()
+}

@@ -45,6 +45,7 @@ select r.recovering,
 	extract(epoch from current_setting('pre_auth_delay')::interval)::int,
 	split_part(current_setting('server_version'), ' ', 1),
 	current_setting('recovery_min_apply_delay') <> '0',
+	(select (extract(epoch from flush_lag) * 1e6)::bigint from pg_stat_get_wal_senders() s where s.pid = m.pid),
 	` + replicasSQL + `
 from (select pg_is_in_recovery() as recovering offset 0) r
 left join lateral (
@@ -178,7 +179,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if state.Role = engine.RolePrimary; row.Bool(0) {
 		state.Role = engine.RoleMirror
 	}
-	e.observeReplicas(ctx, r, row[18:], state)
+	e.observeReplicas(ctx, r, row[19:], state)
 	if state.Role == engine.RoleMirror {
 		return e.observeStandby(ctx, r, row, pgwal.Point{Timeline: timeline, At: at}, state)
 	}
@@ -187,6 +188,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	}
 	state.Commits = proof.commits(r, row.Text(4), row.Bool(9))
 	state.Mirror.Attached = row.Bool(6)
+	state.Mirror.CommitWait = time.Duration(max(0, pgconf.WholeNumber(row.Text(18)))) * time.Microsecond
 	if row[7] == nil {
 		e.applied = applyTracker{} // A mirror that reconnects gets a fresh timeout.
 	} else {

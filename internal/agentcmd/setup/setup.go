@@ -81,9 +81,9 @@ and touches no data.
 
 On a terminal, setup prompts for missing values. It is safe to repeat: it keeps an existing configuration,
 certificate and paired database.`,
-		Example: `  witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness w1,w2,w3 --partner db2
-  witnessctl token create --host db2 | ssh root@db2 witness-agent setup --witness w1,w2,w3 --partner db1 --mirror
-  witnessctl token create --host db3 | ssh root@db3 witness-agent setup --witness w1,w2,w3 --partner db1 --replica
+		Example: `  witnessctl token create --host db1 | ssh db1 sudo witness-agent setup --witness w1,w2,w3 --partner db2
+  witnessctl token create --host db2 | ssh db2 sudo witness-agent setup --witness w1,w2,w3 --partner db1 --mirror
+  witnessctl token create --host db3 | ssh db3 sudo witness-agent setup --witness w1,w2,w3 --partner db1 --replica
   witness-agent setup --witness w1,w2,w3 --partner sql2 --token-file token \
     --configuration-replica sql3 --trust-server-certificate`,
 		Args: cobra.NoArgs,

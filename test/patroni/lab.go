@@ -1,0 +1,201 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+//go:embed testdata/commands.sh
+var commandsScript string
+
+const (
+	pairName = "sales"
+	// stepTimeout bounds one script or wait, on a busy machine.
+	stepTimeout  = 2 * time.Minute
+	pollInterval = 200 * time.Millisecond
+)
+
+// lab is a witness, the hosts db1, db2 and so on, and an administrator's machine from which scripts reach them by ssh.
+type lab struct {
+	*fleet.Fleet
+	hosts []*fleet.Host
+	pair  *fleet.Pair // the first two hosts, for clients
+	admin fleet.Machine
+	bin   string // PostgreSQL's binaries
+	env   []string
+}
+
+// newLab starts the witness. Nothing runs on the hosts yet. programs is as in [fleet.Options].
+func newLab(ctx context.Context, programs string, members int) (*lab, error) {
+	f, err := fleet.Start(ctx, fleet.Options{Engine: "postgres", Namespaces: true, Programs: programs})
+	if err != nil {
+		return nil, err
+	}
+	l := &lab{Fleet: f}
+	if err := errors.Join(l.addAdmin(cmp.Or(programs, l.path("bin"))), l.addHosts(members)); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+func (l *lab) path(names ...string) string { return filepath.Join(l.Dir(), filepath.Join(names...)) }
+
+func dataDir(h *fleet.Host) string { return filepath.Join(h.Path(fleet.DataDir), "data") }
+
+func (l *lab) addAdmin(programs string) (err error) {
+	if l.bin, err = postgrestest.Binaries(); err != nil {
+		return err
+	}
+	if l.admin, err = l.NewMachine("admin"); err != nil {
+		return err
+	}
+	l.env = []string{
+		"PATH=" + l.path("commands") + ":" + l.bin + ":/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8", "HOME=" + l.Dir(),
+		"LAB=" + l.Dir(), "PROGRAMS=" + programs, "ENDPOINTS=" + strings.Join(l.Endpoints(), ","),
+		"WITNESS_TLS=" + l.path("tls/users/fleet"), "PATRONICTL_CONFIG_FILE=" + l.path("db1/patroni.yml"),
+	}
+	err = errors.Join(os.Mkdir(l.path("commands"), 0o755),
+		os.WriteFile(l.path("commands.sh"), []byte(commandsScript), 0o755))
+	for _, name := range []string{"ssh", "sudo", "systemctl", "witness-agent", "witnessctl"} {
+		err = errors.Join(err, os.Symlink("../commands.sh", l.path("commands", name)))
+	}
+	return err
+}
+
+func (l *lab) addHosts(count int) error {
+	names := []byte("127.0.0.1 localhost\n")
+	for i := range count {
+		h, err := l.NewHost(fmt.Sprint("db", i+1))
+		if err != nil {
+			return err
+		}
+		l.hosts = append(l.hosts, h)
+		names = fmt.Appendf(names, "%s %s\n", h.Machine().Address(), h.Name)
+		home := l.path(h.Name, "home")
+		environment := fmt.Appendf(nil, "export NAMESPACE=%s DATA=%s PGHOST=%s HOME=%s XDG_RUNTIME_DIR=%[4]s\n",
+			h.Machine().Namespace(), dataDir(h), h.Path(fleet.SocketDir), home)
+		if err := errors.Join(postgrestest.OwnDir(home, postgrestest.OSUser()), l.configureAgent(h),
+			os.WriteFile(l.path(h.Name, "environment"), environment, 0o644)); err != nil {
+			return err
+		}
+	}
+	l.pair = &fleet.Pair{Name: pairName, Hosts: [2]*fleet.Host(l.hosts)}
+	return os.WriteFile(l.path("hosts"), names, 0o644)
+}
+
+// configureAgent writes what setup would, but with the lab's paths instead of /etc and /var.
+func (l *lab) configureAgent(h *fleet.Host) error {
+	if err := h.Configure(h.Name); err != nil {
+		return err
+	}
+	path := l.path(h.Name, "witness-agent.yaml")
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	text = bytes.Replace(text, []byte("name: db\n"), []byte("name: main\n"), 1)
+	return os.WriteFile(path, fmt.Appendf(text, "      replication_passfile: %s\n", l.path(h.Name, "home/pass")), 0o600)
+}
+
+// output runs a script on the administrator's machine, up to its first failure.
+func (l *lab) output(ctx context.Context, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
+	var out strings.Builder
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = l.Dir(), l.env, &out, &out, 5*time.Second
+	if err := l.admin.Do(cmd.Run); err != nil {
+		return out.String(), fmt.Errorf("%s: %w\n%s", script, err, &out)
+	}
+	return out.String(), nil
+}
+
+func (l *lab) run(ctx context.Context, script string) error {
+	_, err := l.output(ctx, script)
+	return err
+}
+
+// systemctl runs systemctl on each host.
+func (l *lab) systemctl(ctx context.Context, args string, hosts ...*fleet.Host) error {
+	for _, h := range hosts {
+		if err := l.run(ctx, "ssh "+h.Name+" systemctl "+args); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readLogs returns the end of each service's log.
+func (l *lab) readLogs(ctx context.Context) string {
+	out, _ := l.output(context.WithoutCancel(ctx), "tail -n 25 db*/*.log")
+	return out
+}
+
+// startWriter starts a client that commits on whichever of the first two hosts accepts writes. db1 must be the primary.
+func (l *lab) startWriter(ctx context.Context) (*fleet.Clients, error) {
+	to := []string{l.hosts[0].Database, l.hosts[1].Database}
+	w, err := l.pair.Run(ctx, l.hosts[0], []*fleet.Client{{Work: fleet.Commits, To: to, Name: fleet.BothDatabases}})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := awaitCommit(ctx, w, time.Now()); err != nil {
+		w.Stop()
+		return nil, err
+	}
+	return w, nil
+}
+
+// awaitCommit returns a commit that was sent after since.
+func awaitCommit(ctx context.Context, w *fleet.Clients, since time.Time) (last fleet.Answer, err error) {
+	err = await(ctx, func() error {
+		if all := w.Answers(); len(all) > 0 && all[len(all)-1].Sent.After(since) {
+			last = all[len(all)-1]
+			return nil
+		}
+		return errors.New("the writer cannot commit")
+	})
+	return last, err
+}
+
+// await repeats a check until it passes, and otherwise returns its last error.
+func await(ctx context.Context, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	for {
+		if err := check(); err == nil || clock.Sleep(ctx, pollInterval) != nil {
+			return err
+		}
+	}
+}
+
+// checkSQL fails unless a query returns want.
+func checkSQL(ctx context.Context, h *fleet.Host, sql, want string) error {
+	got, err := h.SQL(ctx, sql)
+	if err == nil && got != want {
+		return fmt.Errorf("%s: %s: got %q, want %q", h.Name, sql, got, want)
+	}
+	return err
+}
+
+func checkSynchronous(ctx context.Context, primary *fleet.Host) error {
+	return checkSQL(ctx, primary, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
+}
+
+func (l *lab) awaitArmed(ctx context.Context) error {
+	_, err := l.WaitArmed(ctx, stepTimeout, pairName)
+	return err
+}

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// benchScale and benchClients are pgbench's options.
+const benchScale, benchClients = 10, 8
+
+// compareThroughput prints what being armed costs. The same two server processes run every turn, in the order armed,
+// plain, plain, armed, so that neither their history nor a steady drift of the machine favors one side.
+func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
+	if err := l.retirePatroni(ctx); err != nil {
+		return err
+	}
+	// The warm-up takes the full-page writes that follow a checkpoint, and no other checkpoint falls into a turn.
+	if err := l.run(ctx, fmt.Sprintf(`export PGHOST=%s PGUSER=postgres
+		for h in $PGHOST %s; do
+			psql -h $h -c "alter system set checkpoint_timeout = '1d'" -c "alter system set max_wal_size = '8GB'" \
+				-c "select pg_reload_conf()"
+		done
+		pgbench -i -I dtGvp -s %d; pgbench -n -c %d -T %d`,
+		l.hosts[0].Machine().Address(), l.hosts[1].Machine().Address(), benchScale, benchClients, 2*seconds)); err != nil {
+		return err
+	}
+	if err := l.awaitArmed(ctx); err != nil {
+		return err
+	}
+	tps, armed := map[bool][]float64{}, true
+	var differences []float64
+	for run := range runs {
+		first, err := l.runTurn(ctx, armed, seconds)
+		if err != nil {
+			return err
+		}
+		armed = !armed
+		if err := l.setArmed(ctx, armed); err != nil {
+			return err
+		}
+		second, err := l.runTurn(ctx, armed, seconds)
+		if err != nil {
+			return err
+		}
+		tps[!armed], tps[armed] = append(tps[!armed], first), append(tps[armed], second)
+		differences = append(differences, tps[false][run]-tps[true][run])
+		fmt.Fprintf(os.Stderr, "run %d: plain %.0f, armed %.0f tps\n", run+1, tps[false][run], tps[true][run])
+	}
+	plain, _ := estimateMean(tps[false])
+	cost, margin := estimateMean(differences)
+	fmt.Printf("pgbench, scale %d, %d clients, %d turns of %d s each\n", benchScale, benchClients, runs, seconds)
+	fmt.Printf("plain synchronous replication: %.0f tps\narmed: %.0f tps\n", plain, plain-cost)
+	fmt.Printf("cost of being armed: %.1f %% ± %.1f (95 %% confidence)\n", 100*cost/plain, 100*margin/plain)
+	return nil
+}
+
+// setArmed starts the agents, or removes them and their fence rules. A paused pair needs no lease and stays
+// synchronous, so the servers keep running as they are.
+func (l *lab) setArmed(ctx context.Context, armed bool) error {
+	if armed {
+		if err := errors.Join(l.systemctl(ctx, "enable --now witness-agent", l.hosts...),
+			l.run(ctx, "witnessctl pair resume "+pairName)); err != nil {
+			return err
+		}
+		return l.awaitArmed(ctx)
+	}
+	if err := l.run(ctx, "witnessctl pair pause "+pairName+" --reason benchmark"); err != nil {
+		return err
+	}
+	if err := await(ctx, func() error {
+		p, err := l.Get(ctx, pairName)
+		if err == nil && p.GetRight() != witnessv1.Right_RIGHT_SOLE {
+			return errors.New("the paused primary still needs a lease")
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	return errors.Join(l.systemctl(ctx, "kill -s KILL witness-agent", l.hosts...),
+		l.hosts[0].FlushFilter(), l.hosts[1].FlushFilter())
+}
+
+// runTurn returns pgbench's transactions per second. It fails if the turn did not measure what it should.
+func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (tps float64, err error) {
+	primary := l.hosts[0]
+	before, err := l.Get(ctx, pairName)
+	if err != nil {
+		return 0, err
+	}
+	out, err := l.output(ctx, fmt.Sprintf("pgbench -h %s -U postgres -n -c %d -T %d postgres | grep ^tps",
+		primary.Machine().Address(), benchClients, seconds))
+	if err != nil {
+		return 0, err
+	}
+	after, err := l.Get(ctx, pairName)
+	if err != nil {
+		return 0, err
+	}
+	if armed && (after.GetRight() != witnessv1.Right_RIGHT_LEASED || after.GetRevision() != before.GetRevision()) {
+		return 0, errors.New("the pair was not armed throughout the turn")
+	}
+	_, err = fmt.Sscanf(out, "tps = %f", &tps)
+	// A server that the agent had restarted would have its configuration file.
+	return tps, errors.Join(err, checkSynchronous(ctx, primary),
+		checkSQL(ctx, primary, "show config_file", dataDir(primary)+"/postgresql.conf"))
+}
+
+// estimateMean returns the mean of at least two samples, and half the width of its 95 % confidence interval.
+func estimateMean(samples []float64) (mean, margin float64) {
+	n, squares := float64(len(samples)), 0.0
+	for _, s := range samples {
+		mean += s / n
+	}
+	for _, s := range samples {
+		squares += (s - mean) * (s - mean)
+	}
+	t := 1.96 + 2.4/(n-1) + 3.2/(n-1)/(n-1) // Student's t, within 1 % from five samples on
+	if few := []float64{12.71, 4.30, 3.18}; len(samples)-2 < len(few) {
+		t = few[len(samples)-2]
+	}
+	return mean, t * math.Sqrt(squares/(n-1)/n)
+}

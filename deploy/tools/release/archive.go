@@ -114,26 +114,19 @@ func (r release) newZipPacker(w io.Writer) (packer, func() error) {
 	return pack, out.Close
 }
 
-// writeChecksums writes SHA256SUMS in `sha256sum -c` format, and signs it if key is set.
-func (r release) writeChecksums(ctx context.Context, key string) error {
-	files, err := os.ReadDir(r.out)
-	if err != nil {
-		return fmt.Errorf("list the release: %w", err)
-	}
-	var list strings.Builder
-	for _, f := range files {
-		content, err := os.ReadFile(filepath.Join(r.out, f.Name()))
-		if err != nil {
-			return fmt.Errorf("compute a checksum: %w", err)
+// writeChecksums writes SHA256SUMS in `sha256sum -c` format.
+func (r release) writeChecksums(ctx context.Context) error {
+	sums, files := artifact{Path: "SHA256SUMS"}, os.DirFS(r.out)
+	err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
 		}
-		fmt.Fprintf(&list, "%x  %s\n", sha256.Sum256(content), f.Name())
+		content, err := fs.ReadFile(files, name)
+		sums.Content = fmt.Appendf(sums.Content, "%x  %s\n", sha256.Sum256(content), name)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("compute the checksums: %w", err)
 	}
-	sums := filepath.Join(r.out, "SHA256SUMS")
-	if err := os.WriteFile(sums, []byte(list.String()), 0o644); err != nil {
-		return fmt.Errorf("write the checksums: %w", err)
-	}
-	if key == "" {
-		return nil
-	}
-	return run(ctx, nil, "gpg", "--batch", "--yes", "--armor", "--local-user", key, "--detach-sign", sums)
+	return r.writeSigned(ctx, sums, "--detach-sign", sums.Path+".asc")
 }

@@ -1,5 +1,5 @@
-// Command release builds the release artifacts: packages, archives, SBOMs, checksums and, given a key,
-// signatures. The output is reproducible for the same commit and Go version.
+// Command release builds the release artifacts: packages with their apt and yum indexes, archives, SBOMs, checksums
+// and, given a key, signatures. The output is reproducible for the same commit, Go version and key.
 package main
 
 import (
@@ -45,8 +45,9 @@ func (t target) String() string { return t.os + "/" + t.arch }
 // release holds the parameters of one build.
 type release struct {
 	version version
-	out     string // output directory
-	work    string // temporary directory for intermediate files
+	key     *signingKey // nil for an unsigned release
+	out     string      // output directory
+	work    string      // temporary directory for intermediate files
 }
 
 func main() {
@@ -54,7 +55,7 @@ func main() {
 	defer stop()
 	out := flag.String("out", "bin/release", "`directory` for the release; replaced as a whole")
 	only := flag.String("only", "", "build for these `systems` only, as in linux/amd64,linux/arm64")
-	key := flag.String("key", "", "sign the checksums with this GnuPG `key`")
+	key := flag.String("key", "", "sign the checksums and repositories with this GnuPG `key`")
 	flag.Parse()
 	if err := build(ctx, *out, *only, *key); err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
@@ -78,10 +79,15 @@ func build(ctx context.Context, out, only, key string) error {
 		return fmt.Errorf("create a temporary directory: %w", err)
 	}
 	defer os.RemoveAll(work)
+	r := release{version: v, out: out, work: work}
+	if key != "" {
+		if r.key, err = findKey(ctx, key, v.time); err != nil {
+			return err
+		}
+	}
 	if err := resetOutputDir(out); err != nil {
 		return fmt.Errorf("clear the output directory: %w", err)
 	}
-	r := release{version: v, out: out, work: work}
 	if err := r.generateDocs(ctx); err != nil {
 		return err
 	}
@@ -91,18 +97,21 @@ func build(ctx context.Context, out, only, key string) error {
 			return fmt.Errorf("%s: %w", t, err)
 		}
 	}
-	return r.writeChecksums(ctx, key)
+	if err := r.writeRepositories(ctx, chosen); err != nil {
+		return err
+	}
+	return r.writeChecksums(ctx)
 }
 
-// resetOutputDir creates out or removes an earlier release from it. A release contains only files, so it fails if
-// it finds a subdirectory: that is user data, such as a witness-ca with an irreplaceable key.
+// resetOutputDir creates out or removes an earlier release from it. It fails if it finds a subdirectory
+// other than yum's: that is user data, such as a witness-ca with an irreplaceable key.
 func resetOutputDir(out string) error {
 	entries, err := os.ReadDir(out)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, entry := range entries {
-		if entry.IsDir() {
+		if entry.IsDir() && entry.Name() != yumDir {
 			return fmt.Errorf("%s is not part of a release: move it elsewhere", filepath.Join(out, entry.Name()))
 		}
 	}
@@ -132,20 +141,7 @@ func (r release) buildTarget(ctx context.Context, t target) error {
 	if err := r.writeSBOM(t, dir); err != nil {
 		return err
 	}
-	if err := r.writeArchive(t, dir); err != nil {
-		return err
-	}
-	if t.os != "linux" {
-		return nil
-	}
-	for _, program := range t.programs {
-		for _, format := range []string{"deb", "rpm"} {
-			if err := r.buildPackage(ctx, t, program, format); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return r.writeArchive(t, dir)
 }
 
 func (r release) binaryDir(t target) string { return filepath.Join(r.work, t.os+"_"+t.arch) }
@@ -157,16 +153,6 @@ func compile(ctx context.Context, t target, dir string) error {
 		args = append(args, "./cmd/"+program)
 	}
 	return run(ctx, []string{"GOOS=" + t.os, "GOARCH=" + t.arch, "CGO_ENABLED=0"}, "go", args...)
-}
-
-// buildPackage builds one package from its definition in deploy/package.
-func (r release) buildPackage(ctx context.Context, t target, name, format string) error {
-	env := []string{
-		"ARCH=" + t.arch, "VERSION=" + r.version.String(), "PROGRAMS=" + r.binaryDir(t), "TEXTS=" + r.work,
-		"SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.version.time.Unix(), 10),
-	}
-	return run(ctx, env, "go", "tool", "-modfile=deploy/tools/release/go.mod", "nfpm", "package",
-		"--config", "deploy/package/"+name+".yaml", "--packager", format, "--target", r.out)
 }
 
 // generateDocs builds the binaries for this machine and runs them to generate man pages and shell completions.
@@ -253,12 +239,16 @@ func run(ctx context.Context, env []string, name string, args ...string) error {
 }
 
 func captureOutput(ctx context.Context, name string, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, name, args...)
+	return readOutput(exec.CommandContext(ctx, name, args...))
+}
+
+// readOutput runs a command and returns its standard output. An error includes its standard error.
+func readOutput(cmd *exec.Cmd) ([]byte, error) {
 	var diagnostics bytes.Buffer
 	cmd.Stderr = &diagnostics
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, &diagnostics)
+		return nil, fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, &diagnostics)
 	}
 	return out, nil
 }

@@ -25,8 +25,9 @@ func (r *runner) witnessInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
 		Long: `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
-/etc on that node. The output lists the commands to run. --copy runs them, with scp and ssh as root; without
-it nothing is sent over the network.
+/etc on that node. The output lists the commands to run. --copy runs them, with scp and ssh; without it nothing
+is sent over the network. With --sudo they log in as you, or as the User in ~/.ssh/config, and call sudo, which
+may ask for your password. Otherwise they log in as root.
 
 NODE is the DNS name under which the other nodes, the database hosts and you reach the node, or NAME=ADDRESS.
 List three or five nodes. Each node's certificate is valid for its name and its address.
@@ -40,7 +41,7 @@ files already exist.
 
 You can edit all generated files. Repeating the command adds missing files and keeps existing
 configurations.`,
-		Example: `  witnessctl witness init witness1 witness2 witness3 --copy
+		Example: `  witnessctl witness init witness1 witness2 witness3 --copy --sudo
   witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -49,7 +50,8 @@ configurations.`,
 		"house)")
 	cmd.Flags().StringVar(&i.Admin, "admin", "", "`name` of the first admin (default: your user name)")
 	cmd.Flags().BoolVar(&i.Tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
-	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh as root")
+	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh")
+	cmd.Flags().BoolVar(&i.Sudo, "sudo", false, "log in to the nodes as yourself and use sudo, instead of as root")
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if i.Admin == "" {
 			i.Admin, _, _ = strings.Cut(r.globals.by, "@")

@@ -187,3 +187,26 @@ func TestWitnessInitCopies(t *testing.T) {
 		t.Errorf("exit code %d for a node that is gone\n%s", code, out)
 	}
 }
+
+// TestWitnessInitSudoRefused checks that no key stays on a node where sudo fails. test/machine covers the real sudo.
+func TestWitnessInitSudoRefused(t *testing.T) {
+	o := newCertFixture(t)
+	programs, remote := t.TempDir(), t.TempDir()
+	for name, script := range map[string]string{
+		"ssh":  `[ "$2" = fd00::1 ] && shift 2 && TMPDIR=` + remote + ` sh -c "$*"`,
+		"scp":  `cp -rp "$2" "${3#'[fd00::1]:'}"`,
+		"sudo": `ls "$TMPDIR"/*/witnessd/authority; exit 1`,
+	} {
+		if err := os.WriteFile(filepath.Join(programs, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
+	code, out := o.runInit("n1=[fd00::1] w2 w3 --copy --sudo")
+	if code == exitDone || !strings.Contains(out, certs.CAKeyFile) || strings.Contains(out, "root@") {
+		t.Errorf("exit code %d, want a failure after the key was copied\n%s", code, out)
+	}
+	if left, err := os.ReadDir(remote); err != nil || len(left) > 0 {
+		t.Errorf("left on the node: %v, %v", left, err)
+	}
+}

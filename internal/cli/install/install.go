@@ -29,6 +29,7 @@ type Installer struct {
 	Witness string // the name of the witness; optional
 	Admin   string // the name of the first admin
 	Tokens  bool   // give the nodes the CA key
+	Sudo    bool   // log in to the nodes as an ordinary user with sudo, instead of as root
 	// UserConfig and UserTLS are the paths of the configuration file and certificate directory of witnessctl. They are
 	// empty if the user has no home directory.
 	UserConfig, UserTLS string

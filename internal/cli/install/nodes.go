@@ -24,15 +24,22 @@ const (
 	portAPI  = "7401"
 )
 
-// CopyToNodes installs and starts one node after the other. An existing configuration is kept. ssh may prompt for
-// passwords.
+// startNode is the shell command that starts a node whose files are in place. It needs root.
+const startNode = "chown -R witnessd: " + nodeConfigDir + " && systemctl enable --now witnessd"
+
+// CopyToNodes installs and starts one node after the other. An existing configuration is kept. ssh and sudo may
+// prompt for passwords.
 func (i *Installer) CopyToNodes(ctx context.Context, stderr io.Writer) error {
+	remedy := "fix the error and repeat witness init"
+	if !i.Sudo {
+		remedy += ", with --sudo if root cannot log in"
+	}
 	for _, n := range i.nodes {
 		command := i.installCommand(n, i.mayBeInstalled(n))
 		cmd := exec.CommandContext(ctx, "sh", "-c", command)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, stderr, stderr
 		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("%w from this command; fix the error and repeat witness init:\n%s", err, command)
+			return fmt.Errorf("%w from this command; %s:\n%s", err, remedy, command)
 		}
 	}
 	return nil
@@ -102,6 +109,9 @@ func (i *Installer) Result() output.InitResult {
 // installCommand returns the shell command that copies a node's files and starts it. If known is set, the node may
 // have an edited configuration, which the command keeps.
 func (i *Installer) installCommand(n node, known bool) string {
+	if i.Sudo {
+		return i.sudoCommand(n, known)
+	}
 	folder, to := i.stagingDir(n), "root@"+bracketIPv6(n.address)+":"
 	give := "scp -rp " + shellQuote(folder) + " " + to + "/etc/"
 	if known {
@@ -112,8 +122,19 @@ func (i *Installer) installCommand(n node, known bool) string {
 		give = fmt.Sprintf("if ssh root@%s test -e %s/%s; then scp -rp %s %s%s/; else %s; fi", n.address, nodeConfigDir,
 			nodeConfig, strings.Join(parts, " "), to, nodeConfigDir, give)
 	}
-	return fmt.Sprintf("%s &&\n  ssh root@%s 'chown -R witnessd: %s && systemctl enable --now witnessd'", give, n.address,
-		nodeConfigDir)
+	return fmt.Sprintf("%s &&\n  ssh root@%s '%s'", give, n.address, startNode)
+}
+
+// sudoCommand is installCommand for an ordinary user. The files pass through a private directory on the node, because
+// a pipe would leave sudo no terminal to ask for a password. They include keys, so they are removed even if sudo fails.
+func (i *Installer) sudoCommand(n node, known bool) string {
+	install := "cp -r --preserve=mode $tmp/witnessd /etc/ && " + startNode
+	if known {
+		install = fmt.Sprintf("{ test ! -e %s/%s || rm $tmp/witnessd/%[2]s; } && %s", nodeConfigDir, nodeConfig, install)
+	}
+	return fmt.Sprintf(`tmp=$(ssh -n %[1]s mktemp -d) && scp -rp %[2]s "%[3]s:$tmp/" &&
+  ssh -t %[1]s "trap 'rm -r $tmp' EXIT; sudo sh -c '%[4]s'"`,
+		n.address, shellQuote(i.stagingDir(n)), bracketIPv6(n.address), install)
 }
 
 // shellQuote quotes a word for the shell if necessary.
@@ -155,6 +176,9 @@ func (i *Installer) Summary(copied bool) string {
 		b.WriteString("Next, with the witnessd package installed on the nodes, run these commands (or use --copy):\n\n" +
 			strings.Join(i.Result().Next, "\n") + "\nwitnessctl status\n\nThe witness becomes available once all its nodes " +
 			"have started.\n")
+	}
+	if !copied && !i.Sudo {
+		b.WriteString("If root cannot log in with ssh, repeat witness init with --sudo.\n")
 	}
 	b.WriteString("Then set up the database hosts: see ")
 	if i.Tokens {

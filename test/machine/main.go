@@ -1,7 +1,7 @@
 // Command machine tests the packages of `make release`. It installs them with apt on five Debian machines with
-// systemd (three nodes, two database hosts) and follows the quick start while clients commit. It then runs
-// scenarios, called rows, such as restarts, upgrades and reboots. It prints each row's write downtime, and exits
-// with 1 if one exceeds its limit. It needs root and Linux.
+// systemd (three nodes, two database hosts) while clients commit, following the quick start as an ordinary user on
+// a sixth. It then runs scenarios, called rows, such as restarts, upgrades and reboots. It prints each row's write
+// downtime, and exits with 1 if one exceeds its limit. It needs root and Linux.
 //
 // The machines are systemd-nspawn containers on overlays of one image. They run in this program's namespaces, so
 // they die with it. Files and control groups are removed on exit, or by the next run after a kill.

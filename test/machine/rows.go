@@ -132,7 +132,7 @@ func checkUnits(ctx context.Context, l *testbed) error {
 		if err := h.expectOutput(ctx, "systemctl --failed --quiet --no-legend list-units", ""); err != nil {
 			return err
 		}
-		if strings.HasPrefix(name, "witness") {
+		if !slices.Contains(databases, name) {
 			continue
 		}
 		// Where systemd-oomd looks for it.

@@ -1,31 +1,65 @@
 package main
 
-import "context"
+import (
+	"context"
+	"os/exec"
 
-// setUp follows docs/getting-started/quick-start.md, with clients writing throughout.
-func setUp(ctx context.Context, l *testbed) error {
-	if _, err := l.runScript(ctx, "ln -s "+l.packages+" release && dpkg-deb -x release/witnessctl_*.deb programs && "+
-		"ln -s programs/usr/bin bin"); err != nil {
+	"github.com/witnessd/witnessd/test/internal/manual"
+)
+
+// laptop is the machine on which the user dba follows the quick start.
+const laptop = "laptop"
+
+// createUser gives dba an account with sudo on every machine, and the packages. Root does not accept dba's SSH key.
+func (l *testbed) createUser(ctx context.Context) error {
+	_, err := l.runScript(ctx, "ln -s "+l.packages+` release
+		dpkg-deb -x release/witnessctl_*.deb programs; ln -s programs/usr/bin bin
+		mkdir -p dba/.ssh; cd dba/.ssh
+		ssh-keygen -q -t ed25519 -N '' -f id_ed25519
+		cat id_ed25519.pub `+l.dir+`/ssh/key.pub >authorized_keys
+		printf 'StrictHostKeyChecking accept-new\nBatchMode yes\n' >config`)
+	if err != nil {
 		return err
 	}
-	for _, step := range []string{
-		`for w in witness1 witness2 witness3; do
-			scp -q release/witnessctl_*.deb release/witnessd_*.deb root@$w:/tmp/
-			ssh root@$w 'apt-get -qq install /tmp/witness*.deb' >/dev/null
-		done
-		witnessctl witness init witness1 witness2 witness3 --copy
-		for h in db1 db2; do
-			scp -q release/witnessctl_*.deb release/witness-agent_*.deb root@$h:/tmp/
-			ssh root@$h 'apt-get -qq install /tmp/witness*.deb' >/dev/null
-		done`,
-		`nodes=witness1,witness2,witness3
-		witnessctl token create --host db1 | ssh root@db1 witness-agent setup --witness $nodes --partner db2
-		witnessctl token create --host db2 | ssh root@db2 witness-agent setup --witness $nodes --partner db1 --mirror`,
-		`witnessctl pair create payroll --host db1 --host db2 --wait`,
-	} {
-		if _, err := l.runScript(ctx, step); err != nil {
+	for name := range l.hosts {
+		if _, err := l.runScript(ctx, "tar -c dba | ssh root@"+name+` 'set -e
+			useradd --create-home --shell /bin/bash dba; tar -x -C /home; chown -R dba: /home/dba
+			echo "dba ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/dba'`); err != nil {
 			return err
 		}
 	}
-	return nil
+	_, err = l.runScript(ctx, "scp -q release/*.deb dba@"+laptop+":")
+	return err
+}
+
+// repeatInit checks that a second witness init keeps an edited configuration, and that no copy of the keys is left.
+const repeatInit = `echo '# edited' | ssh witness2 sudo tee -a /etc/witnessd/witnessd.yaml
+	witnessctl witness init witness1 witness2 witness3 --copy --sudo
+	ssh witness2 'sudo grep -x "# edited" /etc/witnessd/witnessd.yaml && ! ls -d /tmp/*/witnessd'`
+
+// setUp runs the commands of the quick start as an ordinary user, with clients writing throughout.
+func setUp(ctx context.Context, l *testbed) error {
+	page, err := manual.Read("docs/getting-started/quick-start.md")
+	if err != nil {
+		return err
+	}
+	script := "set -eo pipefail\n"
+	for _, heading := range []string{
+		"2. Start the witness", "3. Prepare the database hosts", "If sudo asks for a password", "4. Create the pair",
+	} {
+		block, err := page.Block(heading, "")
+		if err != nil {
+			return err
+		}
+		script += block + "\n"
+	}
+	if err := l.createUser(ctx); err != nil {
+		return err
+	}
+	if _, err := runCommand(exec.CommandContext(ctx, "ssh", "dba@"+laptop, script+repeatInit)); err != nil {
+		return err
+	}
+	// The other rows run witnessctl in this program's namespaces, with dba's certificate.
+	_, err = l.runScript(ctx, "scp -qrp dba@"+laptop+`:.config . && sed -i "s|/home/dba|$HOME|" .config/witnessctl.yaml`)
+	return err
 }

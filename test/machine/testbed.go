@@ -45,7 +45,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbe
 		return nil, err
 	}
 	l := &testbed{dir: dir, packages: packages, engine: e, hosts: map[string]*host{}}
-	all := slices.Concat(nodes, databases)
+	all := slices.Concat(nodes, databases, []string{laptop})
 	var names strings.Builder
 	for n, name := range all {
 		h := &host{

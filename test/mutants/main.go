@@ -10,7 +10,7 @@
 //
 // The exit code is:
 //   - 0 if every mutant was caught by the model, sim, scenarios, whole or cluster suite;
-//   - 1 if a mutant survived or does not compile, or if a suite fails on the unmodified code;
+//   - 1 if a mutant survived, only timed out or does not compile, or if a suite fails on the unmodified code;
 //   - 2 on a usage error, or if the table no longer matches the code.
 package main
 

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 )
@@ -27,6 +28,9 @@ func (r result) formatStatus() string {
 	}
 	if t, ok := r.firstCatch(); ok {
 		return string(t.Verdict)
+	}
+	if slices.ContainsFunc(r.trials, func(t trial) bool { return t.Verdict == timedOut }) {
+		return "TIMED OUT"
 	}
 	return "SURVIVED"
 }

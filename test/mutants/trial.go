@@ -20,13 +20,13 @@ const (
 	missed    verdict = "missed"    // the suite passed
 	caught    verdict = "caught"    // the suite failed, as it should on a mutant
 	panicked  verdict = "panicked"  // the code or the suite panicked; counts as caught
-	timedOut  verdict = "timed out" // the test's or the suite's timeout expired; counts as caught
+	timedOut  verdict = "timed out" // the test's or the suite's timeout expired, which a busy machine also causes
 	unrelated verdict = "unrelated" // the suite does not depend on the mutated code
 	broken    verdict = "broken"    // the suite could not be run
 	invalid   verdict = "invalid"   // the mutant does not compile
 )
 
-func (v verdict) isCaught() bool { return v == caught || v == panicked || v == timedOut }
+func (v verdict) isCaught() bool { return v == caught || v == panicked }
 
 // trial is one run of a suite against a mutant or the unmodified code.
 type trial struct {

@@ -78,22 +78,20 @@ func TestStuckReplicasDoNotDelayHandOver(t *testing.T) {
 	cloned, upstream := make(chan error, 1), g.upstreamOf(d)
 	go func() { cloned <- d.Follow(t.Context(), upstream, nil) }()
 	g.awaitValue(a, "select count(*) from pg_stat_progress_basebackup where backup_streamed > 0", "1")
+	g.disableSenderTimeout(c)
 	thaw := c.freezeReceiver()
 	a.mustExec("select pg_logical_emit_message(true, 'fill', repeat('x', 1 << 20)) from generate_series(1, 24)")
 
-	var began time.Time
-	peer := g.peerOf(a)
-	peer.BeforeStop = func(context.Context) error { began = time.Now(); return nil }
-	result, err := a.HandOver(timeoutContext(t, eventTimeout), peer)
-	took := time.Since(began)
-	t.Logf("the shutdown took %v", took)
-	// Left alone, the frozen replica's sender would last for wal_sender_timeout, and the clone for minutes.
-	if err != nil || !result.MirrorHasEverything || took > 3*time.Second {
-		t.Fatalf("HandOver = %+v, %v after %v", result, err, took)
+	// Left alone, the frozen replica's sender would last forever and the clone for minutes. A clean shutdown therefore
+	// proves that the engine terminated both, however slow the machine is.
+	result, err := a.HandOver(timeoutContext(t, eventTimeout), g.peerOf(a))
+	if err != nil || !result.MirrorHasEverything {
+		t.Fatalf("HandOver = %+v, %v", result, err)
 	}
 	if <-cloned == nil {
 		t.Error("the clone was not interrupted")
 	}
+	c.mustExec("alter system reset primary_conninfo")
 	thaw()
 	g.promote(b, a)
 	check(t, a.Stop(timeoutContext(t, eventTimeout)))
@@ -105,6 +103,16 @@ func TestStuckReplicasDoNotDelayHandOver(t *testing.T) {
 	check(t, c.LetGo(timeoutContext(t, eventTimeout)))
 	g.awaitSlots(b)
 	g.awaitSlots(c)
+}
+
+// disableSenderTimeout reconnects a standby to a WAL sender that never times out.
+func (g *group) disableSenderTimeout(h *host) {
+	h.t.Helper()
+	h.mustExec("alter system set primary_conninfo = " + h.queryValue(
+		`select quote_literal(regexp_replace(current_setting('primary_conninfo'), '(wal_sender_timeout)=\w+', '\1=0'))`))
+	h.mustExec("select pg_reload_conf()")
+	g.awaitValue(h, "select count(*) from pg_stat_wal_receiver where status = 'streaming' and "+
+		"conninfo like '%wal_sender_timeout=0%'", "1")
 }
 
 // TestAbsentReplica misses one failover within the slot limit, and another beyond it.

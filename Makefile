@@ -8,6 +8,13 @@ LINT := go tool -modfile=deploy/tools/lint/go.mod golangci-lint
 SERVERS := ./agent/engine/postgres ./agent/engine/mariadb
 RACE := $(SERVERS) ./client ./raftstore/... ./witnessd/... ./agent/... ./cmd/witnessctl/... ./internal/cli/... \
 	./internal/console ./internal/clock ./internal/safefile ./test/virtualtime
+# The packages whose tests compute for long, in virtual time. Most others wait for real time, so CI runs the two kinds
+# side by side.
+VIRTUAL := ./test/protocol ./test/whole ./test/model
+VIRTUAL_RACE := ./witnessd ./raftstore ./witnessd/ledger ./witnessd/internal/cluster ./agent/hold
+
+# $(call except,A,B) lists the packages that match the patterns A but not B.
+except = $$(go list $(1) | grep -vxF "$$(go list $(2))")
 
 ENGINE   ?= demo
 RUNS     ?= 5
@@ -32,7 +39,8 @@ FUZZTIME ?= 3s
 .DEFAULT_GOAL := help
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites drivers compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
-	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas matrix-clusters
+	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas matrix-clusters \
+	test-virtual test-realtime test-servers repositories
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -69,13 +77,24 @@ tools:
 	@test "$$(id -u)" != 0 || { deploy/ci/install-postgres && deploy/ci/unpack-postgres 17 18 && \
 	deploy/ci/install-mariadb && deploy/ci/unpack-mariadb 11.8 && deploy/ci/install-tools; }
 
-# The slowest package comes first, so that the others run beside it. TestIdle measures memory, which the race detector
+test: test-virtual test-realtime test-servers ## all tests, those of the concurrent packages with the race detector
+
+# One package at a time, which leaves a core for the tests in real time.
+test-virtual: tools
+	go test -p 1 -timeout 30m $(VIRTUAL)
+	go test -race -p 1 -timeout 30m $(VIRTUAL_RACE)
+
+# The slowest packages come first, so that the others run beside them. TestIdle measures memory, which the race detector
 # distorts.
-test: tools ## all tests, those of the concurrent packages with the race detector
+test-realtime: tools
 	@echo "left to make nightly: TestLaboratory, about clocks, disks and links that only make matrix uses"
-	go test -skip '^TestLaboratory$$' -timeout 30m ./test/fleet $$(go list ./... | grep -vxF "$$(go list $(RACE))")
+	go test -p 3 -skip '^TestLaboratory$$' -timeout 30m ./test/fleet ./test/crash ./test/secrets \
+		$(call except,./...,$(RACE) $(VIRTUAL))
+	go test -C deploy/tools/release .
 	go test -run '^TestIdle$$' ./agent/gate
-	go test -race -timeout 30m $$(go list $(RACE) | grep -vxF "$$(go list $(SERVERS))")
+	go test -race -p 3 -timeout 30m ./agent/engine/sqlserver/... $(call except,$(RACE),$(SERVERS) $(VIRTUAL_RACE))
+
+test-servers: tools
 	go test -race -p 1 -timeout 30m $(SERVERS)
 
 alerts: tools ## check the alert rules and run their unit tests
@@ -101,10 +120,14 @@ build: ## the programs, into bin/
 	CGO_ENABLED=0 go build $(STAMP) -trimpath -o bin/ ./cmd/...
 
 # The version is that of the commit's tag. Without one it is the last release's with the commit's time and name behind it,
-# 1.2.3+20261221175500.0123456789ab, and 0.0.0+... before the first. KEY=name signs the checksums with GnuPG.
-release: ## packages, archives, SBOMs and checksums, into bin/release/ (ONLY=linux/amd64, KEY=name)
+# 1.2.3+20261221175500.0123456789ab, and 0.0.0+... before the first. KEY=name signs with GnuPG.
+release: ## packages as an apt and a yum repository, archives, SBOMs and checksums, into bin/release/ (ONLY=linux/amd64, KEY=name)
 	go build -C deploy/tools/release -o '$(CURDIR)/bin/make-release' .
 	bin/make-release -only '$(ONLY)' -key '$(KEY)'
+
+repositories: ## install a signed release with apt and dnf, over HTTP into empty root directories (root; about 1 min)
+	deploy/ci/install-tools --repositories
+	go test -C deploy/tools/release -count=1 -timeout 30m . -long
 
 systemd: ## the packages on five machines with Debian's systemd: quick start, upgrade, reboots, removal (root; about 10 min; MACHINE="-rows shutdown" for reboots only)
 	$(MAKE) --no-print-directory release ONLY=linux/amd64
@@ -179,7 +202,7 @@ mutants: ## plant bugs and check that a test catches each (about 10 min)
 fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
 	go run ./test/fuzz -each $(FUZZTIME)
 
-nightly: ## the full versions of the suites that CI samples (hours)
+nightly: tools ## the full versions of the suites that CI samples (hours)
 	go run ./test/model -more 1 -states 20000000
 	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -timeout 5h -seeds 200000
 	go test ./witnessd/internal/cluster -timeout 1h -depth 3 -seeds 20000
@@ -192,9 +215,10 @@ nightly: ## the full versions of the suites that CI samples (hours)
 	go run ./test/fuzz -each 2m
 	go test ./test/whole -hours 6 -pairs 1000 -timeout 1h
 	go test ./witnessd -run TestHistories -histories 1000 -timeout 30m
+	go test -race ./witnessd -run TestHistories -histories 10 -timeout 30m
 	go test ./test/crash -run TestKills -kills 1000 -live 2 -timeout 3h -v
 	go test ./raftstore -run TestDamagedLog -flips 100000 -timeout 2h
-	$(MAKE) --no-print-directory systemd sqlserver-systemd
+	$(MAKE) --no-print-directory repositories systemd sqlserver-systemd
 	$(MAKE) --no-print-directory release && cp bin/release/SHA256SUMS bin/
 	$(MAKE) --no-print-directory release && cmp bin/release/SHA256SUMS bin/SHA256SUMS # the same commit, the same bytes
 	go test ./deploy/sqlserver -run OnFakes -fakes -timeout 30m

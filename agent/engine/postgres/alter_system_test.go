@@ -66,6 +66,7 @@ func TestOtherUpstream(t *testing.T) {
 // TestRaisedWaitsForNoRestart checks that a setting that the agent raised to the primary's value does not count
 // as a pending restart, which would not change it.
 func TestRaisedWaitsForNoRestart(t *testing.T) {
+	t.Parallel()
 	_, b := newPair(t)
 	check(t, appendText(b.inst.Path("postgresql.conf"), "max_connections = 20\nshared_buffers = 1MB\n"))
 	c := b.newClient()

@@ -45,6 +45,7 @@ func (h *host) startWriters() (ended *sync.WaitGroup) {
 
 // A handover that is aborted before the stop does not affect clients.
 func TestHandOverGivenUp(t *testing.T) {
+	t.Parallel()
 	a, b := newPair(t)
 	client := a.newClient()
 	peer, givenUp := b.asPeer(), errors.New("given up")
@@ -66,6 +67,7 @@ func (h *host) takeOver(former *host) {
 // TestTakeOver checks that a new primary that does not wait for the former one acknowledges nothing until commits
 // are released, and retains WAL for it.
 func TestTakeOver(t *testing.T) {
+	t.Parallel()
 	a, b := newPair(t)
 	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)

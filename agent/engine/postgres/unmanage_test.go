@@ -283,6 +283,7 @@ func TestLetGoFenced(t *testing.T) {
 // TestLetGoConfigElsewhere checks that the administrator's file keeps its content, owner and permissions. Its
 // listen settings stay in effect, and missing ones are prepended.
 func TestLetGoConfigElsewhere(t *testing.T) {
+	t.Parallel()
 	a, b := newHosts(t)
 	elsewhere := a.cfg.SocketDir + "/postgresql.conf"
 	text, err := os.ReadFile(a.inst.Path("postgresql.conf"))

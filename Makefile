@@ -40,7 +40,7 @@ FUZZTIME ?= 3s
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites drivers compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
 	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas matrix-clusters \
-	test-virtual test-realtime test-servers repositories
+	test-virtual test-realtime test-servers repositories backups upgrades logical patroni
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -74,7 +74,7 @@ format: ## write Go and schema files in their standard form
 
 # Without root, tests that need root or a missing program are left out and say so.
 tools:
-	@test "$$(id -u)" != 0 || { deploy/ci/install-postgres && deploy/ci/unpack-postgres 17 18 && \
+	@test "$$(id -u)" != 0 || { deploy/ci/install-postgres && deploy/ci/unpack-postgres 16 17 18 && \
 	deploy/ci/install-mariadb && deploy/ci/unpack-mariadb 11.8 && deploy/ci/install-tools; }
 
 test: test-virtual test-realtime test-servers ## all tests, those of the concurrent packages with the race detector
@@ -184,6 +184,20 @@ drivers: ## the connection strings of docs/guides/clients.md, with the real driv
 	go run ./test/drivers -engine postgres -slack $(SLACK)
 	go run ./test/drivers -engine mariadb -slack $(SLACK)
 
+backups: tools ## clones, archives and restores with pgBackRest and Barman, under writes (root)
+	deploy/ci/install-tools --backups
+	go test -count=1 -timeout 30m ./test/backups -long
+
+upgrades: tools ## major upgrades of PostgreSQL and MariaDB pairs, under writes (root)
+	go test -count=1 -p 1 -timeout 30m ./test/upgrade ./test/mariadbupgrade -long
+
+logical: tools ## logical replication across failovers (root)
+	go test -count=1 -timeout 30m ./test/logical -long
+
+patroni: tools ## take over a Patroni cluster under writes; recognize repmgr and pg_auto_failover (root)
+	deploy/ci/install-tools --patroni
+	go test -count=1 -timeout 30m ./test/patroni -long
+
 compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
 	go run ./test/compat $(RELEASES)
 
@@ -211,6 +225,7 @@ nightly: tools ## the full versions of the suites that CI samples (hours)
 	go test ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$$' -all-checks -timeout 30m
 	$(MAKE) --no-print-directory browser
 	$(MAKE) --no-print-directory drivers compat SLACK=2
+	$(MAKE) --no-print-directory backups upgrades logical patroni
 	go run ./test/mutants -all
 	go run ./test/fuzz -each 2m
 	go test ./test/whole -hours 6 -pairs 1000 -timeout 1h
@@ -225,7 +240,7 @@ nightly: tools ## the full versions of the suites that CI samples (hours)
 	deploy/ci/install-wine && $(MAKE) --no-print-directory wine
 	for e in postgres mariadb sqlserver-mirroring sqlserver-ag; do $(MAKE) --no-print-directory demo ENGINE=$$e || exit 1; done
 	$(MAKE) --no-print-directory demo-sites SLACK=2
-	for v in 17 18; do POSTGRES_MAJOR=$$v go test -timeout 30m ./agent/engine/postgres || exit 1; done
+	for v in 16 17 18; do POSTGRES_MAJOR=$$v go test -timeout 30m ./agent/engine/postgres || exit 1; done
 	MARIADB_VERSION=11.8 go test -timeout 30m ./agent/engine/mariadb
 	rm -f bin/sweep-*.jsonl
 	for e in postgres mariadb; do $(MAKE) --no-print-directory sweep ENGINE=$$e SLACK=2 SEED=$$(date +%Y%m%d) || exit 1; done

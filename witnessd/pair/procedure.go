@@ -46,7 +46,7 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 	default:
 		panic(fmt.Sprintf("pair: unknown admin request %T", wish))
 	}
-	if bad := cmp.Or(bad, checkMaintenanceAllows(&r, body)); bad != nil {
+	if bad := cmp.Or(checkMaintenanceAllows(&r, body), bad); bad != nil {
 		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
 	}
 	if isNoOp(r, body) {

@@ -88,7 +88,8 @@ func announceReplica(r Record, w Watch, rep *Report) (Watch, []Action) {
 	known, _ := r.Host(rep.Host)
 	p := &w.lastReport(r, r.Primary).Report
 	m, changed := changedMember(r, *rep)
-	if !changed || w.Pending.Active || r.Procedure != nil || p.Request == RequestExpose || agentAhead(r, w) != "" ||
+	busy := r.Procedure != nil && !r.InMaintenance() // an upgrade learns from this that the replica was cloned
+	if !changed || w.Pending.Active || busy || p.Request == RequestExpose || agentAhead(r, w) != "" ||
 		known.ServiceAddress == "" && r.Stage == StageReady && p.Revision != r.Revision {
 		return w, nil
 	}

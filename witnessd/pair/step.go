@@ -146,6 +146,9 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 	if rep.Request == RequestExpose {
 		return Expose{Host: rep.Host, Cause: orNone(rep.RequestCause)}, !leasesWithheld(r) && !ignoresStrict(&r, &rep)
 	}
+	if r.IsOutdated(r.Mirror) != r.IsOutdated(r.Primary) {
+		return nil, false // the hosts have announced different versions
+	}
 	armable := r.Mode == ModeAutomatic && !r.procedureBlocksArming()
 	return Arm{Host: rep.Host}, armable
 }

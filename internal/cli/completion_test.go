@@ -28,7 +28,8 @@ func TestCompletion(t *testing.T) {
 		{"pair set sales --profile ''", "fast\tlease 1 s, for hosts in one room|default\tlease 3 s|" +
 			"patient\tlease 12 s, for slow hosts"},
 		{"pair list ''", ""},
-		{"pair re", "reload\treload the database configuration on every host|" +
+		{"pair re", "reclone\treplace the data of a mirror or replica with a new clone|" +
+			"reload\treload the database configuration on every host|" +
 			"remove\tremove a pair; its primary keeps running|" +
 			"replace-mirror\treplace the mirror with another host|restart\trestart a pair's databases, one at a time|" +
 			"resume\tturn automatic failover back on"},

@@ -103,6 +103,8 @@ func (r *runner) awaitHoldOrRollback(ctx context.Context, b startedProcedure, ro
 		return err
 	case w.outcome == nil:
 		return r.printResponse(w.last, func(view.View) string { return "on hold: clients cannot write\n" })
+	case rollback && w.outcome.GetDone():
+		return &client.RefusalError{Reason: "PROCEDURE_UNDER_WAY", Detail: "too late to roll back: the pair was upgraded"}
 	case rollback && w.outcome.GetReason() == "ABORTED":
 		return w.printResult(ctx)
 	default:

@@ -67,7 +67,7 @@ func fillFields(v reflect.Value) {
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
 		v.SetInt(1)
-	case reflect.Uint64:
+	case reflect.Uint32, reflect.Uint64:
 		v.SetUint(1)
 	default:
 		panic("a kind of field that this test does not know: " + v.Kind().String())
@@ -126,6 +126,7 @@ func TestSaysAreWhole(t *testing.T) {
 func onlyHere(field string) bool {
 	return field == "Engine.Began" || field == "Engine.Empty" || field == "Engine.Stalled" || field == "Engine.Writable" ||
 		field == "Engine.RefusesClients" || // which is in Serving
+		field == "Engine.UpgradePending" ||
 		field == "Calm" || field == "Engine.Refused" // which is in the warning, too
 }
 
@@ -210,6 +211,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 		},
 		Lease: durationpb.New(3 * time.Second), Refused: "NO", Released: 3, Restart: "run", MirrorDrained: true,
 		PartnerIncarnation: "boot", Challenge: 5, SiteStandby: "db3", SiteArmed: true,
+		Task: &witnessv1.TaskOrder{Kind: witnessv1.TaskKind_TASK_KIND_CONVERT, Procedure: "p-9", Version: 17},
 		Hosts: []*witnessv1.Replica{
 			{Member: &witnessv1.Member{Host: "db1"}}, {Member: &witnessv1.Member{Host: "db2"}},
 			{Member: &witnessv1.Member{Host: "db3"}, Spare: true},
@@ -379,7 +381,9 @@ func TestAsks(t *testing.T) {
 		for step := range witnessv1.ProcedureStep_name {
 			k, s := witnessv1.ProcedureKind(kind), witnessv1.ProcedureStep(step)
 			got, epoch, err := decodeProcedure(&witnessv1.Procedure{Kind: k, Step: s, Epoch: 6})
-			if wrong := kind == 0 || step == 0; wrong != (err != nil) {
+			// Reclones and upgrades reach agents only as tasks.
+			unsent := k >= witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE || s >= witnessv1.ProcedureStep_PROCEDURE_STEP_CHECK
+			if wrong := kind == 0 || step == 0 || unsent; wrong != (err != nil) {
 				t.Errorf("%v %v: error %v", k, s, err)
 			}
 			name := strings.TrimPrefix(k.String(), "PROCEDURE_KIND_") + " " +
@@ -425,6 +429,7 @@ func TestMute(t *testing.T) {
 		{"hosts without the primary", func(m *witnessv1.PairAnswer) { m.Hosts = m.Hosts[1:] }, "lacks the primary"},
 		{"too many hosts", func(m *witnessv1.PairAnswer) { m.Hosts = make([]*witnessv1.Replica, 65) }, "65 hosts"},
 		{"a negative delay", func(m *witnessv1.PairAnswer) { m.Hosts[2].Delay = durationpb.New(-1) }, "delay is -1ns"},
+		{"unknown task", func(m *witnessv1.PairAnswer) { m.Task.Kind = 50 }, "task"},
 		{"site-armed without a standby", func(m *witnessv1.PairAnswer) { m.SiteStandby = "" }, "site-armed without"},
 		{"no policy", func(m *witnessv1.PairAnswer) { m.Policy, m.SiteArmed = nil, false }, "policy with heartbeat 0s"},
 		{"no guard", func(m *witnessv1.PairAnswer) { m.Policy.Guard = nil }, "guard 0s"},

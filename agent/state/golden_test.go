@@ -43,7 +43,10 @@ func goldenFiles() map[string]hold.File {
 	}
 	replicas.Followed = 7
 	replicas.Site = hold.SiteFile{Limit: 30 * time.Second, Withheld: true, Standby: "db3", Asked: 1<<40 + 40}
+	recloned := primary
+	recloned.Recloned = "2f0c1a52-1.38"
 	return map[string]hold.File{
+		"recloned.epoch": recloned,
 		"replicas.epoch": replicas,
 		"primary.epoch":  primary, "released.epoch": released, "behind.epoch": behind,
 		"forming.epoch": {Pair: "id", Name: "new", Revision: 1, Longest: 3 * time.Second},

@@ -37,6 +37,7 @@ type database struct {
 	strict bool
 
 	replication
+	maintenance
 }
 
 // attachedMirror returns the copy that is receiving this primary's changes, or nil.
@@ -46,7 +47,7 @@ func (d *database) attachedMirror() *database {
 		return nil
 	}
 	m := p.db
-	if !m.running || !m.following || m.hung || m.upstream != d.h.name {
+	if !m.running || !m.following || m.hung || m.upstream != d.h.name || m.isForeign(d) {
 		return nil
 	}
 	if diverged := !m.isPrefixOf(d); diverged != m.async { // see replication
@@ -66,7 +67,7 @@ func (d *database) isPrefixOf(other *database) bool {
 func (d *database) observeState() hold.Observation {
 	e := hold.Observation{
 		Began: d.h.now(), Running: d.running, Run: strconv.Itoa(d.run), Position: uint64(len(d.log)),
-		Promotable: d.data, LossBound: d.bound, NeedsRelease: d.strict,
+		Promotable: d.data, LossBound: d.bound, NeedsRelease: d.strict, UpgradePending: d.pending,
 	}
 	if d.data {
 		e.SystemID = d.system
@@ -190,6 +191,7 @@ func (d *database) opBlocked(op hold.Op, peer string) bool {
 
 // beginOp starts an operation. A clone or a rewind makes the copy unusable until it finishes.
 func (d *database) beginOp(do hold.Do) {
+	d.beginTask(do.Task)
 	p := d.h.w.hosts[do.Peer.Host]
 	if do.Op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || !d.needsRebuild(do, p.db) {
 		return
@@ -208,11 +210,16 @@ func (d *database) isForeign(other *database) bool { return d.data && d.system !
 func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bool) {
 	op, peer := do.Op, do.Peer.Host
 	p := d.h.w.hosts[peer]
+	if d.pending && (op == hold.OpFollow || op == hold.OpPromote) {
+		return "an upgrade is pending", false, false
+	}
 	if d.refuses && (op == hold.OpFollow || op == hold.OpPromote || op == hold.OpHold) {
 		return "the login is refused", false, false
 	}
 	switch op {
-	case hold.OpNone, hold.OpLetGo, hold.OpTask:
+	case hold.OpNone, hold.OpLetGo:
+	case hold.OpTask:
+		return d.finishTask(do), false, false
 	case hold.OpFollow:
 		switch {
 		case p == nil || !d.canReach(p):

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/test/wire"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -224,7 +225,7 @@ func opDuration(op hold.Op) time.Duration {
 	switch op {
 	case hold.OpPromote:
 		return 150 * time.Millisecond
-	case hold.OpFollow:
+	case hold.OpFollow, hold.OpTask:
 		return 300 * time.Millisecond
 	case hold.OpHandOver:
 		return 200 * time.Millisecond
@@ -313,6 +314,9 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 	}
 	report := wire.Report(from, r)
 	report.Address = h.address
+	if o := h.state.Task(); (o.Kind == task.Check || o.Kind == task.Prepare) && !h.db.checkHangs {
+		report.Task = task.Result{Order: o, Err: h.db.taskFailures[task.Check]}
+	}
 	if h.w.fleet != nil {
 		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+h.name)
 		report.Drill.Knows = true

@@ -27,7 +27,8 @@ const slotDelay = 400 * time.Millisecond
 // streamSource returns the primary that this copy is connected to, or nil. Only the mirror's host passes a closed fence.
 func (d *database) streamSource() *database {
 	p := d.h.w.hosts[d.upstream]
-	if p == nil || !d.running || !d.following || d.hung || !d.canReach(p) || !p.db.isOpen() && p.db.peer != d.h.name {
+	if p == nil || !d.running || !d.following || d.hung || !d.canReach(p) || d.isForeign(p.db) ||
+		!p.db.isOpen() && p.db.peer != d.h.name {
 		return nil
 	}
 	return p.db

@@ -161,6 +161,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeReplicas()
 	n.writeClusters()
 	n.writeSchedules()
+	n.writeMaintenance()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

@@ -258,3 +258,22 @@ func wantPanic(t *testing.T, f func(), words ...string) {
 	}()
 	f()
 }
+
+// writeMaintenance writes a withdrawn reclone, an upgrade check, and an upgrade that is being rolled back.
+func (n *node) writeMaintenance() {
+	n.createReadyPair("id-stock15", "stock15")
+	start := func(id string, kind pair.ProcedureKind, step pair.ProcedureStep, u pair.UpgradeOptions) pair.Body {
+		return pair.StartProcedure{Procedure: pair.Procedure{ID: id, Kind: kind, Step: step, Epoch: 1, Target: "beta", Upgrade: u}}
+	}
+	for _, body := range []pair.Body{
+		start("m1", pair.KindReclone, pair.StepClone, pair.UpgradeOptions{}), pair.EndProcedure{ID: "m1"},
+		start("m2", pair.KindUpgrade, pair.StepCheck, pair.UpgradeOptions{Version: 17, CheckOnly: true}),
+		pair.EndProcedure{ID: "m2", Done: true},
+		start("m3", pair.KindUpgrade, pair.StepCheck, pair.UpgradeOptions{Version: 17, Hold: true}),
+		pair.StepProcedure{ID: "m3", Step: pair.StepConvert}, pair.StepProcedure{ID: "m3", Step: pair.StepConfirm},
+		pair.StepProcedure{ID: "m3", Step: pair.StepOpen},
+		pair.StepProcedure{ID: "m3", Step: pair.StepRollback, Cause: "alpha: disk full"},
+	} {
+		n.mustApply("id-stock15", body)
+	}
+}

@@ -41,6 +41,9 @@ func newDebian(t *testing.T, base, name string, settings string, initArgs ...str
 		t.Skip("pg_createcluster requires root")
 	}
 	bin := postgrestest.Require(t)
+	if !strings.HasPrefix(bin, "/usr/lib/postgresql/") {
+		t.Skip("Debian's tools find only installed versions, not unpacked ones")
+	}
 	d := &debian{version: filepath.Base(filepath.Dir(bin)),
 		cluster: filepath.Base(testbed.dir) + strings.ToLower(rand.Text()[:4])}
 	d.etc = filepath.Join("/etc/postgresql", d.version, d.cluster)

@@ -194,7 +194,8 @@ func TestRefusedSettings(t *testing.T) {
 		if settings.RefusedSetting(name, categories) == "" &&
 			slices.ContainsFunc([]string{"command", "librar", "file", "path", "direct"},
 				func(part string) bool { return strings.Contains(name, part) }) && !slices.Contains([]string{"search_path",
-			"log_temp_files", "max_files_per_process", "temp_file_limit", "log_replication_commands"}, name) {
+			"log_temp_files", "max_files_per_process", "temp_file_limit", "log_replication_commands",
+			"file_extend_method", "file_copy_method"}, name) {
 			t.Errorf("%s is accepted, but its name suggests programs or files", name)
 		}
 	}

@@ -57,6 +57,9 @@ func (l *pairLab) measurePair(schema string) time.Duration {
 	defer writers.Stop()
 	began := time.Now()
 	l.Ctl("pair upgrade sales --to 17")
+	begun, _ := l.a.LogTime(began, "major upgrade", "begun")
+	converted, _ := l.a.LogTime(began, "major upgrade", "converted")
+	l.Logf("the pair's pg_upgrade took %.2f s", converted.Sub(begun).Seconds())
 	return writers.Gap(began, time.Now())
 }
 

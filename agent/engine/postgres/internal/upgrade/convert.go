@@ -135,9 +135,11 @@ func (j *job) runPgUpgrade(ctx context.Context, args ...string) error {
 	}); err != nil {
 		return err
 	}
+	// No archive or standby ever reads the WAL that the new cluster writes here.
+	newOptions := j.serverOptions("archive_mode=off", "wal_keep_size=0", "wal_log_hints=off")
 	out, err := j.runTool(ctx, "pg_upgrade", append(args, "--link", "--username="+spec.Superuser,
 		"--old-bindir="+oldBinDir, "--new-bindir="+j.next.BinDir(), "--new-datadir="+j.stagingDir(),
-		"--socketdir="+j.socketDir(), "--new-options="+j.serverOptions("archive_mode=off"))...)
+		"--socketdir="+j.socketDir(), "--new-options="+newOptions)...)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 func TestPgBackRest(t *testing.T) {
 	for name, outside := range map[string]bool{"Debian": true, "RedHat": false} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := startSite(t, outside)
 			s.setUpBackRest()
 			a, b := s.awaitRoles()

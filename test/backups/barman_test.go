@@ -17,7 +17,7 @@ import (
 func TestBarman(t *testing.T) {
 	s := startSite(t, false)
 	const heading = "Stream WAL to Barman"
-	s.configureAgents(func(*fleet.Host) string { return s.readBlock(heading, "yaml") })
+	s.configureAgents(func(*fleet.Host) string { return s.readKeys(heading) })
 	a, b := s.awaitRoles()
 	s.Ctl("pair configure sales --set wal_keep_size=0")
 	s.AwaitReport("backup_slot_behind", true)

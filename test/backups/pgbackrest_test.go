@@ -81,7 +81,7 @@ func (s *site) configureBackRest(h *fleet.Host) string {
 	text += fmt.Sprintf("\npg1-port=%s\npg1-socket-path=%[2]s\nlock-path=%[2]s\nspool-path=%[2]s\n"+
 		"log-level-file=off\ncompress-type=lz4\n", portOf(h), h.Path(fleet.SocketDir))
 	s.Check(os.WriteFile(s.backRestConfig(h), []byte(text), 0o644))
-	return s.readBlock("Clone from a backup", "yaml") + "\nenvironment: {PGBACKREST_CONFIG: " + s.backRestConfig(h) + "}"
+	return s.readKeys("Clone from a backup") + "\nenvironment: {PGBACKREST_CONFIG: " + s.backRestConfig(h) + "}"
 }
 
 // runSchedule runs the scheduled command on both hosts, and counts the backups.

@@ -47,6 +47,12 @@ func (s *site) readBlock(heading, language string, replace ...string) string {
 	return strings.NewReplacer(replace...).Replace(lab.Block(s.T, "backups.md", heading, language))
 }
 
+// readKeys returns the postgres section of an example from the guide.
+func (s *site) readKeys(heading string) string {
+	_, keys, _ := strings.Cut(s.readBlock(heading, "yaml", "\n      ", "\n"), "postgres:\n")
+	return keys
+}
+
 func dataDir(h *fleet.Host) string { return h.Path(fleet.DataDir) + "/data" }
 
 func configFile(h *fleet.Host) string {

@@ -69,7 +69,7 @@ var (
 	makeTarget  = regexp.MustCompile(`(?m)^ *make ([a-z][a-z-]*)`)
 	commandWord = regexp.MustCompile(`^[a-z][a-z-]*$`)
 	dottedKey   = regexp.MustCompile(`^([a-z_]+(?:\.[a-z_]+)+)(?:$|:)`)
-	fileEnding  = regexp.MustCompile(`\.(?:go|md|conf|yaml|crt|key|db|service|proto|pid|json|sh|cnf|password)$`)
+	fileEnding  = regexp.MustCompile(`\.(?:go|md|conf|yaml|crt|key|db|service|proto|pid|json|sh|cnf|password|asc)$`)
 	sourcePath  = regexp.MustCompile(`^(?:[\w/-]*[a-z]\w*\.go|(?:agent|witnessd|internal|test|deploy|proto|cmd)/[a-z0-9/-]*[a-z0-9])$`)
 	// A flag, a snake_case name or a camelCase name, alone or with a value.
 	bareWord = regexp.MustCompile(`^(--[a-z][a-z-]*)|^(?:\w+\.)*([a-z]+(?:_[a-z0-9]+)+|[A-Za-z][a-z]+[A-Z]\w+)(?:$|: )`)

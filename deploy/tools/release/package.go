@@ -91,7 +91,8 @@ func (r release) buildPackages(ctx context.Context, chosen []target, format stri
 // readDefinition reads a package's definition in deploy/package.
 func (r release) readDefinition(ctx context.Context, t target, name, format string) (*nfpm.Info, error) {
 	env := map[string]string{"ARCH": t.arch, "VERSION": r.version.String(), "PROGRAMS": r.binaryDir(t), "TEXTS": r.work}
-	config, err := nfpm.ParseFileWithEnvMapping("deploy/package/"+name+".yaml", func(key string) string { return env[key] })
+	getenv := func(key string) string { return env[key] }
+	config, err := nfpm.ParseFileWithEnvMapping("deploy/package/"+name+".yaml", getenv)
 	if err != nil {
 		return nil, err
 	}

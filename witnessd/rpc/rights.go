@@ -1,6 +1,8 @@
 package rpc
 
 import (
+	"maps"
+
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
@@ -44,7 +46,7 @@ func adminRight(s scope) right {
 func rightsTable() map[string]right {
 	operator := right{kind: identity.User, minRole: identity.Operator, scope: scopePair, change: true}
 	hostOperator := right{kind: identity.User, minRole: identity.Operator, scope: scopeWitness, change: true}
-	return map[string]right{
+	rights := map[string]right{
 		// Health checks are open, because load balancers have no certificate.
 		healthv1.Health_Check_FullMethodName: {anyone: true},
 		healthv1.Health_List_FullMethodName:  {anyone: true},
@@ -108,7 +110,14 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_SetCluster_FullMethodName:     adminRight(scopePair),
 		witnessv1.AdminService_ForceCluster_FullMethodName:   adminRight(scopePair),
 		witnessv1.AdminService_RemoveCluster_FullMethodName:  adminRight(scopePair),
+	}
+	maps.Copy(rights, witnessRights())
+	return rights
+}
 
+// witnessRights returns the rows of rightsTable for managing the witness and its certificates.
+func witnessRights() map[string]right {
+	return map[string]right{
 		// The witness itself. A backup contains all pairs.
 		witnessv1.WitnessService_AddNode_FullMethodName:            adminRight(scopeWitness),
 		witnessv1.WitnessService_RemoveNode_FullMethodName:         adminRight(scopeWitness),

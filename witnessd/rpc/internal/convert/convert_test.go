@@ -121,6 +121,10 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	if m := FromAnswer("here", restart).GetPairs()[0]; m.GetProcedure() != nil || m.GetRestart() != "7" {
 		t.Errorf("a restart is sent as %v, %q", m.GetProcedure(), m.GetRestart())
 	}
+	restart.Pairs[0].Record.Procedure = &pair.Procedure{Kind: pair.KindReclone, Step: pair.StepClone}
+	if m := FromAnswer("here", restart).GetPairs()[0]; m.GetProcedure() != nil || m.GetTask() == nil {
+		t.Errorf("a reclone is sent as %v, %v", m.GetProcedure(), m.GetTask())
+	}
 	verdict := newFilled[pair.Verdict](r)
 	asOf := &witnessv1.AsOf{
 		Node: "n", Leader: "l", Term: 1, Index: 1, Stale: true, Age: durationpb.New(1), At: timestamppb.New(time.Unix(1, 0)),
@@ -134,7 +138,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		// short messages.
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
-			"HostState.duplicate",
+			"HostState.duplicate", "Pair.scheduled",
 			"Prediction.host", "Prediction.outage",
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
@@ -268,6 +272,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 		policy := newFilled[pair.Policy](r)
 		policy.Profile = CustomProfile
+		policy.Preference = pair.Preference{} // package failback reads it, because that needs the record
 		if got, bad := ToPolicy(pair.DefaultPolicy(), fromPolicy(policy)); bad != nil || got != policy {
 			t.Fatalf("got %+v, %v\nwant %+v", got, bad, policy)
 		}

@@ -216,11 +216,12 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return err
 	}
 	state.Commits = e.commitMode(r, found, status)
-	state.Mirror.CommitWait, e.lastSemiSync = status.MeanWaitSince(e.lastSemiSync), status
 	if err := e.observeBackups(ctx, r, status, all, state); err != nil {
 		return err
 	}
-	return e.observeReceivers(ctx, r, status, all, state)
+	err = e.observeReceivers(ctx, r, status, all, state)
+	state.Mirror.CommitWait, e.lastSemiSync = status.MeanWaitSince(e.lastSemiSync), status
+	return err
 }
 
 // observeReceivers fills in the mirror's state, and reports any other replica that could acknowledge commits.

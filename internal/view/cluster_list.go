@@ -16,7 +16,7 @@ func (v View) ClusterList(a *witnessv1.ListClustersResponse) string {
 	clusters := ClustersOf(a.GetClusters(), a.GetAsOf().GetStale())
 	if len(clusters) == 0 {
 		return header + "no clusters are visible to you; an admin enrolls each node with:\n" +
-			"  witnessctl token create --host HOST --cluster NAME | ssh root@HOST witness-agent enroll\n"
+			"  witnessctl token create --host HOST --cluster NAME | ssh HOST sudo witness-agent enroll\n"
 	}
 	t := table.Table{Columns: []table.Column{
 		{}, {Title: "NAME", Min: 12, Good: maxNameWidth}, {Title: "STATE"}, {Title: "QUORUM", Min: 16, Good: 40, Wrap: true},

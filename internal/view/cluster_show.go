@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/view/table"
+	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -102,19 +103,19 @@ func clusterReportCells(n *witnessv1.ClusterNode) []table.Cell {
 	case !isObserved(n):
 		return []table.Cell{age, {Text: qdevice, Style: table.Bad}}
 	}
-	quorate, vote, heuristics := yesNo(r.GetQuorate()), enumWord(r.GetVote().String(), "VOTE_"), "none"
+	quorate, granted, heuristics := yesNo(r.GetQuorate()), enumWord(r.GetVote().String(), "VOTE_"), "none"
 	if awaitsVote(n) {
 		quorate = "undecided"
 	}
 	if !r.GetConfirmed() && r.GetVote() != witnessv1.Vote_VOTE_WAIT {
-		vote += ", unconfirmed"
+		granted += ", unconfirmed"
 	}
 	if r.GetHeuristics() != witnessv1.Heuristics_HEURISTICS_UNSPECIFIED {
 		heuristics = enumWord(r.GetHeuristics().String(), "HEURISTICS_")
 	}
 	return []table.Cell{
-		age, {Text: qdevice}, {Text: quorate}, {Text: vote},
-		{Text: fmt.Sprintf("%x.%x", r.GetRing().GetNode(), r.GetRing().GetNumber())},
+		age, {Text: qdevice}, {Text: quorate}, {Text: granted},
+		{Text: vote.Ring{Node: r.GetRing().GetNode(), Number: r.GetRing().GetNumber()}.String()},
 		{Text: strings.Trim(fmt.Sprint(r.GetMembers()), "[]")}, {Text: heuristics},
 	}
 }

@@ -147,6 +147,9 @@ func reportedRole(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	if !e.GetRunning() {
 		c.Text += ", not running"
 	}
+	if !h.GetFresh() {
+		c.Text = "unknown (was: " + c.Text + ")"
+	}
 	if c.Text != recordedRole(p, h).Text {
 		c.Style = table.Warn
 	}

@@ -55,12 +55,7 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 	rows.addText("what to do", FailoverRemedy(p))
 	rows.addCell("replication", Replication(p))
 	rows = append(rows, Safeguards(p)...)
-	if p.GetPolicy().GetRto() != nil && p.GetEstimate() != nil {
-		if p.GetFailoverReady() {
-			rows.addText("RTO", rtoText(p))
-		}
-		rows.addText("RPO", rpoText(p))
-	}
+	rows = append(rows, Targets(p)...)
 	rows.addText("software", softwareText(p))
 	if p.GetEpoch() > 0 {
 		rows.addText("epoch", fmt.Sprintf("%d since %s", p.GetEpoch(), v.formatTimeAgo(p.GetEpochChanged(), p.GetAsOf())))
@@ -110,7 +105,7 @@ func (l *factList) addHostNotes(p *witnessv1.Pair, h *witnessv1.HostState, shown
 
 // memberStatus shows what a host's database is doing. It never uses an overdue report.
 func memberStatus(p *witnessv1.Pair, name string) table.Cell {
-	h, primary := findHost(p, name), name == p.GetPrimary()
+	h := findHost(p, name)
 	e := h.GetReport().GetEngine()
 	switch {
 	case p.GetAsOf().GetStale():
@@ -118,8 +113,26 @@ func memberStatus(p *witnessv1.Pair, name string) table.Cell {
 	case !h.GetFresh():
 		return table.Cell{Text: overdueText(h, name) + ", state unknown", Style: table.Bad}
 	}
+	state := memberState(p, name)
+	if e.GetTimeline() > 0 {
+		state.Text += ", " + formatPosition(e, findMember(p, name).GetEngine())
+	}
+	if site := siteOf(p, name); site != "" && len(p.GetReplicas()) > 0 {
+		name += " (" + site + ")"
+	}
+	return table.Cell{Text: name + ", " + state.Text, Style: state.Style}
+}
+
+// memberState is the state of the primary or the mirror in a few words.
+func memberState(p *witnessv1.Pair, name string) table.Cell {
+	h, primary := findHost(p, name), name == p.GetPrimary()
+	e := h.GetReport().GetEngine()
 	state, style := "not replicating", table.Bad
 	switch {
+	case p.GetAsOf().GetStale():
+		state, style = "unknown", table.Warn
+	case !h.GetFresh():
+		state = "unreachable"
 	case !e.GetRunning():
 		state = "database not running"
 	case e.GetWatched():
@@ -135,13 +148,7 @@ func memberStatus(p *witnessv1.Pair, name string) table.Cell {
 	case e.GetFollowing():
 		state, style = "replicating", table.Plain
 	}
-	if e.GetTimeline() > 0 {
-		state += ", " + formatPosition(e, findMember(p, name).GetEngine())
-	}
-	if site := siteOf(p, name); site != "" && len(p.GetReplicas()) > 0 {
-		name += " (" + site + ")"
-	}
-	return table.Cell{Text: name + ", " + state, Style: style}
+	return table.Cell{Text: state, Style: style}
 }
 
 func failoverStatus(p *witnessv1.Pair) table.Cell {

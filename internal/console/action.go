@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -21,10 +22,18 @@ type action struct {
 	Reason bool   // a reason is required
 	Admin  bool   // only admins may do it
 	Typed  string // if set, the user must type the target's name, and this ends the prompt
+	// receipt confirms that the witness has accepted the change. The time follows it.
+	receipt string
 	// plan does a dry run and fills in the confirmation page.
 	plan func(context.Context, *Console, *confirmData) error
-	// do requests the change. It returns the redirect path, or "" for the subject's page.
-	do func(context.Context, witnessv1.AdminServiceClient, actionRequest) (string, error)
+	// do requests the change.
+	do func(context.Context, witnessv1.AdminServiceClient, actionRequest) (actionResult, error)
+}
+
+// actionResult describes an accepted change.
+type actionResult struct {
+	next      string // path of the page to show; empty: the subject's
+	procedure string // id of the procedure or drill that was started, if any
 }
 
 // actionRequest holds the values of a submitted confirmation form.
@@ -123,7 +132,7 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 	defer cancel()
-	next, failure := "", ""
+	result, failure := actionResult{}, ""
 	switch {
 	case !utf8.ValidString(q.reason):
 		failure, q.reason = "The reason is not valid UTF-8: type it again.", ""
@@ -132,7 +141,7 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 	case d.Typed != "" && q.typed != q.target:
 		failure = "Type the name of " + q.target + ", " + d.Typed + "."
 	default:
-		if next, err = d.do(ctx, c.adminClient(), q); err != nil {
+		if result, err = d.do(ctx, c.adminClient(), q); err != nil {
 			failure = errorText(err)
 		}
 	}
@@ -144,8 +153,6 @@ func (c *Console) handleAction(w http.ResponseWriter, r *http.Request) {
 		})(w, r)
 		return
 	}
-	if next == "" {
-		next = d.Back
-	}
+	next := cmp.Or(result.next, d.Back) + c.addReceipt(d.receipt, result.procedure)
 	http.Redirect(w, r, next, http.StatusSeeOther)
 }

@@ -12,12 +12,12 @@ func clusterActions() []action {
 	return []action{
 		{
 			Name: "force", Title: "Force the vote of", Button: "Force the vote now", Reason: true, Admin: true,
-			Typed: "to confirm that it is powered off", plan: planForce,
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+			Typed: "to confirm that it is powered off", plan: planForce, receipt: "The vote was forced",
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 				_, err := a.ForceCluster(ctx, &witnessv1.ForceClusterRequest{
 					Cluster: q.subject, ExpectedEpoch: q.epoch, HostOff: q.target, By: q.by, Reason: q.reason,
 				})
-				return "", err
+				return actionResult{}, err
 			},
 		},
 		handoverAction(witnessv1.Handover_HANDOVER_MANUAL), handoverAction(witnessv1.Handover_HANDOVER_AUTO),
@@ -58,6 +58,7 @@ func handoverAction(policy witnessv1.Handover) action {
 	name := view.Handover(policy)
 	return action{
 		Name: "handover-" + name, Title: "Set handover to " + name + " for", Button: "Set it now", Admin: true,
+		receipt: "Handover was set to " + name,
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			m, err := c.explainCluster(ctx, d)
 			d.Effect = "With " + name + ", " + view.HandoverEffect(policy) + "."
@@ -66,11 +67,11 @@ func handoverAction(policy witnessv1.Handover) action {
 			}
 			return err
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 			_, err := a.SetCluster(ctx, &witnessv1.SetClusterRequest{
 				Cluster: q.subject, Handover: policy, By: q.by, Reason: q.reason,
 			})
-			return "", err
+			return actionResult{}, err
 		},
 	}
 }

@@ -26,7 +26,7 @@ func campaignAction(name, title, button string, kind witnessv1.CampaignKind, eff
 		return &witnessv1.CampaignOrder{Kind: kind, Where: []string{"host=" + host}}
 	}
 	return action{
-		Name: name, Title: title, Button: button,
+		Name: name, Title: title, Button: button, receipt: "The " + name + " was started",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			a, err := c.adminClient().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
 			d.Effect, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
@@ -35,9 +35,9 @@ func campaignAction(name, title, button string, kind witnessv1.CampaignKind, eff
 			}
 			return err
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 			m, err := a.StartCampaign(ctx, &witnessv1.StartCampaignRequest{Order: order(q.subject), By: q.by, Reason: q.reason})
-			return campaignPath(m.GetCampaign()), err
+			return actionResult{next: campaignPath(m.GetCampaign())}, err
 		},
 	}
 }
@@ -46,7 +46,7 @@ func campaignPath(c *witnessv1.Campaign) string { return "/campaigns/" + url.Pat
 
 func campaignActions() []action {
 	return []action{{
-		Name: "stop", Title: "Stop", Button: "Stop it now",
+		Name: "stop", Title: "Stop", Button: "Stop it now", receipt: "The campaign was told to stop",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			m, err := c.fetchCampaign(ctx, d.id)
 			d.Effect = "Steps in progress finish, and no new ones start. Nothing is rolled back: a host stays drained " +
@@ -54,9 +54,9 @@ func campaignActions() []action {
 			d.Plan, d.May = view.Steps(m).Clean(), m.GetOutcome() == nil
 			return err
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 			_, err := a.StopCampaign(ctx, &witnessv1.StopCampaignRequest{Campaign: q.subject, By: q.by})
-			return "", err
+			return actionResult{}, err
 		},
 	}}
 }

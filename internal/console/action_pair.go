@@ -13,52 +13,53 @@ func pairActions() []action {
 	return []action{
 		{
 			Name: "switchover", Title: "Switch over", Button: "Switch over now", plan: planSwitchover,
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
-				_, err := a.Switchover(ctx, &witnessv1.SwitchoverRequest{
+			receipt: "The switchover was started",
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
+				m, err := a.Switchover(ctx, &witnessv1.SwitchoverRequest{
 					Pair: q.subject, Target: q.target, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 					AcceptWarnings: q.acceptWarnings,
 				})
-				return "", err
+				return actionResult{procedure: m.GetProcedure()}, err
 			},
 		},
 		{
-			Name: "pause", Title: "Pause", Button: "Pause now", Reason: true,
+			Name: "pause", Title: "Pause", Button: "Pause now", Reason: true, receipt: "Automatic failover was paused",
 			plan: informationalPlan("FAILOVER", func(p *witnessv1.Pair) string {
 				return fmt.Sprintf("Automatic failover is turned off. %s keeps running without a write lease. If it fails, %s "+
 					"is promoted only on request. The pause lasts until you resume.",
 					p.GetPrimary(), p.GetMirror())
 			}),
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 				_, err := a.Pause(ctx, &witnessv1.PauseRequest{
 					Pair: q.subject, Mode: witnessv1.Mode_MODE_MANUAL, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 				})
-				return "", err
+				return actionResult{}, err
 			},
 		},
 		{
-			Name: "resume", Title: "Resume", Button: "Resume now",
+			Name: "resume", Title: "Resume", Button: "Resume now", receipt: "Automatic failover was resumed",
 			plan: informationalPlan("FAILOVER", func(p *witnessv1.Pair) string {
 				return fmt.Sprintf("Automatic failover is turned on. Once %s has caught up, it takes over if %s fails.",
 					p.GetMirror(), p.GetPrimary())
 			}),
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 				_, err := a.Resume(ctx, &witnessv1.ResumeRequest{
 					Pair: q.subject, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 				})
-				return "", err
+				return actionResult{}, err
 			},
 		},
 		drillAction("drill", "Drill", witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER),
 		drillAction("pull-plug", "Pull the plug of", witnessv1.DrillDegree_DRILL_DEGREE_PLUG),
 		{
-			Name: "stop-drill", Title: "Stop the drill of", Button: "Stop it now",
+			Name: "stop-drill", Title: "Stop the drill of", Button: "Stop it now", receipt: "The drill was told to stop",
 			plan: informationalPlan("", func(p *witnessv1.Pair) string {
 				return fmt.Sprintf("A change of primary in progress finishes, and no further one starts. %s is primary now; "+
 					"the drill started on %s.", p.GetPrimary(), p.GetDrill().GetHome())
 			}),
-			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
+			do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
 				_, err := a.StopDrill(ctx, &witnessv1.StopDrillRequest{Pair: q.subject, By: q.by})
-				return "", err
+				return actionResult{}, err
 			},
 		},
 	}
@@ -100,8 +101,8 @@ func (c *Console) setPairState(d *confirmData, p *witnessv1.Pair) {
 }
 
 func questionOf(q *witnessv1.Verdict) question {
-	return question{table.Clean(q.GetQuestion()), view.Answer(q), view.Preconditions(q), q.GetOk(),
-		view.OnlyCriticalWarning(q)}
+	return question{table.Clean(q.GetQuestion()), view.Answer(q), view.Preconditions(q), failedPreconditions(q),
+		q.GetOk(), view.OnlyCriticalWarning(q)}
 }
 
 func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
@@ -131,6 +132,7 @@ func planSwitchover(ctx context.Context, c *Console, d *confirmData) error {
 func drillAction(name, title string, degree witnessv1.DrillDegree) action {
 	return action{
 		Name: name, Title: title, Button: "Start the drill now", Typed: "whose clients will lose their connections",
+		receipt: "The drill was started",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
 			a, err := c.adminClient().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: d.id, Degree: degree})
 			if err != nil {
@@ -142,11 +144,11 @@ func drillAction(name, title string, degree witnessv1.DrillDegree) action {
 			d.Question, d.May, d.Target = questionOf(a.GetVerdict()), a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
 			return nil
 		},
-		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (string, error) {
-			_, err := a.StartDrill(ctx, &witnessv1.StartDrillRequest{
+		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
+			m, err := a.StartDrill(ctx, &witnessv1.StartDrillRequest{
 				Pair: q.subject, Degree: degree, ExpectedEpoch: q.epoch, By: q.by, Reason: q.reason,
 			})
-			return "", err
+			return actionResult{procedure: m.GetDrill()}, err
 		},
 	}
 }

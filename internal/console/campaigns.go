@@ -45,6 +45,9 @@ type campaignsData struct {
 // campaignsPage lists campaigns and running drills.
 func (c *Console) campaignsPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
+	if p.lacksLeader() {
+		return page{Template: "error", Title: "Campaigns", Data: "Campaigns wait until the witness has a leader again."}, nil
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})

@@ -18,7 +18,7 @@ import (
 type clusterOverview struct {
 	All, Down, Unprotected int
 	Survives               table.Cell
-	Rows                   []view.Cluster // the first of those that need attention
+	Rows                   []view.Cluster // worst first
 	More                   bool
 }
 
@@ -28,7 +28,7 @@ func summarizeClusters(p *snapshot) (o clusterOverview) {
 	}
 	o.All, o.Down = len(p.listClusters()), len(p.filterClusters(view.Cluster.Down))
 	o.Unprotected = o.All - len(p.filterClusters(view.Cluster.Protected))
-	rows := p.filterClusters(func(m view.Cluster) bool { return m.Summary.Level != view.Fine })
+	rows := p.listClusters()
 	o.Rows, o.More = rows[:min(len(rows), overviewRows)], len(rows) > overviewRows
 	switch {
 	case p.lacksLeader():

@@ -30,7 +30,7 @@ type Options struct {
 	Names []string
 	// Warning, if set, is shown on every page.
 	Warning string
-	// Zone is the time zone for display.
+	// Zone is the time zone for browsers that have not chosen one.
 	Zone *time.Location
 	// Name is the witness's name, from its certificates. If it is empty, pages show the names of its nodes.
 	Name string
@@ -40,15 +40,23 @@ type Options struct {
 
 // Console is an HTTP handler with a cache that all browsers share.
 type Console struct {
-	options Options
-	view    view.View
-	pages   pages
-	guard   *guard
+	options  Options
+	view     view.View
+	pages    pages
+	guard    *guard
+	zoneName string // the browser's choice; see inBrowserZone
+	*cache
+}
+
+// cache is the state that all requests share.
+type cache struct {
+	samples recorder
 
 	mu          sync.Mutex
 	snapshot    *snapshot     // the newest; never nil
 	changed     chan struct{} // closed when the snapshot is replaced
 	lastRequest time.Time
+	receipts    []receipt     // oldest first
 	wake        chan struct{} // signals a request to Run
 }
 
@@ -56,7 +64,10 @@ type Console struct {
 func New(o Options) *Console {
 	c := &Console{
 		options: o, view: view.View{Zone: o.Zone}, guard: newGuard(o),
-		snapshot: &snapshot{}, changed: make(chan struct{}), wake: make(chan struct{}, 1),
+		cache: &cache{
+			samples:  recorder{pairs: map[string]*pairSamples{}},
+			snapshot: &snapshot{}, changed: make(chan struct{}), wake: make(chan struct{}, 1),
+		},
 	}
 	c.pages = parsePages(c.trustedClass)
 	return c
@@ -64,7 +75,9 @@ func New(o Options) *Console {
 
 // ServeHTTP implements [http.Handler].
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c.guard.protect(c.newMux()).ServeHTTP(w, r)
+	c.guard.protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c.inBrowserZone(w, r).newMux().ServeHTTP(w, r)
+	})).ServeHTTP(w, r)
 }
 
 func (c *Console) newMux() http.Handler {
@@ -120,7 +133,10 @@ const wakeTimeout = maxProbes*probeTimeout + firstSnapshotTimeout
 // Otherwise it returns at once, and the page marks stale data.
 func (c *Console) awaitSnapshot(ctx context.Context) *snapshot {
 	timeout, ready := firstSnapshotTimeout, func(p *snapshot) bool {
-		return p.asOf != nil && p.statusPolled && (p.clusters.polled || !p.hasClusters()) || p.streamError != ""
+		if p.asOf == nil { // without a leader, readRecords follows the error
+			return p.streamError != "" && p.statusPolled && !p.lacksLeader()
+		}
+		return p.statusPolled && (p.clusters.polled || !p.hasClusters()) || p.streamError != ""
 	}
 	if c.isIdle() && c.cachedSnapshot().statusPolled {
 		// An error may be from before the idle time, or from one node only, so it does not end the wait.

@@ -114,7 +114,7 @@ func TestScreens(t *testing.T) {
 		b.expectPage("/pairs/orders", "unknown: db9001 has not reported")
 		b.expectPage("/hosts", "122 hosts", "has not reported for 1m30s")
 		b.expectPage("/hosts/db7", "primary of 11", "kernel")
-		b.expectPage("/witness", "1 may fail", "w3:7401", "12:00:00, 0.0s ago, by ann",
+		b.expectPage("/witness", "1 may fail", "w3:7401", "12:00:00 UTC, 0.0s ago, by ann",
 			"w1: 40.0 GB free on its disk; the last Raft commit took 6.2ms")
 		b.expectPage("/incidents", "failover to db7")
 		b.expectPage("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "R5", "3.2s without a primary, nothing lost",
@@ -229,7 +229,7 @@ func TestSwitchover(t *testing.T) {
 			t.Errorf("refused: status %d\n%s", w.Code, w.Body)
 		}
 		b.Say("Switchover", &witnessv1.SwitchoverResponse{Procedure: "p", Pair: failedOverPair()})
-		if w := b.sendRequest(http.MethodPost, "/pairs/till/switchover", form); w.Header().Get("Location") != "/pairs/till" {
+		if w := b.sendRequest(http.MethodPost, "/pairs/till/switchover", form); !strings.HasPrefix(w.Header().Get("Location"), "/pairs/till?") {
 			t.Errorf("asked for: status %d\n%s", w.Code, w.Body)
 		}
 	})
@@ -397,7 +397,7 @@ func TestCampaigns(t *testing.T) {
 			b.expectPage(tt.path, "<form class=\"confirm\"")
 			form.Set("typed", tt.typed)
 			w := b.sendRequest(http.MethodPost, tt.path, form)
-			if w.Header().Get("Location") != tt.next || tt.call != "" && len(b.Calls(tt.call)) != 1 {
+			if next, _, _ := strings.Cut(w.Header().Get("Location"), "?"); next != tt.next || tt.call != "" && len(b.Calls(tt.call)) != 1 {
 				t.Errorf("%s: status %d, on to %q; %d calls", tt.path, w.Code, w.Header().Get("Location"), len(b.Calls(tt.call)))
 			}
 		}

@@ -22,6 +22,7 @@ type hostSummary struct {
 	Problems          int
 	Down, Unprotected int
 	entries           []*entry
+	health            health // the worst of its pairs and its cluster
 }
 
 // summarizeHosts returns all hosts, those with problems first.
@@ -41,6 +42,17 @@ func summarizeHosts(p *snapshot) []*hostSummary {
 	for _, m := range p.listClusters() {
 		for _, host := range m.Hosts() {
 			of(host).addCluster(m)
+		}
+	}
+	current := p.isCurrent()
+	for _, m := range all {
+		switch {
+		case !current:
+			m.Silent, m.Heard, m.health, m.Down, m.Unprotected = false, false, healthUnknown, 0, 0
+		case m.Silent:
+			m.health = healthDown
+		case m.Cluster != "" && !p.knowsClusters() && m.health < healthWarned:
+			m.health = healthUnknown
 		}
 	}
 	return slices.SortedFunc(maps.Values(all), func(a, b *hostSummary) int {
@@ -63,6 +75,7 @@ func compareBools(a, b bool) int {
 func (m *hostSummary) addPair(e *entry) {
 	m.entries = append(m.entries, e)
 	m.Add(e.Pair)
+	m.health = max(m.health, e.classifyHealth())
 	if e.Down() {
 		m.Down++
 	}
@@ -87,6 +100,7 @@ func (m *hostSummary) addPair(e *entry) {
 
 func (m *hostSummary) addCluster(c view.Cluster) {
 	m.AddCluster(c)
+	m.health = max(m.health, classifyCluster(c))
 	for _, w := range c.GetWarnings() {
 		m.Certificate = m.Certificate || w.GetHost() == m.Name && w.GetCode() == "certificate"
 	}
@@ -97,7 +111,7 @@ func (m *hostSummary) Report() table.Cell {
 	if silent := m.Silence(); silent != "" {
 		return table.Cell{Text: silent, Style: table.Bad}
 	}
-	if !m.Heard { // a node of a cluster whose data is stale
+	if !m.Heard { // the data is stale
 		return table.Cell{Text: "unknown", Style: table.Warn}
 	}
 	return table.Cell{Text: view.Duration(m.Age) + " ago"}
@@ -108,6 +122,9 @@ func (m *hostSummary) Pairs() int { return len(m.entries) }
 
 // Fence lists the host's fencing levels.
 func (m *hostSummary) Fence() string { return strings.Join(m.Fences, ", ") }
+
+// GetPlace returns the host's location labels.
+func (m *hostSummary) GetPlace() []string { return m.Place }
 
 // Where lists the host's location labels.
 func (m *hostSummary) Where() string { return strings.Join(m.Place, ", ") }
@@ -121,7 +138,8 @@ type hostsData struct {
 }
 
 func (c *Console) hostsPage(r *http.Request) (page, error) {
-	all := summarizeHosts(c.awaitSnapshot(r.Context()))
+	p := c.awaitSnapshot(r.Context())
+	all := summarizeHosts(p)
 	d := hostsData{Query: r.URL.Query().Get("q"), All: len(all)}
 	words := strings.Fields(strings.ToLower(d.Query))
 	all = slices.DeleteFunc(all, func(m *hostSummary) bool {
@@ -130,11 +148,13 @@ func (c *Console) hostsPage(r *http.Request) (page, error) {
 	})
 	d.Found = len(all)
 	d.Hosts, d.Window = paginate(r.URL, all)
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-	defer cancel()
-	// Users limited by labels are denied this call.
-	if a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); err == nil {
-		d.Free = a.GetFree()
+	if p.isCurrent() { // otherwise the page would wait for a leader
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		// Users limited by labels are denied this call.
+		if a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); err == nil {
+			d.Free = a.GetFree()
+		}
 	}
 	return page{Template: "hosts", Title: "Hosts", Data: d}, nil
 }

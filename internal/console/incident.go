@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -28,6 +29,7 @@ type incidentRecord struct {
 	cost   *witnessv1.Cost // nil if a later change of primary has replaced it
 	events []*witnessv1.Event
 	before []*witnessv1.Event // the pair's events in the preceding leadUpInterval
+	armed  *witnessv1.Event   // the first ARMED before the next promotion, if any
 	saved  []*witnessv1.Event // what rejoining hosts saved after the promotion of a replica
 }
 
@@ -66,8 +68,12 @@ func (c *Console) loadIncident(r *http.Request) (*incidentRecord, error) {
 			a.before = append(a.before, one)
 		}
 	}
+	decision := a.decisionEvent()
+	if next := findEvent(events[slices.Index(events, decision)+1:], "ARMED", "PROMOTED"); next.GetKind() == "ARMED" {
+		a.armed = next
+	}
 	if a.promotesReplica() {
-		a.saved = savedCommits(events, a.decisionEvent())
+		a.saved = savedCommits(events, decision)
 	}
 	return a, nil
 }
@@ -107,6 +113,7 @@ type incidentData struct {
 	Saved    []event
 	Before   []event
 	Steps    []event
+	Timeline timeline
 }
 
 // incidentPage shows a failover's cause, the rule that allowed it, and its downtime and data loss.
@@ -122,7 +129,7 @@ func (c *Console) incidentPage(r *http.Request) (page, error) {
 	decision := a.decisionEvent()
 	d.Decision, d.Rule = c.eventRows([]*witnessv1.Event{decision})[0], promotionRule(a, decision)
 	d.At, d.What = c.formatTime(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
-	d.By, d.Cost = detectedBy(a, decision), a.impactText()
+	d.By, d.Cost, d.Timeline = detectedBy(a, decision), a.impactText(), c.drawTimeline(a)
 	d.Lossy, d.Saved = a.promotesReplica() && decision.GetKind() == "PROMOTED", c.eventRows(a.saved)
 	if a.promotesReplica() && !d.Lossy {
 		d.What = "No replica of " + d.Pair + " was promoted"
@@ -132,12 +139,7 @@ func (c *Console) incidentPage(r *http.Request) (page, error) {
 
 // decisionEvent returns the promotion, or else the first event.
 func (a *incidentRecord) decisionEvent() *witnessv1.Event {
-	for _, e := range a.events {
-		if e.GetKind() == "PROMOTED" {
-			return e
-		}
-	}
-	return a.events[0]
+	return cmp.Or(findEvent(a.events, "PROMOTED"), a.events[0])
 }
 
 // impactText describes downtime and data loss, from the pair's record or else from the last event that states them.

@@ -24,6 +24,7 @@ const (
 // incidentRow is a failover or an outage in a list.
 type incidentRow struct {
 	Pair, Path, What, At, Cost string
+	Cluster                    bool // Pair names a corosync cluster
 	Missed                     bool // the RTO or RPO was exceeded
 	at                         time.Time
 }
@@ -31,6 +32,7 @@ type incidentRow struct {
 // history caches the list of incidents.
 type history struct {
 	incidents []output.Incident
+	clusters  []incidentRow
 	read      time.Time // local time; zero if never read
 	version   int64     // of the pairs when it was read, see incidentVersion
 	readError string    // error of the last read, if any
@@ -45,6 +47,9 @@ func (p *snapshot) incidentVersion() (sum int64) {
 		if e.GetCost().GetServed() != (e.GetDrill() != nil) {
 			sum++
 		}
+	}
+	for _, m := range p.clusters.list {
+		sum += int64(m.GetRevision()) + int64(m.GetState())<<32
 	}
 	return sum
 }
@@ -65,6 +70,7 @@ func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
 		h.readError = errorText(err)
 	} else {
 		h = history{incidents: view.IncidentsOf(a.GetEvents()), read: clock.Now(), version: version}
+		h.clusters = clusterIncidents(a.GetEvents())
 	}
 	c.updateSnapshot(func(p *snapshot) { p.history = h })
 	return h
@@ -73,7 +79,7 @@ func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
 // incidentRows lists the incidents after a moment, the newest first. A pair's last cost stands in for one that the
 // history does not have yet.
 func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incidentRow {
-	var rows []incidentRow
+	rows := slices.Clone(h.clusters)
 	listed := map[string]bool{}
 	for _, i := range h.incidents {
 		listed[i.Procedure] = true
@@ -123,18 +129,35 @@ func recordedIncident(i output.Incident) incidentRow {
 	return r
 }
 
-type incidentsData struct {
-	Down    shortList
-	Rows    []incidentRow
-	Trouble string
+// clusterIncidents lists the events in which a cluster's vote moved or was withheld.
+func clusterIncidents(events []*witnessv1.Event) (rows []incidentRow) {
+	titles := map[string]string{
+		"CLUSTER_VOTE_MOVED": "vote moved to ", "CLUSTER_FORCED": "vote forced to ", "CLUSTER_NO_VOTE": "no vote for ",
+	}
+	for _, e := range events {
+		if title, ok := titles[e.GetKind()]; ok {
+			rows = append(rows, incidentRow{
+				Pair: e.GetPairName(), Cluster: true, What: title + e.GetHost(), Cost: table.Clean(e.GetCause()),
+				at: e.GetAt().AsTime(),
+			})
+		}
+	}
+	return rows
 }
 
-// incidentsPage lists the pairs that are down, and past failovers and outages.
+type incidentsData struct {
+	Clusters []view.Cluster // those that may be down
+	Down     shortList
+	Rows     []incidentRow
+	Trouble  string
+}
+
+// incidentsPage lists the pairs and clusters that are down, and past failovers and outages.
 func (c *Console) incidentsPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
 	h := c.readIncidents(r.Context(), p)
 	return page{Template: "incidents", Title: "Incidents", Data: incidentsData{
 		Down: c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"), Rows: c.incidentRows(p, h, time.Time{}),
-		Trouble: h.readError,
+		Clusters: p.filterClusters(view.Cluster.Down), Trouble: h.readError,
 	}}, nil
 }

@@ -18,7 +18,7 @@ const overviewRows = 12
 // row is a pair in a list.
 type row struct {
 	Name, Word, Note, Since string
-	Class                   string
+	Class, Lag, Software    string
 	Primary, Mirror         hostName
 	Replicas                []hostName
 }
@@ -29,14 +29,24 @@ type hostName struct {
 	Silent bool
 }
 
+// pairRows formats pairs for a list. If the data is stale, it shows only their recorded roles.
 func (c *Console) pairRows(list []*entry) []row {
 	var rows []row
+	current := c.cachedSnapshot().isCurrent()
 	for _, e := range list {
-		rows = append(rows, row{
-			Name: e.GetName(), Word: e.State.Word, Class: c.trustedClass(e.State.Style()),
-			Note: table.Clean(e.State.Note), Since: stateDuration(e),
+		r := row{
+			Name: e.GetName(), Software: view.Software(e.Pair), Word: "unknown", Class: cssClass(table.Faint), Lag: "?",
+			Note:    "last recorded as " + e.State.Word,
 			Primary: hostNameOf(e, e.GetPrimary()), Mirror: hostNameOf(e, e.GetMirror()), Replicas: replicaNames(e),
-		})
+		}
+		if current {
+			r.Word, r.Class, r.Note = e.State.Word, c.trustedClass(e.State.Style()), table.Clean(e.State.Note)
+			r.Since, r.Lag = stateDuration(e), view.Lag(e.Pair)
+			if lag, known := view.FlushLag(e.Pair); known {
+				r.Lag = view.Distance(e.Pair, lag)
+			}
+		}
+		rows = append(rows, r)
 	}
 	return rows
 }
@@ -91,10 +101,14 @@ func (c *Console) newShortList(list []*entry, more string) shortList {
 }
 
 type overviewData struct {
-	Known                     bool
+	Known, Current            bool
+	HistoryKnown              bool
 	Headline, Survives        table.Cell
 	All                       int
 	Down, Unprotected, Warned shortList
+	Others                    shortList // the healthy pairs, or all if the data is stale
+	Tiles                     []tile
+	Map                       siteMap
 	Witness                   table.Cell
 	Incidents                 []incidentRow
 	Silent                    string // the unreachable hosts and the age of their reports
@@ -106,19 +120,28 @@ type overviewData struct {
 func (c *Console) overviewPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
 	d := overviewData{
-		Known: p.asOf != nil, All: len(p.pairs), Witness: quorumCell(p, p.status, p.alone),
+		Known: p.asOf != nil, Current: p.isCurrent(), All: len(p.pairs), Witness: quorumCell(p, p.status, p.alone),
 		Down:        c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"),
 		Unprotected: c.newShortList(p.filterPairs((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
 		Warned:      c.newShortList(p.filterPairs((*entry).Warned), "/pairs?q=is%3Dwarned"),
 		Clusters:    summarizeClusters(p),
 	}
+	others := p.pairs
+	if p.isCurrent() {
+		others = p.filterPairs(func(e *entry) bool { return e.classifyHealth() < healthWarned })
+	} else {
+		d.Down, d.Unprotected, d.Warned = shortList{}, shortList{}, shortList{}
+	}
+	all := summarizeHosts(p)
+	d.Others, d.Tiles, d.Map = c.newShortList(others, "/pairs"), countFleet(p, d.Clusters), drawSiteMap(p, all)
 	h := p.history
 	if p.isCurrent() && clock.Since(h.read) > idleTimeout { // the console may have been idle since
 		h = c.readIncidents(r.Context(), p)
 	}
+	d.HistoryKnown = p.isCurrent() && !h.read.IsZero() && h.readError == ""
 	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
 	d.Incidents = d.Incidents[:min(len(d.Incidents), overviewRows)]
-	silent := slices.DeleteFunc(summarizeHosts(p), func(m *hostSummary) bool { return !m.Silent })
+	silent := slices.DeleteFunc(all, func(m *hostSummary) bool { return !m.Silent })
 	hosts := make([]*view.Host, len(silent))
 	for i, m := range silent {
 		hosts[i] = &m.Host

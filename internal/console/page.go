@@ -2,18 +2,21 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"errors"
 	"fmt"
 	"html/template"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
-	"time"
+	"unicode/utf8"
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 //go:embed templates static
@@ -25,8 +28,12 @@ type page struct {
 	Title    string
 	Status   int // 0: 200
 	Data     any
+	events   []*witnessv1.Event // may hold the outcome of a change; see confirmChange
 
 	// Set by renderPage.
+	Witness string // its name
+	Zone    string // the browser's choice, if any
+	Receipt table.Cell
 	Screens []navItem
 	Down    int
 	Healthy bool   // all pairs and clusters are known to be up
@@ -59,11 +66,11 @@ func parsePages(class func(table.Style) string) pages {
 	all := pages{}
 	for _, f := range names {
 		name := strings.TrimSuffix(f.Name(), path.Ext(f.Name()))
-		if name == "layout" {
+		if name == "layout" || name == "drawings" {
 			continue
 		}
 		all[name] = template.Must(template.New("layout.html").Funcs(templateFuncs(class)).
-			ParseFS(files, "templates/layout.html", "templates/"+f.Name()))
+			ParseFS(files, "templates/layout.html", "templates/drawings.html", "templates/"+f.Name()))
 	}
 	return all
 }
@@ -75,6 +82,8 @@ func templateFuncs(class func(table.Style) string) template.FuncMap {
 		"pairs":       func(n int) string { return plural(n, "pair", "pairs") },
 		"campaigns":   func(n int) string { return plural(n, "campaign", "campaigns") },
 		"clusters":    func(n int) string { return plural(n, "cluster", "clusters") },
+		"plural":      plural,
+		"capitalize":  capitalize,
 		"clean":       table.Clean,
 		"anyReplicas": anyReplicas,
 	}
@@ -155,8 +164,9 @@ func (c *Console) renderPage(w http.ResponseWriter, r *http.Request, p page) {
 	if now.asOf == nil {
 		p.At = ""
 	}
-	p.Warning = c.options.Warning
-	p.Changes, p.Token = c.options.By != "", c.guard.token
+	p.Witness, p.Zone, p.Warning = c.witnessName(now), c.zoneName, c.options.Warning
+	p.Receipt = c.confirmChange(r, p.events)
+	p.Changes, p.Token = c.options.By != "" && now.isTrusted(), c.guard.token
 	var b bytes.Buffer
 	if err := c.pages[p.Template].Execute(&b, p); err != nil {
 		http.Error(w, "render the page: "+err.Error(), http.StatusInternalServerError)
@@ -176,23 +186,38 @@ func (c *Console) staleWarning(p *snapshot) string {
 		return "No response from the witness yet."
 	case p.asOf == nil:
 		return "No response from the witness: " + p.streamError
+	case p.asOf.GetStale():
+		return "The witness has no leader: this is one node's stored state, without host reports. " +
+			"Nothing can fail over or be changed."
 	case p.isOutdated():
 		text := "No update for " + view.Duration(clock.Since(p.received)) + ": the data is stale."
 		if p.streamError != "" {
 			text += " " + p.streamError
 		}
 		return text
-	case p.asOf.GetStale():
-		return "The witness has no leader: this is one node's stored state, without host reports."
 	default:
 		return ""
 	}
 }
 
-// formatTime formats a time in the console's zone.
-func (c *Console) formatTime(t time.Time) string {
-	if t.IsZero() {
-		return ""
+// witnessName returns the witness's name. One without certificates has none, and is known by its nodes.
+func (c *Console) witnessName(p *snapshot) string {
+	var nodes []string
+	for _, n := range p.status.GetNodes() {
+		nodes = append(nodes, n.GetId())
 	}
-	return t.In(c.options.Zone).Format("2006-01-02 15:04:05")
+	return cmp.Or(c.options.Name, strings.Join(nodes, ", "), "witness")
+}
+
+// capitalize converts a terminal's column title or an event's kind to sentence case.
+func capitalize(text string) string {
+	words := strings.Fields(strings.ReplaceAll(text, "_", " "))
+	for i, word := range words {
+		if !slices.Contains([]string{"API", "ID", "RTO", "RPO"}, word) {
+			words[i] = strings.ToLower(word)
+		}
+	}
+	text = strings.Join(words, " ")
+	_, size := utf8.DecodeRuneInString(text)
+	return strings.ToUpper(text[:size]) + text[size:]
 }

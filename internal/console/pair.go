@@ -35,8 +35,12 @@ type pairData struct {
 	Record       []view.Fact
 	Questions    []question
 	Trouble      string // why part of the page is missing
-	Paused       bool
-	Busy         bool
+	Offers       offers
+	Labels       []string
+	Source       view.Copy
+	Standbys     []view.Copy
+	LastHour     lastHour
+	Recent       []event
 }
 
 // question is a verdict of ExplainPair, ready for display.
@@ -44,6 +48,7 @@ type question struct {
 	Text          string
 	Answer        table.Cell
 	Preconditions [][]table.Cell
+	Failed        []string // details of the failed preconditions
 	ok            bool
 	waivable      bool // only a critical warning is in the way
 }
@@ -71,69 +76,97 @@ func (c *Console) lookUpPair(ctx context.Context, name string) (*entry, error) {
 	}
 }
 
-// pairPage shows a pair's primary, its failover readiness, and what to fix.
+// recentEvents is the length of the timeline on a pair's page.
+const recentEvents = 8
+
+// pairPage shows a pair's hosts, its failover readiness, what to fix, and its recent past.
 func (c *Console) pairPage(r *http.Request) (page, error) {
 	e, err := c.lookUpPair(r.Context(), r.PathValue("pair"))
 	if err != nil {
 		return page{}, err
 	}
-	d := pairData{row: c.pairRows([]*entry{e})[0]}
+	var d pairData
+	if c.cachedSnapshot().isCurrent() { // otherwise the page would wait for a leader
+		e = c.addVerdicts(r.Context(), &d, e)
+	}
+	p, seen := e.Pair, c.cachedSnapshot()
+	d.row = c.pairRows([]*entry{e})[0]
+	d.Failover, d.Why = failoverAnswer(p, seen)
+	d.Connect = view.ConnectionString(p)
+	if seen.isCurrent() {
+		d.addReports(p)
+	} else {
+		p = dropReports(p)
+		d.Writer = table.Cell{Text: "unknown: the recorded primary is " + p.GetPrimary(), Style: table.Warn}
+		d.Replication = table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
+	}
+	d.Safeguards, d.ReplicaTable = append(view.Targets(p), view.Safeguards(p)...), view.Replicas(p)
+	d.Source, d.Standbys = view.Topology(p)
+	d.Labels, d.Record, d.LastHour = p.GetLabels(), c.view.Record(p), c.drawLastHour(p, seen.estimateTime())
+	if p.GetDrill() != nil {
+		d.Drill = table.Clean(c.view.Drill(p.GetDrill(), p.GetAsOf()))
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	p := e.Pair
-	asked, err := c.adminClient().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: p.GetId()})
-	if err == nil {
-		p = asked.GetPair()
-		view.SetAsOf([]*witnessv1.Pair{p}, e.GetAsOf())
-		d.row = c.pairRows([]*entry{newEntry(p, e)})[0]
-	} else {
+	events, err := c.fetchEvents(ctx, p.GetId())
+	if err != nil && d.Trouble == "" {
 		d.Trouble = errorText(err)
 	}
-	for _, q := range asked.GetVerdicts() {
-		one := questionOf(q)
-		d.Questions = append(d.Questions, one)
-		if q.GetAsked() == "FAILOVER" || q.GetAsked() == "FORM" || q.GetAsked() == "ADOPT" {
-			d.Blockers = append(d.Blockers, failedPreconditions(q)...)
+	d.Epochs, d.Events = c.epochRows(p, events), c.eventRows(events)
+	d.Recent = d.Events[:min(len(d.Events), recentEvents)]
+	return page{Template: "pair", Title: p.GetName(), Data: d, events: events}, nil
+}
+
+// addVerdicts adds the leader's verdicts and the actions that they allow. It returns the pair as of those verdicts.
+func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	a, err := c.adminClient().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: e.GetId()})
+	if err != nil {
+		d.Trouble = errorText(err)
+		return e
+	}
+	var switchover question
+	for _, verdict := range a.GetVerdicts() {
+		q := questionOf(verdict)
+		d.Questions = append(d.Questions, q)
+		switch verdict.GetAsked() {
+		case "FAILOVER", "FORM", "ADOPT":
+			d.Blockers = append(d.Blockers, q.Failed...)
+		case "SWITCHOVER":
+			switchover = q
 		}
 	}
-	d.Writer = view.Writer(p)
-	d.Failover, d.Why = failoverAnswer(p, c.cachedSnapshot())
-	d.Replication, d.Connect = view.Replication(p), view.ConnectionString(p)
-	if !c.cachedSnapshot().isCurrent() {
-		d.Replication = table.Cell{Text: "unknown: the data is stale", Style: table.Bad}
+	if c.options.By != "" {
+		d.Offers = c.offerActions(ctx, a.GetPair(), switchover)
 	}
-	d.setReplicas(p, c.cachedSnapshot())
-	d.Do = view.FailoverRemedy(p)
-	d.Remarks, d.Fences, d.Record = view.Remarks(p), view.FenceWarnings(p), c.view.Record(p)
+	view.SetAsOf([]*witnessv1.Pair{a.GetPair()}, e.GetAsOf())
+	return newEntry(a.GetPair(), e)
+}
+
+// addReports adds what only current host reports can tell.
+func (d *pairData) addReports(p *witnessv1.Pair) {
+	d.Writer, d.Replication, d.Do = view.Writer(p), view.Replication(p), view.FailoverRemedy(p)
+	d.Remarks, d.Fences, d.Databases = view.Remarks(p), view.FenceWarnings(p), view.DatabasesOf(p, view.Choice{})
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], isEmptyRow)
 	}
 	if p.GetFailoverReady() && len(d.Remarks) > 0 && !d.Remarks[0].Critical() {
 		d.Note = "" // the list of warnings repeats it
 	}
-	d.Databases = view.DatabasesOf(p, view.Choice{})
-	if p.GetDrill() != nil {
-		d.Drill = table.Clean(c.view.Drill(p.GetDrill(), p.GetAsOf()))
+	if view.Attaching(p) || p.GetProcedure().GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER {
+		d.Do, d.Blockers = "", nil // they pass without an operator
 	}
-	d.Paused, d.Busy = p.GetPause() != nil, p.GetProcedure() != nil
-	events, err := c.fetchEvents(ctx, p.GetId())
-	if err != nil && d.Trouble == "" {
-		d.Trouble = errorText(err)
-	}
-	d.Epochs, d.Events = c.epochRows(p, events), c.eventRows(events)
-	return page{Template: "pair", Title: p.GetName(), Data: d}, nil
 }
 
-// setReplicas adds the replicas and safeguards. Once updates have stopped, it shows only their record.
-func (d *pairData) setReplicas(p *witnessv1.Pair, seen *snapshot) {
-	if !seen.isCurrent() {
-		p = proto.CloneOf(p)
-		p.AsOf = &witnessv1.AsOf{Stale: true}
-		for _, c := range p.GetReplicas() {
-			c.Host = nil
-		}
+// dropReports returns a pair as in a stale response: only its record.
+func dropReports(p *witnessv1.Pair) *witnessv1.Pair {
+	p = proto.CloneOf(p)
+	p.AsOf, p.Hosts, p.Estimate, p.FailoverReady = &witnessv1.AsOf{Stale: true}, nil, nil, false
+	for _, c := range p.GetReplicas() {
+		c.Host = nil
 	}
-	d.Safeguards, d.ReplicaTable = view.Safeguards(p), view.Replicas(p)
+	return p
 }
 
 // isEmptyRow reports whether no host has a value in a row.
@@ -156,6 +189,8 @@ func failoverAnswer(p *witnessv1.Pair, seen *snapshot) (answer table.Cell, why s
 	switch {
 	case !seen.isCurrent():
 		return table.Cell{Text: "unknown", Style: table.Bad}, "the data is stale"
+	case view.Attaching(p):
+		return table.Cell{Text: "not yet", Style: table.Warn}, p.GetMirror() + " is rejoining"
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p)
 	case !seen.hasQuorum():
@@ -218,6 +253,7 @@ func unchangedPrimary(p *witnessv1.Pair, before []epoch, events []*witnessv1.Eve
 type event struct {
 	At, Kind, Cause, By, Host string
 	Class                     string
+	Incident                  string // path of the incident page, if any
 }
 
 // eventRows formats events, newest first.
@@ -225,10 +261,13 @@ func (c *Console) eventRows(events []*witnessv1.Event) []event {
 	var list []event
 	for _, e := range new(view.Changes).Merge(events...) {
 		list = append(list, event{
-			At: c.formatTime(e.GetAt().AsTime()) + e.GetAt().AsTime().Format(".000"), Kind: e.GetKind(),
+			At: c.formatInstant(e.GetAt().AsTime()), Kind: e.GetKind(),
 			Cause: table.Clean(view.Cause(e)), By: table.Clean(e.GetBy()),
 			Host: e.GetHost(), Class: cssClass(view.EventStyle(e.GetKind())),
 		})
+		if e.GetKind() == "PROMOTED" && e.GetProcedure() != "" {
+			list[len(list)-1].Incident = incidentPath(e.GetProcedure(), e.GetPairName())
+		}
 	}
 	slices.Reverse(list)
 	return list

@@ -10,14 +10,15 @@ import (
 )
 
 type pairsData struct {
-	Query  string
-	By     string // the grouping key, if any
-	Keys   []string
-	All    int // before the search
-	Found  int
-	Rows   []row
-	Groups []group
-	Window pagination
+	Query   string
+	By      string // the grouping key, if any
+	Keys    []string
+	All     int // before the search
+	Found   int
+	Current bool
+	Rows    []row
+	Groups  []group
+	Window  pagination
 }
 
 // group counts the pairs that share a value of the grouping key.
@@ -33,7 +34,7 @@ func (c *Console) pairsPage(r *http.Request) (page, error) {
 	q := r.URL.Query()
 	d := pairsData{Query: q.Get("q"), By: q.Get("by"), All: len(p.pairs), Keys: groupingKeys(p.pairs)}
 	found := p.filterPairs(searchFilter(d.Query))
-	d.Found = len(found)
+	d.Found, d.Current = len(found), p.isCurrent()
 	if d.By != "" {
 		d.Groups = groupPairs(found, d.By, d.Query)
 		d.Groups, d.Window = paginate(r.URL, d.Groups)
@@ -64,6 +65,8 @@ func (e *entry) matchesWord(word string) bool {
 		return e.Unprotected()
 	case "state=primary-silent": // the name in release 0.2.0, which bookmarks may contain
 		word = "state=primary-unreachable"
+	case "is=healthy", "is=watched":
+		return word == "is="+e.classifyHealth().String()
 	case "is=warned":
 		return e.Warned()
 	}

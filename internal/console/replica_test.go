@@ -58,7 +58,7 @@ func TestIncidentOfPromotedReplica(t *testing.T) {
 			b.Set(p, event("COMMITS_SAVED", "db1", "", "db1 saved 17 commits"), event("MIRROR_REPLACED", "db1", "", "exchange"),
 				event("PROMOTED", "db1", "p2", "db1 promoted"), event("COMMITS_SAVED", "db3", "", "db3 saved 2 commits"))
 			b.expectPage("/incidents/p1?pair=sales", "<dd><div>db1 saved 17 commits</div></dd>")
-			b.expectPage("/pairs/sales", "<strong>db3</strong> since 2026-11-23 11:59:00, for 0.0s: exchange")
+			b.expectPage("/pairs/sales", "<strong>db3</strong> since 2026-11-23 11:59:00 UTC, for 0.0s: exchange")
 		})
 	}
 }

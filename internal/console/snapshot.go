@@ -47,6 +47,11 @@ func (p *snapshot) hasQuorum() bool {
 // isTrusted reports whether anything may be shown in green: the data is current, and the witness has a quorum.
 func (p *snapshot) isTrusted() bool { return p.isCurrent() && p.hasQuorum() }
 
+// estimateTime returns the time by the witness's clock, also after updates have stopped.
+func (p *snapshot) estimateTime() time.Time {
+	return p.asOf.GetAt().AsTime().Add(clock.Since(p.received))
+}
+
 // entry is a pair with precomputed sort and search keys.
 type entry struct {
 	*witnessv1.Pair
@@ -60,6 +65,10 @@ type entry struct {
 
 func newEntry(p *witnessv1.Pair, before *entry) *entry {
 	e := &entry{Pair: p, State: view.StateOf(p), Since: view.Since(p), rank: view.Rank(p)}
+	if view.Attaching(p) {
+		e.State = view.State{Word: "arming", Level: view.Attention,
+			Note: p.GetMirror() + " is rejoining as the mirror; the pair then arms automatically"}
+	}
 	same := before != nil && before.State.Word == e.State.Word
 	switch {
 	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has no older reports

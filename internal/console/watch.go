@@ -39,6 +39,11 @@ const (
 
 // Run keeps the cache current while the console is in use, until ctx is canceled.
 func (c *Console) Run(ctx context.Context) {
+	var sampling sync.WaitGroup
+	defer sampling.Wait()
+	if c.options.Record {
+		sampling.Go(func() { repeatEvery(ctx, sampleInterval, c.sampleIfIdle) })
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -67,6 +72,7 @@ func (c *Console) watchUntilIdle(ctx context.Context) {
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { repeatEvery(ctx, retryInterval, c.followPairs) })
+	parts.Go(func() { repeatEvery(ctx, retryInterval, c.readRecords) })
 	parts.Go(func() { repeatEvery(ctx, statusInterval, c.pollStatus) })
 	parts.Go(func() { repeatEvery(ctx, clustersInterval, c.pollClusters) })
 	parts.Go(func() { repeatEvery(ctx, time.Minute, c.pollBackup) })
@@ -123,20 +129,12 @@ func (c *Console) followPairs(ctx context.Context) {
 			break
 		}
 		idleTimer.Reset(streamIdleTimeout)
-		if m.GetReset_() {
-			clear(current)
-		}
-		view.SetAsOf(m.GetPairs(), m.GetAsOf())
-		for _, p := range m.GetPairs() {
-			current[p.GetId()] = newEntry(p, known[p.GetId()])
-		}
-		for _, id := range m.GetRemoved() {
-			delete(current, id)
-		}
+		applyUpdate(current, known, m)
 		if !m.GetComplete() {
 			continue
 		}
 		known = maps.Clone(current)
+		c.samples.addPairs(current, m.GetAsOf())
 		all := slices.SortedFunc(maps.Values(current), func(a, b *entry) int {
 			return strings.Compare(a.GetName(), b.GetName())
 		})
@@ -148,6 +146,44 @@ func (c *Console) followPairs(ctx context.Context) {
 	if ctx.Err() == nil {
 		c.updateSnapshot(func(p *snapshot) { p.streamError = errorText(err) })
 	}
+}
+
+// applyUpdate applies a message of the stream to current. known holds the entries of the previous snapshot.
+func applyUpdate(current, known map[string]*entry, m *witnessv1.WatchPairsResponse) {
+	if m.GetReset_() {
+		clear(current)
+	}
+	view.SetAsOf(m.GetPairs(), m.GetAsOf())
+	for _, p := range m.GetPairs() {
+		current[p.GetId()] = newEntry(p, known[p.GetId()])
+	}
+	for _, id := range m.GetRemoved() {
+		delete(current, id)
+	}
+}
+
+// readRecords replaces the pairs with one node's stored state when the witness has lost its leader. Without it, a
+// console that is opened during the outage would show nothing.
+func (c *Console) readRecords(ctx context.Context) {
+	if p := c.cachedSnapshot(); !p.lacksLeader() || p.asOf.GetStale() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaderlessTimeout)
+	defer cancel()
+	a, err := c.adminClient().ListPairs(ctx, &witnessv1.ListPairsRequest{Stale: true})
+	if err != nil {
+		return
+	}
+	view.SetAsOf(a.GetPairs(), a.GetAsOf())
+	var pairs []*entry
+	for _, p := range a.GetPairs() {
+		pairs = append(pairs, newEntry(p, nil))
+	}
+	c.updateSnapshot(func(p *snapshot) {
+		if !p.isCurrent() {
+			p.pairs, p.asOf, p.received = pairs, a.GetAsOf(), clock.Now()
+		}
+	})
 }
 
 // cachedSnapshot returns the latest snapshot without counting as activity.

@@ -10,14 +10,16 @@ import (
 )
 
 type witnessData struct {
-	Quorum   table.Cell
-	Version  table.Cell
-	Nodes    table.Table
-	Messages []table.Cell
-	Backup   table.Cell // by witnessctl snapshot
-	Periodic table.Cell // the backups that nodes write
-	Disks    []table.Cell
-	Log      string
+	Quorum     table.Cell
+	Version    table.Cell
+	Nodes      table.Table
+	Messages   []table.Cell
+	Backup     table.Cell // by witnessctl snapshot
+	Periodic   table.Cell // the backups that nodes write
+	Disks      []table.Cell
+	Leaderless bool
+	Log        string
+	Expiry     string // of the first node certificate
 }
 
 // witnessPage shows the nodes and their warnings.
@@ -34,8 +36,19 @@ func (c *Console) witnessPage(r *http.Request) (page, error) {
 	return page{Template: "witness", Title: "Witness", Data: witnessData{
 		Quorum: quorumCell(p, s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
 		Messages: view.NodeWarnings(s), Disks: view.Disks(s), Backup: c.backupCell(p.backup, s), Log: view.Log(s),
-		Periodic: view.Backup(s),
+		Periodic: view.Backup(s), Expiry: c.describeExpiry(s), Leaderless: s.GetLeader() == "",
 	}}, nil
+}
+
+// describeExpiry names the node certificate that expires first, or returns "" if no node reports one.
+func (c *Console) describeExpiry(s *witnessv1.GetStatusResponse) (text string) {
+	var first time.Time
+	for _, n := range s.GetNodes() {
+		if at := n.GetCertificateExpires(); at != nil && (text == "" || at.AsTime().Before(first)) {
+			first, text = at.AsTime(), c.formatTime(at.AsTime())+", on "+n.GetId()
+		}
+	}
+	return text
 }
 
 // maxBackupAge is the age at which the last backup is shown as a warning.

@@ -2,15 +2,12 @@
 package browser_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"google.golang.org/grpc/credentials/insecure"
@@ -45,12 +41,18 @@ type fixture struct {
 
 func open(t *testing.T) *fixture {
 	t.Helper()
+	return openWith(t, func(s *fixture) { s.Fleet = s.Keeps(nodetest.Many(many)...) })
+}
+
+// openWith lets load set up the witness before the console starts.
+func openWith(t *testing.T, load func(*fixture)) *fixture {
+	t.Helper()
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Fatal("chromium is needed: apt-get install chromium")
 	}
 	s := &fixture{Witness: nodetest.New(t, "w1:7401", "w2:7401"), t: t}
-	s.Fleet = s.Keeps(nodetest.Many(many)...)
+	load(s)
 	conn, err := client.New(client.Config{
 		Endpoints: []string{"w1:7401", "w2:7401"}, Dial: s.Dial, Credentials: insecure.NewCredentials(),
 		Timeout: 3 * time.Second,
@@ -58,7 +60,7 @@ func open(t *testing.T) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := console.New(console.Options{Witness: conn, Zone: time.UTC, By: "ann", Key: "secret"})
+	c := console.New(console.Options{Witness: conn, Zone: time.UTC, By: "ann", Key: "secret", Name: "production"})
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +83,7 @@ func open(t *testing.T) *fixture {
 	})
 	// Shut down the browser first, then the console, then the witness.
 	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]), chromedp.ExecPath(path), chromedp.NoSandbox,
-		chromedp.WindowSize(1300, 900))
+		chromedp.WindowSize(1300, 900), chromedp.Flag("disable-lcd-text", true), chromedp.Flag("font-render-hinting", "none"))
 	allocator, stop := chromedp.NewExecAllocator(t.Context(), options...)
 	t.Cleanup(stop)
 	s.ctx, stop = chromedp.NewContext(allocator)
@@ -163,6 +165,8 @@ func TestConsole(t *testing.T) {
 		t.Errorf("a change took %v", slowest)
 	}
 
+	s.checkScreens("large", "/")
+
 	// Focus stays on a link although the rows around it change.
 	s.run(chromedp.Focus(chromedp.CSS("#pair-orders-5 a")))
 	s.Set(nodetest.Pair("aaa", nodetest.At("db9001", "db9002", 1), nodetest.Silent("db9001", time.Minute)))
@@ -214,6 +218,7 @@ func TestKeyboard(t *testing.T) {
 	s.run(chromedp.KeyEvent(kb.Enter), chromedp.WaitVisible(chromedp.CSS("form.confirm")))
 	s.run(chromedp.Focus(chromedp.CSS("input[name=reason]")), chromedp.KeyEvent("storage"+kb.Enter))
 	s.waitUntil(`!document.querySelector("form.confirm") && ` + heading + `.startsWith("sales-0000")`)
+	s.waitUntil(`document.querySelector("[role=status]").textContent.includes("was paused")`)
 	if len(s.Calls("Pause")) != 1 {
 		t.Errorf("%d calls of Pause", len(s.Calls("Pause")))
 	}
@@ -225,7 +230,7 @@ func TestKeyboard(t *testing.T) {
 			t.Errorf("%s: headings of levels %s", path, levels)
 		}
 		unnamed := s.value(`[...document.querySelectorAll("a,button,input:not([type=hidden]),select")].
-			filter(e => !(e.textContent.trim() || e.labels?.length)).length`)
+			filter(e => !(e.textContent.trim() || e.labels?.length || e.ariaLabel)).length`)
 		if unnamed != "0" {
 			t.Errorf("%s: %s links or fields have no name", path, unnamed)
 		}
@@ -261,45 +266,4 @@ func (s *fixture) expectNoConsoleErrors() {
 	for _, text := range s.troubles {
 		s.t.Errorf("browser console: %s", text)
 	}
-}
-
-// TestPictures takes screenshots of each page, light and dark, wide and narrow, and checks that the browser logs
-// no error. They are saved in the directory that SCREENSHOTS names.
-func TestPictures(t *testing.T) {
-	dir := cmp.Or(os.Getenv("SCREENSHOTS"), t.TempDir())
-	s := open(t)
-	till := nodetest.Pair("till", nodetest.At("db7", "db8", 1), func(p *witnessv1.Pair) {
-		p.Cost.At = nodetest.Ago(2 * time.Minute)
-		p.GetHosts()[1].GetReport().Engine.Warnings = []*witnessv1.Warning{{
-			Code: "clients_locked_out", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Host: "db8",
-			Text: "differs from db7: locale de_DE.UTF-8 is missing", Command: "locale-gen", CommandHost: "db8",
-		}}
-	})
-	s.Set(till, nodetest.FailedOver(till)...)
-	s.Set(nodetest.Pair("orders", nodetest.At("db9001", "db9002", 2), nodetest.Silent("db9001", 90*time.Second)))
-	s.run(chromedp.Navigate(s.address + "/enter?key=secret"))
-	for name, path := range map[string]string{
-		"now": "/", "pairs": "/pairs", "sites": "/pairs?by=site", "till": "/pairs/till", "exposed": "/pairs/mail-0007",
-		"down": "/pairs/orders", "hosts": "/hosts", "host": "/hosts/db7", "witness": "/witness", "incidents": "/incidents",
-		"incident": "/incidents/0a1b2c3d-9?pair=till", "switchover": "/pairs/till/switchover", "pause": "/pairs/till/pause",
-		"campaigns": "/campaigns", "campaign": "/campaigns/drain-k3x", "drain": "/hosts/db7/drain", "drill": "/pairs/till/pull-plug",
-	} {
-		for color, width := range map[string]int64{"light": 1300, "dark": 420} {
-			if len(name)%2 == 0 {
-				width = 1720 - width
-			}
-			scheme := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: color}
-			if _, err := chromedp.Call(s.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-				Features: []*emulation.MediaFeature{scheme},
-			}); err != nil {
-				t.Fatal(err)
-			}
-			s.run(chromedp.EmulateViewport(width, 1100), chromedp.Navigate(s.address+path))
-			picture := get(s, chromedp.CaptureScreenshot())
-			if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%s.png", name, color)), picture, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	s.expectNoConsoleErrors()
 }

@@ -33,7 +33,7 @@ async function refresh() {
     const response = await fetch(address);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     if (address === location.href && response.headers.get("Content-Type")?.startsWith("text/html")) {
-      for (const part of ["nav", "#at", "#old", "#main"]) {
+      for (const part of ["nav", "#name", "#at", "#old", "#receipt", "#main"]) {
         patchElement(document.querySelector(part), page.querySelector(part));
       }
       document.title = page.title;
@@ -82,6 +82,18 @@ function drop(node) {
   node.remove();
   return next;
 }
+
+// The console formats all times. Only the browser knows its own zone, so the choices are completed here.
+const zone = document.getElementById("zone");
+for (const name of ["UTC", Intl.DateTimeFormat().resolvedOptions().timeZone]) {
+  if (![...zone.options].some((o) => o.value === name)) zone.add(new Option(name));
+}
+zone.hidden = false;
+zone.addEventListener("change", () => {
+  const address = new URL(location.href);
+  address.searchParams.set("tz", zone.value);
+  location.replace(address);
+});
 
 // Search as the user types.
 const form = document.querySelector("form.search");

@@ -87,6 +87,20 @@ func stepMeaning(s *witnessv1.ProcedureState) string {
 		return "the database of " + q.GetTarget() + " restarts"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_EXPOSE:
 		return "the primary stops relying on the old mirror"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_CHECK:
+		return "every host checks the upgrade"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_CONVERT:
+		return "the primary stops and converts its data"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
+		return "waiting for an operator to continue the upgrade or roll it back"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_OPEN:
+		return "the primary starts with the new version"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_ROLLBACK:
+		return "the primary starts with the old version again"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_CLONE:
+		return "a standby is being cloned"
+	case witnessv1.ProcedureStep_PROCEDURE_STEP_ARM:
+		return "the mirror catches up, and the pair is armed"
 	default:
 		return "a step that this version of witnessctl does not know"
 	}

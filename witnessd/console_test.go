@@ -80,7 +80,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		_, account := get(follower, html.UnescapeString(link[1]))
 		for _, text := range []string{
 			"b became primary of sales", "lease of a ended", "R5: every lease", "s without a primary, nothing lost",
-			"b is synchronized; armed", "PROCEDURE_DONE",
+			"b is synchronized; armed", "PROCEDURE_DONE", "Write downtime", "– house</title>",
 		} {
 			if !strings.Contains(account, text) {
 				t.Errorf("%q is not in the incident report:\n%s", text, account)
@@ -96,6 +96,19 @@ func TestReadOnlyConsole(t *testing.T) {
 		for time.Since(start) < time.Minute {
 			if _, err := lines.ReadString('\n'); err != nil {
 				t.Fatalf("the update stream ended after %v: %v", time.Since(start), err)
+			}
+		}
+
+		for _, id := range w.ids {
+			if id != follower {
+				w.stop(id)
+			}
+		}
+		time.Sleep(15 * time.Second)
+		_, page := get(follower, "/pairs/sales")
+		for _, text := range []string{"stored state", "the recorded primary is b", "incident report"} {
+			if !strings.Contains(page, text) {
+				t.Errorf("without a quorum, %q is not on the pair's page:\n%s", text, page)
 			}
 		}
 	})

@@ -111,6 +111,9 @@ func drawSiteMap(p *snapshot, hosts []*hostSummary) siteMap {
 		s := findSite(n)
 		s.Nodes = append(s.Nodes, node)
 	}
+	if s := sites[""]; s != nil && s.All == 0 { // only nodes without a site label
+		delete(sites, "")
+	}
 	list := slices.SortedFunc(maps.Values(sites), func(a, b *site) int {
 		return cmp.Or(cmp.Compare(b.worst, a.worst), cmp.Compare(a.Name, b.Name))
 	})

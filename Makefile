@@ -74,7 +74,7 @@ format: ## write Go and schema files in their standard form
 
 # Without root, tests that need root or a missing program are left out and say so.
 tools:
-	@test "$$(id -u)" != 0 || { deploy/ci/install-postgres && deploy/ci/unpack-postgres 16 17 18 && \
+	@test "$$(id -u)" != 0 || { deploy/ci/install-postgres && deploy/ci/unpack-postgres 17 18 && \
 	deploy/ci/install-mariadb && deploy/ci/unpack-mariadb 11.8 && deploy/ci/install-tools; }
 
 test: test-virtual test-realtime test-servers ## all tests, those of the concurrent packages with the race detector
@@ -240,6 +240,7 @@ nightly: tools ## the full versions of the suites that CI samples (hours)
 	deploy/ci/install-wine && $(MAKE) --no-print-directory wine
 	for e in postgres mariadb sqlserver-mirroring sqlserver-ag; do $(MAKE) --no-print-directory demo ENGINE=$$e || exit 1; done
 	$(MAKE) --no-print-directory demo-sites SLACK=2
+	deploy/ci/unpack-postgres 16 # not in tools, so that make test needs no micromamba
 	for v in 16 17 18; do POSTGRES_MAJOR=$$v go test -timeout 30m ./agent/engine/postgres || exit 1; done
 	MARIADB_VERSION=11.8 go test -timeout 30m ./agent/engine/mariadb
 	rm -f bin/sweep-*.jsonl

@@ -23,7 +23,7 @@ func unpackedDir() string {
 }
 
 // OtherVersions returns the versions that tests run with beside the installed one.
-func OtherVersions() []string { return []string{"16", "17", "18"} }
+func OtherVersions() []string { return []string{"17", "18"} }
 
 // Binaries names the directory of the PostgreSQL to test with: the version that MajorVariable asks for, or else the
 // newest that is installed.

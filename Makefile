@@ -196,7 +196,7 @@ logical: tools ## logical replication across failovers (root)
 
 patroni: tools ## take over a Patroni cluster under writes; recognize repmgr and pg_auto_failover (root)
 	deploy/ci/install-tools --patroni
-	go test -count=1 -timeout 30m ./test/patroni -long
+	go test -count=1 -timeout 30m ./test/movein -long
 
 compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
 	go run ./test/compat $(RELEASES)

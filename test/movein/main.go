@@ -1,4 +1,4 @@
-// Command patroni compares witnessd with Patroni on the same servers and with the same client. It prints the write
+// Command movein compares witnessd with Patroni on the same servers and with the same client. It prints the write
 // downtime of three faults or, with -throughput, what being armed costs beside plain synchronous replication.
 //
 // Its tests, which run with -long, follow docs/getting-started/from-patroni.md. Everything needs root and Debian's

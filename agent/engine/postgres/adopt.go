@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -282,7 +283,7 @@ func (e *Engine) writeAdopted(r *postmaster.Run, s pgconf.RunSettings) error {
 		return err
 	}
 	text := r.RunNote() + "# Written by witness-agent for this run of the server, and read by no other.\n" +
-		pgconf.Format(r.Kept) + pgconf.Format(s.Logical) + pgconf.Format(s.Pairs())
+		pgconf.Format(slices.Concat(r.Kept, pgconf.RecoverySettings(), s.Logical, s.Pairs()))
 	return files.Write(postmaster.AdoptedFile, []byte(text), 0o600, false)
 }
 

@@ -34,10 +34,18 @@ func TestAdoptStandby(t *testing.T) {
 			a.mustExec("create table t (n int)")
 
 			a.becomePrimary(b)
+			b.Engine.cfg.Settings = map[string]string{"restore_command": "false"}
 			if steps := b.becomeMirror(a); strings.TrimSuffix(steps, " catch-up") != "attach" {
 				t.Errorf("got the steps %q, want only attach", steps)
 			}
 			a.mustExec("insert into t values (1)")
+			check(t, appendText(b.inst.AdminFile(), "recovery_end_command = 'true'\nwork_mem = 7MB\n"))
+			b.mustExec("select pg_reload_conf()")
+			b.awaitState("a reload without the administrator's recovery settings", func(engine.State) bool {
+				b.warnings.expire()
+				return b.queryValue(`select current_setting('work_mem') || current_setting('restore_command') ||
+					current_setting('recovery_end_command')`) == "7MB"
+			})
 			check(t, b.Close())
 			b.openEngine()
 			b.becomeMirror(a)

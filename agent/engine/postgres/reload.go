@@ -327,11 +327,20 @@ func (e *Engine) configurationWarnings(
 	if err != nil || !rows[0].Bool(0) {
 		return nil, err
 	}
-	if err = e.checkRestart(ctx, &attempt{run: r, ask: ask}); !errors.Is(err, errCannotStart) {
+	overrides, err := checks.RecoveryOverrideWarnings(ctx, r, ask)
+	if err != nil {
 		return nil, err
 	}
-	return []engine.Warning{{
+	if len(overrides) > 0 {
+		if err := errors.Join(e.ensureGate(), r.Send(unix.SIGHUP)); err != nil {
+			e.log.WarnContext(ctx, "could not move the agent's include to the end", slog.Any("error", err))
+		}
+	}
+	if err = e.checkRestart(ctx, &attempt{run: r, ask: ask}); !errors.Is(err, errCannotStart) {
+		return overrides, err
+	}
+	return append(overrides, engine.Warning{
 		Code: "config_invalid", Severity: engine.SeverityWarning, Text: err.Error(), Remedy: "correct the configuration",
 		BlocksRestart: true,
-	}}, nil
+	}), nil
 }

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -64,4 +66,28 @@ func AwaitPrimaryAdoption(ctx context.Context, up *sqlconn.Upstream) error {
 				"primary's agent has adopted its server", names)
 		}
 	}
+}
+
+// RecoveryOverrideWarnings reports the recovery settings that an adopted standby has loaded from after the agent's
+// include. A server that the agent starts has the agent's values on its command line, and those in postgresql.auto.conf
+// are reset.
+func RecoveryOverrideWarnings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
+	if !r.Adopted.Load() {
+		return nil, nil
+	}
+	// The subquery is empty until the adoption has reloaded the server.
+	rows, err := ask(ctx, `select name, sourcefile from pg_settings
+		where context = 'sighup' and sourcefile <> $1 and sourcefile not like '%/' || $2
+			and exists (select from pg_settings where sourcefile = $1)`, r.AdoptedPath(), pgconf.AutoConf)
+	var all []engine.Warning
+	for _, row := range rows {
+		if name := row.Text(0); pgconf.ControlsRecovery(name) && name != pgconf.TriggerFile {
+			all = append(all, engine.Warning{
+				Code: "recovery_setting_overridden", Severity: engine.SeverityWarning, NotReady: true,
+				Text:   name + " in " + row.Text(1) + " overrides the agent's value, and could delay or mislead a promotion",
+				Remedy: "if this lasts, move it before the agent's include and reload the server",
+			})
+		}
+	}
+	return all, err
 }

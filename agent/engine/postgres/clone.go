@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -54,6 +55,9 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 		return fmt.Errorf("clean up after an interrupted rewind: %w", err)
 	}
 	s, err := f.queryLayout(ctx)
+	if err == nil && f.isRestoring() {
+		err = f.discardRestored(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -68,7 +72,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.restored && !f.cloneHistory().Tried()
 	ended := f.cloneHistory().Begin(why)
 	restored := mayRestore && f.restoreBackup(ctx, dir, s)
-	step := restoreStep
+	step := archive.RestoreStep
 	if !restored {
 		step, err = "clone", f.baseBackup(ctx, dir, s)
 	}
@@ -287,6 +291,12 @@ func (f *follower) prepareCopy(dir, step string) error {
 
 // installClone moves the complete clone into the data directory's place. freeSlot has stopped the server.
 func (f *follower) installClone(ctx context.Context) error {
+	if archive.IsDiscarded(f.inst) { // Saving it would prune the directory that it has replaced.
+		unused := f.cfg.DataDir + instance.CloningSuffix
+		if err := errors.Join(copies.Rename(f.cfg.DataDir, unused), f.removeClone(unused)); err != nil {
+			return err
+		}
+	}
 	for _, dir := range []string{f.cfg.DataDir, f.cfg.DataDir + instance.RewindingSuffix} {
 		if empty, err := fsutil.EmptyDir(dir); err != nil {
 			return err

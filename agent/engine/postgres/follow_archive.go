@@ -3,13 +3,11 @@
 package postgres
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
@@ -68,12 +66,15 @@ func (f *follower) catchUpFromArchive(ctx context.Context, r *postmaster.Run) er
 	if err := f.stopServer(ctx, r); err != nil {
 		return err
 	}
-	if err := f.archive.CatchUp(ctx, f.connectPrimary, from); errors.Is(err, archive.ErrGap) {
+	err := f.archive.CatchUp(ctx, f.connectPrimary, from)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	// Start it after a failure too: the clone may be refused, and a lagging standby is better than none.
+	_, errStart := f.startStandby(ctx, pgconf.RunSettings{})
+	if err = errors.Join(err, errStart); errors.Is(err, archive.ErrGap) {
 		return f.clonePrimary(ctx, err.Error())
 	} else if err != nil {
-		return err
-	}
-	if _, err := f.startStandby(ctx, pgconf.RunSettings{}); err != nil {
 		return err
 	}
 	return f.rejoinAgain(ctx)
@@ -108,19 +109,23 @@ func (f *follower) restoreBackup(ctx context.Context, dir string, s cloneLayout)
 	return err == nil
 }
 
-// restoreStep begins pgconf.IncompleteFile in a restored backup.
-const restoreStep = "restore"
+func (f *follower) isRestoring() bool { return archive.IsRestoring(f.inst) }
 
-// isRestoring reports whether the data is a restored backup that has not caught up with the primary yet.
-func (f *follower) isRestoring() bool {
-	text, _ := os.ReadFile(f.inst.Path(pgconf.IncompleteFile))
-	return bytes.HasPrefix(text, []byte(restoreStep))
+// discardRestored frees the disk space of a restored backup for the clone that replaces it.
+func (f *follower) discardRestored(ctx context.Context) error {
+	if err := f.freeSlot(ctx); err != nil {
+		return err
+	}
+	return archive.DiscardRestored(f.inst)
 }
 
 // startRestored starts a restored backup without an upstream, so that it acknowledges nothing before it is verified.
 // With an upstream, a backup that ended on an abandoned timeline would also stream forever without becoming consistent.
 func (f *follower) startRestored(ctx context.Context) error {
 	f.restored, f.fetchedFrom = true, 0
+	if archive.IsDiscarded(f.inst) {
+		return f.clonePrimary(ctx, "the restored backup was unusable")
+	}
 	if err := f.freeSlot(ctx); err != nil { // An interrupted call may have left the server running.
 		return err
 	}

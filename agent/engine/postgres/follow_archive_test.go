@@ -81,6 +81,15 @@ func TestRejoinFromArchive(t *testing.T) {
 	b.fillSegments(1)
 	damaged := b.queryValue("select pg_walfile_name(pg_current_wal_insert_lsn())")
 	b.outrunMirror()
+	b.runShell("mv ../../archive/" + damaged + " ../../archive/hidden")
+	a.Engine.cfg.Rejoin.AllowClone = false
+	err := a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), nil)
+	if !errors.Is(err, engine.ErrNeedsClone) {
+		t.Fatalf("got %v at a gap in the archive, want a refused clone", err)
+	}
+	a.awaitState("a standby that still runs", func(s engine.State) bool { return s.Running })
+	a.Engine.cfg.Rejoin.AllowClone = true
+	b.runShell("mv ../../archive/hidden ../../archive/" + damaged)
 	b.runShell("dd if=/dev/zero bs=48 seek=1 count=1 conv=notrunc of=../../archive/" + damaged)
 	rejoin(a, b, 1)
 }
@@ -119,9 +128,24 @@ func TestCloneCommand(t *testing.T) {
 	}
 	b.rejoin(a)
 
-	reclone("sed -i /CHECKPOINT/d backup_label", false) // It passes the checks, but does not start.
-	if saved := b.savedDirs(); len(saved) != 1 {
-		t.Errorf("saved directories: %v, want one", saved)
+	// This backup passes the checks, but does not start. Interrupt the copy of the primary that replaces it.
+	b.runShell("touch original")
+	b.Engine.cfg.Rejoin.CloneCommand += " && sed -i /CHECKPOINT/d backup_label"
+	ctx, cancel = context.WithCancel(timeoutContext(t, eventTimeout))
+	defer cancel()
+	err = b.Reclone(ctx, a.asPeer(), func(p engine.Progress) {
+		if p.Step == "clone" && !fsutil.Exists(b.inst.Path("base")) {
+			cancel()
+		}
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want the unusable backup deleted before the next copy", err)
+	}
+	b.Engine.cfg.Rejoin.AllowClone = true
+	eventually(t, "the clone", func() error { return b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil) })
+	b.awaitRows("6")
+	if saved := b.savedDirs(); len(saved) != 1 || !fsutil.Exists(saved[0]+"/original") {
+		t.Errorf("saved directories: %v, want only the original", saved)
 	}
 	check(t, b.Stop(t.Context()))
 	b.moveWAL(b.cfg.SocketDir)

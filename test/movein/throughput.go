@@ -43,6 +43,10 @@ func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 		if err := l.setArmed(ctx, armed); err != nil {
 			return err
 		}
+		// A new agent opens its sessions and runs every check once, which is not the cost of staying armed.
+		if _, err := l.runTurn(ctx, armed, 2); err != nil {
+			return err
+		}
 		second, err := l.runTurn(ctx, armed, seconds)
 		if err != nil {
 			return err

@@ -136,7 +136,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 	state.Stalled = stalled
 	state.Warnings = slices.Concat(state.Warnings, found, e.applied.warnings(r.ID), e.cachedWarnings(ctx, r))
 	if state.Refused == "" {
-		state.Warnings = append(state.Warnings, e.readinessWarnings(ctx, r, state.Role)...)
+		state.Warnings = append(state.Warnings, e.readinessWarnings(ctx, r, state)...)
 	} else if !slices.ContainsFunc(found, func(w engine.Warning) bool { return w.Code == codeLoginRefused }) {
 		primary := state.Role == engine.RolePrimary
 		state.Warnings = append(state.Warnings, loginWarning(codeLoginRefused, state.Refused, primary))

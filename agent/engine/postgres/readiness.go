@@ -42,8 +42,10 @@ const checkTimeout = 10 * time.Second
 
 // readinessWarnings returns the result of the latest dry run of the paths that this role may need, and the deferred
 // steps that are failing. It never waits.
-func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, role engine.Role) []engine.Warning {
-	found := e.monitor.Warnings(ctx, fmt.Sprint(r.ID, role), e.goBackground, func(ctx context.Context) []engine.Warning {
+func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, state *engine.State) []engine.Warning {
+	role := state.Role
+	subject := fmt.Sprint(r.ID, role, state.Data) // A clone becomes complete within one run.
+	found := e.monitor.Warnings(ctx, subject, e.goBackground, func(ctx context.Context) []engine.Warning {
 		ctx, cancel := e.runContext(ctx, r, checkTimeout)
 		defer cancel()
 		found := e.dryRun(ctx, r, role)

@@ -247,3 +247,15 @@ func TestLeftAlone(t *testing.T) {
 		t.Errorf("promotion during pg_upgrade: %v", err)
 	}
 }
+
+func TestCompleteCloneDropsItsWarning(t *testing.T) {
+	t.Parallel()
+	_, b := newPair(t)
+	const reason = "not yet received enough WAL"
+	check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
+	b.awaitNotReady("promote_start_server", reason)
+	check(t, os.Remove(b.inst.Path(pgconf.IncompleteFile)))
+	if text := warningText(b.observeState()); strings.Contains(text, reason) {
+		t.Errorf("stale warning: %s", text)
+	}
+}

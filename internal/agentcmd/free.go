@@ -52,7 +52,7 @@ func freeCopy(ctx context.Context, path, dir, configFile string, report func(str
 		return err
 	}
 	for _, i := range c.Instances {
-		if spec := i.Spec(); spec.FreeFormerMirror != nil && sameDir(spec.DataDir, dir) {
+		if spec := i.Spec(); spec.FreeFormerMirror != nil && sameDir(spec.CurrentDataDir(), dir) {
 			store := state.In(c.StateDir, c.RunDir)
 			if _, paired, err := store.Epoch(i.Name).Load(); err == nil && !paired && store.Retired(i.Name).Exists() {
 				return spec.FreeFormerMirror(ctx, report)

@@ -14,6 +14,7 @@ func postgresSetup(c *postgres.Config) *Setup {
 			"data_dir": c.DataDir, "config_file": c.ConfigFile, "log_file": c.LogFile, "socket_dir": c.SocketDir,
 			"os_user": c.OSUser, "replication_passfile": c.ReplicationPassfile,
 		},
+		CurrentDataDir:      func() string { return postgres.CurrentDataDir(*c) },
 		CheckNoOtherManager: func() error { return postgres.CheckNoOtherManager(*c) },
 		Vacate: func(ctx context.Context, partner string, force bool) ([]engine.Fix, error) {
 			return postgres.Vacate(ctx, *c, partner, force)

@@ -75,6 +75,16 @@ type Setup struct {
 	Vacate func(ctx context.Context, partner string, force bool) ([]engine.Fix, error)
 	// CheckNoOtherManager fails if another failover manager controls the server. It may be nil.
 	CheckNoOtherManager func() error
+	// CurrentDataDir finds the data of an engine whose upgrades move it. It may be nil.
+	CurrentDataDir func() string
+}
+
+// CurrentDataDir returns where the data is now. After a major upgrade, that may differ from the configured DataDir.
+func (s Spec) CurrentDataDir() string {
+	if s.Setup == nil || s.Setup.CurrentDataDir == nil {
+		return s.DataDir
+	}
+	return s.Setup.CurrentDataDir()
 }
 
 // Lookup returns the named engine, or the zero Spec if there is none.

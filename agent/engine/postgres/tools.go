@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/doctor"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/managers"
@@ -46,4 +47,13 @@ func CheckNoOtherManager(cfg Config) error {
 		return nil //nolint:nilerr // Nothing can change such an instance, and the doctor reports the error.
 	}
 	return managers.FindConflict(inst).Err()
+}
+
+// CurrentDataDir returns data_dir, or the directory to which a major upgrade has moved the instance.
+func CurrentDataDir(cfg Config) string {
+	if committed, _, err := instance.ReadUpgrades(cfg); err == nil && committed.To != 0 &&
+		!fsutil.SameFile(committed.DataDir, cfg.DataDir) {
+		return committed.DataDir
+	}
+	return cfg.DataDir
 }

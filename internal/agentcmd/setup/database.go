@@ -157,10 +157,11 @@ func (s *setup) selectMirror(c config.Config) (config.Instance, error) {
 	}
 	var dirs []string
 	for _, i := range c.Instances {
-		if s.dataDir != "" && filepath.Clean(i.Spec().DataDir) == filepath.Clean(s.dataDir) {
+		dir := i.Spec().CurrentDataDir()
+		if s.dataDir != "" && filepath.Clean(dir) == filepath.Clean(s.dataDir) {
 			return i, nil
 		}
-		dirs = append(dirs, i.Spec().DataDir)
+		dirs = append(dirs, dir)
 	}
 	return config.Instance{}, cmdio.UsageError(fmt.Errorf("%s has instances in %s; choose the mirror with --data-dir",
 		s.path, strings.Join(dirs, ", ")))

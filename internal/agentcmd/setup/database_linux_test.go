@@ -3,6 +3,8 @@ package setup
 import (
 	"bufio"
 	"bytes"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -212,5 +214,25 @@ func TestSetupOfAReplica(t *testing.T) {
 	s.mirror = true
 	if err := s.run(t.Context()); !cmdio.IsUsageError(err) || !strings.Contains(err.Error(), "--mirror or --replica") {
 		t.Errorf("both flags: %v", err)
+	}
+}
+
+func TestDataDirAfterUpgrade(t *testing.T) {
+	root := t.TempDir()
+	old, moved := root+"/postgresql/15/main", root+"/postgresql/17/main"
+	record := fmt.Appendf(nil, `{"phase": "finished", "from": 15, "to": 17, "configured": %q}`, old)
+	s, _ := newSetup(t, "", old)
+	instances, err := s.find()
+	err = errors.Join(err, os.MkdirAll(moved, 0o700), os.WriteFile(moved+".upgrade-to-17.json", record, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := config.Config{Host: s.host, Instances: instances}
+	for dir, want := range map[string]bool{old: false, moved: true} {
+		s.dataDir = dir
+		_, err := s.selectMirror(c)
+		if conflicts := s.conflictingFlags(c); (err == nil) != want || (len(conflicts) == 0) != want {
+			t.Errorf("--data-dir=%s: got %v and the conflicts %q; want a match: %t", dir, err, conflicts, want)
+		}
 	}
 }

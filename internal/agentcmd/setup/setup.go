@@ -250,7 +250,7 @@ func (s *setup) conflictingFlags(c config.Config) []string {
 		flags = append(flags, "--witness")
 	}
 	if dir := s.dataDir; dir != "" && !slices.ContainsFunc(c.Instances, func(i config.Instance) bool {
-		return i.Spec().DataDir == filepath.Clean(dir)
+		return i.Spec().CurrentDataDir() == filepath.Clean(dir)
 	}) {
 		flags = append(flags, "--data-dir")
 	}

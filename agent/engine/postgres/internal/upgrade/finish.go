@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -26,6 +27,9 @@ const finishRetryInterval = 30 * time.Second
 // finisher runs the work that follows a commit in the background, one attempt at a time.
 type finisher struct {
 	workers sync.WaitGroup
+	// enabled is set in the agent of a paired instance. A process that only observes or fences must change nothing, and
+	// the drop-ins of a removed pair must not come back.
+	enabled atomic.Bool
 
 	mu      sync.Mutex
 	cancel  context.CancelFunc // not nil during an attempt
@@ -63,7 +67,7 @@ func (f *finisher) stop() {
 // observeUnfinished finishes a committed upgrade once the new version is in service, and warns until that is done.
 func (e *Engine) observeUnfinished(ctx context.Context, s *snapshot, state *engine.State) {
 	primary := state.Commits == engine.CommitsAlone || state.Mirror.Attached
-	if !primary && !state.Following {
+	if !e.finisher.enabled.Load() || !primary && !state.Following {
 		return
 	}
 	warning := engine.Warning{

@@ -69,7 +69,10 @@ func (e *Engine) LetGo(ctx context.Context) error {
 }
 
 // SetPaired also applies to later versions.
-func (e *Engine) SetPaired(paired bool) { e.setInput("paired", func(s Server) { s.SetPaired(paired) }) }
+func (e *Engine) SetPaired(paired bool) {
+	e.finisher.enabled.Store(paired)
+	e.setInput("paired", func(s Server) { s.SetPaired(paired) })
+}
 
 // SetTopology also applies to later versions.
 func (e *Engine) SetTopology(t engine.Topology) {

@@ -36,7 +36,9 @@ func (j *job) runTool(ctx context.Context, program string, args ...string) (outp
 	if err := cmd.Start(); err != nil {
 		return "", err
 	}
-	_ = unix.Setpriority(unix.PRIO_PGRP, cmd.Process.Pid, 0) // Best effort: the agent's raised priority is for fencing.
+	// Best effort: the agent's priority and OOM protection are for fencing, and a schema dump can exhaust the memory.
+	_ = unix.Setpriority(unix.PRIO_PGRP, cmd.Process.Pid, 0)
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("0"), 0)
 	if err = cmd.Wait(); err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 	}

@@ -161,7 +161,10 @@ func (e *Engine) ConvertData(ctx context.Context, version uint32) error {
 		if s.isUpgradedTo(version) || s.isConvertedTo(version) {
 			return nil
 		}
-		j, err := e.restartJobLocked(ctx, s, version)
+		if err := s.revertPending(ctx); err != nil {
+			return err
+		}
+		j, err := planJob(e.configured, s.inst, int(version))
 		if err != nil {
 			return err
 		}
@@ -176,14 +179,12 @@ func (e *Engine) ConvertData(ctx context.Context, version uint32) error {
 	})
 }
 
-// restartJobLocked undoes an interrupted attempt and plans another.
-func (e *Engine) restartJobLocked(ctx context.Context, s *snapshot, version uint32) (*job, error) {
-	if s.pending.Pending() {
-		if err := newJob(s.inst, s.pending).revert(ctx); err != nil {
-			return nil, err
-		}
+// revertPending undoes an interrupted attempt.
+func (s *snapshot) revertPending(ctx context.Context) error {
+	if !s.pending.Pending() {
+		return nil
 	}
-	return planJob(e.configured, s.inst, int(version))
+	return newJob(s.inst, s.pending).revert(ctx)
 }
 
 // beginLocked stops the server, makes the upgrade pending and moves the old data directory out of reach.
@@ -245,7 +246,10 @@ func (e *Engine) FollowUpgrade(
 		if err := checkUpgradedPrimary(ctx, s.inst, peer, int(version)); err != nil {
 			return err
 		}
-		j, err := e.restartJobLocked(ctx, s, version)
+		if err := s.revertPending(ctx); err != nil {
+			return err
+		}
+		j, err := planStandbyJob(e.configured, s.inst, int(version))
 		if err != nil {
 			return err
 		}

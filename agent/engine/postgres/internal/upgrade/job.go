@@ -27,7 +27,7 @@ func newJob(old *instance.Instance, r instance.UpgradeRecord) *job {
 	return &job{UpgradeRecord: r, old: old, next: next}
 }
 
-// planJob chooses the new version's paths and checks that they are free, so that a revert may delete what is there.
+// planJob plans the upgrade of an instance's data.
 func planJob(configured instance.Config, old *instance.Instance, to int) (*job, error) {
 	from := instance.MajorOf(old.Major())
 	if from == 0 {
@@ -36,6 +36,11 @@ func planJob(configured instance.Config, old *instance.Instance, to int) (*job, 
 	if to <= from {
 		return nil, fmt.Errorf("the data is from PostgreSQL %d; choose a later version than that", from)
 	}
+	return planPaths(configured, old, from, to)
+}
+
+// planPaths chooses the new version's paths and checks that they are free, so that a revert may delete what is there.
+func planPaths(configured instance.Config, old *instance.Instance, from, to int) (*job, error) {
 	j := newJob(old, instance.UpgradeRecord{
 		DataDir: chooseDataDir(configured, old, to), From: from, To: to, Configured: filepath.Clean(configured.DataDir),
 	})

@@ -9,10 +9,23 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
+
+// planStandbyJob also accepts a standby that has lost its data since the check. It still needs the new version's paths
+// and binaries, and only its paths can name the old version.
+func planStandbyJob(configured instance.Config, old *instance.Instance, to int) (*job, error) {
+	if old.Major() != "" {
+		return planJob(configured, old, to)
+	}
+	if data, why := old.Data(); data == engine.DataUnknown {
+		return nil, fmt.Errorf("%w: %s", engine.ErrNoData, why)
+	}
+	return planPaths(configured, old, instance.MajorOf(filepath.Base(filepath.Dir(configDir(old)))), to)
+}
 
 func (j *job) checkCloneAllowed() error {
 	if !j.old.Cfg.Rejoin.AllowClone {
@@ -62,6 +75,9 @@ func checkUpgradedPrimary(ctx context.Context, in *instance.Instance, peer engin
 
 // saveOwnFiles leaves the configuration and certificates of the data directory where a clone looks for them.
 func (j *job) saveOwnFiles() error {
+	if empty, err := fsutil.EmptyDir(j.old.Cfg.DataDir); empty || err != nil {
+		return err
+	}
 	own, err := hostfiles.ReadOwnFiles(j.old)
 	if err != nil {
 		return fmt.Errorf("read this host's configuration and certificates: %w", err)

@@ -129,6 +129,23 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 		// Until the primary has reported in the new epoch, its report describes the old mirror.
 		p, _ = w.run.pollPair(ctx, p, arrivalTimeout, func(p *witnessv1.Pair) bool { return !view.Serves(p) })
 	}
+	if k := q.GetKind(); w.outcome.GetDone() &&
+		(k == witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE || k == witnessv1.ProcedureKind_PROCEDURE_KIND_UPGRADE) {
+		// A new clone is not ready, and blocks a switchover, until it has been checked.
+		p, _ = w.run.pollPair(ctx, p, arrivalTimeout, hasPendingChecks)
+	}
 	return w.run.printInfo("now %s\n%s", view.LineAfterProcedure(p, w.outcome),
 		w.run.newView().PromotionResult(p, q.GetId()))
+}
+
+// hasPendingChecks reports whether a host is still running the first checks of its database.
+func hasPendingChecks(p *witnessv1.Pair) bool {
+	for _, h := range view.AllHosts(p) {
+		for _, w := range view.HostWarnings(h) {
+			if h.GetFresh() && w.GetCode() == "checks_pending" {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -41,7 +41,7 @@ func (n *Node) newConsole(o Options) (*readOnlyConsole, error) {
 			names = append(names, name)
 		}
 	}
-	options := console.Options{Witness: api, Names: names, Zone: time.Local, Record: true}
+	options := console.Options{Witness: api, Names: names, Zone: time.Local}
 	if n.identity != nil {
 		options.Name = n.identity.Self().Witness
 	}

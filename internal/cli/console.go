@@ -52,7 +52,7 @@ its handover policy. The console stops when this command exits.`,
 		if err != nil {
 			return &usage.Error{Text: fmt.Sprintf("listen for a browser: %v", err), Remedy: "choose another --port, or omit it"}
 		}
-		options := browser.Options{Witness: conn, Key: rand.Text(), Zone: r.zone, Name: r.who.Witness, Record: true}
+		options := browser.Options{Witness: conn, Key: rand.Text(), Zone: r.zone, Name: r.who.Witness}
 		if r.who.Role == "" || r.who.Role.Includes(identity.Operator) {
 			options.By, options.Admin = r.globals.by, r.who.Role != identity.Operator
 		}

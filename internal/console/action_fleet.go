@@ -20,15 +20,16 @@ func hostActions() []action {
 	}
 }
 
+func hostOrder(kind witnessv1.CampaignKind, host string) *witnessv1.CampaignOrder {
+	return &witnessv1.CampaignOrder{Kind: kind, Where: []string{"host=" + host}}
+}
+
 // campaignAction returns an action that starts a campaign for a host.
 func campaignAction(name, title, button string, kind witnessv1.CampaignKind, effect string) action {
-	order := func(host string) *witnessv1.CampaignOrder {
-		return &witnessv1.CampaignOrder{Kind: kind, Where: []string{"host=" + host}}
-	}
 	return action{
 		Name: name, Title: title, Button: button, receipt: "The " + name + " was started",
 		plan: func(ctx context.Context, c *Console, d *confirmData) error {
-			a, err := c.adminClient().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: order(d.id)})
+			a, err := c.adminClient().ExplainCampaign(ctx, &witnessv1.ExplainCampaignRequest{Order: hostOrder(kind, d.id)})
 			d.Effect, d.Plan = effect, view.Steps(a.GetCampaign()).Clean()
 			for _, m := range c.awaitSnapshot(ctx).findHostClusters(d.id) {
 				d.Effect += " The resources of cluster " + m.GetName() + " do not move: check that cluster before a reboot."
@@ -36,7 +37,9 @@ func campaignAction(name, title, button string, kind witnessv1.CampaignKind, eff
 			return err
 		},
 		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {
-			m, err := a.StartCampaign(ctx, &witnessv1.StartCampaignRequest{Order: order(q.subject), By: q.by, Reason: q.reason})
+			m, err := a.StartCampaign(ctx, &witnessv1.StartCampaignRequest{
+				Order: hostOrder(kind, q.subject), By: q.by, Reason: q.reason,
+			})
 			return actionResult{next: campaignPath(m.GetCampaign())}, err
 		},
 	}

@@ -34,8 +34,6 @@ type Options struct {
 	Zone *time.Location
 	// Name is the witness's name, from its certificates. If it is empty, pages show the names of its nodes.
 	Name string
-	// Record keeps sampling the pairs for the charts while no page is open.
-	Record bool
 }
 
 // Console is an HTTP handler with a cache that all browsers share.
@@ -56,8 +54,9 @@ type cache struct {
 	snapshot    *snapshot     // the newest; never nil
 	changed     chan struct{} // closed when the snapshot is replaced
 	lastRequest time.Time
-	receipts    []receipt     // oldest first
-	wake        chan struct{} // signals a request to Run
+	receipts    []receipt             // oldest first
+	drainChecks map[string]drainCheck // by host
+	wake        chan struct{}         // signals a request to Run
 }
 
 // New returns a console. It has no data until Run is called.
@@ -65,7 +64,7 @@ func New(o Options) *Console {
 	c := &Console{
 		options: o, view: view.View{Zone: o.Zone}, guard: newGuard(o),
 		cache: &cache{
-			samples:  recorder{pairs: map[string]*pairSamples{}},
+			samples: recorder{pairs: map[string]*pairSamples{}}, drainChecks: map[string]drainCheck{},
 			snapshot: &snapshot{}, changed: make(chan struct{}), wake: make(chan struct{}, 1),
 		},
 	}

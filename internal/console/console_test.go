@@ -382,7 +382,6 @@ func TestCampaigns(t *testing.T) {
 			"the pair switches back to db1", "/pairs/crm/stop-drill")
 		b.expectPage("/campaigns/drain-k3x", "stock-0030")
 		b.expectPage("/hosts", "not in a pair: db99")
-		b.expectPage("/hosts/db7", "/hosts/db7/drain")
 		b.expectPage("/pairs/till", "/pairs/till/drill", "/pairs/till/pull-plug")
 		page := b.expectPage("/hosts/db7/drain", "cannot start", "db8 is silent", "Drain it now")
 		form := url.Values{"token": {regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(page)[1]},

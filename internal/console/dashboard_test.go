@@ -32,7 +32,7 @@ func TestCharts(t *testing.T) {
 	p := nodetest.Pair("till")
 	e := p.GetHosts()[0].GetReport().GetEngine()
 	e.MirrorFlushed, e.CommitWait = e.GetPosition()-2048, durationpb.New(1500*time.Microsecond)
-	withBrowser(t, console.Options{Record: true}, []*witnessv1.Pair{p, nodetest.Pair("old")}, func(b *browser) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{p, nodetest.Pair("old")}, func(b *browser) {
 		watch, start := b.Answering("WatchPairs"), time.Now()
 		b.Do("WatchPairs", func(c nodetest.Call, send func(proto.Message) error) error {
 			if time.Since(start).Truncate(5*time.Minute) == 5*time.Minute {
@@ -86,6 +86,35 @@ func TestOnlyWorkingActionsAreOffered(t *testing.T) {
 		b.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: p, Verdict: no})
 		b.expectAbsent("/pairs/till", actions...)
 		b.expectPage("/pairs/till", "No switchover now: db8 is down.", "/till/pause")
+		no.Preconditions[0] = &witnessv1.Precondition{Reason: "AGENT_AHEAD_OF_RECORD", Detail: "db8 is ahead"}
+		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{no}})
+		b.expectAbsent("/pairs/till", `class="button"`)
+		b.expectPage("/pairs/till", "No change is possible: db8 is ahead.")
+	})
+}
+
+func TestOnlyAWorkingDrainIsOffered(t *testing.T) {
+	withBrowser(t, console.Options{By: "ann"}, []*witnessv1.Pair{failedOverPair()}, func(b *browser) {
+		expectRefusal := func(text string) {
+			b.expectPage("/hosts/db7", text)
+			b.expectAbsent("/hosts/db7", `class="button"`)
+		}
+		expectRefusal("A campaign is in progress: drain of db7.")
+		b.Fail("ListCampaigns", nodetest.Refusal(codes.PermissionDenied, "FORBIDDEN", "ann is limited by labels", ""))
+		expectRefusal("ann is limited by labels")
+
+		b.Say("ListCampaigns", &witnessv1.ListCampaignsResponse{})
+		plan := nodetest.Drain(0)
+		for _, step := range plan.GetSteps() {
+			b.expectPage("/hosts/db7", "/hosts/db7/drain")
+			step.State, step.Detail = witnessv1.CampaignState_CAMPAIGN_STATE_LEFT, "db8 is down"
+			b.Say("ExplainCampaign", &witnessv1.ExplainCampaignResponse{Campaign: proto.CloneOf(plan)})
+			time.Sleep(5 * time.Second)
+		}
+		expectRefusal("No drain now: till: db8 is down.")
+		if n := len(b.Calls("ExplainCampaign")); n != 4 {
+			t.Errorf("%d dry runs, want one in each interval", n)
+		}
 	})
 }
 

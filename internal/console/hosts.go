@@ -161,6 +161,7 @@ func (c *Console) hostsPage(r *http.Request) (page, error) {
 
 type hostData struct {
 	*hostSummary
+	Offers   offers
 	Messages []hostMessage
 	Rows     []row
 	Clusters []view.Cluster
@@ -186,6 +187,9 @@ func (c *Console) hostPage(r *http.Request) (page, error) {
 	entries := slices.Clone(all[i].entries)
 	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
 	entries, d.Window = paginate(r.URL, entries)
+	if c.options.By != "" && p.isTrusted() && d.Pairs() > 0 {
+		d.Offers = c.offerDrain(r.Context(), d.hostSummary)
+	}
 	d.Rows = c.pairRows(entries)
 	return page{Template: "host", Title: name, Data: d}, nil
 }

@@ -126,19 +126,15 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 		d.Trouble = errorText(err)
 		return e
 	}
-	var switchover question
 	for _, verdict := range a.GetVerdicts() {
 		q := questionOf(verdict)
 		d.Questions = append(d.Questions, q)
-		switch verdict.GetAsked() {
-		case "FAILOVER", "FORM", "ADOPT":
+		if slices.Contains([]string{"FAILOVER", "FORM", "ADOPT"}, verdict.GetAsked()) {
 			d.Blockers = append(d.Blockers, q.Failed...)
-		case "SWITCHOVER":
-			switchover = q
 		}
 	}
 	if c.options.By != "" {
-		d.Offers = c.offerActions(ctx, a.GetPair(), switchover)
+		d.Offers = c.offerActions(ctx, a)
 	}
 	view.SetAsOf([]*witnessv1.Pair{a.GetPair()}, e.GetAsOf())
 	return newEntry(a.GetPair(), e)

@@ -37,13 +37,11 @@ const (
 	maxProbes    = 3
 )
 
-// Run keeps the cache current while the console is in use, until ctx is canceled.
+// Run keeps the cache current while the console is in use, and samples the pairs, until ctx is canceled.
 func (c *Console) Run(ctx context.Context) {
 	var sampling sync.WaitGroup
 	defer sampling.Wait()
-	if c.options.Record {
-		sampling.Go(func() { repeatEvery(ctx, sampleInterval, c.sampleIfIdle) })
-	}
+	sampling.Go(func() { repeatEvery(ctx, sampleInterval, c.sampleIfIdle) })
 	for {
 		select {
 		case <-ctx.Done():

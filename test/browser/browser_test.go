@@ -244,7 +244,10 @@ func TestDrain(t *testing.T) {
 	var left atomic.Int64
 	left.Store(1)
 	s.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: nodetest.Drain(1)})
-	s.Do("ListCampaigns", func(_ nodetest.Call, send func(proto.Message) error) error {
+	s.Do("ListCampaigns", func(c nodetest.Call, send func(proto.Message) error) error {
+		if c.Request.(*witnessv1.ListCampaignsRequest).GetCampaign() == "" { // the host's page, before the drain
+			return send(&witnessv1.ListCampaignsResponse{})
+		}
 		return send(&witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{nodetest.Drain(int(left.Load()))}})
 	})
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/hosts/db7"),

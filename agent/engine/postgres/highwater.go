@@ -129,7 +129,7 @@ func (e *Engine) observeHighWater(ctx context.Context, r *postmaster.Run, sample
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.load(e.cfg.StateFile)
-	receiver := cmp.Or(e.receiverKnown(), sample.slot)
+	receiver := cmp.Or(e.currentReceiver(), sample.slot)
 	var err error
 	if sample.history, err = e.cachedHistory(m, r, sample.own); err != nil {
 		return "" // No comparison is possible, and the server could not stream without the history either.
@@ -277,12 +277,6 @@ func (e *Engine) readHistory(end pgwal.Point) (pgwal.History, error) {
 	return pgwal.ParseHistory(string(text), end)
 }
 
-func (e *Engine) receiverKnown() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.receiver
-}
-
 // describeBehind explains why data that stops at end must not be promoted.
 func (e *Engine) describeBehind(m highWater, end pgwal.Point) string {
 	return fmt.Sprintf("this mirror had replayed WAL up to %v, which its data, ending at %v, does not contain: an "+
@@ -300,7 +294,7 @@ func (e *Engine) stoppedBehind(c pgwal.Control) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.load(e.cfg.StateFile)
-	if !m.mark.isOf(e.receiverKnown(), c.SystemID) || c.Least().At >= m.mark.At {
+	if !m.mark.isOf(e.currentReceiver(), c.SystemID) || c.Least().At >= m.mark.At {
 		return ""
 	}
 	most, err := e.walUpperBound(c)
@@ -365,7 +359,7 @@ func (e *Engine) compareHighWater(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) (why string, replayed bool, err error) {
 	m := &e.highWater
-	receiver := e.receiverKnown()
+	receiver := e.currentReceiver()
 	m.mu.Lock()
 	m.load(e.cfg.StateFile)
 	mark, fine := m.mark, m.verifiedRun == r.ID

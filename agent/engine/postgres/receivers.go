@@ -68,7 +68,7 @@ func (e *Engine) checkNoDuplicate(ctx context.Context, r *postmaster.Run, receiv
 func (e *Engine) duplicateWarnings(
 	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
-	receiver := e.receiverKnown()
+	receiver := e.currentReceiver()
 	if receiver == "" {
 		return nil, nil
 	}

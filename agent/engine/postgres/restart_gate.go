@@ -36,7 +36,7 @@ func (e *Engine) ensureStandbySignal(_ context.Context, a *attempt) error {
 	switch {
 	case a.lettingGo:
 		return nil
-	case !fsutil.Exists(e.inst.Path(pgconf.RestFile)): // LetGo has removed the gate, and the server joins a new pair.
+	case !e.inst.HasGate(): // LetGo has removed the gate, and the server joins a new pair.
 		return e.ensureGate()
 	case !fsutil.Exists(e.inst.Path(pgconf.StandbySignal)):
 		return e.writeGate(writeStandbySignal)
@@ -45,7 +45,7 @@ func (e *Engine) ensureStandbySignal(_ context.Context, a *attempt) error {
 }
 
 func (e *Engine) checkStandbySignal(context.Context, *attempt) error {
-	if fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) && fsutil.Exists(e.inst.Path(pgconf.RestFile)) {
+	if fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) && e.inst.HasGate() {
 		return nil
 	}
 	return e.checkNewStandbySignal()

@@ -27,7 +27,7 @@ func (e *Engine) Retire(ctx context.Context, peer engine.Peer) (stopped bool, er
 			return err
 		}
 		// Check the files, because a standby may refuse the login. A promotion removes standby.signal.
-		if r != nil && fsutil.Exists(e.inst.Path(pgconf.RestFile)) && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
+		if r != nil && e.inst.HasGate() && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)) {
 			if c, err := e.inst.ReadControl(ctx, e.cfg.DataDir); err != nil || c.State == "in production" {
 				return err
 			}

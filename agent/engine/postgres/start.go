@@ -160,7 +160,7 @@ func (e *Engine) clearFormerServer(ctx context.Context) error {
 	if err := e.awaitReaped(ctx); err != nil {
 		return err
 	}
-	return e.dropStaleLocks(ctx)
+	return e.inst.DropStaleLocks(ctx)
 }
 
 // awaitReaped waits until the last postmaster's parent has reaped it. Until then PostgreSQL takes it for a running

@@ -134,7 +134,7 @@ func (e *Engine) reapOrphans(ctx context.Context) error {
 			return err
 		}
 		left := found.Orphans()
-		if len(left) == 0 && !e.sharedMemoryInUse() {
+		if len(left) == 0 && !e.inst.SharedMemoryInUse() {
 			return nil
 		}
 		for _, p := range left {
@@ -146,18 +146,6 @@ func (e *Engine) reapOrphans(ctx context.Context) error {
 			return fmt.Errorf("kill %d processes that outlived their server: %w", len(left), err)
 		}
 	}
-}
-
-// sharedMemoryInUse reports whether a process is still attached to the last server's shared memory. A killed
-// process stays attached for a few milliseconds after /proc stops identifying it.
-func (e *Engine) sharedMemoryInUse() bool {
-	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
-	if err != nil || file.ShmID < 0 || postmaster.InDataDir(file.PID, e.cfg.DataDir) {
-		return false
-	}
-	var memory unix.SysvShmDesc
-	_, err = unix.SysvShmCtl(file.ShmID, unix.IPC_STAT, &memory)
-	return err == nil && memory.Nattch > 0
 }
 
 // Stop stops the instance, cleanly if possible.

@@ -16,7 +16,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
@@ -55,7 +54,7 @@ func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlcon
 // adopted. A later manual start does not overwrite it with an operator's shell variables.
 func (in *Instance) SaveEnvironment(r *postmaster.Run) {
 	file := in.StateFile(".environment")
-	if file == "" || r.Managed || fsutil.Exists(in.Path(pgconf.RestFile)) && (!r.Adopted.Load() || fsutil.Exists(file)) {
+	if file == "" || r.Managed || in.HasGate() && (!r.Adopted.Load() || fsutil.Exists(file)) {
 		return
 	}
 	if err := owner.SaveEnvironment(file, r.PID); err != nil {

@@ -1,6 +1,6 @@
 //go:build linux
 
-package postgres
+package instance
 
 import (
 	"context"
@@ -13,20 +13,23 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
-// dropStaleLocks removes a killed server's lock files if another program has reused their PID. PostgreSQL would mistake
-// any process of its user for the old server and refuse to start. reapOrphans has removed all visible processes of the
+// DropStaleLocks removes a killed server's lock files if another program has reused their PID. PostgreSQL would mistake
+// any process of its user for the old server and refuse to start. The caller has removed all visible processes of the
 // instance.
-func (e *Engine) dropStaleLocks(ctx context.Context) error {
-	if e.sharedMemoryInUse() {
+func (in *Instance) DropStaleLocks(ctx context.Context) error {
+	if in.SharedMemoryInUse() {
 		return nil // The old shared memory is in use, which PostgreSQL reports itself.
 	}
-	socket := filepath.Join(e.cfg.SocketDir, ".s.PGSQL."+e.inst.ListenPort()+".lock")
-	for _, name := range []string{e.inst.Path("postmaster.pid"), socket} {
-		pid, err := e.staleLock(name)
+	socket := filepath.Join(in.Cfg.SocketDir, ".s.PGSQL."+in.ListenPort()+".lock")
+	for _, name := range []string{in.Path("postmaster.pid"), socket} {
+		pid, err := in.staleLock(name)
 		if err != nil {
 			return fmt.Errorf("read the lock file %s: %w", name, err)
 		}
@@ -36,7 +39,7 @@ func (e *Engine) dropStaleLocks(ctx context.Context) error {
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove a stale lock file: %w", err)
 		}
-		e.log.WarnContext(ctx, "removed a stale lock file whose PID now belongs to another program",
+		in.Log.WarnContext(ctx, "removed a stale lock file whose PID now belongs to another program",
 			slog.String("file", name), slog.Int("pid", pid))
 	}
 	return nil
@@ -44,7 +47,7 @@ func (e *Engine) dropStaleLocks(ctx context.Context) error {
 
 // staleLock returns the PID in a lock file of this instance if it now belongs to another program, or 0. The file's
 // second line names the data directory.
-func (e *Engine) staleLock(name string) (pid int, err error) {
+func (in *Instance) staleLock(name string) (pid int, err error) {
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
@@ -54,7 +57,7 @@ func (e *Engine) staleLock(name string) (pid int, err error) {
 	}
 	lines := strings.Split(string(text), "\n")
 	pid, err = strconv.Atoi(strings.TrimSpace(lines[0]))
-	if err != nil || pid <= 0 || len(lines) < 2 || !fsutil.SameFile(lines[1], e.cfg.DataDir) {
+	if err != nil || pid <= 0 || len(lines) < 2 || !fsutil.SameFile(lines[1], in.Cfg.DataDir) {
 		return 0, nil //nolint:nilerr // Not what a server of this instance writes: PostgreSQL says what it thinks of it.
 	}
 	if _, err := process.Read(pid); err != nil {
@@ -68,9 +71,21 @@ func (e *Engine) staleLock(name string) (pid int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	data, err := os.Stat(e.cfg.DataDir)
+	data, err := os.Stat(in.Cfg.DataDir)
 	if err != nil || os.SameFile(works, data) {
 		return 0, err
 	}
 	return pid, nil
+}
+
+// SharedMemoryInUse reports whether a process is still attached to the last server's shared memory. A killed
+// process stays attached for a few milliseconds after /proc stops identifying it.
+func (in *Instance) SharedMemoryInUse() bool {
+	file, err := postmaster.ReadPidFile(in.Cfg.DataDir)
+	if err != nil || file.ShmID < 0 || postmaster.InDataDir(file.PID, in.Cfg.DataDir) {
+		return false
+	}
+	var memory unix.SysvShmDesc
+	_, err = unix.SysvShmCtl(file.ShmID, unix.IPC_STAT, &memory)
+	return err == nil && memory.Nattch > 0
 }

@@ -74,11 +74,7 @@ func (r *runner) findPairOfHost(ctx context.Context, args []string) (*witnessv1.
 	host := args[0]
 	var found []*witnessv1.Pair
 	for _, p := range a.GetPairs() {
-		has := p.GetPrimary() == host || p.GetMirror() == host
-		for _, c := range p.GetReplicas() {
-			has = has || view.ReplicaHost(c) == host
-		}
-		if has {
+		if p.GetPrimary() == host || p.GetMirror() == host || view.FindReplica(p, host) != nil {
 			found = append(found, p)
 		}
 	}

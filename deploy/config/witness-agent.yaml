@@ -144,13 +144,13 @@ instances:
       replication_tls: {}
       rejoin:
         # To rejoin a former primary as the mirror, the agent tries streaming, then pg_rewind, then a clone
-        # (pg_basebackup) that replaces the data directory.
+        # that replaces the data directory.
         allow_rewind: true
         allow_clone: true
         # How many replaced data directories to keep, newest first. This counts only directories that provably hold no
         # unique commits; the others are never deleted automatically.
         keep_diverged: 1
-        # Rate limit for a clone ("100M" is 100 MB/s); empty: no limit.
+        # Rate limit for pg_basebackup ("100M" is 100 MB/s); empty: no limit.
         clone_rate: ""
         # Shell command that restores a base backup into $PGDATA, such as "pgbackrest --stanza=sales restore". A clone
         # tries it first, and falls back to pg_basebackup.

@@ -69,8 +69,15 @@ func TestConsoleChanges(t *testing.T) {
 		if page := do(http.MethodGet, campaign, nil).Body.String(); !strings.Contains(page, "drain of a") {
 			t.Errorf("%s is\n%s", campaign, page)
 		}
-		if page := do(http.MethodGet, "/hosts/a", nil).Body.String(); !strings.Contains(page, "/hosts/a/undrain") {
-			t.Errorf("a is not drained:\n%s", page)
+		offersUndrain := func() bool {
+			return strings.Contains(do(http.MethodGet, "/hosts/a", nil).Body.String(), "/hosts/a/undrain")
 		}
+		if offersUndrain() {
+			t.Error("an undrain is offered while the drain runs")
+		}
+		campaign, _, _ = strings.Cut(campaign, "?")
+		confirm(campaign+"/stop", "")
+		w.waitUntil("an undrain is offered", 30*time.Second, offersUndrain)
+		confirm("/hosts/a/undrain", "")
 	})
 }

@@ -25,7 +25,7 @@ func TestReclone(t *testing.T) {
 			c.expectRequest("Reclone",
 				&witnessv1.RecloneRequest{Pair: salesID, Host: "db2", ExpectedRevision: p.GetRevision(), By: "ann@desk"})
 		}
-		c.expect("pair reclone sales", exitUsage, "0 pairs have")
+		c.expect("pair reclone sales", exitUsage, "no pair has")
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{p, nodetest.Pair("crm")}})
 		c.expect("pair reclone db2", exitUsage, "2 pairs have")
 	})

@@ -78,7 +78,10 @@ func (r *runner) findPairOfHost(ctx context.Context, args []string) (*witnessv1.
 			found = append(found, p)
 		}
 	}
-	if len(found) != 1 {
+	if len(found) == 0 {
+		return nil, usage.Errorf("no pair has a host named %q: give both NAME and HOST", host)
+	}
+	if len(found) > 1 {
 		return nil, usage.Errorf("%d pairs have a host named %q: give both NAME and HOST", len(found), host)
 	}
 	return found[0], nil

@@ -19,6 +19,8 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 		return lostSiteRemedy(p)
 	case !m.GetHeard() && !findHost(p, p.GetPrimary()).GetHeard():
 		return "" // the witness's leader has just changed
+	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
+		return "witnessctl pair upgrade " + name + " --continue (or --rollback)"
 	case p.GetProcedure() != nil:
 		return "wait for it to finish: witnessctl pair watch " + name
 	case (sole || !m.GetFresh()) && !findHost(p, p.GetPrimary()).GetFresh():

@@ -30,6 +30,8 @@ func preferenceStatus(p *witnessv1.Pair) table.Cell {
 		next = "failback " + window + " UTC, if the pair is armed"
 	case host != p.GetMirror() && FindReplica(p, host) == nil:
 		next = "it has left the pair: witnessctl pair set " + p.GetName() + " --prefer off"
+	case window != "":
+		next = "no failback while it is a replica; " + next
 	}
 	return table.Cell{Text: host + " is not the primary; " + next, Style: table.Warn}
 }

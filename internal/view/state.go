@@ -202,6 +202,9 @@ func procedureState(k witnessv1.ProcedureKind) string {
 }
 
 func stepText(q *witnessv1.Procedure) string {
+	if q.GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
+		return procedureTitle(q) + " on hold, clients cannot write"
+	}
 	return procedureTitle(q) + ": step " + Step(q.GetStep())
 }
 

@@ -57,13 +57,17 @@ func TestUpgradeExitCodes(t *testing.T) {
 		c.setPair(nodetest.Pair("sales"))
 		c.expect("pair upgrade sales", exitUsage, "--to")
 		c.expect("pair upgrade sales --to 17 --rollback", exitUsage)
+		c.expect("pair upgrade sales --to 17.2", exitUsage, "use a major version")
 		c.expect("pair upgrade sales --rollback", exitRefused, "no upgrade")
+		c.scriptProcedure("Upgrade", started, script(&witnessv1.Outcome{Reason: "READINESS_CHECK_FAILED"}))
+		c.expect("pair upgrade sales --to 17 --check", exitNotDone, "postgresql-upgrade.md")
 		c.scriptProcedure("Upgrade", started, script(rolledBack))
 		c.expect("pair upgrade sales --to 17 --hold", exitNotDone, "rolled back")
 		c.scriptProcedure("Upgrade", started, &procedureScript{kind: upgrade, steps: []stepAt{{0, confirm}}})
 		c.expect("pair upgrade sales --to 17 --hold", exitDone, "on hold")
 
 		c.setPair(nodetest.Pair("sales", nodetest.UnderWay(upgrade, confirm)))
+		c.expect("pair show sales", exitDone, "on hold, clients cannot write", "pair upgrade sales --continue")
 		for _, tt := range []struct {
 			flag    string
 			outcome *witnessv1.Outcome

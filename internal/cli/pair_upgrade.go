@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"strconv"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -62,7 +64,7 @@ func (r *runner) pairUpgrade() *cobra.Command {
 		return r.awaitHoldOrRollback(ctx, b, rollback)
 	})
 	flags := cmd.Flags()
-	flags.Uint32Var(&q.Version, "to", 0, "the new major `version`")
+	flags.Func("to", "the new major `version`", setMajorVersion(&q.Version))
 	flags.BoolVar(&q.CheckOnly, "check", false, "only run the checks, without downtime")
 	flags.BoolVar(&q.Hold, "hold", false, "keep the primary stopped after the conversion")
 	flags.BoolVar(&resume, "continue", false, "open the new version after --hold")
@@ -73,6 +75,18 @@ func (r *runner) pairUpgrade() *cobra.Command {
 	noWaitFlag(flags, &noWait)
 	e.defineFlags(flags)
 	return cmd
+}
+
+// setMajorVersion returns a flag's setter.
+func setMajorVersion(version *uint32) func(string) error {
+	return func(text string) error {
+		n, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			return errors.New("use a major version such as 17; a minor upgrade needs only new packages and pair restart")
+		}
+		*version = uint32(n)
+		return nil
+	}
 }
 
 // decideUpgrade continues or rolls back the pair's running upgrade.

@@ -36,6 +36,8 @@ func (s Subject) RemedyFor(reason string, cmd *cobra.Command) string {
 		return nodeAdvice(reason)
 	case reason == "BAD_SPEC", reason == "BAD_REQUEST":
 		return "see " + cmd.CommandPath() + " --help"
+	case reason == "READINESS_CHECK_FAILED" && cmd.Name() == "upgrade":
+		return "fix the cause on every host, and repeat the command; see docs/guides/postgresql-upgrade.md"
 	case s.Cluster != "":
 		return clusterAdvice(reason, s.Cluster)
 	}

@@ -74,7 +74,8 @@ func ChangePreference(r pair.Record, host, windowText *string) (pair.Preference,
 		return p, apierr.BadRequest("add --prefer HOST", "a failback needs a preferred primary")
 	case !valid:
 		return p, apierr.BadRequest(`use the form "daily 02:00-04:00" or "sat,sun 22:00-02:00", in UTC`,
-			"%q is not a window of at least %v", limits.TruncateText(p.Window), minWindow)
+			"%q is not a list of days with a time range of at least %.0f minutes",
+			limits.TruncateText(p.Window), minWindow.Minutes())
 	}
 	return p, nil
 }

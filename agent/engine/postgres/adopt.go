@@ -89,10 +89,11 @@ func (e *Engine) dropAdopted(files *owner.Files) error {
 // adoptOrStart returns the server to promote: a running primary if it can be adopted, otherwise one that the agent
 // started.
 func (e *Engine) adoptOrStart(ctx context.Context) (*postmaster.Run, error) {
-	if err := managers.CheckTakeover(e.inst); err != nil {
-		return nil, err
-	}
 	r, err := e.currentRun()
+	// The agent's own mirror must be promoted even if its restart gate is damaged.
+	if ours := r != nil && r.Governed() && fsutil.Exists(e.inst.Path(pgconf.StandbySignal)); err == nil && !ours {
+		err = managers.CheckTakeover(e.inst)
+	}
 	if err != nil {
 		return nil, err
 	}

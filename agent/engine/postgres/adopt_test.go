@@ -487,3 +487,15 @@ func TestDebianMirror(t *testing.T) {
 	b.mustExec("insert into t values (2)")
 	a.awaitState("follows", func(s engine.State) bool { return s.Following })
 }
+
+// TestPatroniTracesAllowFailover: a file that Patroni left does not stop the promotion of the agent's mirror.
+func TestPatroniTracesAllowFailover(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.crashServer()
+	check(t, os.WriteFile(b.inst.Path("patroni.dynamic.json"), []byte("{}"), 0o600))
+	check(t, os.Remove(b.inst.Path(pgconf.RestFile)))
+	peer := a.asPeer()
+	peer.Alone = true
+	check(t, b.Promote(timeoutContext(t, eventTimeout), peer))
+}

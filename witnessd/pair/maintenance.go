@@ -62,8 +62,8 @@ func readResult(r Record, w *Watch, h HostID, now Instant) (done bool, failure s
 	return w.Fresh(r, h, now), ""
 }
 
-func (rep *Report) supports(k ProcedureKind) bool {
-	return k == KindReclone && rep.CanReclone || k == KindUpgrade && rep.CanUpgrade
+func (r *Report) supports(k ProcedureKind) bool {
+	return k == KindReclone && r.CanReclone || k == KindUpgrade && r.CanUpgrade
 }
 
 // lostAt returns when a procedure stops waiting for an unreachable host. That leaves time to restart its agent.

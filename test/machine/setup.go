@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os/exec"
+	"strings"
 
 	"github.com/witnessd/witnessd/test/internal/manual"
 )
@@ -43,7 +44,7 @@ func setUp(ctx context.Context, l *testbed) error {
 	if err != nil {
 		return err
 	}
-	script := "set -eo pipefail\n"
+	blocks := []string{"set -eo pipefail"}
 	for _, heading := range []string{
 		"2. Start the witness", "3. Prepare the database hosts", "If sudo asks for a password", "4. Create the pair",
 	} {
@@ -51,12 +52,13 @@ func setUp(ctx context.Context, l *testbed) error {
 		if err != nil {
 			return err
 		}
-		script += block + "\n"
+		blocks = append(blocks, block)
 	}
+	script := strings.Join(append(blocks, repeatInit), "\n")
 	if err := l.createUser(ctx); err != nil {
 		return err
 	}
-	if _, err := runCommand(exec.CommandContext(ctx, "ssh", "dba@"+laptop, script+repeatInit)); err != nil {
+	if _, err := runCommand(exec.CommandContext(ctx, "ssh", "dba@"+laptop, script)); err != nil {
 		return err
 	}
 	// The other rows run witnessctl in this program's namespaces, with dba's certificate.

@@ -272,7 +272,7 @@ func TestMaintenanceSurvivesFaults(t *testing.T) {
 	harmless := []string{"new leader", "primary's agent", "mirror's agent"}
 	for name, fault := range faults {
 		for _, req := range []pair.AdminRequest{upgradeRequest(false), pair.RecloneRequest{Host: "b"}} {
-			for _, ms := range []time.Duration{10, 25, 40, 100, 250, 370, 500, 700, 850, 1000, 1300} {
+			for _, ms := range []int{10, 25, 40, 100, 250, 370, 500, 700, 850, 1000, 1300} {
 				t.Run(fmt.Sprintf("%s/%T/%d", name, req, ms), func(t *testing.T) {
 					w := armedWorld(t)
 					policy := w.record.Policy
@@ -280,7 +280,7 @@ func TestMaintenanceSurvivesFaults(t *testing.T) {
 					w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: policy}})
 					w.run(100 * time.Millisecond)
 					w.mustSubmit(t, req)
-					w.run(ms * time.Millisecond)
+					w.run(time.Duration(ms) * time.Millisecond)
 					fault(w)
 					w.waitFor(t, 2*time.Minute, "recovery", w.isSettled)
 					_, upgrade := req.(pair.UpgradeRequest)

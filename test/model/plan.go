@@ -101,7 +101,10 @@ var ignoredFields = map[string]bool{
 	partnerMessageType + ".Addresses": true, "Procedure.Campaign": true,
 	// No pair is drilled here.
 	"Record.Drill": true, "Record.Drilled": true, "Record.DrillDone": true, "Policy.Drills": true, "Report.Drill": true,
-	"Watch.drill": true, "Policy.Preference": true,
+	"Watch.drill": true,
+	// No pair is upgraded, recloned or failed back here.
+	"Procedure.Upgrade": true, "Record.Upgraded": true, "Report.Task": true, "State.task": true,
+	"witnessTrigger.task": true, responseType + ".Task": true, "Policy.Preference": true,
 	"State.opBegan": true, "State.backoff": true, // the length of a backoff; only its existence matters
 }
 

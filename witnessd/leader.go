@@ -60,13 +60,9 @@ func (n *Node) scheduleDrills(ctx context.Context) {
 func (n *Node) scheduleFailbacks(ctx context.Context) {
 	failback.Scheduler{
 		Ledger: n.ledger, CheckNodes: n.rpc.CheckNodes, Wall: n.wall, Log: n.log,
-		Ask: func(ctx context.Context, request arbiter.AdminRequest) error {
-			term, _ := n.currentTerm()
-			if term == nil {
-				return arbiter.ErrNotLeading
-			}
-			_, err := term.Ask(ctx, request)
-			return err
+		Term: func() *arbiter.Term {
+			term, _ := n.arbiter.Term()
+			return term
 		},
 	}.Run(ctx)
 }

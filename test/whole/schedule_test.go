@@ -45,8 +45,8 @@ func TestScheduleOutlivesItsLeader(t *testing.T) {
 // TestFailback: after a failover, the primary returns to the preferred host once that has proved stable.
 func TestFailback(t *testing.T) {
 	testScenario(t, func(p *scenarioRun) {
-		now := time.Now().UTC()
-		window := "daily " + now.Format("15:04-") + now.Add(time.Hour).Format("15:04")
+		opens := time.Now().UTC().Add(2 * time.Minute) // after the failover
+		window := "daily " + opens.Format("15:04-") + opens.Add(time.Hour).Format("15:04")
 		_, err := p.admin(p.waitForLeader().id).SetPolicy(p.t.Context(), &witnessv1.SetPolicyRequest{
 			Pair: "sales", By: "test", Policy: &witnessv1.Policy{PreferredPrimary: new("a"), FailbackWindow: &window},
 		})

@@ -5,6 +5,7 @@ package failback
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -28,7 +29,7 @@ const (
 // Scheduler starts failbacks while this node leads. All fields are required.
 type Scheduler struct {
 	Ledger     *ledger.Ledger
-	Ask        func(context.Context, arbiter.AdminRequest) error
+	Term       func() *arbiter.Term                // returns nil unless this node leads
 	CheckNodes func(context.Context) *pair.Refusal // returns nil if all nodes are healthy
 	Wall       func() int64                        // Unix milliseconds
 	Log        *slog.Logger
@@ -58,8 +59,7 @@ func (s Scheduler) startDue(ctx context.Context, logged map[pair.ID]bool) (refus
 	for _, r := range due {
 		err := obstacle
 		if err == nil && started < maxStarts {
-			err = s.Ask(ctx, arbiter.AdminRequest{Pair: string(r.ID), Revision: r.Revision,
-				Wish: pair.SwitchoverRequest{Target: r.Mirror, Reason: "failback to the preferred primary"}})
+			err = s.startFailback(ctx, r)
 		}
 		if refused[r.ID] = err != nil; err == nil {
 			started++
@@ -68,6 +68,34 @@ func (s Scheduler) startDue(ctx context.Context, logged map[pair.ID]bool) (refus
 		}
 	}
 	return refused
+}
+
+func (s Scheduler) startFailback(ctx context.Context, r pair.Record) error {
+	term := s.Term()
+	if term == nil {
+		return arbiter.ErrNotLeading
+	}
+	found, err := term.Look(ctx, string(r.ID))
+	if err != nil {
+		return err
+	}
+	if err := checkNoWarnings(found[0].Watch); err != nil {
+		return err
+	}
+	_, err = term.Ask(ctx, arbiter.AdminRequest{Pair: string(r.ID), Revision: r.Revision,
+		Wish: pair.SwitchoverRequest{Target: r.Mirror, Reason: "failback to the preferred primary"}})
+	return err
+}
+
+// checkNoWarnings is stricter than a switchover's checks, because no operator is there to judge a warning such as a
+// failing archive.
+func checkNoWarnings(w pair.Watch) error {
+	for _, seen := range w.Seen {
+		if text := seen.Report.Engine.Warning; text != "" {
+			return fmt.Errorf("%s has a warning: %s", seen.Report.Host, text)
+		}
+	}
+	return nil
 }
 
 // checkWitness returns why no failback should start now. A running campaign may be moving primaries the other way.
@@ -82,8 +110,8 @@ func (s Scheduler) checkWitness(ctx context.Context) error {
 	return nil
 }
 
-// isDue reports whether the record calls for a failback now. A window in which a procedure has ended is over for the
-// pair: a failback neither repeats after a failure nor undoes an operator's switchover at once.
+// isDue reports whether the record calls for a failback now. A window in which a procedure or a failover has ended
+// is over for the pair: a failback neither repeats after a failure nor undoes an operator's switchover at once.
 func isDue(r pair.Record, now time.Time) bool {
 	if r.Policy.Preference.Host != r.Mirror || !r.Armed() || r.Procedure != nil || r.Drill != nil {
 		return false

@@ -267,7 +267,7 @@ type Pair struct {
 	SpareIn *durationpb.Duration `protobuf:"bytes,39,opt,name=spare_in,json=spareIn,proto3" json:"spare_in,omitempty"`
 	// The pair is strict, and its primary reports that commits wait for a mirror.
 	CommitsWait bool `protobuf:"varint,40,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
-	// The switchover or restart that is scheduled for the pair, without its steps. Only GetPair sets it.
+	// The switchover or restart that is scheduled for the pair, without its steps. Only GetPair and ExplainPair set it.
 	Scheduled     *Campaign `protobuf:"bytes,80,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -222,6 +222,7 @@ func (s *Service) ExplainPair(
 		return nil, err
 	}
 	m := &witnessv1.ExplainPairResponse{Pair: s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))}
+	m.Pair.Scheduled = s.findScheduled(live.Record.ID)
 	for _, v := range pair.Explain(live.Record, live.Watch, live.Now) {
 		m.Verdicts = append(m.Verdicts, convert.FromVerdict(s.explainDrain(live.Record, v)))
 	}

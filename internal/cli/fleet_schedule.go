@@ -33,5 +33,7 @@ func (r *runner) scheduleCampaign(ctx context.Context, o *campaignOptions) error
 	if err != nil {
 		return err
 	}
-	return r.printResponse(a, func(view.View) string { return view.Scheduled(a.GetCampaign()) + "\n" })
+	return r.printResponse(a, func(view.View) string {
+		return view.Scheduled(a.GetCampaign()) + "\nreadiness is checked then, and was not checked now\n"
+	})
 }

@@ -25,6 +25,7 @@ upgrade goes on if the command is interrupted.
 A failure before the new version is opened rolls the upgrade back, and so does --rollback. With --hold, the
 primary stays stopped after the conversion until you pass --continue or --rollback.
 
+The new version reuses file names in the WAL archive: first point a plain archive_command at a new directory.
 See docs/guides/postgresql-upgrade.md.`
 
 func (r *runner) pairUpgrade() *cobra.Command {

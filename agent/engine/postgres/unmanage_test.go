@@ -281,9 +281,8 @@ func TestLetGoFenced(t *testing.T) {
 }
 
 // TestLetGoConfigElsewhere checks that the administrator's file keeps its content, owner and permissions. Its
-// listen settings stay in effect, and missing ones are prepended.
+// listen settings stay in effect, and missing ones are prepended. It runs alone, because it sets the process's umask.
 func TestLetGoConfigElsewhere(t *testing.T) {
-	t.Parallel()
 	a, b := newHosts(t)
 	elsewhere := a.cfg.SocketDir + "/postgresql.conf"
 	text, err := os.ReadFile(a.inst.Path("postgresql.conf"))

@@ -25,6 +25,9 @@ import (
 // why explains why a clone is unavoidable.
 func (f *rejoin) clone(ctx context.Context, why string) error {
 	set, err := f.checkClone(ctx, why)
+	if err == nil {
+		err = f.checkCloneVersion(ctx, why)
+	}
 	if err != nil {
 		return err
 	}
@@ -96,9 +99,6 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string,
 		if _, err := instance.FindProgram(f.cfg.BinDir, name); err != nil {
 			return nil, err
 		}
-	}
-	if err := f.checkCloneVersion(ctx, why); err != nil {
-		return nil, err
 	}
 	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
 		return nil, err

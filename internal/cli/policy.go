@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -21,7 +22,7 @@ type policyFlags struct {
 
 func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&t.profile, "profile", "", "timing `profile`: fast, default or patient")
+	flags.StringVar(&t.profile, "profile", "", "timing `profile`: "+timing.ProfileNames)
 	t.durations = map[string]*time.Duration{}
 	for _, f := range []struct{ name, usage string }{
 		{"heartbeat", "interval between an agent's heartbeats"},
@@ -36,7 +37,8 @@ func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 		t.durations[f.name] = flags.Duration(f.name, 0, f.usage)
 	}
 	registerCompletion(cmd, "profile", cobra.FixedCompletions([]string{
-		"fast\tlease 1 s, for hosts in one room", "default\tlease 3 s", "patient\tlease 12 s, for slow hosts",
+		"lan\tlease 0.8 s, for one data center", "fast\tlease 1 s, for hosts in one room",
+		"default\tlease 3 s", "patient\tlease 12 s, for slow hosts",
 	}, cobra.ShellCompDirectiveNoFileComp))
 }
 

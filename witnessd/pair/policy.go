@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/timing"
 )
 
 // Policy holds the settings that an administrator chooses for a pair. Its durations define the protocol's timing,
@@ -71,17 +73,14 @@ func DefaultTargets() Targets { return Targets{RTO: 5 * time.Minute, RPO: 5 * ti
 
 // timingProfiles returns the profiles described in docs/reference/timing.md.
 func timingProfiles() map[string]Policy {
-	base := Policy{ReleaseTimeout: 30 * time.Second, PromoteTimeout: 60 * time.Second, Targets: DefaultTargets()}
-	with := func(name string, heartbeat, lease, guard, mirror time.Duration) Policy {
-		p := base
-		p.Profile, p.Heartbeat, p.Lease, p.Guard, p.MirrorTimeout = name, heartbeat, lease, guard, mirror
-		return p
+	policies := map[string]Policy{}
+	for _, p := range timing.Profiles() {
+		policies[p.Name] = Policy{
+			Profile: p.Name, Heartbeat: p.Heartbeat, Lease: p.Lease, Guard: p.Guard, MirrorTimeout: p.MirrorTimeout,
+			ReleaseTimeout: 30 * time.Second, PromoteTimeout: 60 * time.Second, Targets: DefaultTargets(),
+		}
 	}
-	return map[string]Policy{
-		"fast":    with("fast", 200*time.Millisecond, time.Second, 250*time.Millisecond, time.Second),
-		"default": with("default", 500*time.Millisecond, 3*time.Second, 300*time.Millisecond, 2*time.Second),
-		"patient": with("patient", 2*time.Second, 12*time.Second, 500*time.Millisecond, 6*time.Second),
-	}
+	return policies
 }
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
@@ -164,7 +163,7 @@ func (p Policy) chooseRemedy() string {
 	if p.SpareAfter = SpareOff; p.Validate() == nil {
 		return "choose another --spare-after, or off"
 	}
-	return "choose a profile: fast, default or patient"
+	return "choose a profile: " + timing.ProfileNames
 }
 
 // describeSettings is stored in the history; see [Record.Apply].

@@ -17,7 +17,7 @@ func TestTimingDocument(t *testing.T) {
 	}
 	text := string(raw)
 	var want []string
-	for _, name := range []string{"fast", "default", "patient"} {
+	for _, name := range []string{"lan", "fast", "default", "patient"} {
 		p, ok := pair.ProfilePolicy(name)
 		if !ok {
 			t.Fatalf("no profile %s", name)

@@ -673,7 +673,7 @@ func (x *Outcome) GetEnded() *timestamppb.Timestamp {
 // Policy holds a pair's timing and recovery targets.
 type Policy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the timing profile (fast, default, patient) or "custom".
+	// Name of the timing profile (lan, fast, default, patient) or "custom".
 	Profile string `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`
 	// Interval between an agent's heartbeats.
 	Heartbeat *durationpb.Duration `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -58,7 +59,7 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 	if name := m.GetProfile(); name != "" && name != CustomProfile {
 		var known bool
 		if p, known = pair.ProfilePolicy(name); !known {
-			return p, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "choose a profile: fast, default or patient",
+			return p, &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "choose a profile: " + timing.ProfileNames,
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
 		p.Targets, p.Drills, p.Protection, p.Preference = base.Targets, base.Drills, base.Protection, base.Preference

@@ -20,7 +20,10 @@ func TestToolsDoNotInheritOOMScore(t *testing.T) {
 	before, err := os.ReadFile(file)
 	must(t, errors.Join(err, makeDir(j.workDir(), 0o700)))
 	if err := os.WriteFile(file, []byte("0"), 0); err != nil {
-		t.Skipf("this container does not permit a score of 0: %v", err)
+		if os.Geteuid() != 0 {
+			t.Skipf("a score of 0 needs root here: %v", err)
+		}
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { must(t, os.WriteFile(file, before, 0)) })
 	must(t, os.WriteFile(file, []byte("500"), 0)) // A negative score needs a capability.

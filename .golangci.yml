@@ -3,6 +3,7 @@ version: "2"
 
 run:
   modules-download-mode: readonly
+  build-tags: [long] # no file has !long, so one pass covers the tests with and without it
 
 issues:
   max-issues-per-linter: 0

@@ -9,23 +9,18 @@ import (
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
-func TestReclone(t *testing.T) {
-	for _, name := range []string{"demo", "postgres", "mariadb"} {
-		t.Run(name, func(t *testing.T) {
-			if name != "demo" {
-				requireLong(t)
-			}
-			l := lab.Start(t, name, fleet.Setup{})
-			primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
-			l.StartWriters()
-			l.AwaitWrites(primary)
-			reclone(l, mirror)
-			l.AwaitArmed()
-			l.AwaitWrites(primary)
-			l.StopWriters(primary, mirror)
-			l.AwaitReport("saved_data", false)
-		})
-	}
+func TestReclone(t *testing.T) { testReclone(t, "demo") }
+
+func testReclone(t *testing.T, engine string) {
+	l := lab.Start(t, engine, fleet.Setup{})
+	primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
+	l.StartWriters()
+	l.AwaitWrites(primary)
+	reclone(l, mirror)
+	l.AwaitArmed()
+	l.AwaitWrites(primary)
+	l.StopWriters(primary, mirror)
+	l.AwaitReport("saved_data", false)
 }
 
 func reclone(l *lab.Lab, h *fleet.Host) {

@@ -1,10 +1,9 @@
-//go:build linux
+//go:build linux && long
 
 package backups
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -17,15 +16,6 @@ import (
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
-var long = flag.Bool("long", false, "run the tests that take minutes")
-
-func requireLong(t *testing.T) {
-	t.Helper()
-	if !*long {
-		t.Skip("needs -long")
-	}
-}
-
 // site is a pair and a directory for its backup tool.
 type site struct {
 	*lab.Lab
@@ -33,7 +23,6 @@ type site struct {
 }
 
 func startSite(t *testing.T, outside bool) *site {
-	requireLong(t)
 	s := &site{bin: postgrestest.Require(t)}
 	s.Lab = lab.Start(t, "postgres", fleet.Setup{SmallSegments: true, Outside: outside})
 	s.dir = filepath.Join(s.Fleet.Dir(), "backups")

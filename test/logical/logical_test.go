@@ -1,10 +1,9 @@
-//go:build linux
+//go:build linux && long
 
 package logical
 
 import (
 	"cmp"
-	"flag"
 	"os"
 	"strconv"
 	"strings"
@@ -16,15 +15,10 @@ import (
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
-var long = flag.Bool("long", false, "run the tests that take minutes")
-
 const copiesSQL = "select count(*) from pg_replication_slots where synced and not temporary and wal_status <> 'lost'"
 
 // TestConsumersFollowThePrimary takes a subscriber and pg_recvlogical through every change of roles.
 func TestConsumersFollowThePrimary(t *testing.T) {
-	if !*long {
-		t.Skip("needs -long")
-	}
 	t.Setenv(postgrestest.MajorVariable, cmp.Or(os.Getenv(postgrestest.MajorVariable), "17"))
 	bin := postgrestest.Require(t)
 	settings := map[string]string{}

@@ -1,10 +1,9 @@
-//go:build linux
+//go:build linux && long
 
 package mariadbupgrade
 
 import (
 	"errors"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,8 +15,6 @@ import (
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
-var long = flag.Bool("long", false, "run the tests that take minutes")
-
 // upgrade is a pair under writers that begins with 10.11 and with a as its primary.
 type upgrade struct {
 	*lab.Lab
@@ -28,9 +25,6 @@ type upgrade struct {
 
 func startUpgrade(t *testing.T) *upgrade {
 	t.Helper()
-	if !*long {
-		t.Skip("needs -long")
-	}
 	t.Setenv(mariadbtest.VersionVariable, "")
 	u := &upgrade{oldBase: mariadbtest.Require(t), Lab: lab.Start(t, "mariadb", fleet.Setup{})}
 	var err error

@@ -1,7 +1,7 @@
 // Command movein compares witnessd with Patroni on the same servers and with the same client. It prints the write
 // downtime of three faults or, with -throughput, what being armed costs beside plain synchronous replication.
 //
-// Its tests, which run with -long, follow docs/getting-started/from-patroni.md. Everything needs root and Debian's
+// Its tests, which need -tags long, follow docs/getting-started/from-patroni.md. Everything needs root and Debian's
 // patroni and etcd-server; the tests also need repmgr and pg_auto_failover.
 package main
 

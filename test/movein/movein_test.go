@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -13,10 +15,7 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-var (
-	long     = flag.Bool("long", false, "run the tests with Patroni, repmgr and pg_auto_failover")
-	binaries = flag.String("binaries", "", "`directory` with this module's binaries (default: build them)")
-)
+var binaries = flag.String("binaries", "", "`directory` with this module's binaries (default: build them)")
 
 // maxPause is the longest time without a commit that the manual allows.
 const maxPause = 500 * time.Millisecond
@@ -29,9 +28,6 @@ type testLab struct {
 
 func newTestLab(t *testing.T, members int) testLab {
 	t.Helper()
-	if !*long {
-		t.Skip("needs -long")
-	}
 	l, err := newLab(t.Context(), *binaries, members)
 	check(t, err)
 	t.Cleanup(func() {

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && long
 
 package upgrade
 
@@ -19,15 +19,12 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 0, "how often to measure the write downtime")
+	rounds = flag.Int("rounds", 3, "how often to measure the write downtime")
 	tables = flag.Int("tables", 100, "tables in the measured database")
 )
 
 // TestDowntime compares the writers' longest gap with a bare stop, pg_upgrade --link and start of the same schema.
 func TestDowntime(t *testing.T) {
-	if *rounds == 0 {
-		t.Skip("needs -rounds")
-	}
 	schema := fmt.Sprintf(`do $$ begin for i in 1..%d loop
 		execute format('create table t%%s (id int primary key, body text)', i); commit; end loop; end $$`, *tables)
 	var ratios []float64

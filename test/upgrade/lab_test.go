@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,15 +14,6 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
-
-var long = flag.Bool("long", false, "run all scenarios")
-
-func requireLong(t *testing.T) {
-	t.Helper()
-	if !*long {
-		t.Skip("needs -long")
-	}
-}
 
 // pairLab is a pair on PostgreSQL 15 whose hosts also have versions 17 and 18.
 type pairLab struct {

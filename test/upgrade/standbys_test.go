@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && long
 
 package upgrade
 
@@ -16,7 +16,6 @@ import (
 )
 
 func TestMirrorLosesItsData(t *testing.T) {
-	requireLong(t)
 	l := startPair(t, debianLayout())
 	l.StartWriters()
 	l.Ctl("pair upgrade sales --to 17 --hold")
@@ -30,7 +29,6 @@ func TestMirrorLosesItsData(t *testing.T) {
 }
 
 func TestReplicaAndArchive(t *testing.T) {
-	requireLong(t)
 	l := startPair(t, fleet.Setup{Archive: true})
 	replica := l.addReplica()
 	l.StartWriters()

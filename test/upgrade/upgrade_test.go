@@ -4,22 +4,21 @@ package upgrade
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
-	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
 func TestDebianLayout(t *testing.T) {
+	l := upgradeDebianLayout(t)
+	l.StopWriters(l.a, l.b)
+}
+
+// upgradeDebianLayout takes a new pair to version 17, and leaves its writers running.
+func upgradeDebianLayout(t *testing.T) *pairLab {
 	setup := debianLayout()
 	setup.Lines = [2][]string{{"cluster_name = '15/main'", "work_mem = 5MB"}, {"work_mem = 6MB"}}
 	l := startPair(t, setup)
@@ -48,167 +47,5 @@ func TestDebianLayout(t *testing.T) {
 		}
 		l.Check(errors.Join(os.RemoveAll(data+"/15"), os.RemoveAll(config+"/15")))
 	}
-	if *long {
-		// The agents' configurations still name version 15, of which nothing is left.
-		l.Check(os.Remove(l.dir + "/bin-15"))
-		l.wantFailure("pair upgrade sales --to 17", "choose a later version")
-		l.Ctl("pair upgrade sales --to 18")
-		l.awaitVersion("18")
-		l.failOver()
-	}
-	l.StopWriters(l.a, l.b)
-}
-
-func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
-	requireLong(t)
-	l := startPair(t, fleet.Setup{LogApart: true, Settings: map[string]string{
-		"shared_preload_libraries": "pg_stat_statements", "logging_collector": "on", "log_filename": "server.log",
-	}})
-	data := func(h *fleet.Host) string { return h.Path(fleet.DataDir) + "/data" }
-	// The hosts share this machine's paths, so only a clone can give the mirror a tablespace of its own.
-	l.b.Kill()
-	l.Check(errors.Join(l.b.Wipe(), postgrestest.OwnDir(l.dir+"/space", postgrestest.OSUser())))
-	l.query(l.a, "create tablespace space location '"+l.dir+"/space'")
-	l.query(l.a, "create extension pg_stat_statements; create table far tablespace space as select 42 answer")
-	l.Check(l.b.Start())
-	l.AwaitArmed()
-	l.b.Kill()
-	wal := l.b.Path(fleet.WALDir) + "/pg_wal"
-	l.Check(errors.Join(os.Rename(data(l.b)+"/pg_wal", wal), os.Symlink(wal, data(l.b)+"/pg_wal"), l.b.Start()))
-	l.StartWriters()
-	l.awaitVersion("15")
-
-	l.Ctl("pair upgrade sales --to 18 --hold")
-	l.Ctl("pair upgrade sales --rollback")
-	l.awaitVersion("15")
-	l.awaitFiles(l.dir+"/space/PG_18_*", 0)
-	l.awaitFiles(l.a.Path(fleet.WALDir)+"/pg_wal*", 1)
-
-	l.Ctl("pair upgrade sales --to 18 --hold")
-	l.Ctl("pair upgrade sales --continue")
-	l.awaitVersion("18")
-	l.awaitFiles(l.dir+"/space/PG_15_*", 0)
-	l.awaitFiles(l.a.Path(fleet.WALDir)+"/pg_wal*", 1)
-	l.awaitFiles(data(l.a)+".update_extensions.sql", 1)
-	l.awaitResult(l.a, "select pg_read_file('log/server.log') ~ 'starting PostgreSQL 15'", "t")
-	for _, h := range l.Pair.Hosts {
-		l.awaitResult(h, "select answer from far", "42")
-		if target, err := os.Readlink(data(h) + "/pg_wal"); filepath.Dir(target) != h.Path(fleet.WALDir) {
-			t.Errorf("the WAL of %s is in %q (%v), want it on its WAL disk", h.Name, target, err)
-		}
-	}
-	l.failOver()
-	l.StopWriters(l.a, l.b)
-}
-
-func TestFailedChecks(t *testing.T) {
-	requireLong(t)
-	l := startPair(t, debianLayout())
-	l.StartWriters()
-	started := l.query(l.a, "select pg_postmaster_start_time()")
-	l.wantFailure("pair upgrade sales --to 99", "install its server package")
-	for _, c := range []struct {
-		host           *fleet.Host
-		do, undo, want string
-	}{
-		{l.b, "alter system set vacuum_defer_cleanup_age = 1", "alter system reset all", "vacuum_defer_cleanup_age"},
-		{l.a, "alter system set shared_preload_libraries = old_snapshot", "alter system reset all", "old_snapshot"},
-		{l.a, "create extension adminpack", "drop extension adminpack", "adminpack in database postgres"},
-		{l.a, "create table grants (a aclitem)", "drop table grants", "aclitem"},
-		{
-			l.a, "create subscription feed connection '' publication p with (connect = false, slot_name = none)",
-			"drop subscription feed", "subscription feed",
-		},
-	} {
-		l.query(c.host, c.do)
-		l.wantFailure("pair upgrade sales --to 17", c.want)
-		l.query(c.host, c.undo)
-	}
-	l.Ctl(l.readCommands("Check")[0])
-	for _, h := range l.Pair.Hosts {
-		l.awaitFiles(h.Path(fleet.DataDir)+"/postgresql/17", 0)
-	}
-	l.awaitResult(l.a, "select pg_postmaster_start_time()", started)
-	l.awaitVersion("15")
-	l.StopWriters(l.a, l.b)
-}
-
-func TestWayBack(t *testing.T) {
-	requireLong(t)
-	l := startPair(t, debianLayout())
-	l.StartWriters()
-	l.query(l.a, "create view removed as select checkpoints_timed from pg_stat_bgwriter")
-	l.wantFailure("pair upgrade sales --to 17", "checkpoints_timed")
-	l.awaitVersion("15")
-	l.query(l.a, "drop view removed")
-
-	commands := l.readCommands("Roll back")
-	l.Ctl(commands[0])
-	l.a.Kill()
-	l.Check(l.a.Start())
-	l.Ctl(commands[1])
-	l.awaitVersion("15")
-	l.awaitFiles(l.a.Path(fleet.DataDir)+"/postgresql/17", 0)
-	l.failOver()
-	l.StopWriters(l.a, l.b)
-}
-
-func TestAgentsKilled(t *testing.T) {
-	requireLong(t)
-	l := startPair(t, debianLayout())
-	l.StartWriters()
-	l.Ctl("pair upgrade sales --to 17 --no-wait")
-	for _, at := range []struct {
-		host *fleet.Host
-		file string
-	}{
-		{l.a, ".upgrading/17/PG_VERSION"},              // in initdb
-		{l.a, ".before-upgrade/postmaster.pid"},        // pg_upgrade runs the old server
-		{l.a, ".before-upgrade/global/pg_control.old"}, // it links the files
-		{l.a, "/PG_VERSION"},                           // in the commit
-		{l.b, ".before-upgrade"},
-		{l.b, ".cloning"},
-	} {
-		name := at.host.Path(fleet.DataDir) + "/postgresql/17/main" + at.file
-		for began := time.Now(); unix.Access(name, unix.F_OK) != nil; time.Sleep(2 * time.Millisecond) {
-			if time.Since(began) > 3*time.Minute {
-				t.Fatalf("%s did not appear", name)
-			}
-		}
-		l.restartAgent(at.host)
-	}
-	l.awaitVersion("17")
-	l.StopWriters(l.a, l.b)
-}
-
-// TestReturnToSavedData returns to the mirror's saved data. The cluster has none of initdb's defaults.
-func TestReturnToSavedData(t *testing.T) {
-	requireLong(t)
-	l := startPair(t, fleet.Setup{}, "--data-checksums", "--encoding=LATIN1", "--locale=C", "--locale-provider=icu",
-		"--icu-locale=de", "--wal-segsize=2", "--allow-group-access")
-	l.StartWriters()
-	l.AwaitWrites(l.a)
-	l.Ctl("pair upgrade sales --to 17 --hold")
-	l.StopWriters(l.b)
-	l.Ctl("pair upgrade sales --continue")
-	l.awaitResult(l.a, `select concat_ws(' ', current_setting('data_checksums'), current_setting('server_encoding'),
-		current_setting('data_directory_mode'), datlocale) from pg_database where datname = 'template0'`, "on LATIN1 0750 de")
-
-	l.Ctl("pair remove sales")
-	for _, h := range l.Pair.Hosts {
-		h.Kill()
-		l.Check(errors.Join(h.Wipe(), os.Remove(h.Path(fleet.DataDir)+"/data.upgrade-to-17.json")))
-	}
-	data := l.b.Path(fleet.DataDir) + "/data"
-	l.Check(errors.Join(unix.Rename(data+".before-upgrade", data), l.a.Start(), l.b.Start()))
-	l.Await("the new pair exists", func() error {
-		out, err := l.Fleet.Ctl(t.Context(), "pair", "create", lab.Name, "--host", l.a.Name+"=db", "--host", l.b.Name+"=db",
-			"--primary", l.b.Name)
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
-	})
-	l.AwaitArmed()
-	l.StopWriters(l.a, l.b)
+	return l
 }

@@ -1,7 +1,8 @@
+//go:build long
+
 package main
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,8 +15,6 @@ import (
 	"strings"
 	"testing"
 )
-
-var long = flag.Bool("long", false, "install a release with apt and dnf; needs root")
 
 // A machine is an empty root directory with a package manager, and a web server on loopback.
 type machine struct {
@@ -33,9 +32,6 @@ type packageManager struct {
 
 // TestInstall follows docs/guides/repositories.md with the real package managers.
 func TestInstall(t *testing.T) {
-	if !*long {
-		t.Skip("left to make repositories")
-	}
 	t.Chdir("../../..")
 	t.Setenv("LC_ALL", "C")
 	t.Setenv("no_proxy", "127.0.0.1")

@@ -135,6 +135,8 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 		return w, nil
 	case program == Begun: // regardless of the script's effect on the databases
 		return c.runOn(host, program, w, s)
+	case idle && c.Kind == Switchover:
+		return w, c.finishIfServing(w, s)
 	case idle:
 		return c.proceedIfSafe(host, w, s)
 	case len(v.unprotected) > 0 && waited < recoveryTimeout, waited < readyTimeout:

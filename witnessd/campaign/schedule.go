@@ -79,4 +79,20 @@ func (c Campaign) awaitStart(s FleetView) (_ []Action, due bool) {
 	return nil, true
 }
 
+// finishIfServing ends a switchover once a current report shows its target accepting writes. The record is not enough:
+// a failover may have promoted the target long ago.
+func (c Campaign) finishIfServing(w Watch, s FleetView) []Action {
+	for _, p := range s.Pairs {
+		switch bad := checkServing(p, s.Now); {
+		case !p.Watch.ReportsCurrent(p.Record, s.Now):
+			return []Action{Refresh{Pair: p.Record.ID}}
+		case bad != nil && s.Now.Sub(w.checkingSince) < readyTimeout:
+			return nil
+		case bad != nil:
+			return []Action{Finish{Outcome: Outcome{Reason: ReasonNotReady, Detail: p.Record.Name + ": " + bad.Detail}}}
+		}
+	}
+	return []Action{Finish{Outcome: Outcome{Done: true, Detail: c.whatWasDone()}}}
+}
+
 func formatWall(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -3,6 +3,7 @@ package campaign_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -39,6 +40,24 @@ func TestScheduledSwitchover(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestTargetIsPrimaryButUnreachable(t *testing.T) {
+	f := newFleet(t, 1, campaign.Switchover)
+	r := &f.pairs[0].Record
+	r.Primary, r.Mirror, r.Right = "b", "a", pair.RightSole
+	f.sendReports()
+	w, acts := campaign.Next(f.c, f.w, campaign.FleetView{Pairs: f.pairs, Now: f.now.Add(time.Minute)})
+	if len(acts) != 0 {
+		t.Fatalf("got %+v, want it to wait for a report", acts)
+	}
+	_, acts = campaign.Next(f.c, w, campaign.FleetView{Pairs: f.pairs, Now: f.now.Add(2 * time.Minute)})
+	if len(acts) != 1 {
+		t.Fatalf("got %+v, want it to end", acts)
+	}
+	if end, _ := acts[0].(campaign.Finish); end.Outcome.Reason != campaign.ReasonNotReady {
+		t.Errorf("got %+v, want %s", acts, campaign.ReasonNotReady)
 	}
 }
 

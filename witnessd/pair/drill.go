@@ -117,6 +117,17 @@ func (q *checklist) requireHealthy(r Record, w Watch, now Instant) {
 		})
 }
 
+// CheckNoWarnings refuses unless current reports show both hosts without an error or a warning. It is stricter than a
+// switchover's checks, for moves in which no operator is there to judge a warning such as a failing archive.
+func CheckNoWarnings(r Record, w Watch, now Instant) *Refusal {
+	if !w.ReportsCurrent(r, now) {
+		return refuse(ReasonHostSilent, "", "a host of pair %s has not sent a current report yet", r.Name)
+	}
+	q := newChecklist(QuestionSwitchover, "")
+	q.requireNoWarnings(r, w, now)
+	return q.verdict.Refusal()
+}
+
 // requireNoWarnings requires that neither host reports an error or a warning. It applies only at the start of a
 // drill, because a killed primary may come back with a warning about unreplicated commits.
 func (q *checklist) requireNoWarnings(r Record, w Watch, now Instant) {

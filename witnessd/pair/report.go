@@ -53,7 +53,7 @@ type Engine struct {
 	// LacksMore marks it as a lower bound.
 	Lacks     time.Duration
 	LacksMore bool
-	Warning   string // what an operator should fix; blocks only drills
+	Warning   string // what an operator should fix; blocks only drills and failbacks
 	// Each of these is the text of the most severe warning of its kind; empty: there is none.
 	NotReady          string // a failed readiness check
 	SwitchoverBlocked string // a failed check of what a switchover needs

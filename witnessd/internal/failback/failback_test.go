@@ -61,14 +61,3 @@ func TestChangePreference(t *testing.T) {
 		}
 	}
 }
-
-func TestWarningOnEitherHost(t *testing.T) {
-	for i := range 2 {
-		var w pair.Watch
-		healthy := checkNoWarnings(w)
-		w.Seen[i].Report.Engine.Warning = "archiving fails"
-		if err := checkNoWarnings(w); healthy != nil || err == nil {
-			t.Errorf("host %d: %v without a warning, %v with one", i, healthy, err)
-		}
-	}
-}

@@ -5,7 +5,6 @@ package failback
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -79,23 +78,12 @@ func (s Scheduler) startFailback(ctx context.Context, r pair.Record) error {
 	if err != nil {
 		return err
 	}
-	if err := checkNoWarnings(found[0].Watch); err != nil {
-		return err
+	if bad := pair.CheckNoWarnings(found[0].Record, found[0].Watch, found[0].Now); bad != nil {
+		return bad
 	}
 	_, err = term.Ask(ctx, arbiter.AdminRequest{Pair: string(r.ID), Revision: r.Revision,
 		Wish: pair.SwitchoverRequest{Target: r.Mirror, Reason: "failback to the preferred primary"}})
 	return err
-}
-
-// checkNoWarnings is stricter than a switchover's checks, because no operator is there to judge a warning such as a
-// failing archive.
-func checkNoWarnings(w pair.Watch) error {
-	for _, seen := range w.Seen {
-		if text := seen.Report.Engine.Warning; text != "" {
-			return fmt.Errorf("%s has a warning: %s", seen.Report.Host, text)
-		}
-	}
-	return nil
 }
 
 // checkWitness returns why no failback should start now. A running campaign may be moving primaries the other way.

@@ -28,6 +28,11 @@ primary stays stopped after the conversion until you pass --continue or --rollba
 The new version reuses file names in the WAL archive: first point a plain archive_command at a new directory.
 See docs/guides/postgresql-upgrade.md.`
 
+// archiveNote is unconditional, because no check can tell what a shell command does to an existing file.
+const archiveNote = `not checked: the new version reuses WAL file names, so an archive_command such as cp can
+overwrite files that old backups need; point it at a new directory before the upgrade
+`
+
 func (r *runner) pairUpgrade() *cobra.Command {
 	q := &witnessv1.UpgradeRequest{}
 	var e expectedState
@@ -55,6 +60,9 @@ func (r *runner) pairUpgrade() *cobra.Command {
 				a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Upgrade, q)
 				return a.GetProcedure(), a, err
 			})
+		}
+		if err == nil && q.GetCheckOnly() {
+			err = r.printInfo(archiveNote)
 		}
 		switch {
 		case err != nil:

@@ -208,17 +208,13 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 // toEngine extracts what package pair decides on. For each effect of a warning it keeps only the most severe text;
 // the full list reaches clients through pair.Report.Shown and [DisplayReport].
 func toEngine(m *witnessv1.EngineState) pair.Engine {
-	warning := m.GetWarning()
-	if m.GetOnlyKept() {
-		warning = ""
-	}
 	return pair.Engine{
 		SystemID: m.GetSystemId(), Timeline: m.GetTimeline(), Position: m.GetPosition(),
 		Following: m.GetFollowing(), Promotable: m.GetPromotable(),
 		NotPromotable: m.GetNotPromotable(), LossBound: max(0, m.GetLossBound().AsDuration()),
 		NeedsRelease: m.GetNeedsRelease(), ServeIn: max(0, m.GetServeIn().AsDuration()), Watched: m.GetWatched(),
 		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
-		LacksMore: m.GetLacksMore(), Warning: warning,
+		LacksMore: m.GetLacksMore(), Warning: firstWarning(m, needsFix),
 		MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: m.GetReplicaLimit(),
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),

@@ -160,7 +160,6 @@ func TestEveryFieldIsConverted(t *testing.T) {
 // unknown fields.
 func TestReports(t *testing.T) {
 	sent := fullReport(t)
-	sent.Engine.OnlyKept = false // otherwise its warning is ignored
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	got, bad := toReport(sent)
 	if bad != nil {

@@ -67,6 +67,10 @@ func firstWarning(e *witnessv1.EngineState, matches func(*witnessv1.Warning) boo
 	return ""
 }
 
+func needsFix(w *witnessv1.Warning) bool {
+	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE
+}
+
 func isCritical(w *witnessv1.Warning) bool {
 	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
 }

@@ -28,3 +28,16 @@ func TestNormalizeWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningForRefusals(t *testing.T) {
+	for want, e := range map[string]*witnessv1.EngineState{
+		"":                    {Warning: "old data", OnlyKept: true},
+		"of an earlier agent": {Warning: "of an earlier agent"},
+		"no rule":             {Warning: "no rule (mend: c)", Warnings: []*witnessv1.Warning{{Text: "no rule", Command: "c"}}},
+	} {
+		normalizeWarnings(e, "db1")
+		if got := toEngine(e).Warning; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -167,6 +167,18 @@ func TestExpiresWithTheLease(t *testing.T) {
 	})
 }
 
+// With the profile lan, a renewal that took 200 ms leaves 380 ms.
+func TestStaysUnderAShortLease(t *testing.T) {
+	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
+		for n := range 30 {
+			b.Extend(b.newLease(380 * time.Millisecond))
+			if time.Sleep(100 * time.Millisecond); n > 2 && !b.hasAddress() {
+				t.Fatalf("missing after %d renewals", n)
+			}
+		}
+	})
+}
+
 // Without the agent, the address expires within half a second of the lease, plus the kernel's own delay.
 func TestEndsWithoutTheAgent(t *testing.T) {
 	for _, millis := range []int{750, 2700, 3100, 3400, 11500} {

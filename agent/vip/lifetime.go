@@ -14,14 +14,14 @@ const (
 	// soleRefreshInterval is how often that lifetime is refreshed.
 	soleRefreshInterval = time.Minute
 	// minRemaining is the least remaining lease time for which an address is extended. The kernel's minimum
-	// lifetime is one second.
-	minRemaining = 500 * time.Millisecond
+	// lifetime is one second. A slow renewal under the profile lan leaves little more than this.
+	minRemaining = 300 * time.Millisecond
 	// refreshMargin is how long before expiry an address is refreshed if its lifetime is shorter than the lease.
 	refreshMargin = 250 * time.Millisecond
 )
 
 // lifetime returns the address lifetime to set now, or 0 if too little of the lease is left. It rounds to
-// seconds, so the address expires at most half a second after r.Until, which is about the end of the lease.
+// seconds, so the address expires at most 0.7 s after r.Until, which is about the end of the lease.
 func lifetime(r hold.Renew, now hold.Instant) time.Duration {
 	if r.Endless {
 		return soleLifetime

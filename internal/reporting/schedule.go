@@ -23,7 +23,8 @@ type Cadence struct {
 func (p Policy) Cadence(interval time.Duration, urgent bool) Cadence {
 	third := (p.Lease - p.Guard) / 3
 	// A primary notices a lost mirror after two heartbeats, and must then have two more left to get a witness lease.
-	if urgent || p.Lease < 4*p.Heartbeat+p.Guard {
+	// Below one second, that is too little time for a witness that is busy with a large fleet.
+	if urgent || p.Lease < max(4*p.Heartbeat+p.Guard, time.Second) {
 		interval = min(interval, third)
 	}
 	return Cadence{

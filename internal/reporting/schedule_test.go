@@ -27,6 +27,7 @@ func TestCadence(t *testing.T) {
 		{defaultPolicy(), 50_000, 15_000 * ms, 900 * ms},
 		{fast, 500, 200 * ms, 200 * ms},
 		{fast, 4000, 250 * ms, 250 * ms},
+		{reporting.Policy{Heartbeat: 100 * ms, Lease: 800 * ms, Guard: 230 * ms}, 4000, 190 * ms, 190 * ms},
 	} {
 		interval := reporting.Interval(test.hosts)
 		healthy, urgent := test.policy.Cadence(interval, false), test.policy.Cadence(interval, true)

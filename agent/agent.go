@@ -29,6 +29,7 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/timing"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -88,7 +89,8 @@ type Agent struct {
 	clusterChanged chan struct{}                 // its report has changed
 
 	// Owned by the loop.
-	shutdownBy hold.Instant // deadline of the host's shutdown; 0 if none has begun
+	shutdownBy hold.Instant              // deadline of the host's shutdown; 0 if none has begun
+	stalls     timing.Peak[hold.Instant] // how long an iteration was late or blocked
 
 	heartbeat heartbeatState // owned by the loop
 	peers     map[string]*partnerRequests

@@ -20,11 +20,14 @@ func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 	b.schedule.Answered(sent)
 	if answer.Sequence > b.termOf {
 		b.termOf = answer.Sequence
-		// Acknowledge the new leader's term immediately (rule R5).
-		b.sendNow = b.sendNow || answer.Term != b.term
+		if answer.Term != b.term {
+			b.sendNow = true // acknowledge the new leader's term immediately (rule R5)
+			b.roundTrips.since = a.clock()
+		}
 		b.term = answer.Term
 		b.followInterval(answer)
 	}
+	b.roundTrips.recordAnswer(sent, a.clock())
 	a.metrics.Answers.Inc()
 	a.metrics.RoundTrip.Observe(a.clock().Sub(sent).Seconds())
 	if server := a.cluster.Load(); server != nil {
@@ -195,6 +198,7 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 		return nil
 	}
 	delete(p.sent, e.seq)
+	p.roundTrips.recordAnswer(sent, a.clock())
 	for _, says := range e.says {
 		if i := a.byPair(says.Pair); i != nil && !i.drill.isSilent(a.clock()) {
 			if err := a.step(ctx, i, hold.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
@@ -211,6 +215,9 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 // handleLinkOpened sends a heartbeat at once if the host belongs to a pair with replicas. Such links are opened after a
 // change of roles, when a replica is waiting to follow.
 func (a *Agent) handleLinkOpened(host string) {
+	if p := a.peers[host]; p != nil {
+		p.roundTrips.since = a.clock()
+	}
 	for _, i := range a.instances {
 		if _, listed := i.state.File.Hosts.Find(host); listed {
 			a.heartbeat.sendPartners = true

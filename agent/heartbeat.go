@@ -42,14 +42,16 @@ type heartbeatState struct {
 	keepReporting  bool                   // report as often as an urgent host; see followInterval
 	warnedUnpaired bool                   // warnIfUnpaired has logged its warning
 	refused        map[string]string      // by endpoint: why the session is refused
+	roundTrips     roundTrips
 }
 
 type unknownPair struct{ name, instance string }
 
 // partnerRequests tracks the unanswered requests to one partner host.
 type partnerRequests struct {
-	sequence uint64
-	sent     map[uint64]hold.Instant
+	sequence   uint64
+	sent       map[uint64]hold.Instant
+	roundTrips roundTrips
 }
 
 // heartbeatInterval returns the shortest heartbeat interval among the host's pairs.
@@ -93,7 +95,7 @@ func sameState(a, b link.PairReport) bool {
 	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 || summarizeReplica(&a) != summarizeReplica(&b) {
 		return false
 	}
-	a.Report, b.Report, a.Lag = hold.Report{}, hold.Report{}, b.Lag
+	a.Report, b.Report, a.Lag, a.Delays = hold.Report{}, hold.Report{}, b.Lag, b.Delays
 	return reflect.DeepEqual(a, b) // also covers fields that are added later
 }
 
@@ -177,7 +179,7 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 			Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
 			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(),
 			Drill:   i.drill.State(),
-			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "",
+			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "", Delays: a.readDelays(i, now),
 		}
 		_, r.CanReclone = i.engine.(engine.Recloner)
 		_, r.CanUpgrade = i.engine.(engine.Upgrader)

@@ -33,6 +33,7 @@ type (
 	}
 	witnessAnswer struct{ link.Answer }
 	nudge         struct{}
+	timerFired    struct{}
 	sessionState  struct{ link.SessionState }
 	namesChanged  struct{}
 	partnerAnswer struct {
@@ -108,24 +109,25 @@ func (a *Agent) loop(ctx context.Context) error {
 	defer close(a.stopped)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	due := a.clock() // when the timer should fire
 	for {
-		var err error
+		var ev event
 		select {
 		case <-ctx.Done():
 			a.log.InfoContext(ctx, "agent is stopping; databases are left running for its next start")
 			a.watchdog.Stop(context.WithoutCancel(ctx))
 			return nil
 		case <-timer.C:
-			err = a.tickAll(ctx)
-		case ev := <-a.events:
-			err = a.handleEvent(ctx, ev)
+			ev = timerFired{}
+		case ev = <-a.events:
 		case <-a.clusterChanged:
-			a.heartbeat.sendNow = true
+			ev = nudge{}
 		case err := <-a.failed:
 			// As on any other exit, databases keep running for the next agent process.
 			return err
 		}
-		if err != nil {
+		began := min(due, a.clock())
+		if err := a.handleEvent(ctx, ev); err != nil {
 			a.fenceAll(ctx)
 			return err
 		}
@@ -138,7 +140,10 @@ func (a *Agent) loop(ctx context.Context) error {
 			return nil
 		}
 		a.watchdog.Turn(ctx, time.Duration(now), func() string { return a.buildStatusLine(now) })
-		timer.Reset(a.sleepTime(now))
+		ended, sleep := a.clock(), a.sleepTime(now)
+		a.stalls.Add(ended, ended.Sub(began))
+		due = ended.Add(sleep)
+		timer.Reset(sleep)
 	}
 }
 
@@ -170,6 +175,8 @@ func (a *Agent) tickAll(ctx context.Context) error {
 
 func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 	switch e := ev.(type) {
+	case timerFired:
+		return a.tickAll(ctx)
 	case instanceEvent:
 		return a.step(ctx, a.findInstance(e.name), e.ev)
 	case awaitedEvent:

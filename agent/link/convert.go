@@ -87,6 +87,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Task:                      encodeTaskResult(p.Task),
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
+		Delays:                    encodeDelays(p.Delays),
 	}
 }
 

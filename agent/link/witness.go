@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -70,6 +71,8 @@ type PairReport struct {
 	StopsIfFrozen bool // a watchdog stops the database within one lease if the agent hangs
 
 	CanReclone, CanUpgrade bool // the engine has these capabilities
+
+	Delays timing.Delays // for display only
 }
 
 // ProgramOrder asks for a program by its name in this host's configuration. It is run once for each campaign.

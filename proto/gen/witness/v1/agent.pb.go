@@ -995,7 +995,9 @@ type PairReport struct {
 	// The agent and its engine can clone a standby on request.
 	CanReclone bool `protobuf:"varint,61,opt,name=can_reclone,json=canReclone,proto3" json:"can_reclone,omitempty"`
 	// The agent and its engine can upgrade to another major version.
-	CanUpgrade    bool `protobuf:"varint,62,opt,name=can_upgrade,json=canUpgrade,proto3" json:"can_upgrade,omitempty"`
+	CanUpgrade bool `protobuf:"varint,62,opt,name=can_upgrade,json=canUpgrade,proto3" json:"can_upgrade,omitempty"`
+	// What delays this host's lease renewals; absent: the agent is older.
+	Delays        *Delays `protobuf:"bytes,63,opt,name=delays,proto3" json:"delays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1436,6 +1438,86 @@ func (x *PairReport) GetCanUpgrade() bool {
 	return false
 }
 
+func (x *PairReport) GetDelays() *Delays {
+	if x != nil {
+		return x.Delays
+	}
+	return nil
+}
+
+// The worst delays that an agent has measured in the last ten minutes, rounded up. No decision depends on them.
+type Delays struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Round trip of a report to the witness, except across a change of leader; zero: none was answered.
+	WitnessMs uint32 `protobuf:"varint,1,opt,name=witness_ms,json=witnessMs,proto3" json:"witness_ms,omitempty"`
+	// Round trip of a request to the partner's agent; zero: none was answered.
+	PartnerMs uint32 `protobuf:"varint,2,opt,name=partner_ms,json=partnerMs,proto3" json:"partner_ms,omitempty"`
+	// How long the agent's loop was late or blocked.
+	StallMs uint32 `protobuf:"varint,3,opt,name=stall_ms,json=stallMs,proto3" json:"stall_ms,omitempty"`
+	// For how long all three were sampled.
+	MeasuredMs    uint32 `protobuf:"varint,4,opt,name=measured_ms,json=measuredMs,proto3" json:"measured_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Delays) Reset() {
+	*x = Delays{}
+	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Delays) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Delays) ProtoMessage() {}
+
+func (x *Delays) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Delays.ProtoReflect.Descriptor instead.
+func (*Delays) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Delays) GetWitnessMs() uint32 {
+	if x != nil {
+		return x.WitnessMs
+	}
+	return 0
+}
+
+func (x *Delays) GetPartnerMs() uint32 {
+	if x != nil {
+		return x.PartnerMs
+	}
+	return 0
+}
+
+func (x *Delays) GetStallMs() uint32 {
+	if x != nil {
+		return x.StallMs
+	}
+	return 0
+}
+
+func (x *Delays) GetMeasuredMs() uint32 {
+	if x != nil {
+		return x.MeasuredMs
+	}
+	return 0
+}
+
 // ProgramOrder asks a host to run a script listed in its agent's configuration.
 type ProgramOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1449,7 +1531,7 @@ type ProgramOrder struct {
 
 func (x *ProgramOrder) Reset() {
 	*x = ProgramOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1543,7 @@ func (x *ProgramOrder) String() string {
 func (*ProgramOrder) ProtoMessage() {}
 
 func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1556,7 @@ func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramOrder.ProtoReflect.Descriptor instead.
 func (*ProgramOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProgramOrder) GetCampaign() string {
@@ -1508,7 +1590,7 @@ type ProgramState struct {
 
 func (x *ProgramState) Reset() {
 	*x = ProgramState{}
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1602,7 @@ func (x *ProgramState) String() string {
 func (*ProgramState) ProtoMessage() {}
 
 func (x *ProgramState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1615,7 @@ func (x *ProgramState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramState.ProtoReflect.Descriptor instead.
 func (*ProgramState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProgramState) GetOrder() *ProgramOrder {
@@ -1579,7 +1661,7 @@ type VirtualAddress struct {
 
 func (x *VirtualAddress) Reset() {
 	*x = VirtualAddress{}
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1673,7 @@ func (x *VirtualAddress) String() string {
 func (*VirtualAddress) ProtoMessage() {}
 
 func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1686,7 @@ func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualAddress.ProtoReflect.Descriptor instead.
 func (*VirtualAddress) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VirtualAddress) GetAddress() string {
@@ -1652,7 +1734,7 @@ type HookResult struct {
 
 func (x *HookResult) Reset() {
 	*x = HookResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1746,7 @@ func (x *HookResult) String() string {
 func (*HookResult) ProtoMessage() {}
 
 func (x *HookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1759,7 @@ func (x *HookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HookResult.ProtoReflect.Descriptor instead.
 func (*HookResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HookResult) GetSequence() uint64 {
@@ -1758,7 +1840,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1852,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1865,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Answer) GetSequence() uint64 {
@@ -1922,7 +2004,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +2016,7 @@ func (x *PairAnswer) String() string {
 func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2029,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PairAnswer) GetPair() string {
@@ -2182,7 +2264,7 @@ type ReplicaLag struct {
 
 func (x *ReplicaLag) Reset() {
 	*x = ReplicaLag{}
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2276,7 @@ func (x *ReplicaLag) String() string {
 func (*ReplicaLag) ProtoMessage() {}
 
 func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2289,7 @@ func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaLag.ProtoReflect.Descriptor instead.
 func (*ReplicaLag) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReplicaLag) GetReplayed() *durationpb.Duration {
@@ -2246,7 +2328,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2340,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2353,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskOrder) GetKind() TaskKind {
@@ -2308,7 +2390,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2402,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2415,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskResult) GetOrder() *TaskOrder {
@@ -2403,7 +2485,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x8d\x12\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xb9\x12\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2472,7 +2554,16 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\vcan_reclone\x18= \x01(\bR\n" +
 	"canReclone\x12\x1f\n" +
 	"\vcan_upgrade\x18> \x01(\bR\n" +
-	"canUpgrade\"D\n" +
+	"canUpgrade\x12*\n" +
+	"\x06delays\x18? \x01(\v2\x12.witness.v1.DelaysR\x06delays\"\x82\x01\n" +
+	"\x06Delays\x12\x1d\n" +
+	"\n" +
+	"witness_ms\x18\x01 \x01(\rR\twitnessMs\x12\x1d\n" +
+	"\n" +
+	"partner_ms\x18\x02 \x01(\rR\tpartnerMs\x12\x19\n" +
+	"\bstall_ms\x18\x03 \x01(\rR\astallMs\x12\x1f\n" +
+	"\vmeasured_ms\x18\x04 \x01(\rR\n" +
+	"measuredMs\"D\n" +
 	"\fProgramOrder\x12\x1a\n" +
 	"\bcampaign\x18\x01 \x01(\tR\bcampaign\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\"|\n" +
@@ -2591,7 +2682,7 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
 	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
@@ -2605,91 +2696,93 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*Heartbeat)(nil),           // 9: witness.v1.Heartbeat
 	(*Pulse)(nil),               // 10: witness.v1.Pulse
 	(*PairReport)(nil),          // 11: witness.v1.PairReport
-	(*ProgramOrder)(nil),        // 12: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 13: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 14: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 15: witness.v1.HookResult
-	(*Answer)(nil),              // 16: witness.v1.Answer
-	(*PairAnswer)(nil),          // 17: witness.v1.PairAnswer
-	(*ReplicaLag)(nil),          // 18: witness.v1.ReplicaLag
-	(*TaskOrder)(nil),           // 19: witness.v1.TaskOrder
-	(*TaskResult)(nil),          // 20: witness.v1.TaskResult
-	(*durationpb.Duration)(nil), // 21: google.protobuf.Duration
-	(*ClusterReport)(nil),       // 22: witness.v1.ClusterReport
-	(*Member)(nil),              // 23: witness.v1.Member
-	(*EngineState)(nil),         // 24: witness.v1.EngineState
-	(*SharedState)(nil),         // 25: witness.v1.SharedState
-	(*DrillState)(nil),          // 26: witness.v1.DrillState
-	(*Replica)(nil),             // 27: witness.v1.Replica
-	(*ClusterAnswer)(nil),       // 28: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 29: witness.v1.Stage
-	(Right)(0),                  // 30: witness.v1.Right
-	(Mode)(0),                   // 31: witness.v1.Mode
-	(*Policy)(nil),              // 32: witness.v1.Policy
-	(*Procedure)(nil),           // 33: witness.v1.Procedure
-	(*Shared)(nil),              // 34: witness.v1.Shared
-	(*DrillOrder)(nil),          // 35: witness.v1.DrillOrder
+	(*Delays)(nil),              // 12: witness.v1.Delays
+	(*ProgramOrder)(nil),        // 13: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 14: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 15: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 16: witness.v1.HookResult
+	(*Answer)(nil),              // 17: witness.v1.Answer
+	(*PairAnswer)(nil),          // 18: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 19: witness.v1.ReplicaLag
+	(*TaskOrder)(nil),           // 20: witness.v1.TaskOrder
+	(*TaskResult)(nil),          // 21: witness.v1.TaskResult
+	(*durationpb.Duration)(nil), // 22: google.protobuf.Duration
+	(*ClusterReport)(nil),       // 23: witness.v1.ClusterReport
+	(*Member)(nil),              // 24: witness.v1.Member
+	(*EngineState)(nil),         // 25: witness.v1.EngineState
+	(*SharedState)(nil),         // 26: witness.v1.SharedState
+	(*DrillState)(nil),          // 27: witness.v1.DrillState
+	(*Replica)(nil),             // 28: witness.v1.Replica
+	(*ClusterAnswer)(nil),       // 29: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 30: witness.v1.Stage
+	(Right)(0),                  // 31: witness.v1.Right
+	(Mode)(0),                   // 32: witness.v1.Mode
+	(*Policy)(nil),              // 33: witness.v1.Policy
+	(*Procedure)(nil),           // 34: witness.v1.Procedure
+	(*Shared)(nil),              // 35: witness.v1.Shared
+	(*DrillOrder)(nil),          // 36: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
 	9,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
 	6,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	16, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	17, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
 	8,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
 	7,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	21, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	22, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
 	11, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
 	10, // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	21, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	22, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
-	23, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	21, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	22, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	23, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	24, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	22, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	21, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	21, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	24, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	15, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	25, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	14, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	26, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	13, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	21, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	27, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	18, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	22, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	22, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	25, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	16, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	26, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	15, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	27, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	14, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	22, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	28, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	19, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
 	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	21, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	20, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
-	12, // 28: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	21, // 29: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	17, // 30: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	21, // 31: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	28, // 32: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	29, // 33: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	30, // 34: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	31, // 35: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	32, // 36: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	21, // 37: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	33, // 38: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	23, // 39: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	21, // 40: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	34, // 41: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	35, // 42: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	12, // 43: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	21, // 44: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	27, // 45: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	19, // 46: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	21, // 47: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	21, // 48: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	21, // 49: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 50: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	19, // 51: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 52: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 53: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	53, // [53:54] is the sub-list for method output_type
-	52, // [52:53] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	22, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	21, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
+	12, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
+	13, // 29: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	22, // 30: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	18, // 31: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	22, // 32: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	29, // 33: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	30, // 34: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	31, // 35: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	32, // 36: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	33, // 37: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	22, // 38: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	34, // 39: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	24, // 40: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	22, // 41: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	35, // 42: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	36, // 43: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	13, // 44: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	22, // 45: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	28, // 46: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	20, // 47: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	22, // 48: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	22, // 49: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	22, // 50: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 51: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	20, // 52: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 53: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 54: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	54, // [54:55] is the sub-list for method output_type
+	53, // [53:54] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -2715,7 +2808,7 @@ func file_witness_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/timing"
+)
+
+func TestDelaysAreReported(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, w *world) {
+		h := startPrimary(t, w)
+		defer h.stop()
+		time.Sleep(5 * time.Second)
+		d := h.lastReport().GetDelays()
+		if d.GetWitnessMs() == 0 || d.GetStallMs() != 0 || d.GetMeasuredMs() != 0 {
+			t.Errorf("an idle agent without a partner reports %v", d)
+		}
+		partner := w.newHost("db2")
+		partner.start()
+		defer partner.stop()
+		time.Sleep(20 * time.Second)
+		if d = h.lastReport().GetDelays(); d.GetPartnerMs() != 1 || d.GetMeasuredMs() < 10_000 {
+			t.Errorf("with a partner, it reports %v", d)
+		}
+	})
+}
+
+func TestOutageIsNoRoundTrip(t *testing.T) {
+	r := roundTrips{since: hold.Instant(time.Hour)}
+	now := r.since.Add(time.Millisecond)
+	r.recordAnswer(r.since.Add(-time.Second), now)
+	r.recordAnswer(r.since, now)
+	if worst, _ := r.peak.Read(now); worst != time.Millisecond {
+		t.Errorf("the worst round trip is %v", worst)
+	}
+}
+
+func TestDelaysCauseNoEarlyReport(t *testing.T) {
+	if !sameState(link.PairReport{}, link.PairReport{Delays: timing.Delays{Stall: time.Second}}) {
+		t.Error("a new measurement counts as a change")
+	}
+}

@@ -8,11 +8,16 @@ import (
 
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 const setHelp = `Change the timeouts of a pair, with a profile or individually. The witness refuses combinations that
 would break its guarantees.
+
+A warning on stderr says if the round trips and stalls that primary and mirror have measured in the last ten
+minutes leave the timing too little room, and names the shortest profile that fits. The change is made anyway.
+Check under peak load; pair show has the figures.
 
 --rto and --rpo set the recovery time and recovery point objectives. They are alert thresholds only, and
 neither allow nor block a failover. pair show compares them with current estimates, and the events
@@ -75,6 +80,9 @@ func (r *runner) pairSet() *cobra.Command {
 		err = r.printResponse(a, func(v view.View) string {
 			return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n"
 		})
+		for _, text := range view.TimingWarnings(a.GetPair(), q.GetPolicy()) {
+			r.printStderr("warning: %s\n", table.Clean(text))
+		}
 		return cmp.Or(err, r.printInfo("%s", r.newView().PolicyCost(a.GetPair(), q.GetPolicy())))
 	})
 	t.defineFlags(cmd)

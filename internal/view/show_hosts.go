@@ -109,6 +109,7 @@ func hostLines() []hostLine {
 		{"watchdog", false, false, reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetWatchdog()) })},
 		{"partner reachable", false, false,
 			reportCell(func(r *witnessv1.PairReport) string { return yesNo(r.GetHearsPartner()) })},
+		{"worst delays", false, true, Delays},
 		{"known epoch", false, false, epochCell},
 		{"report age", true, false, reportAgeCell},
 		{"error", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {

@@ -74,6 +74,11 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 	for _, h := range p.GetHosts() {
 		rows.addHostNotes(p, h, s.Note+FailoverRemedy(p))
 	}
+	for _, h := range p.GetHosts() {
+		if c := Delays(p, h); h.GetFresh() && c.Text != "" {
+			rows.addCell("worst delays", table.Cell{Text: h.GetHost() + ": " + c.Text, Style: c.Style})
+		}
+	}
 	for _, c := range p.GetReplicas() {
 		// A replica's error is in its own row, and its fencing note usually repeats the primary's.
 		shown := c.GetHost().GetReport().GetComplaint() + findHost(p, p.GetPrimary()).GetReport().GetFenceNote()

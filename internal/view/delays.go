@@ -1,0 +1,124 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/timing"
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+const (
+	// watchdogMargin is the time that fencing needs after systemd has killed a hung agent.
+	watchdogMargin = 300 * time.Millisecond
+	// packagedWatchdogTimeout is WatchdogSec in the packaged unit.
+	packagedWatchdogTimeout = 2 * time.Second
+	// minAvailabilityGroupLease is the shortest lease that SQL Server's own write lease can follow.
+	minAvailabilityGroupLease = 3 * time.Second
+)
+
+func readTiming(p *witnessv1.Pair) timing.Profile {
+	q := p.GetPolicy()
+	return timing.Profile{
+		Heartbeat: q.GetHeartbeat().AsDuration(), Lease: q.GetLease().AsDuration(), Guard: q.GetGuard().AsDuration(),
+	}
+}
+
+func readDelays(h *witnessv1.HostState) timing.Delays {
+	d := h.GetReport().GetDelays()
+	convert := func(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
+	return timing.Delays{
+		Witness: convert(d.GetWitnessMs()), Partner: convert(d.GetPartnerMs()), Stall: convert(d.GetStallMs()),
+		Measured: convert(d.GetMeasuredMs()),
+	}
+}
+
+// Delays shows a host's worst round trips and stall. It is empty if the agent reports none.
+func Delays(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+	if h.GetReport().GetDelays() == nil {
+		return table.Cell{}
+	}
+	d, t := readDelays(h), readTiming(p)
+	c := table.Cell{Text: fmt.Sprintf("witness %s, partner %s, stall %v (in %s)", formatRoundTrip(d.Witness),
+		formatRoundTrip(d.Partner), d.Stall, Duration(d.Measured))}
+	if t.Judge(d) == timing.TooTight {
+		c.Text, c.Style = c.Text+fmt.Sprintf("; the timing leaves room for %v", t.DelayLimit()), table.Warn
+	}
+	return c
+}
+
+func formatRoundTrip(d time.Duration) string {
+	if d == 0 {
+		return "not measured"
+	}
+	return d.String()
+}
+
+// TimingWarnings returns the risks of the timing that a change has given a pair, each with its remedy.
+func TimingWarnings(p *witnessv1.Pair, change *witnessv1.Policy) (texts []string) {
+	margins := change.GetHeartbeat() != nil || change.GetGuard() != nil
+	if !margins && change.GetProfile() == "" && change.GetLease() == nil {
+		return nil
+	}
+	t := readTiming(p)
+	// A repeated command shortens nothing, but its silence must not pass for approval of a short lease.
+	short := margins || t.Lease < p.GetLongestLease().AsDuration() || t.Tolerance() < time.Second
+	var worst time.Duration
+	for _, name := range []string{p.GetPrimary(), p.GetMirror()} {
+		h := findHost(p, name)
+		if d := readDelays(h); t.Judge(d) == timing.TooTight {
+			worst = max(worst, d.Worst())
+			texts = append(texts, "worst delays on "+name+": "+Delays(p, h).Text)
+		} else if why := explainUnmeasured(p, h); why != "" && short {
+			texts = append(texts, fmt.Sprintf("delays on %s are not measured, so this timing may be too short: %s", name, why))
+		}
+	}
+	if worst > 0 {
+		remedy := "No profile fits: reduce the delays, or set a longer --lease."
+		if fit, ok := timing.Suggest(worst); ok {
+			remedy = "The shortest profile that fits: witnessctl pair set " + p.GetName() + " --profile " + fit.Name
+		}
+		texts = append(texts, fmt.Sprintf("this timing leaves too little room: a renewal that is %v late stops the "+
+			"primary. %s", t.Tolerance(), remedy))
+	}
+	return append(texts, listLeaseLimits(p, t)...)
+}
+
+// explainUnmeasured returns why a host's delays are unknown, or "" if they are known.
+func explainUnmeasured(p *witnessv1.Pair, h *witnessv1.HostState) string {
+	d := readDelays(h)
+	switch {
+	// Fresh refers to the new lease, which the host does not know yet.
+	case !h.GetHeard(), !h.GetFresh() && h.GetAge().AsDuration() > p.GetLongestLease().AsDuration():
+		return "its agent is not reporting"
+	case h.GetReport().GetDelays() == nil:
+		return "its agent is too old; upgrade it"
+	case d.Partner == 0:
+		return "its partner has not answered"
+	case readTiming(p).Judge(d) == timing.NotMeasured:
+		return "its agent has only " + Duration(d.Measured) + " of samples; repeat the command in a minute"
+	}
+	return ""
+}
+
+// listLeaseLimits names the fences that a short lease defeats. The agents report that only after the change.
+func listLeaseLimits(p *witnessv1.Pair, t timing.Profile) (texts []string) {
+	var watched []string
+	for _, h := range p.GetHosts() {
+		if h.GetReport().GetFenceLevel() == "watchdog" || p.GetPolicy().GetSiteFailover().AsDuration() > 0 {
+			watched = append(watched, h.GetHost())
+		}
+	}
+	if limit := t.Lease - t.Guard - watchdogMargin; len(watched) > 0 && limit < packagedWatchdogTimeout {
+		texts = append(texts, fmt.Sprintf("under systemd, fencing level watchdog and site failover now need a WatchdogSec "+
+			"of at most %v on %s (packaged: %v); lower it, or choose the profile default", max(0, limit),
+			strings.Join(watched, " and "), packagedWatchdogTimeout))
+	}
+	if primaryEngine(p) == "sqlserver-ag" && t.Lease < minAvailabilityGroupLease {
+		texts = append(texts, fmt.Sprintf("with write_lease, an availability group is not armed under a lease of less "+
+			"than %v; choose the profile default", minAvailabilityGroupLease))
+	}
+	return texts
+}

@@ -61,6 +61,7 @@ go-api: ## compare the exported Go API with the last release's
 lint: ## gofmt, golangci-lint (go vet included), go mod tidy, buf lint and buf format
 	@out=$$(gofmt -l .) && test -z "$$out" || { echo "not formatted: run make format"; echo "$$out"; exit 1; }
 	$(LINT) run ./...
+	go vet -C deploy/tools/release -tags long .
 	go mod tidy -diff
 	$(BUF) lint
 	$(BUF) format --diff --exit-code
@@ -127,7 +128,7 @@ release: ## packages as an apt and a yum repository, archives, SBOMs and checksu
 
 repositories: ## install a signed release with apt and dnf, over HTTP into empty root directories (root; about 1 min)
 	deploy/ci/install-tools --repositories
-	go test -C deploy/tools/release -count=1 -timeout 30m . -long
+	go test -C deploy/tools/release -tags long -count=1 -timeout 30m .
 
 systemd: ## the packages on five machines with Debian's systemd: quick start, upgrade, reboots, removal (root; about 10 min; MACHINE="-rows shutdown" for reboots only)
 	$(MAKE) --no-print-directory release ONLY=linux/amd64
@@ -186,17 +187,17 @@ drivers: ## the connection strings of docs/guides/clients.md, with the real driv
 
 backups: tools ## clones, archives and restores with pgBackRest and Barman, under writes (root)
 	deploy/ci/install-tools --backups
-	go test -count=1 -timeout 30m ./test/backups -long
+	go test -tags long -count=1 -timeout 30m ./test/backups
 
 upgrades: tools ## major upgrades of PostgreSQL and MariaDB pairs, under writes (root)
-	go test -count=1 -p 1 -timeout 30m ./test/upgrade ./test/mariadbupgrade -long
+	go test -tags long -count=1 -p 1 -timeout 30m ./test/upgrade ./test/mariadbupgrade
 
 logical: tools ## logical replication across failovers (root)
-	go test -count=1 -timeout 30m ./test/logical -long
+	go test -tags long -count=1 -timeout 30m ./test/logical
 
 patroni: tools ## take over a Patroni cluster under writes; recognize repmgr and pg_auto_failover (root)
 	deploy/ci/install-tools --patroni
-	go test -count=1 -timeout 30m ./test/movein -long
+	go test -tags long -count=1 -timeout 30m ./test/movein
 
 compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
 	go run ./test/compat $(RELEASES)

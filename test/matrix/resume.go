@@ -22,7 +22,7 @@ type plannedRun struct {
 // gets its second, so that an interrupted matrix is as complete as it can be. A failed run is a result and is not
 // repeated.
 func remainingWork(o options, saved results) work {
-	w := work{firstRandom: len(saved.forRow(randomRow)), soak: o.soak > 0 && len(saved.forRow(soakRow)) == 0}
+	w := work{firstRandom: len(saved.forRow(randomRow)), soak: o.soak > 0 && len(saved.forRow(o.chooseSoak())) == 0}
 	for n := range o.runs {
 		for _, r := range o.rows {
 			if len(saved.forRow(o.resultName(r))) <= n {

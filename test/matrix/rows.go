@@ -194,6 +194,9 @@ func renderedRows(engine string) []row {
 		}},
 		row{flag: soakRow, name: "jitter and slight packet loss on all links, all CPUs busy", decision: decision{
 			text: "no failover; stays armed",
+		}},
+		row{flag: importSoakRow, name: "full-speed import and rolling node restarts, all CPUs busy", decision: decision{
+			text: "no failover; the primary keeps running",
 		}})
 }
 

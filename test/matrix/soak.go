@@ -7,17 +7,38 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// soakRow is the name of the soak in the results.
-const soakRow = "soak"
+// The names of the soaks in the results.
+const (
+	soakRow       = "soak"
+	importSoakRow = "soak-import"
+)
+
+// chooseSoak returns the soak that the options ask for. A named profile is tested under an import, which needs
+// PostgreSQL.
+func (o *options) chooseSoak() string {
+	if o.profile != "" && o.engine == onPostgres {
+		return importSoakRow
+	}
+	return soakRow
+}
+
+// soakFor runs the chosen soak.
+func (m *matrix) soakFor(ctx context.Context, long time.Duration) error {
+	if m.options.chooseSoak() == importSoakRow {
+		return m.soakWithImport(ctx, long)
+	}
+	return m.soakWithJitter(ctx, long)
+}
 
 // jitter is a degraded link that must not trigger any decision.
 var jitter = fleet.Line{Loss: 0.002, Delay: 5 * time.Millisecond, Jitter: 5 * time.Millisecond}
 
-// soakFor degrades every link and loads every CPU. The pair must stay armed.
-func (m *matrix) soakFor(ctx context.Context, long time.Duration) error {
+// soakWithJitter degrades every link and loads every CPU. The pair must stay armed.
+func (m *matrix) soakWithJitter(ctx context.Context, long time.Duration) error {
 	if err := m.ensureFleet(ctx, lab{Lines: true}, m.options.profile); err != nil {
 		return err
 	}
@@ -63,14 +84,23 @@ func (m *matrix) runSoak(ctx context.Context, r *run, long time.Duration) error 
 		if err := clock.Sleep(ctx, min(time.Minute, time.Until(end))); err != nil {
 			return err
 		}
-		p, err := r.fleet.Get(ctx, r.pair.Name)
-		if err != nil {
-			m.printf("    after %v: %v", time.Since(r.began).Round(time.Second), err)
-			continue
-		}
-		m.printf("    after %v: epoch %d, armed %v", time.Since(r.began).Round(time.Second), p.GetEpoch(), fleet.Armed(p))
+		m.printSoakState(ctx, r)
 	}
 	return set(fleet.Line{})
+}
+
+// printSoakState prints the pair's state and the delays that its agents have measured.
+func (m *matrix) printSoakState(ctx context.Context, r *run) {
+	elapsed := time.Since(r.began).Round(time.Second)
+	p, err := r.fleet.Get(ctx, r.pair.Name)
+	if err != nil {
+		m.printf("    after %v: %v", elapsed, err)
+		return
+	}
+	m.printf("    after %v: epoch %d, armed %v", elapsed, p.GetEpoch(), fleet.Armed(p))
+	for _, h := range p.GetHosts() {
+		m.printf("        %s: %s", h.GetHost(), view.Delays(p, h).Text)
+	}
 }
 
 func describeLine(l fleet.Line) string {

@@ -64,6 +64,8 @@ type Options struct {
 	WalMB int
 	// StateOnDisk puts the agent's state directory on the database's disk too.
 	StateOnDisk bool
+	// RunInMemory puts each agent's run_dir on a tmpfs, as /run is. It needs root, and hosts without a Site.
+	RunInMemory bool
 }
 
 func (o Options) sqlServer() bool { return strings.HasPrefix(o.Engine, "sqlserver") }

@@ -3,6 +3,7 @@ package fleet
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"syscall"
 )
@@ -16,6 +17,12 @@ func (h *Host) walDir() string { return filepath.Join(h.dir, "wal") }
 // addDisks mounts the host's disks. It must run before any file is created there.
 func (h *Host) addDisks() error {
 	opts := h.fleet.opts
+	if opts.RunInMemory {
+		dir := h.Path(RunDir)
+		if err := errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("run", dir, "tmpfs", 0, "mode=700")); err != nil {
+			return fmt.Errorf("mount a tmpfs on %s: %w", dir, err)
+		}
+	}
 	if opts.DiskMB == 0 && opts.WalMB == 0 {
 		return nil
 	}
@@ -34,7 +41,12 @@ func (h *Host) addDisks() error {
 	return err
 }
 
-func (h *Host) closeDisks() error { return errors.Join(h.disk.close(), h.wal.close()) }
+func (h *Host) closeDisks() error {
+	if h.fleet.opts.RunInMemory {
+		_ = syscall.Unmount(h.Path(RunDir), syscall.MNT_DETACH) // Retire may have done so
+	}
+	return errors.Join(h.disk.close(), h.wal.close())
+}
 
 // FillDisk keeps the data disk full until FreeDisk. Writes to existing WAL segments still succeed. It needs
 // Options.DiskMB.

@@ -15,13 +15,14 @@
 // median is above its limit (a single run: twice the limit, under load three times), the decision differs from the
 // documented one, or a pair that reported ready did not fail over.
 //
-// Five modes measure other things on the same test fleet. Each has its own -h:
+// Six modes measure other things on the same test fleet. Each has its own -h:
 //
 //	go run ./test/matrix drain     write downtime while a host with many primaries is drained
 //	go run ./test/matrix drills    the accuracy of what drills report
 //	go run ./test/matrix idle      CPU and memory of an idle pair
 //	go run ./test/matrix replicas  a pair with spares in two sites
 //	go run ./test/matrix sites     a witness and a pair across distant sites
+//	go run ./test/matrix speed     write downtime, in turns with another release or a large database
 package main
 
 import (
@@ -43,6 +44,7 @@ import (
 	"github.com/witnessd/witnessd/test/matrix/internal/idle"
 	"github.com/witnessd/witnessd/test/matrix/internal/replicas"
 	"github.com/witnessd/witnessd/test/matrix/internal/sites"
+	"github.com/witnessd/witnessd/test/matrix/internal/speed"
 )
 
 func main() {
@@ -62,6 +64,7 @@ func runMode(ctx context.Context, args []string) error {
 	}
 	modes := map[string]func(context.Context, []string) error{
 		"drain": drain.Run, "drills": drills.Run, "idle": idle.Run, "replicas": replicas.Run, "sites": sites.Run,
+		"speed": speed.Run,
 	}
 	mode, ok := modes[args[0]]
 	if !ok {
@@ -86,7 +89,8 @@ func runFaults(ctx context.Context) error {
 		"time allowed for a promotion in -draws; raise it on a busy machine")
 	combination := flag.String("states", "",
 		"combinations to try besides -draws, as draws print them, with spaces between; \"known\": those known from the field")
-	flag.DurationVar(&o.soak, "soak", 0, "duration of the final soak with degraded links and busy CPUs; 0: none")
+	flag.DurationVar(&o.soak, "soak", 0, "duration of the final soak with busy CPUs and degraded links; with -profile on "+
+		"postgres, an import and node restarts instead of the links; 0: none")
 	flag.StringVar(&o.json, "json", "", "file to save results in after every run, and to resume from")
 	flag.StringVar(&o.doc, "doc", "", "file to render the table into, from all results in -json; empty: none")
 	shown := flag.String("demo", "", "run the demonstration on two pairs of this engine: demo, postgres, mariadb, "+

@@ -53,7 +53,7 @@ func (m *matrix) ensureFleet(ctx context.Context, l lab, profile string) error {
 		opts := fleet.Options{
 			Engine: m.options.engine, Pairs: []string{"payroll"}, Log: m.out, Keep: m.options.keep, Namespaces: true,
 			Programs: m.options.programs, Lines: l.Lines, Clocks: l.Clocks, Gates: l.Gates,
-			Address: l.Address, Bouncer: l.Bouncer,
+			Address: l.Address, Bouncer: l.Bouncer, RunInMemory: true,
 		}
 		if l.Clocks {
 			opts.Programs = "" // prebuilt binaries cannot use a stepped clock

@@ -1,0 +1,186 @@
+package speed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+const (
+	pairName = "payroll"
+	// recoveryTimeout allows for the rewind of a large database.
+	recoveryTimeout = 5 * time.Minute
+	// pollInterval is the resolution of the time until a pair is armed.
+	pollInterval = 25 * time.Millisecond
+)
+
+// subject is a witness with one pair.
+type subject struct {
+	name, programs, profile string
+	scale                   int // 0: a small database with PostgreSQL's default settings
+	fleet                   *fleet.Fleet
+}
+
+// sample is the result of one fault.
+type sample struct {
+	began               time.Time
+	downtime, predicted time.Duration
+	armed               time.Duration // from the first commit after the fault until the pair is ready to fail over
+	tps                 float64
+}
+
+func (s sample) String() string {
+	return fmt.Sprintf("at %s  downtime %5d ms  armed after %5d ms  predicted for a lost host %5d ms  %.0f tps",
+		s.began.Format("15:04:05.000"), s.downtime.Milliseconds(), s.armed.Milliseconds(), s.predicted.Milliseconds(), s.tps)
+}
+
+func (s *subject) start(ctx context.Context, o options) (err error) {
+	var setup fleet.Setup
+	if s.scale > 0 {
+		setup.Settings = map[string]string{"shared_buffers": "4GB", "max_wal_size": "4GB"}
+	}
+	s.fleet, err = fleet.Start(ctx, fleet.Options{
+		Engine: "postgres", Pairs: []string{pairName}, Made: map[string]fleet.Setup{pairName: setup}, Namespaces: true,
+		Programs: s.programs, Log: os.Stderr, Verbose: o.logs != "", RunInMemory: true,
+	})
+	if err != nil {
+		return err
+	}
+	if _, err := s.fleet.WaitArmed(ctx, time.Minute); err != nil {
+		return err
+	}
+	s.fleet.Pairs[0].Scale = s.scale
+	if out, err := s.fleet.Ctl(ctx, "pair", "set", pairName, "--profile", s.profile); err != nil {
+		return fmt.Errorf("set profile %s: %w: %s", s.profile, err, out)
+	}
+	return nil
+}
+
+func (s *subject) close(logs string) {
+	if s.fleet == nil {
+		return
+	}
+	if logs != "" {
+		if err := s.fleet.SaveLogs(filepath.Join(logs, s.name), s.fleet.Pairs[0]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+		}
+	}
+	s.fleet.Close()
+}
+
+// measureFault injects a fault into a pair that is being written to, and leaves the pair armed.
+func (s *subject) measureFault(ctx context.Context, f fault, load int) (one sample, err error) {
+	pair, warmUp := s.fleet.Pairs[0], time.Second
+	primary, mirror, err := pair.Primary()
+	if err != nil {
+		return one, err
+	}
+	if load > 0 {
+		stop, failed := pair.Pgbench(ctx, load)
+		if failed != nil {
+			return one, failed
+		}
+		defer func() {
+			one.tps, failed = stop()
+			err = errors.Join(err, failed)
+		}()
+		// A large database needs time to collect dirty buffers.
+		warmUp = 2*time.Second + time.Duration(s.scale)*10*time.Millisecond
+	}
+	clients, err := pair.Run(ctx, primary, pair.PerHostWriters())
+	if err != nil {
+		return one, err
+	}
+	defer clients.Stop()
+	if _, err := s.awaitArmed(ctx); err != nil {
+		return one, err
+	}
+	// The jitter spreads the faults over the heartbeat interval.
+	if err := clock.Sleep(ctx, warmUp+rand.N(500*time.Millisecond)); err != nil {
+		return one, err
+	}
+	if one, err = s.timeFault(ctx, f, clients, primary, mirror); err != nil {
+		return one, err
+	}
+	return one, verifyCommits(ctx, pair, clients)
+}
+
+func (s *subject) timeFault(
+	ctx context.Context, f fault, clients *fleet.Clients, primary, mirror *fleet.Host,
+) (one sample, err error) {
+	if one.predicted, err = s.awaitArmed(ctx); err != nil {
+		return one, err
+	}
+	one.began = time.Now()
+	if err := f.inject(ctx, s.fleet, primary, mirror); err != nil {
+		return one, err
+	}
+	next, from := mirror, one.began
+	if f.stays {
+		next, from = primary, time.Now()
+	}
+	var resumed time.Time
+	err = pollUntil(ctx, "a commit on "+next.Name, func() (ok bool) {
+		resumed, ok = clients.FirstOn(next.Name, from)
+		return ok
+	})
+	for _, h := range []*fleet.Host{primary, mirror} {
+		if err == nil && h.IsOff() {
+			err = h.Start()
+		}
+	}
+	if err == nil {
+		_, err = s.awaitArmed(ctx)
+	}
+	// Up to the end, so that a pause while the pair is armed again counts too.
+	one.armed, one.downtime = time.Since(resumed), clients.Gap(one.began, time.Now())
+	return one, err
+}
+
+// awaitArmed waits until the pair is ready to fail over with its profile's lease, and returns the predicted downtime.
+func (s *subject) awaitArmed(ctx context.Context) (predicted time.Duration, err error) {
+	conn, err := s.fleet.Nodes[0].Connect() // a TLS handshake for each poll would slow the pair down
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	err = pollUntil(ctx, "an armed pair", func() bool {
+		response, err := witnessv1.NewAdminServiceClient(conn).GetPair(ctx, &witnessv1.GetPairRequest{Pair: pairName})
+		p := response.GetPair()
+		predicted = p.GetEstimate().GetOutage().AsDuration()
+		return err == nil && fleet.Armed(p) && p.GetLongestLease().AsDuration() == p.GetPolicy().GetLease().AsDuration()
+	})
+	return predicted, err
+}
+
+func pollUntil(ctx context.Context, what string, done func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	for !done() {
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
+			return fmt.Errorf("wait for %s: %w", what, err)
+		}
+	}
+	return nil
+}
+
+// verifyCommits checks that the primary has every acknowledged row, and that the hosts never committed side by side.
+func verifyCommits(ctx context.Context, pair *fleet.Pair, clients *fleet.Clients) error {
+	primary, _, err := pair.Primary()
+	if err != nil {
+		return err
+	}
+	lost, err := clients.Lost(ctx, primary)
+	if twice := clients.Overlap(); lost+twice > 0 {
+		return fmt.Errorf("%d acknowledged rows were lost, and %d were committed out of turn", lost, twice)
+	}
+	return err
+}

@@ -53,7 +53,7 @@ select s.pid, s.wait_event, a.pid, a.application_name, pg_terminate_backend(a.pi
 from blockers s, activity a where a.pid = s.blocker and a.pid <> pg_backend_pid()`
 
 // blockersDelay delays the first check: most promotions finish sooner, and another session would slow them.
-const blockersDelay = 50 * time.Millisecond
+const blockersDelay = 150 * time.Millisecond
 
 // blockersInterval is the time between checks for blocking sessions.
 const blockersInterval = 10 * time.Millisecond

@@ -49,6 +49,7 @@ type Engine struct {
 
 	promotePlan, releasePlan, handoverPlan *plan
 	monitor                                emergency.Monitor
+	checkPause                             emergency.Pause
 
 	unpaired atomic.Bool // see SetPaired
 
@@ -220,6 +221,9 @@ func (e *Engine) goBackground(work func()) bool {
 	e.workers.Go(work)
 	return true
 }
+
+// goCheck is goBackground for a periodic check. It declines during a role change, and a later poll starts the check.
+func (e *Engine) goCheck(check func()) bool { return e.checkPause.Left() == 0 && e.goBackground(check) }
 
 // runContext returns a context for background work on run r. It is canceled when the server exits, the engine closes or
 // limit expires (0: never), but not with ctx.

@@ -110,7 +110,7 @@ func (e *Engine) checkHealth(
 		pause = loginRetryDelay
 	}
 	h.login.Wait(passed, h.loginDue || at.Sub(h.login.Ended) >= pause,
-		func() bool { h.loginDue = false; return e.startProbe(ctx, r, &h.login, e.probeLogin) })
+		func() bool { h.loginDue = !e.startProbe(ctx, r, &h.login, e.probeLogin); return !h.loginDue })
 	if errors.Is(h.loginErr, engine.ErrHung) {
 		h.unusable += min(passed, engine.StallThreshold) // Time in which the agent was stalled does not count.
 	} else {
@@ -191,7 +191,7 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 func (e *Engine) startProbe(
 	ctx context.Context, r *postmaster.Run, t *engine.Trial, what func(context.Context, *postmaster.Run) error,
 ) bool {
-	return e.goBackground(func() {
+	return e.goCheck(func() {
 		ctx, cancel := e.runContext(ctx, r, 0)
 		defer cancel()
 		err := what(ctx, r)

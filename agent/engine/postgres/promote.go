@@ -66,6 +66,9 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		}
 		e.log.InfoContext(ctx, "promoted", slog.String("run", a.run.ID), slog.Bool("was_primary", !a.wasStandby),
 			slog.Duration("took", clock.Since(began).Round(logPrecision)))
+		if a.wasStandby && peer.Alone {
+			e.checkPause.Begin() // Clients wait until ReleaseCommits.
+		}
 		e.warnings.handlePromotion()
 		e.startDeferred(ctx, e.promotePlan, a)
 		return nil
@@ -94,6 +97,7 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 		return err
 	}
 	if a.wasStandby {
+		e.checkPause.Begin()
 		a.stopTerminating = e.watchBlockers(ctx, a.run)
 	}
 	// The next reload would let ALTER SYSTEM's value acknowledge commits that the mirror does not have.
@@ -213,7 +217,7 @@ func (e *Engine) holdConsumers(ctx context.Context, r *postmaster.Run) error {
 // that is waiting or old enough has loaded it. A standby's setting does not change after its start.
 func (e *Engine) verifyFirstHold(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
-		select from pg_stat_activity where backend_type = 'checkpointer'
+		select from pg_stat_get_activity(null) where backend_type = 'checkpointer'
 		and (wait_event is not null or backend_start < clock_timestamp() - interval '2 seconds'))`
 	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Second, errors.New("the checkpointer is not idle"))
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // attempt is the state shared by the steps of one promotion, release, handover or dry run.
@@ -24,8 +25,8 @@ type attempt struct {
 	peer       engine.Peer
 	receiver   string
 	wasStandby bool
-	lettingGo  bool          // the release is LetGo's, which removes the restart gate next
-	probe      *pendingProbe // nil if the release cannot be verified
+	lettingGo  bool // the release is LetGo's, which removes the restart gate next
+	unverified bool // the server refuses the login that would verify the release
 	handover   handover
 	// stopTerminating stops terminating sessions that block replay.
 	stopTerminating func()
@@ -45,7 +46,7 @@ const checkTimeout = 10 * time.Second
 func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, state *engine.State) []engine.Warning {
 	role := state.Role
 	subject := fmt.Sprint(r.ID, role, state.Data) // A clone becomes complete within one run.
-	found := e.monitor.Warnings(ctx, subject, e.goBackground, func(ctx context.Context) []engine.Warning {
+	found := e.monitor.Warnings(ctx, subject, e.goCheck, func(ctx context.Context) []engine.Warning {
 		ctx, cancel := e.runContext(ctx, r, checkTimeout)
 		defer cancel()
 		found := e.dryRun(ctx, r, role)
@@ -133,6 +134,7 @@ func (e *Engine) startDeferred(ctx context.Context, p *plan, a *attempt) {
 			previous.cancel()
 			<-previous.done
 		}
+		_ = clock.Sleep(ctx, e.checkPause.Left()) // RunDeferred notices a cancellation.
 		p.RunDeferred(ctx, a)
 	})
 	if !started {

@@ -53,8 +53,6 @@ func (e *Engine) runRelease(ctx context.Context, a *attempt) error {
 	e.mu.Lock()
 	e.proof = holdProof{}
 	e.mu.Unlock()
-	a.probe = e.openProbe(ctx, a.run)
-	defer a.probe.close(ctx)
 	e.forgetHeld(ctx)
 	return e.releasePlan.Run(ctx, a)
 }
@@ -64,7 +62,7 @@ func (e *Engine) runRelease(ctx context.Context, a *attempt) error {
 func (e *Engine) reloadReleased(ctx context.Context, a *attempt) error {
 	err := e.applySettings(ctx, a.run, pgconf.RunSettings{Commits: pgconf.NotHeld})
 	if errors.Is(err, sqlconn.ErrRefused) {
-		a.probe = nil
+		a.unverified = true
 		return e.releaseUnverified(ctx, a.run, err)
 	}
 	return err
@@ -121,11 +119,13 @@ const (
 // synchronous_commit = local would save those milliseconds but is unsafe: a session reloads only between statements, so
 // a long procedure would keep committing asynchronously after commits are held again.
 func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
-	if a.probe == nil {
+	if a.unverified {
 		return nil
 	}
 	r := a.run
-	p, err := a.probe.await()
+	coming := e.openProbe(ctx, r) // Not earlier: the new session would delay the reload that clients are waiting for.
+	defer coming.close(ctx)
+	p, err := coming.await()
 	if errors.Is(err, sqlconn.ErrRefused) {
 		e.log.WarnContext(ctx, "commits are released, but no probe commit could verify it", slog.Any("error", err))
 		return nil // An existing connection has seen the new setting.

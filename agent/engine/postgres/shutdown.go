@@ -20,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // PostgreSQL's fast shutdown waits for more than the pair needs:
@@ -65,6 +66,7 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 	if err != nil {
 		e.log.DebugContext(ctx, "could not list the sessions", slog.Any("error", err))
 	}
+	e.closeOwnSessions(ctx)
 	if err := r.Send(unix.SIGINT); err != nil {
 		return err
 	}
@@ -104,6 +106,17 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 			return nil
 		}
 	}
+}
+
+// closeOwnSessions lets the agent's idle sessions exit while clients can still write, because the shutdown checkpoint
+// waits for every session.
+func (e *Engine) closeOwnSessions(ctx context.Context) {
+	const exitDelay = 15 * time.Millisecond
+	e.checkPause.Begin()
+	for _, s := range e.sessions() {
+		s.Disconnect(ctx)
+	}
+	_ = clock.Sleep(ctx, exitDelay)
 }
 
 // listBackendsTimeout bounds the query for sessions. An unresponsive server is stopped anyway.

@@ -126,26 +126,7 @@ const killInterval = 10 * time.Millisecond
 // reapOrphans kills processes that outlived their postmaster and waits until they are gone. A new server cannot start
 // beside them, because both would write the same files.
 func (e *Engine) reapOrphans(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errStillThere)
-	defer cancel()
-	for {
-		found, err := postmaster.ServerProcesses(e.cfg.DataDir)
-		if err != nil {
-			return err
-		}
-		left := found.Orphans()
-		if len(left) == 0 && !e.inst.SharedMemoryInUse() {
-			return nil
-		}
-		for _, p := range left {
-			if err := p.Signal(unix.SIGKILL); err != nil {
-				return err
-			}
-		}
-		if err := postmaster.Pause(ctx); err != nil {
-			return fmt.Errorf("kill %d processes that outlived their server: %w", len(left), err)
-		}
-	}
+	return postmaster.KillOrphans(ctx, e.cfg.DataDir, e.inst.SharedMemoryInUse)
 }
 
 // Stop stops the instance, cleanly if possible.
@@ -163,7 +144,8 @@ func (e *Engine) Stop(ctx context.Context) error {
 			return err
 		}
 		if r == nil {
-			return e.reapOrphans(ctx)
+			// A failover must not wait while the kernel unmaps gigabytes of shared buffers. The next start does.
+			return postmaster.KillOrphans(ctx, e.cfg.DataDir, func() bool { return false })
 		}
 		return e.stopServer(ctx, r)
 	})

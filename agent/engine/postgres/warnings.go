@@ -89,7 +89,7 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine
 		k.run, k.list, k.checkedAt, k.done = r.ID, nil, time.Time{}, false
 	}
 	due := k.expired || clock.Since(k.checkedAt) >= warningsInterval
-	if !k.running && due && e.goBackground(func() { e.collectWarnings(ctx, r) }) {
+	if !k.running && due && e.goCheck(func() { e.collectWarnings(ctx, r) }) {
 		k.running, k.expired, k.began = true, false, clock.Now()
 	}
 	// Only a hanging disk outlasts the round's deadline.

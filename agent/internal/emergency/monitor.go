@@ -41,7 +41,7 @@ type Round func(ctx context.Context) []engine.Warning
 // Warnings returns the latest result without waiting, and starts the next round if one is due. Call it with every poll.
 //
 // subject identifies what is checked, such as the server's run and its role: a result for another subject is
-// discarded. spawn runs a function on a new goroutine, or returns false if the engine is closed. The round's context
+// discarded. spawn runs a function on a new goroutine, or returns false if it cannot do so now. The round's context
 // keeps the values of ctx, but not its deadline.
 func (m *Monitor) Warnings(ctx context.Context, subject string, spawn func(func()) bool, round Round) []engine.Warning {
 	m.mu.Lock()

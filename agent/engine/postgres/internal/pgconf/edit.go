@@ -32,19 +32,17 @@ func HasLine(text []byte, line string) bool {
 
 // IsOverridden reports whether a setting or include after the agent's line may override a managed setting.
 func IsOverridden(text []byte, line string) bool {
-	after := false
-	for have := range bytes.Lines(text) {
-		key, _ := ParseLine(string(have))
+	for _, have := range slices.Backward(strings.Split(string(text), "\n")) {
+		key, _ := ParseLine(have)
 		switch {
-		case strings.TrimRight(string(have), "\r\n") == line:
-			after = false
-			continue
+		case strings.TrimRight(have, "\r") == line:
+			return false
 		case key == "include", key == "include_if_exists", key == "include_dir",
 			slices.Contains(ManagedSettings(), key), ControlsRecovery(key):
-			after = true
+			return true
 		}
 	}
-	return after
+	return false
 }
 
 // IncludedLast returns the included directory in which the agent's file would take precedence, or "".

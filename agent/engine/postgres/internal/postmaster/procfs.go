@@ -4,6 +4,8 @@ package postmaster
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
@@ -79,6 +83,30 @@ func ServerProcesses(dataDir string) (Processes, error) {
 		}
 	}
 	return f.withoutUpgrade(), nil
+}
+
+// KillOrphans kills processes that outlived their postmaster. It returns when none can run any more, and busy is false.
+func KillOrphans(ctx context.Context, dataDir string, busy func() bool) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("they did not exit"))
+	defer cancel()
+	for {
+		found, err := ServerProcesses(dataDir)
+		if err != nil {
+			return err
+		}
+		left := found.Orphans()
+		if len(left) == 0 && !busy() {
+			return nil
+		}
+		for _, p := range left {
+			if err := p.Signal(unix.SIGKILL); err != nil {
+				return err
+			}
+		}
+		if err := Pause(ctx); err != nil {
+			return fmt.Errorf("kill %d processes that outlived their server: %w", len(left), err)
+		}
+	}
 }
 
 // withoutUpgrade leaves out pg_upgrade's server and its children.

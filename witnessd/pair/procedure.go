@@ -268,6 +268,9 @@ func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 		if why := promotionBlockedAfterRelease(r, w, now); why != "" {
 			return proposeEnd(r, w, false, ReasonReleased, why)
 		}
+		if p.Kind == KindSwitchover && w.hasLostMirror(r, now) {
+			return proposeEnd(r, w, false, ReasonMirrorSilent, w.reportAgeText(r, r.Mirror, now))
+		}
 		if p.Kind == KindForced && late {
 			if r.Right == RightSole && w.Fresh(r, r.Primary, now) && now.Sub(w.step.Since) < r.Policy.ReleaseTimeout {
 				return w, nil // the primary is reachable and may be stopping; only its release can help
@@ -297,6 +300,13 @@ func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
 		return fmt.Sprintf("%s stopped, but %s could not be promoted", r.Primary, r.Mirror)
 	}
 	return ""
+}
+
+// hasLostMirror reports whether both this leader and the primary have lost contact with the mirror. Clients have then
+// waited for a lease already, and should not wait for another.
+func (w *Watch) hasLostMirror(r Record, now Instant) bool {
+	return w.lastReport(r, r.Mirror).Heard && !w.Fresh(r, r.Mirror, now) &&
+		w.Fresh(r, r.Primary, now) && !w.lastReport(r, r.Primary).Report.HearsPartner
 }
 
 // advancePromotion waits for the new primary to serve. If that host is lost first, the procedure ends so that it
@@ -414,7 +424,7 @@ func reinstateReason(r Record, w Watch, now Instant) string {
 		return fmt.Sprintf("epoch %d was released and mode is %v", r.Epoch, r.Mode)
 	case r.Right == RightSole && !w.ReleasedEverything:
 		return fmt.Sprintf("epoch %d was released while only %s had all commits", r.Epoch, r.Primary)
-	case now.Sub(w.ReleasedAt) >= r.LongestLease:
+	case now.Sub(w.ReleasedAt) >= r.LongestLease, w.hasLostMirror(r, now):
 		return fmt.Sprintf("epoch %d was released and %s could not be promoted", r.Epoch, r.Mirror)
 	}
 	return ""

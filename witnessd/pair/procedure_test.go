@@ -24,6 +24,7 @@ func (l *leader) wantEnded(done bool, reason pair.Reason) {
 }
 
 func TestSwitchover(t *testing.T) {
+	lostPartner := func(r *pair.Report) { r.HearsPartner = false }
 	for _, test := range []struct {
 		name  string
 		story func(l *leader)
@@ -87,6 +88,31 @@ func TestSwitchover(t *testing.T) {
 			l.sendReport("a", withRelease(true))
 			l.wantEnded(false, pair.ReasonReleased)
 			l.wantEpoch("a", 2)
+		}},
+		{"the target is lost: failed after one lease, if the primary has lost it too", func(l *leader) {
+			l.at(3 * time.Second)
+			l.sendReport("a", lostPartner)
+			l.wantStep(pair.StepRelease)
+			l.sendReports("a")
+			l.at(3*time.Second + ms)
+			l.sendReports("a")
+			l.wantStep(pair.StepRelease)
+			l.sendReport("a", lostPartner)
+			l.wantEnded(false, pair.ReasonMirrorSilent)
+			l.wantEpoch("a", 1)
+		}},
+		{"the target is lost before the release: reinstated one lease after the loss", func(l *leader) {
+			l.at(2 * time.Second)
+			l.sendReport("a", withRelease(false))
+			l.at(3*time.Second + ms)
+			l.sendReport("a", withRelease(false), lostPartner)
+			l.wantEnded(false, pair.ReasonMirrorSilent)
+			l.wantEpoch("a", 2)
+		}},
+		{"a new leader waits for the target's first report", func(l *leader) {
+			l.startTerm()
+			l.sendReport("a", lostPartner)
+			l.wantStep(pair.StepRelease)
 		}},
 		{"new primary releases before it serves: failed, and the old one takes over again", func(l *leader) {
 			l.sendReport("a", withRelease(true))

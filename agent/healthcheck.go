@@ -59,6 +59,9 @@ func (i *instance) runHealthChecks(ctx context.Context, clock func() hold.Instan
 		last, grew = seen, grows
 		var beats <-chan struct{}
 		pause := probeInterval - clock().Sub(began)
+		if i.isSettling(seen, began) {
+			pause = settleInterval
+		}
 		if inRow >= checksUntilIdle && i.mayIdle.Load() {
 			pause, beats = idleInterval, i.beats
 		}
@@ -86,6 +89,20 @@ const (
 	// maxIdleGrowth is the most that an idle database's WAL or binlog grows between two checks, in bytes.
 	maxIdleGrowth = 8 << 10
 )
+
+// Arming and readiness take several health checks, so checks run every settleInterval for up to settleTimeout after a
+// role change.
+const (
+	settleInterval = 40 * time.Millisecond
+	settleTimeout  = 1500 * time.Millisecond
+)
+
+// isSettling reports whether the database has just changed its role. It excludes a primary whose commits wait: a
+// distant mirror cannot confirm a position within settleInterval, and would time out.
+func (i *instance) isSettling(e hold.Observation, now hold.Instant) bool {
+	up := hold.Instant(i.cameUp.Load())
+	return up > 0 && now.Sub(up) < settleTimeout && (e.Role == hold.RoleMirror || e.Commits == hold.CommitsAlone)
+}
 
 // isIdle reports whether two consecutive checks show a healthy primary with a healthy mirror, almost no writes
 // and no blocked commits. A mirror is never idle, because a manual promotion must be fenced quickly.

@@ -2,6 +2,7 @@ package hold
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/task"
@@ -53,6 +54,7 @@ type State struct {
 	request            Request
 	requestWhy         string
 	exposeNow          bool // just promoted: expose without waiting for the mirror timeout
+	holdTried          bool // an OpHold was started in this epoch
 	proof              syncProof
 	promise            Instant // until when this host has promised not to serve a later epoch (rule R7)
 	promiseOf          Epoch   // the latest epoch for which the promise was given
@@ -222,6 +224,15 @@ func (s *State) isPrimary() bool {
 // saveFile emits a Save, so that the epoch file is on disk before any later action (rule R7).
 func (s *State) saveFile(o *out) {
 	s.Known = true
+	for i, a := range slices.Backward(o.actions) {
+		if _, ok := a.(Save); ok { // nothing has acted on it yet, so one sync covers both
+			o.actions[i] = Save{File: s.File}
+			return
+		}
+		if _, ok := a.(Note); !ok {
+			break
+		}
+	}
 	o.add(Save{File: s.File})
 }
 
@@ -353,7 +364,7 @@ type witnessTrigger struct {
 	promised, serving, unmanaged bool
 	promotable, following        bool
 	shuttingDown, asksSwitchover bool
-	mirrorOptional               bool
+	mirrorOptional, targetLost   bool
 	duplicate                    bool
 	request                      Request
 	complaint                    string
@@ -371,6 +382,7 @@ func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
 		siteRequest: s.site.request, sitePromised: now < s.site.promise, commitsWait: s.commitsWait(now),
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
 		request: s.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,
+		targetLost: s.order == OrderHandOver && !s.partnerReachable(now),
 	}
 }
 

@@ -18,6 +18,8 @@ import (
 const (
 	// hungLeases is how long a leased primary may be unresponsive before it is treated as dead, in leases.
 	hungLeases = 3
+	// minHungTimeout is the lower bound of that limit. A busy disk can make two health checks in a row time out.
+	minHungTimeout = 3 * time.Second
 	// restartLeases is the same limit for a sole primary or a mirror.
 	restartLeases = 5
 	// minRestartTimeout is the lower bound of that limit. A checkpoint on a slow disk can outlast five short
@@ -96,6 +98,11 @@ func (s *State) expireCrashes(e Observation) {
 		}
 		h.crashes, h.upRun, h.upAt, h.complaint = 0, "", 0, ""
 	}
+}
+
+// hungTimeout returns how long a leased primary may be unresponsive before it steps down.
+func (s *State) hungTimeout() time.Duration {
+	return max(hungLeases*s.File.Timing.Lease, minHungTimeout)
 }
 
 // restartTimeout returns how long a sole primary or a mirror may be unresponsive before it is restarted.

@@ -54,6 +54,7 @@ func (s *State) startOp(op Op, o *out) {
 	}
 	s.op = op
 	s.opID++
+	s.holdTried = s.holdTried || op == OpHold
 	if op == OpReleaseCommits {
 		// Commits may stop waiting at any moment now, so the next arm request needs a new proof.
 		s.proof = syncProof{notUntil: s.proof.notUntil}
@@ -267,8 +268,10 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false
 		s.asyncRun = ""
 	case OpReleaseCommits:
-		s.proof = syncProof{notUntil: now.Add(s.File.Timing.MirrorTimeout)}
-		s.asyncRun = e.Engine.Run
+		s.proof, s.asyncRun = syncProof{}, e.Engine.Run
+		if s.holdTried { // a flapping mirror must not stall commits all the time; a new primary's has not failed yet
+			s.proof.notUntil = now.Add(s.File.Timing.MirrorTimeout)
+		}
 	case OpFollow:
 		if s.File.Hosts == nil && !s.opAsync || s.opEpoch == s.File.Epoch { // otherwise the role may have changed
 			s.followedEpoch = s.File.Epoch

@@ -146,7 +146,7 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	s.request, s.proof, s.mark, s.prepared = RequestNone, syncProof{}, Mark{}, ""
 	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
 	s.restart = "" // the restart was meant for the host's former role
-	s.task = taskState{}
+	s.task, s.holdTried = taskState{}, false
 	// Until the record of this epoch arrives, the right is treated as leased, which is the safe assumption.
 	s.right, s.order = RightUnknown, OrderNone
 	if s.isOverridden() {

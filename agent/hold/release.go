@@ -34,7 +34,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 		(s.order == OrderHandOver || s.order == OrderRelease || s.order == OrderWithhold)
 	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
 	switch {
-	case asked && s.order == OrderHandOver && !s.engine.MirrorAttached:
+	case asked && s.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)
@@ -44,7 +44,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 		s.beginRelease(false, "the database cannot be started as primary", o)
 	case s.right != RightSole && (s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts):
 		s.beginRelease(false, "the database crashes repeatedly", o)
-	case s.right != RightSole && s.allowed && s.op != OpPromote && silent > hungLeases*s.File.Timing.Lease:
+	case s.right != RightSole && s.allowed && s.op != OpPromote && silent > s.hungTimeout():
 		// A promotion may be slow; the witness enforces its timeout.
 		why := fmt.Sprintf("the database has not answered for %v", silent.Round(time.Millisecond))
 		if s.hasWitnessLease(now) && takes {
@@ -123,19 +123,20 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 // finishRelease saves the release once the database has stopped; the next report then announces it. Until then, a
 // release whose order was withdrawn is canceled. A saved release is final.
 func (s *State) finishRelease(now Instant, o *out) {
-	if s.release.asked && s.order == OrderNone && !s.shutdown.begun {
-		untouched := s.op == OpHandOver && s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
-		s.release = release{}
-		if untouched {
-			s.cancelOp(o)
-			o.note(true, "keeping epoch %d, and the database keeps running: the request to step down was withdrawn before "+
-				"it was stopped", s.File.Epoch)
-			return
-		}
+	untouched := s.op == OpHandOver && s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
+	switch {
+	case !s.release.asked || s.shutdown.begun:
+	case untouched && s.order == OrderNone:
+		s.cancelHandOver("the request to step down was withdrawn before it was stopped", o)
+	case untouched && s.order == OrderHandOver && s.targetIsMissing():
+		s.cancelHandOver(s.File.Mirror+" does not respond", o)
+	case s.order == OrderNone:
 		// The database may be stopped or stopping. Starting it again requires a new response (R10).
+		s.release = release{}
 		s.fenceNow("the release was withdrawn", now, o)
+		// Clients have already waited for a lost target.
+		s.exposeNow = s.exposeNow || now.Sub(s.partnerSeen) > s.File.Timing.Lease/2
 		o.note(true, "keeping epoch %d: the request to step down was withdrawn", s.File.Epoch)
-		return
 	}
 	if !s.release.stopped {
 		return
@@ -145,6 +146,19 @@ func (s *State) finishRelease(now Instant, o *out) {
 	s.witnessLease, s.partnerLease = 0, 0
 	s.saveFile(o)
 	o.note(true, "epoch %d released", s.File.Epoch)
+}
+
+// cancelHandOver ends a release that has not yet begun to stop the database.
+func (s *State) cancelHandOver(why string, o *out) {
+	s.release = release{}
+	s.cancelOp(o)
+	o.note(true, "keeping epoch %d, and the database keeps running: %s", s.File.Epoch, why)
+}
+
+// targetIsMissing reports whether both the mirror's agent and its database have stopped responding. The primary then
+// keeps running, so that it can expose as after any loss of the mirror.
+func (s *State) targetIsMissing() bool {
+	return s.engine.Began.Sub(max(s.partnerSeen, s.mirrorCaughtUpAt)) > s.File.Timing.Lease/3
 }
 
 // handleHandOverProgress records whether the running handover has begun to stop the database.

@@ -1,0 +1,112 @@
+package hold_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// preparingPrimary returns a primary whose handover has stopped nothing yet.
+func preparingPrimary(t *testing.T) *agent {
+	t.Helper()
+	a := leasedPrimary(t)
+	a.partnerGrants(a.now)
+	a.witnessResponds(withOrder(hold.OrderHandOver))
+	a.step(hold.HandOverProgress{ID: a.do.ID})
+	return a
+}
+
+// writeUntil lets clients write during a switchover. respond stands for what still works on the target.
+func (a *agent) writeUntil(end time.Duration, respond func(*agent)) {
+	for a.now < a.base.Add(end) {
+		a.now = a.now.Add(100 * ms)
+		a.engine.Position++
+		a.witnessResponds(withOrder(hold.OrderHandOver))
+		respond(a)
+		a.observeEngine()
+	}
+}
+
+func TestPrimaryIsNotStoppedForAMissingTarget(t *testing.T) {
+	a := preparingPrimary(t)
+	a.writeUntil(defaultTiming().MirrorTimeout+100*ms, func(*agent) {})
+	if r := a.report(); a.do.Op != hold.OpNone || a.fences != 0 || !r.Serving || r.Request != hold.RequestExpose {
+		t.Errorf("operations %v, fenced %d times, report %+v; want it running and exposing", a.dos, a.fences, r)
+	}
+}
+
+func TestHandOverContinuesWhileTheTargetResponds(t *testing.T) {
+	for name, respond := range map[string]func(*agent){
+		"only its agent":    func(a *agent) { a.partnerGrants(a.now) },
+		"only its database": func(a *agent) { mirrorAttached(&a.engine) },
+	} {
+		a := preparingPrimary(t)
+		handOver := a.do
+		if a.writeUntil(2*lease, respond); a.do != handOver {
+			t.Errorf("%s: operations %v", name, a.dos)
+		}
+	}
+}
+
+func TestLostTargetIsReportedAtOnce(t *testing.T) {
+	a := preparingPrimary(t)
+	a.step(hold.HandOverProgress{ID: a.do.ID, Over: true})
+	a.writeUntil(lease, func(*agent) {})
+	a.at(lease + ms)
+	if a.step(hold.Tick{}); !hasAction[hold.SendWitness](a) || a.report().HearsPartner {
+		t.Errorf("actions %v, report %+v", a.acts, a.report())
+	}
+}
+
+func TestRestartAfterAnAbortedSwitchover(t *testing.T) {
+	for want, respond := range map[hold.Request]func(*agent){
+		hold.RequestExpose: func(*agent) {},
+		hold.RequestNone:   func(a *agent) { a.partnerGrants(a.now) },
+	} {
+		a := preparingPrimary(t)
+		a.step(hold.HandOverProgress{ID: a.do.ID, Over: true})
+		a.writeUntil(lease, respond)
+		a.witnessResponds(nextRevision)
+		a.observeEngine()
+		a.witnessResponds()
+		a.finishOp()
+		if r := a.report(); !r.Serving || r.Request != want {
+			t.Errorf("serving %t with request %v, want request %v", r.Serving, r.Request, want)
+		}
+	}
+}
+
+func TestOnlyAMirrorThatFailedDelaysArming(t *testing.T) {
+	a := solePrimary(t)
+	timeToHold := func() time.Duration {
+		for a.resetBase(); a.do.Op != hold.OpHold && a.now < a.base.Add(lease); a.observeEngine(mirrorAttached) {
+			a.now = a.now.Add(100 * ms)
+		}
+		return a.now.Sub(a.base)
+	}
+	if took := timeToHold(); took != 200*ms {
+		t.Fatalf("a new primary held commits after %v, want two health checks", took)
+	}
+	mirrorDetached(&a.engine)
+	for a.finishOp(); a.do.Op != hold.OpReleaseCommits && a.now < a.base.Add(lease); a.observeEngine() {
+		a.now = a.now.Add(100 * ms)
+	}
+	a.finishOp()
+	if took := timeToHold(); took != defaultTiming().MirrorTimeout {
+		t.Errorf("commits were held again after %v, want the mirror timeout", took)
+	}
+}
+
+func TestNewEpochIsSavedOnce(t *testing.T) {
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	saves := 0
+	for _, action := range a.witnessResponds(newEpoch("b")) {
+		if _, ok := action.(hold.Save); ok {
+			saves++
+		}
+	}
+	if saves != 1 || a.disk.Epoch != 2 || a.disk.Revision != 11 {
+		t.Errorf("%d saves left %+v", saves, a.disk)
+	}
+}

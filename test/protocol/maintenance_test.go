@@ -145,6 +145,28 @@ func TestMajorUpgrade(t *testing.T) {
 				w.wantUpgraded(t, !rollback)
 			}
 		}},
+		{"mirror lost on hold: it continues only when the mirror is back", func(t *testing.T, w *world) {
+			w.mustSubmit(t, upgradeRequest(true))
+			w.waitForStep(t, pair.StepConfirm)
+			w.powerOffHosts("b")
+			w.run(10 * time.Second)
+			w.mustRefuse(t, w.decision(false), pair.ReasonMirrorSilent)
+			w.bootHosts("b")
+			w.run(5 * time.Second)
+			w.mustSubmit(t, w.decision(false))
+			w.wantUpgraded(t, true)
+		}},
+		{"mirror lost during the conversion: rolled back", func(t *testing.T, w *world) {
+			w.mustSubmit(t, upgradeRequest(false))
+			a := w.hosts["a"]
+			a.slow = 100
+			w.waitFor(t, time.Minute, "the conversion", func() bool { return a.db.pending })
+			a.slow = 1
+			w.powerOffHosts("b")
+			w.wantOutcome(t, pair.ReasonAborted, "old version: b has not reported")
+			w.bootHosts("b")
+			w.wantUpgraded(t, false)
+		}},
 		{"primary lost before it opens: the mirror can be forced, and the old primary rejoins", func(t *testing.T, w *world) {
 			w.mustSubmit(t, upgradeRequest(true))
 			w.waitForStep(t, pair.StepConfirm)

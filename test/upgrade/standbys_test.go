@@ -22,7 +22,10 @@ func TestMirrorLosesItsData(t *testing.T) {
 	l.b.Kill()
 	data := l.b.Path(fleet.DataDir) + "/postgresql"
 	l.Check(errors.Join(os.RemoveAll(data+"/15/main"), l.b.Start()))
-	l.Ctl("pair upgrade sales --continue")
+	l.Await("the upgrade continues", func() error { // The mirror may not have reported yet.
+		_, err := l.Fleet.Ctl(t.Context(), "pair", "upgrade", lab.Name, "--continue")
+		return err
+	})
 	l.awaitVersion("17")
 	l.awaitResult(l.b, "show data_directory", data+"/17/main")
 	l.StopWriters(l.a, l.b)

@@ -28,7 +28,7 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 	case UpgradeRequest:
 		body, bad = planUpgrade(r, w, wish, now)
 	case DecideUpgradeRequest:
-		body, bad = planUpgradeDecision(r, wish)
+		body, bad = planUpgradeDecision(r, w, wish, now)
 	case DrillRequest:
 		body, bad = planDrill(r, w, wish, now)
 	case StopDrillRequest:

@@ -97,7 +97,7 @@ func planUpgrade(r Record, w Watch, req UpgradeRequest, now Instant) (Body, *Ref
 }
 
 // planUpgradeDecision returns no command if the upgrade has already taken the requested direction.
-func planUpgradeDecision(r Record, req DecideUpgradeRequest) (Body, *Refusal) {
+func planUpgradeDecision(r Record, w Watch, req DecideUpgradeRequest, now Instant) (Body, *Refusal) {
 	p := r.Procedure
 	if p == nil || p.Kind != KindUpgrade || p.ID != req.Procedure {
 		return nil, r.noProcedure(req.Procedure)
@@ -113,6 +113,10 @@ func planUpgradeDecision(r Record, req DecideUpgradeRequest) (Body, *Refusal) {
 		return r.failProcedure(ReasonAborted, "stopped before any data was changed: "+cause), nil
 	case req.Rollback:
 		return r.enterStep(StepRollback, cause), nil
+	case p.Step == StepConfirm && !w.Fresh(r, r.Mirror, now):
+		return nil, refuse(ReasonMirrorSilent, "bring the mirror back, or end the downtime with --rollback",
+			"the upgrade stays on hold, because it would leave a single copy and no way back: %s",
+			w.reportAgeText(r, r.Mirror, now))
 	case p.Step == StepConfirm:
 		return r.enterStep(StepOpen, cause), nil
 	}
@@ -194,6 +198,10 @@ func awaitConversion(r Record, w *Watch, now Instant) Body {
 		return nil
 	case r.Procedure.Upgrade.Hold:
 		return r.enterStep(StepConfirm, converted)
+	case w.isUnreachable(r, r.Mirror, now): // opening cannot be undone, and would leave a single copy
+		return r.enterStep(StepRollback, w.reportAgeText(r, r.Mirror, now))
+	case !w.Fresh(r, r.Mirror, now):
+		return nil
 	}
 	return r.enterStep(StepOpen, converted)
 }

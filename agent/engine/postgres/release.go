@@ -125,22 +125,26 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 	r := a.run
 	coming := e.openProbe(ctx, r) // Not earlier: the new session would delay the reload that clients are waiting for.
 	defer coming.close(ctx)
-	p, err := coming.await()
-	if errors.Is(err, sqlconn.ErrRefused) {
-		e.log.WarnContext(ctx, "commits are released, but no probe commit could verify it", slog.Any("error", err))
-		return nil // An existing connection has seen the new setting.
-	}
-	if err != nil {
-		return err
-	}
-	done := p.commit(ctx)
+	var done <-chan error // of the probe's commit, once it has connected
+	connected, probePID := coming.done, uint32(0)
 	pause := time.NewTimer(cancelWaitsDelay)
 	defer pause.Stop()
 	var canceledIDs []string
 	for cancelled := 0; ; {
 		select {
+		case <-connected:
+			p, err := coming.await()
+			if errors.Is(err, sqlconn.ErrRefused) {
+				e.log.WarnContext(ctx, "commits are released, but no probe commit could verify it", slog.Any("error", err))
+				return nil // An existing connection has seen the new setting.
+			}
+			if err != nil {
+				return err
+			}
+			connected, done, probePID = nil, p.commit(ctx), p.conn.PID()
+			continue
 		case err := <-done:
-			p.done = nil
+			coming.probe.done = nil
 			if cancelled > 0 {
 				e.log.InfoContext(ctx, "the checkpointer was busy; waiting commits were released individually",
 					slog.Int("commits", cancelled))
@@ -150,11 +154,11 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 			return fmt.Errorf("wait until the server releases commits: %w", context.Cause(ctx))
 		case <-pause.C:
 		}
-		n := 0
-		if canceledIDs, n, err = e.cancelWaits(ctx, r, p, canceledIDs); err != nil {
+		waiting, n, err := e.cancelWaits(ctx, r, probePID, canceledIDs)
+		if err != nil {
 			return fmt.Errorf("release waiting commits: %w", err)
 		}
-		cancelled += n
+		canceledIDs, cancelled = waiting, cancelled+n
 		pause.Reset(cancelWaitsInterval)
 	}
 }
@@ -162,7 +166,7 @@ func (e *Engine) wakeCommits(ctx context.Context, a *attempt) error {
 // cancelWaits cancels the waits that were not canceled before, and returns all waiting commits. A second cancel could
 // hit the client's next statement.
 func (e *Engine) cancelWaits(
-	ctx context.Context, r *postmaster.Run, p *probe, canceledIDs []string,
+	ctx context.Context, r *postmaster.Run, probePID uint32, canceledIDs []string,
 ) (waiting []string, n int, err error) {
 	// Always finish: otherwise the caller could hold commits again while this statement still releases some.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -172,8 +176,7 @@ func (e *Engine) cancelWaits(
 		from (select pid, concat(pid, ' ', backend_xid) as id from pg_stat_activity
 			where wait_event = 'SyncRep' and pid <> $1
 				and current_setting('synchronous_standby_names') = '' offset 0) w`
-	rows, err := e.actionConn.Query(ctx, r, sql,
-		strconv.Itoa(int(p.conn.PID())), strings.Join(canceledIDs, ","))
+	rows, err := e.actionConn.Query(ctx, r, sql, strconv.Itoa(int(probePID)), strings.Join(canceledIDs, ","))
 	for _, row := range rows {
 		waiting = append(waiting, row.Text(0))
 		if row.Bool(1) {

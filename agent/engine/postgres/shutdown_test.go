@@ -4,6 +4,8 @@ package postgres
 
 import (
 	"errors"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	walarchive "github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 )
@@ -238,5 +241,32 @@ func TestCheckpointUnderWay(t *testing.T) {
 	check(t, <-stopped)
 	if !pgwal.DataClosed(a.cfg.DataDir) {
 		t.Error("it did not shut down cleanly")
+	}
+}
+
+func TestTerminatePendingLogins(t *testing.T) {
+	t.Parallel()
+	a, _ := newPair(t)
+	pending, err := net.Dial("tcp", a.Address())
+	check(t, err)
+	defer pending.Close()
+	check(t, pending.SetDeadline(time.Now().Add(eventTimeout)))
+	sslRequest := []byte{0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f} // its answer proves that the backend runs
+	_, err = pending.Write(sslRequest)
+	check(t, err)
+	_, err = pending.Read(make([]byte, 1))
+	check(t, err)
+	const senderSQL = "select pid from pg_stat_replication"
+	sender := a.queryValue(senderSQL)
+	file, err := postmaster.ReadPidFile(a.cfg.DataDir)
+	check(t, err)
+
+	postmaster.TerminatePendingLogins(a.cfg.DataDir, file.PID)
+
+	if _, err := pending.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the pending login was not closed: %v", err)
+	}
+	if now := a.queryValue(senderSQL); now != sender {
+		t.Errorf("the WAL sender is %s, was %s", now, sender)
 	}
 }

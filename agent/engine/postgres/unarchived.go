@@ -56,6 +56,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 		timeout := archiverTimeout
 		if left == 0 {
 			timeout = handoverExitTimeout // Something other than the archiver delays the exit.
+			postmaster.TerminatePendingLogins(e.cfg.DataDir, r.PID)
 		}
 		if clock.Now().Sub(moved) >= timeout {
 			return e.awaitExit(ctx, r, 0)

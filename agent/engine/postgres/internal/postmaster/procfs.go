@@ -109,6 +109,17 @@ func KillOrphans(ctx context.Context, dataDir string, busy func() bool) error {
 	}
 }
 
+// TerminatePendingLogins ends a postmaster's children that still wait for a client's first message, and so have no
+// title yet. A server does not exit before them, and the fence may have cut those clients off. It is best effort.
+func TerminatePendingLogins(dataDir string, postmaster int) {
+	found, _ := ServerProcesses(dataDir)
+	for _, p := range found.Children {
+		if p.Parent == postmaster && !hasChildTitle(p.PID) {
+			_ = p.Signal(unix.SIGTERM)
+		}
+	}
+}
+
 // withoutUpgrade leaves out pg_upgrade's server and its children.
 func (f Processes) withoutUpgrade() Processes {
 	i := slices.IndexFunc(f.Masters, func(p process.Process) bool { return StartedByUpgrade(p.PID) })

@@ -103,7 +103,8 @@ func estimateOutage(r Record, w Watch, now Instant) time.Duration {
 	case w.epochReleased(r):
 		rest = 0
 	}
-	return gone + rest + w.lastReport(r, r.Mirror).Report.Engine.ServeIn + promotionTime
+	// The mirror replays its backlog while the lease runs out.
+	return gone + max(rest, w.lastReport(r, r.Mirror).Report.Engine.ServeIn) + promotionTime
 }
 
 // uncertainty is the reason why a loss may exceed its estimate.

@@ -26,7 +26,10 @@ func TestEstimate(t *testing.T) {
 		{"armed", func(*leader) {}, none, 0, [2]string{}},
 		{"the mirror has much to apply", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 40 * time.Second })
-		}, none + 40*time.Second, 0, [2]string{}},
+		}, 40500 * ms, 0, [2]string{}},
+		{"the mirror catches up while the lease runs out", func(l *leader) {
+			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 2 * time.Second })
+		}, none, 0, [2]string{}},
 		{"the engine cannot hold commits", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.LossBound = 7 * time.Second })
 		}, none, 7 * time.Second, [2]string{}},

@@ -37,7 +37,7 @@ func TestPredict(t *testing.T) {
 		{"the primary and the leader", as, noLeader, pair.FateMoves, "", "", 4200 * ms},
 		{"the primary of a mirror that has much to apply", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = time.Minute })
-		}, lost("a"), pair.FateMoves, "", "", 63500 * ms},
+		}, lost("a"), pair.FateMoves, "", "", 60500 * ms},
 		{"the mirror", as, lost("b"), pair.FateServes, "", "commits wait for 2s, then a serves alone", 0},
 		{"both hosts", as, lost("a", "b"), pair.FateDown, pair.ReasonHostsLost, "both", 0},
 		{"the witness", as, witness, pair.FateServes, "", "b grants the leases", 0},

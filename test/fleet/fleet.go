@@ -111,6 +111,8 @@ type Pair struct {
 	Hosts [2]*Host
 	// Scale is pgbench's scale factor, for the first call of Pgbench. 0: 10.
 	Scale int
+	// Sparse fills only a tenth of each of its pages, which creates a large database in a fraction of the time.
+	Sparse bool
 
 	rows     atomic.Int64 // numbers every write ever tried on the pair
 	replicas *[]*Host     // a pointer keeps Pair comparable, as it was released

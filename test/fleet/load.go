@@ -86,7 +86,11 @@ func (p *Pair) benchTables(ctx context.Context) error {
 	if scale == 0 {
 		scale = benchScale
 	}
-	cmd, err := p.pgbenchCommand(ctx, "--initialize", "--init-steps=dtGvp", fmt.Sprintf("--scale=%d", scale))
+	args := []string{"--init-steps=dtGvp"}
+	if p.Sparse {
+		args = []string{"--init-steps=dtgp", "--fillfactor=10"} // COPY freezes the rows, so no page is written twice
+	}
+	cmd, err := p.pgbenchCommand(ctx, append(args, "--initialize", fmt.Sprintf("--scale=%d", scale))...)
 	if err != nil {
 		return fmt.Errorf("create pgbench's tables: %w", err)
 	}

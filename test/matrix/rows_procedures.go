@@ -28,9 +28,9 @@ func switchoverRows() []row {
 		},
 		{
 			flag: "switchover-target", name: "switchover; target powered off before its promotion",
-			limit: 9 * time.Second, // 2 s for the WAL sender, 3 s for the mirror's report, one lease for its promotion
+			limit: targetLimit,
 			decision: decision{
-				text: "aborted; the primary is re-promoted with a new epoch, exposed", epoch: sameHost,
+				text: "aborted; the primary keeps its role, exposed", epoch: sameHost,
 				right: sole, servesWithin: 20 * time.Second,
 			},
 			inject: func(ctx context.Context, r *run) error {
@@ -53,6 +53,9 @@ func switchoverRows() []row {
 		},
 	}
 }
+
+// targetLimit is one lease and a second.
+const targetLimit = 4 * time.Second
 
 // electionLimit covers a switchover's downtime and the election of the leader that resumes it.
 const electionLimit = 2500 * time.Millisecond

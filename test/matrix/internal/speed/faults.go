@@ -15,13 +15,14 @@ type fault struct {
 	name      string
 	inject    func(ctx context.Context, f *fleet.Fleet, primary, mirror *fleet.Host) error
 	stays     bool // the primary keeps its role
+	planned   bool // the pair is armed again without a repair
 	predicted bool // pair show estimates this downtime
 }
 
 func allFaults() []fault {
 	return []fault{
 		{name: "crash", inject: killDatabase},
-		{name: "switchover", inject: switchOver},
+		{name: "switchover", inject: switchOver, planned: true},
 		{name: "host", inject: killHost, predicted: true},
 		{name: "target", inject: killTarget, stays: true},
 		{name: "target-stop", inject: killTargetAtStop, stays: true},

@@ -1,7 +1,7 @@
 // Package speed compares write downtime with that of another release or of a large database.
 //
 //	go run ./test/matrix speed -against DIR -load 8
-//	go run ./test/matrix speed -scale 700 -load 8 -faults crash,switchover,host
+//	go run ./test/matrix speed -gb 10 -load 8 -faults crash,switchover,host
 //
 // Each subject has its own witness and pair. They take turns, so that both meet the same machine. A missed figure is
 // only printed; a lost row, a split brain or the wrong primary is an error.
@@ -19,7 +19,7 @@ import (
 
 type options struct {
 	faults            []fault
-	runs, load, scale int
+	runs, load, gb    int
 	programs, against string
 	profile, logs     string
 }
@@ -31,14 +31,14 @@ func Run(ctx context.Context, args []string) error {
 	names := flags.String("faults", "crash,switchover", "comma list of "+faultNames())
 	flags.IntVar(&o.runs, "runs", 9, "runs of each fault")
 	flags.IntVar(&o.load, "load", 0, "sessions of pgbench at full speed")
-	flags.IntVar(&o.scale, "scale", 0, "pgbench scale of a large database to compare with; 700 is 10 GB")
+	flags.IntVar(&o.gb, "gb", 0, "size of a large database to compare with")
 	flags.StringVar(&o.against, "against", "", "directory of another release's programs to compare with")
 	flags.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flags.StringVar(&o.profile, "profile", "default", "timing profile; the other release keeps its default")
 	flags.StringVar(&o.logs, "logs", "", "directory for debug logs, which time every step; empty: none")
 	_ = flags.Parse(args) // exits on error
-	if o.runs < 1 || o.scale > 0 && o.load < 1 {
-		return errors.New("-runs must be positive, and -scale needs -load")
+	if o.runs < 1 || o.gb > 0 && o.load < 1 {
+		return errors.New("-runs must be positive, and -gb needs -load")
 	}
 	for name := range strings.SplitSeq(*names, ",") {
 		i := slices.IndexFunc(allFaults(), func(f fault) bool { return f.name == name })
@@ -55,8 +55,8 @@ func compareSubjects(ctx context.Context, o options) error {
 	if o.against != "" {
 		subjects = slices.Insert(subjects, 0, &subject{name: "other", programs: o.against, profile: "default"})
 	}
-	if o.scale > 0 {
-		subjects = append(subjects, &subject{name: "large", programs: o.programs, profile: o.profile, scale: o.scale})
+	if o.gb > 0 {
+		subjects = append(subjects, &subject{name: "large", programs: o.programs, profile: o.profile, gb: o.gb})
 	}
 	defer func() {
 		for _, s := range subjects {
@@ -93,14 +93,16 @@ func compareSubjects(ctx context.Context, o options) error {
 func formatRow(f fault, name string, samples, first []sample) string {
 	middle, last := len(samples)/2, len(samples)-1
 	downtime := func(s sample) time.Duration { return s.downtime }
-	own, off := sortSeconds(samples, downtime), ""
+	own, armed, off := sortSeconds(samples, downtime), "", ""
+	if f.planned {
+		armed = fmt.Sprintf("%.2f s", sortSeconds(samples, func(s sample) time.Duration { return s.armed })[middle])
+	}
 	if f.predicted {
 		errs := sortSeconds(samples, func(s sample) time.Duration { return (s.predicted - s.downtime).Abs() })
 		off = fmt.Sprintf("%.2f s", errs[last])
 	}
-	return fmt.Sprintf("| %s | %s | %.3f s | %.2f | %.3f s | %.2f s | %s |", f.name, name, own[middle],
-		own[middle]/sortSeconds(first, downtime)[middle], own[last],
-		sortSeconds(samples, func(s sample) time.Duration { return s.armed })[middle], off)
+	return fmt.Sprintf("| %s | %s | %.3f s | %.2f | %.3f s | %s | %s |", f.name, name, own[middle],
+		own[middle]/sortSeconds(first, downtime)[middle], own[last], armed, off)
 }
 
 func sortSeconds(samples []sample, of func(sample) time.Duration) []float64 {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
@@ -25,7 +26,7 @@ const (
 // subject is a witness with one pair.
 type subject struct {
 	name, programs, profile string
-	scale                   int // 0: a small database with PostgreSQL's default settings
+	gb                      int // 0: a small database with PostgreSQL's default settings
 	fleet                   *fleet.Fleet
 }
 
@@ -33,7 +34,7 @@ type subject struct {
 type sample struct {
 	began               time.Time
 	downtime, predicted time.Duration
-	armed               time.Duration // from the first commit after the fault until the pair is ready to fail over
+	armed               time.Duration // from the first commit after a planned change until the pair is ready
 	tps                 float64
 }
 
@@ -44,8 +45,8 @@ func (s sample) String() string {
 
 func (s *subject) start(ctx context.Context, o options) (err error) {
 	var setup fleet.Setup
-	if s.scale > 0 {
-		setup.Settings = map[string]string{"shared_buffers": "4GB", "max_wal_size": "4GB"}
+	if s.gb > 0 {
+		setup.Settings = map[string]string{"shared_buffers": "4GB"}
 	}
 	s.fleet, err = fleet.Start(ctx, fleet.Options{
 		Engine: "postgres", Pairs: []string{pairName}, Made: map[string]fleet.Setup{pairName: setup}, Namespaces: true,
@@ -57,7 +58,8 @@ func (s *subject) start(ctx context.Context, o options) (err error) {
 	if _, err := s.fleet.WaitArmed(ctx, time.Minute); err != nil {
 		return err
 	}
-	s.fleet.Pairs[0].Scale = s.scale
+	const unitsPer10GB = 73
+	s.fleet.Pairs[0].Scale, s.fleet.Pairs[0].Sparse = s.gb*unitsPer10GB/10, s.gb > 0
 	if out, err := s.fleet.Ctl(ctx, "pair", "set", pairName, "--profile", s.profile); err != nil {
 		return fmt.Errorf("set profile %s: %w: %s", s.profile, err, out)
 	}
@@ -78,71 +80,101 @@ func (s *subject) close(logs string) {
 
 // measureFault injects a fault into a pair that is being written to, and leaves the pair armed.
 func (s *subject) measureFault(ctx context.Context, f fault, load int) (one sample, err error) {
-	pair, warmUp := s.fleet.Pairs[0], time.Second
+	pair := s.fleet.Pairs[0]
 	primary, mirror, err := pair.Primary()
 	if err != nil {
 		return one, err
 	}
+	stopLoad := func() (float64, error) { return 0, nil }
 	if load > 0 {
-		stop, failed := pair.Pgbench(ctx, load)
-		if failed != nil {
-			return one, failed
+		if stopLoad, err = pair.Pgbench(ctx, load); err != nil {
+			return one, err
 		}
-		defer func() {
-			one.tps, failed = stop()
-			err = errors.Join(err, failed)
-		}()
-		// A large database needs time to collect dirty buffers.
-		warmUp = 2*time.Second + time.Duration(s.scale)*10*time.Millisecond
+		stopLoad = sync.OnceValues(stopLoad)
 	}
+	defer stopLoad() //nolint:errcheck // checked below, unless something else has failed
 	clients, err := pair.Run(ctx, primary, pair.PerHostWriters())
 	if err != nil {
 		return one, err
 	}
 	defer clients.Stop()
-	if _, err := s.awaitArmed(ctx); err != nil {
-		return one, err
-	}
-	// The jitter spreads the faults over the heartbeat interval.
-	if err := clock.Sleep(ctx, warmUp+rand.N(500*time.Millisecond)); err != nil {
-		return one, err
-	}
-	if one, err = s.timeFault(ctx, f, clients, primary, mirror); err != nil {
-		return one, err
-	}
-	return one, verifyCommits(ctx, pair, clients)
-}
-
-func (s *subject) timeFault(
-	ctx context.Context, f fault, clients *fleet.Clients, primary, mirror *fleet.Host,
-) (one sample, err error) {
-	if one.predicted, err = s.awaitArmed(ctx); err != nil {
+	if one.predicted, err = s.warmUp(ctx, load > 0, primary, mirror); err != nil {
 		return one, err
 	}
 	one.began = time.Now()
-	if err := f.inject(ctx, s.fleet, primary, mirror); err != nil {
+	resumed, err := s.injectFault(ctx, f, clients, primary, mirror)
+	if err != nil {
 		return one, err
 	}
-	next, from := mirror, one.began
+	if !f.planned { // a rewind beside the load would take most of the run
+		_ = clock.Sleep(ctx, time.Second)
+		one.downtime = clients.Gap(one.began, time.Now())
+		_, _ = stopLoad()
+	}
+	if err := s.restorePair(ctx); err != nil {
+		return one, err
+	}
+	if f.planned {
+		one.armed, one.downtime = time.Since(resumed), clients.Gap(one.began, time.Now())
+	}
+	one.tps, err = stopLoad()
+	return one, errors.Join(err, verifyCommits(ctx, pair, clients))
+}
+
+// warmUp lets each run begin the same time after a checkpoint, and returns the predicted downtime.
+func (s *subject) warmUp(ctx context.Context, loaded bool, hosts ...*fleet.Host) (time.Duration, error) {
+	if _, err := s.awaitArmed(ctx); err != nil {
+		return 0, err
+	}
+	for _, h := range hosts {
+		session, err := h.Session(ctx)
+		if err == nil {
+			err = errors.Join(session.Exec(ctx, "checkpoint").Close(), session.Close(ctx))
+		}
+		if err != nil {
+			return 0, fmt.Errorf("write a checkpoint on %s: %w", h.Name, err)
+		}
+	}
+	delay := time.Second + rand.N(500*time.Millisecond) // spreads the faults over the heartbeat interval
+	if loaded {
+		delay += time.Second + time.Duration(s.gb)*time.Second/2 // large buffers take longer to get dirty
+	}
+	if err := clock.Sleep(ctx, delay); err != nil {
+		return 0, err
+	}
+	return s.awaitArmed(ctx)
+}
+
+// injectFault returns the time of the first commit after the fault.
+func (s *subject) injectFault(
+	ctx context.Context, f fault, clients *fleet.Clients, primary, mirror *fleet.Host,
+) (resumed time.Time, err error) {
+	next, from := mirror, time.Now()
+	if err := f.inject(ctx, s.fleet, primary, mirror); err != nil {
+		return resumed, err
+	}
 	if f.stays {
 		next, from = primary, time.Now()
 	}
-	var resumed time.Time
 	err = pollUntil(ctx, "a commit on "+next.Name, func() (ok bool) {
 		resumed, ok = clients.FirstOn(next.Name, from)
 		return ok
 	})
-	for _, h := range []*fleet.Host{primary, mirror} {
-		if err == nil && h.IsOff() {
-			err = h.Start()
+	return resumed, err
+}
+
+// restorePair powers on a lost host and waits until the pair is armed.
+func (s *subject) restorePair(ctx context.Context) error {
+	for _, h := range s.fleet.Pairs[0].Hosts {
+		if !h.IsOff() {
+			continue
+		}
+		if err := h.Start(); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		_, err = s.awaitArmed(ctx)
-	}
-	// Up to the end, so that a pause while the pair is armed again counts too.
-	one.armed, one.downtime = time.Since(resumed), clients.Gap(one.began, time.Now())
-	return one, err
+	_, err := s.awaitArmed(ctx)
+	return err
 }
 
 // awaitArmed waits until the pair is ready to fail over with its profile's lease, and returns the predicted downtime.

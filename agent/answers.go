@@ -96,6 +96,9 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	a.programs.applyOrder(p.Run)
 	says := p.Says
 	says.Sent = sent
+	if file, ok := i.state.NextRevision(says, a.clock()); ok && !i.writer.saveAhead(file) {
+		return a.step(ctx, i, hold.WitnessLease{Sent: sent, Epoch: says.Epoch, Lease: says.Lease})
+	}
 	return a.step(ctx, i, says)
 }
 
@@ -113,6 +116,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string) error {
 	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
 	i.kernel.removeRules(ctx)
 	i.vip.LetGo()
+	i.writer.finish()
 	if err := i.file.Remove(); err != nil {
 		i.log.WarnContext(ctx, "could not delete a removed pair's epoch file", "error", err)
 	}

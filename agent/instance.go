@@ -38,6 +38,7 @@ type instance struct {
 	former *formerMirror   // goroutine-safe
 	units  *packageUnits   // goroutine-safe
 	file   state.EpochFile
+	writer epochWriter // of file
 	mark   state.MarkFile
 	log    *slog.Logger
 	post   func(name string, ev hold.Event) // sends an event to the loop; goroutine-safe
@@ -166,6 +167,7 @@ func (a *Agent) initComponents(i *instance) {
 		Part: drill.NewPart(i.engine, i.log, reportNow), host: a.config.Host, engine: i.engine, log: i.log,
 		silenceFile: silence, silence: silence.Load(),
 	}
+	i.writer = epochWriter{write: i.file.Save, spawn: i.ended.Go, changed: reportNow}
 	i.reach = newPartnerProbe(i.engine, a.opts.Dial, i.askPassword, reportNow)
 	i.former = newFormerMirror(i.engine, a.store.Retired(i.name), i.log)
 	i.units = newPackageUnits(i.engine, i.log)

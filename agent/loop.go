@@ -303,7 +303,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 	switch act := action.(type) {
 	case hold.Save:
 		i.barred.setFile(i.state.File, a.clock()) // the step's last file, so that the rules change only once
-		if err := i.file.Save(act.File); err != nil {
+		if err := i.writer.save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 		if act.File.Duplicate {

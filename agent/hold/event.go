@@ -48,6 +48,13 @@ type WitnessResponse struct {
 	Task   task.Order
 }
 
+// WitnessLease is only the lease of a WitnessResponse whose revision is still being saved; see [State.NextRevision].
+type WitnessLease struct {
+	Sent  Instant
+	Epoch Epoch
+	Lease time.Duration
+}
+
 // Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.
 type Contested struct {
 	Sent         Instant       // when the request was sent
@@ -119,6 +126,7 @@ type Forget struct{}
 type Tick struct{}
 
 func (WitnessResponse) isEvent()   {}
+func (WitnessLease) isEvent()      {}
 func (PartnerResponse) isEvent()   {}
 func (PartnerRequest) isEvent()    {}
 func (EngineObserved) isEvent()    {}

@@ -277,3 +277,54 @@ func TestOtherRight(t *testing.T) {
 		}
 	}
 }
+
+func TestNewEpochIsSavedOnce(t *testing.T) {
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	saves := 0
+	for _, action := range a.witnessResponds(newEpoch("b")) {
+		if _, ok := action.(hold.Save); ok {
+			saves++
+		}
+	}
+	if saves != 1 || a.disk.Epoch != 2 || a.disk.Revision != 11 {
+		t.Errorf("%d saves left %+v", saves, a.disk)
+	}
+}
+
+func TestOnlyARevisionIsSavedAhead(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(*hold.WitnessResponse)
+		want   bool
+	}{
+		"exposure":      {withSoleRight, true},
+		"same revision": {func(e *hold.WitnessResponse) { e.Revision-- }, false},
+		"longer lease":  {func(e *hold.WitnessResponse) { e.Longest *= 2 }, false},
+		"new epoch":     {newEpoch("b"), false},
+	} {
+		a := leasedPrimary(t)
+		var file hold.File
+		var ahead bool
+		a.witnessResponds(nextRevision, test.change, func(e *hold.WitnessResponse) {
+			file, ahead = a.s.NextRevision(*e, a.now)
+		})
+		if ahead != test.want || ahead && file != a.disk {
+			t.Errorf("%s: saved ahead %t with %+v, and the response saved %+v", name, ahead, file, a.disk)
+		}
+	}
+}
+
+func TestLeaseWithoutItsRecord(t *testing.T) {
+	a := leasedPrimary(t)
+	before := a.fence.Until
+	a.at(500 * ms)
+	if a.step(hold.WitnessLease{Sent: a.now, Epoch: 2, Lease: lease}); a.fence.Until != before {
+		t.Error("another epoch's lease counted")
+	}
+	if a.step(hold.WitnessLease{Sent: a.base.Add(400 * ms), Epoch: 1, Lease: lease}); a.fence.Until != before.Add(400*ms) {
+		t.Errorf("the lease was extended by %v, want 400ms", a.fence.Until.Sub(before))
+	}
+	a.step(hold.Fenced{Why: "test"})
+	if a.step(hold.WitnessLease{Sent: a.now, Epoch: 1, Lease: lease}); hasAction[hold.Renew](a) {
+		t.Error("it opened a fenced database")
+	}
+}

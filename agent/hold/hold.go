@@ -156,6 +156,8 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	switch e := ev.(type) {
 	case WitnessResponse:
 		s.handleWitnessResponse(e, now, o)
+	case WitnessLease:
+		s.handleWitnessLease(e)
 	case PartnerResponse:
 		s.handlePartnerResponse(e, now, o)
 	case PartnerRequest:

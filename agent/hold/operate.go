@@ -269,7 +269,7 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		s.asyncRun = ""
 	case OpReleaseCommits:
 		s.proof, s.asyncRun = syncProof{}, e.Engine.Run
-		if s.holdTried { // a flapping mirror must not stall commits all the time; a new primary's has not failed yet
+		if s.holdTried { // so that a flapping mirror cannot keep stalling commits
 			s.proof.notUntil = now.Add(s.File.Timing.MirrorTimeout)
 		}
 	case OpFollow:

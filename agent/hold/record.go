@@ -43,6 +43,25 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	}
 }
 
+// NextRevision returns the epoch file that a response leads to, if only the revision changes. The caller may save that
+// file in the background. Until it is on disk, it must pass only a [WitnessLease] in place of the response (rule R7).
+func (s State) NextRevision(e WitnessResponse, now Instant) (File, bool) {
+	if !s.haveRecord || e.Revision <= s.File.Revision {
+		return File{}, false
+	}
+	next, _ := Step(s, e, now)
+	s.File.Revision = e.Revision
+	return next.File, next.File == s.File
+}
+
+// handleWitnessLease extends the lease of a primary that serves. It opens nothing, because the rest of the response may
+// have been an order to step down.
+func (s *State) handleWitnessLease(e WitnessLease) {
+	if s.allowed && e.Epoch == s.File.Epoch && e.Lease > 0 {
+		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
+	}
+}
+
 // enterRecordedEpoch enters the epoch in the witness's response.
 func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
 	// A primary that only gets another mirror keeps serving, so that no client is cut off.

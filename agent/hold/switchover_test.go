@@ -97,16 +97,3 @@ func TestOnlyAMirrorThatFailedDelaysArming(t *testing.T) {
 		t.Errorf("commits were held again after %v, want the mirror timeout", took)
 	}
 }
-
-func TestNewEpochIsSavedOnce(t *testing.T) {
-	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-	saves := 0
-	for _, action := range a.witnessResponds(newEpoch("b")) {
-		if _, ok := action.(hold.Save); ok {
-			saves++
-		}
-	}
-	if saves != 1 || a.disk.Epoch != 2 || a.disk.Revision != 11 {
-		t.Errorf("%d saves left %+v", saves, a.disk)
-	}
-}

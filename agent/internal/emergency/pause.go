@@ -7,8 +7,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// pauseTimeout covers a step of a role change on a healthy host. It is far shorter than maxResultAge, so a pause makes no
-// result stale.
+// pauseTimeout covers a step of a role change on a healthy host. It is far shorter than maxResultAge, so a pause
+// makes no result stale.
 const pauseTimeout = 150 * time.Millisecond
 
 // Pause is a short time in which no checks or deferred steps should start. They fork processes and open sessions, which

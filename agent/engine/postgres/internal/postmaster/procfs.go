@@ -87,7 +87,7 @@ func ServerProcesses(dataDir string) (Processes, error) {
 
 // KillOrphans kills processes that outlived their postmaster. It returns when none can run any more, and busy is false.
 func KillOrphans(ctx context.Context, dataDir string, busy func() bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("they did not exit"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("server processes did not exit"))
 	defer cancel()
 	for {
 		found, err := ServerProcesses(dataDir)

@@ -1,0 +1,69 @@
+package agent
+
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// saveAheadTimeout is how long the loop waits for a new revision to reach the disk before it continues without it.
+const saveAheadTimeout = 30 * time.Millisecond
+
+// epochWriter saves the epoch file. Every exposure and arming changes the file's revision, often because a disk is
+// saturated. A sync can then outlast the lease, so the loop must keep renewing meanwhile. The loop owns the writer.
+type epochWriter struct {
+	write   func(hold.File) error
+	spawn   func(func()) // starts a goroutine that the instance waits for on close
+	changed func()       // called when a slow write has finished
+	ahead   *epochWrite  // the latest write, if saveAhead started it
+}
+
+type epochWrite struct {
+	file hold.File
+	err  error
+	done chan struct{} // closed once err is set
+}
+
+// save returns when the file is on disk.
+func (w *epochWriter) save(file hold.File) error {
+	if last := w.finish(); last != nil && last.file == file {
+		return last.err
+	}
+	return w.write(file)
+}
+
+// finish waits for the write in the background, if there is one, and returns it.
+func (w *epochWriter) finish() *epochWrite {
+	last := w.ahead
+	if w.ahead = nil; last != nil {
+		<-last.done
+	}
+	return last
+}
+
+// saveAhead writes the file in the background, and reports whether save would now return without waiting.
+func (w *epochWriter) saveAhead(file hold.File) bool {
+	if last := w.ahead; last != nil {
+		select {
+		case <-last.done:
+			if last.file == file {
+				return true
+			}
+		default:
+			return false
+		}
+	}
+	next := &epochWrite{file: file, done: make(chan struct{})}
+	w.ahead = next
+	w.spawn(func() {
+		next.err = w.write(file)
+		close(next.done)
+	})
+	select {
+	case <-next.done:
+		return true
+	case <-time.After(saveAheadTimeout):
+		w.spawn(func() { <-next.done; w.changed() })
+		return false
+	}
+}

@@ -21,7 +21,7 @@ const (
 )
 
 // lifetime returns the address lifetime to set now, or 0 if too little of the lease is left. It rounds to
-// seconds, so the address expires at most 0.7 s after r.Until, which is about the end of the lease.
+// seconds, so the address expires at most half a second after r.Until, or 0.7 s if less than half a second was left.
 func lifetime(r hold.Renew, now hold.Instant) time.Duration {
 	if r.Endless {
 		return soleLifetime
@@ -38,7 +38,8 @@ func nextRefresh(r hold.Renew, given hold.Instant, life time.Duration) hold.Inst
 	if r.Endless {
 		return given.Add(soleRefreshInterval)
 	}
-	if end := given.Add(life); end < r.Until {
+	// With less than half a second left, another second would mostly lie beyond the lease.
+	if end := given.Add(life); end.Add(refreshMargin) <= r.Until {
 		return end.Add(-refreshMargin)
 	}
 	return r.Until

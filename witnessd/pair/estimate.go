@@ -103,8 +103,12 @@ func estimateOutage(r Record, w Watch, now Instant) time.Duration {
 	case w.epochReleased(r):
 		rest = 0
 	}
+	mirror := &w.lastReport(r, r.Mirror).Report.Engine
+	if mirror.Warning != "" { // its replay may be paused or stalled until the promotion
+		return gone + rest + mirror.ServeIn + promotionTime
+	}
 	// The mirror replays its backlog while the lease runs out.
-	return gone + max(rest, w.lastReport(r, r.Mirror).Report.Engine.ServeIn) + promotionTime
+	return gone + max(rest, mirror.ServeIn) + promotionTime
 }
 
 // uncertainty is the reason why a loss may exceed its estimate.

@@ -30,6 +30,9 @@ func TestEstimate(t *testing.T) {
 		{"the mirror catches up while the lease runs out", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = 2 * time.Second })
 		}, none, 0, [2]string{}},
+		{"the mirror's replay is paused", func(l *leader) {
+			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn, r.Engine.Warning = 2*time.Second, "replay is paused" })
+		}, none + 2*time.Second, 0, [2]string{}},
 		{"the engine cannot hold commits", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.LossBound = 7 * time.Second })
 		}, none, 7 * time.Second, [2]string{}},

@@ -7,12 +7,12 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
-	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/timing"
 )
 
 // openKernel installs the kernel fence before any database is touched. Ports that the previous agent process left
@@ -182,9 +182,6 @@ func (i *instance) stopNow(ctx context.Context) error {
 	return err
 }
 
-// atEndMargin is the time needed to start `witness-agent fence at-end` after a watchdog has killed the agent.
-const atEndMargin = 300 * time.Millisecond
-
 // fenceLevel returns the strongest active fence level, and the reason why no stronger level is active.
 func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 	why := a.kernelErr
@@ -217,15 +214,15 @@ func (a *Agent) hasGuard() bool { return a.opts.StartGuard != nil && a.guarded.L
 
 // checkWatchdog returns why no watchdog would stop the database within one lease if the agent hung, or "" if one would.
 func (a *Agent) checkWatchdog(i *instance) string {
-	limit, timing := a.watchdog.Limit(), i.state.File.Timing
+	limit, t := a.watchdog.Limit(), i.state.File.Timing
 	switch {
 	case a.hasGuard():
 	case limit == 0:
 		return "not enabled (systemd's WatchdogSec)"
 	case !a.atEnd:
 		return "the unit lacks ExecStopPost with witness-agent fence at-end"
-	case i.managed && limit+atEndMargin > timing.Lease-timing.Guard:
-		return fmt.Sprintf("its timeout of %v is too long for a lease of %v", limit, timing.Lease)
+	case i.managed && limit+timing.WatchdogMargin > t.Lease-t.Guard:
+		return fmt.Sprintf("its timeout of %v is too long for a lease of %v", limit, t.Lease)
 	}
 	return ""
 }

@@ -121,7 +121,8 @@ func (a *Agent) sendDue(now hold.Instant) {
 	b.sendPartners, b.linked = false, now
 	a.sendPartners(now)
 	for _, i := range a.instances {
-		i.mayIdle.Store(i.state.File.Timing.MirrorTimeout >= minChecksPerTimeout*min(every, idleInterval))
+		i.mayIdle.Store(every >= probeInterval &&
+			i.state.File.Timing.MirrorTimeout >= minChecksPerTimeout*min(every, idleInterval))
 		select {
 		case i.beats <- struct{}{}:
 		default:

@@ -174,6 +174,14 @@ func TestAgentKeepsTheRules(t *testing.T) {
 		n.restart(t, hold.Mark{})
 		t.Repeat(map[string]func(*rapid.T){
 			"witness": func(t *rapid.T) { n.t = t; n.deliverResponse(n.drawResponse(t)) },
+			"lease while the revision is saved": func(t *rapid.T) {
+				n.t = t
+				e := n.drawResponse(t)
+				if e.Lease > 0 {
+					n.leases[e.Epoch] = max(n.leases[e.Epoch], e.Sent.Add(e.Lease))
+				}
+				n.step(hold.WitnessLease{Sent: e.Sent, Epoch: e.Epoch, Lease: e.Lease})
+			},
 			"partner answers": func(t *rapid.T) {
 				n.t = t
 				sent := n.now.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "ms ago")) * ms)

@@ -158,7 +158,8 @@ func (s *State) cancelHandOver(why string, o *out) {
 // targetIsMissing reports whether both the mirror's agent and its database have stopped responding. The primary then
 // keeps running, so that it can expose as after any loss of the mirror.
 func (s *State) targetIsMissing() bool {
-	return s.engine.Began.Sub(max(s.partnerSeen, s.mirrorCaughtUpAt)) > s.File.Timing.Lease/3
+	const minTimeout = 500 * time.Millisecond // a target that returns makes the handover begin again, hooks included
+	return s.engine.Began.Sub(max(s.partnerSeen, s.mirrorCaughtUpAt)) > max(s.File.Timing.Lease/3, minTimeout)
 }
 
 // handleHandOverProgress records whether the running handover has begun to stop the database.

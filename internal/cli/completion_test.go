@@ -26,7 +26,7 @@ func TestCompletion(t *testing.T) {
 		{"node transfer --to w2", "w2"},
 		{"pair list -o ''", "table|json|yaml"},
 		{"pair set sales --profile ''", "lan\tlease 0.8 s, for one data center|" +
-			"fast\tlease 1 s, for hosts in one room|default\tlease 3 s|" +
+			"fast\tlease 1 s|default\tlease 3 s|" +
 			"patient\tlease 12 s, for slow hosts"},
 		{"pair list ''", ""},
 		{"pair re", "reclone\treplace the data of a mirror or replica with a new clone|" +

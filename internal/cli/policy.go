@@ -37,7 +37,7 @@ func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 		t.durations[f.name] = flags.Duration(f.name, 0, f.usage)
 	}
 	registerCompletion(cmd, "profile", cobra.FixedCompletions([]string{
-		"lan\tlease 0.8 s, for one data center", "fast\tlease 1 s, for hosts in one room",
+		"lan\tlease 0.8 s, for one data center", "fast\tlease 1 s",
 		"default\tlease 3 s", "patient\tlease 12 s, for slow hosts",
 	}, cobra.ShellCompDirectiveNoFileComp))
 }

@@ -11,6 +11,9 @@ type Profile struct {
 	Heartbeat, Lease, Guard, MirrorTimeout time.Duration
 }
 
+// WatchdogMargin is the time needed to start `witness-agent fence at-end` after a watchdog has killed the agent.
+const WatchdogMargin = 300 * time.Millisecond
+
 // ProfileNames lists the profiles for help texts and errors.
 const ProfileNames = "lan, fast, default or patient"
 

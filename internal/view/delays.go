@@ -10,14 +10,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-const (
-	// watchdogMargin is the time that fencing needs after systemd has killed a hung agent.
-	watchdogMargin = 300 * time.Millisecond
-	// packagedWatchdogTimeout is WatchdogSec in the packaged unit.
-	packagedWatchdogTimeout = 2 * time.Second
-	// minAvailabilityGroupLease is the shortest lease that SQL Server's own write lease can follow.
-	minAvailabilityGroupLease = 3 * time.Second
-)
+// packagedWatchdogTimeout is WatchdogSec in the packaged unit.
+const packagedWatchdogTimeout = 2 * time.Second
 
 func readTiming(p *witnessv1.Pair) timing.Profile {
 	q := p.GetPolicy()
@@ -111,14 +105,10 @@ func listLeaseLimits(p *witnessv1.Pair, t timing.Profile) (texts []string) {
 			watched = append(watched, h.GetHost())
 		}
 	}
-	if limit := t.Lease - t.Guard - watchdogMargin; len(watched) > 0 && limit < packagedWatchdogTimeout {
+	if limit := t.Lease - t.Guard - timing.WatchdogMargin; len(watched) > 0 && limit < packagedWatchdogTimeout {
 		texts = append(texts, fmt.Sprintf("under systemd, fencing level watchdog and site failover now need a WatchdogSec "+
 			"of at most %v on %s (packaged: %v); lower it, or choose the profile default", max(0, limit),
 			strings.Join(watched, " and "), packagedWatchdogTimeout))
-	}
-	if primaryEngine(p) == "sqlserver-ag" && t.Lease < minAvailabilityGroupLease {
-		texts = append(texts, fmt.Sprintf("with write_lease, an availability group is not armed under a lease of less "+
-			"than %v; choose the profile default", minAvailabilityGroupLease))
 	}
 	return texts
 }

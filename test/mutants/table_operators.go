@@ -46,7 +46,7 @@ func operatorMutants() []mutant {
 			oneEdit(procedureFile, "case e.Epoch != 0 && e.Epoch != r.Epoch:", "case e.Epoch > r.Epoch:"),
 			[]command{scenario("TestMutantsOfOrders")}},
 		{"abort-without-reinstatement", "R13 R9", "After an aborted switchover the primary resumes by itself.",
-			oneEdit(procedureFile, "case now.Sub(w.ReleasedAt) >= r.LongestLease:",
+			oneEdit(procedureFile, "case now.Sub(w.ReleasedAt) >= r.LongestLease, w.hasLostMirror(r, now):",
 				"case r.Last == nil && now.Sub(w.ReleasedAt) >= r.LongestLease:"),
 			[]command{scenario("TestRelease")}},
 	}

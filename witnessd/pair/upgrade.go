@@ -198,12 +198,13 @@ func awaitConversion(r Record, w *Watch, now Instant) Body {
 		return nil
 	case r.Procedure.Upgrade.Hold:
 		return r.enterStep(StepConfirm, converted)
-	case w.isUnreachable(r, r.Mirror, now): // opening cannot be undone, and would leave a single copy
+	case w.Fresh(r, r.Mirror, now):
+		return r.enterStep(StepOpen, converted)
+	case w.lastReport(r, r.Mirror).Heard, w.isLost(r, r.Mirror, now):
+		// Opening cannot be undone, and would leave a single copy.
 		return r.enterStep(StepRollback, w.reportAgeText(r, r.Mirror, now))
-	case !w.Fresh(r, r.Mirror, now):
-		return nil
 	}
-	return r.enterStep(StepOpen, converted)
+	return nil // a new leader waits for the mirror's first report
 }
 
 // awaitService waits for the primary to serve again. Its data shows with which version, because a commit that was

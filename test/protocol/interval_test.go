@@ -48,7 +48,8 @@ func TestLongIntervalCostsNoTime(t *testing.T) {
 				fault(t, w)
 				w.run(30 * time.Second)
 			}
-			if got, want := large.longestGap(from), small.longestGap(from); got > want+50*time.Millisecond {
+			// A crash needs three answers. At the short interval, each may ride on a heartbeat that is already under way.
+			if got, want := large.longestGap(from), small.longestGap(from); got > want+3*confirm {
 				t.Errorf("no writes for %v; at the short interval, for %v", got, want)
 			}
 			if got, want := large.summary(), small.summary(); got != want {

@@ -228,7 +228,7 @@ func TestWhatHappensWhen(t *testing.T) {
 			w.run(10 * time.Second)
 			w.hosts["a"].powerOff()
 			w.hosts["b"].boot()
-			w.run(10 * time.Second)
+			w.run(11 * time.Second) // the witness records the outage after ten
 			if w.record.Epoch != 1 {
 				t.Errorf("epoch %d", w.record.Epoch)
 			}

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestEpochWriterOnASlowDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()
 		var disk []hold.Revision
@@ -26,7 +26,8 @@ func TestEpochWriterOnASlowDisk(t *testing.T) {
 		file := func(r hold.Revision) hold.File { return hold.File{Revision: r} }
 
 		began := time.Now()
-		if w.saveAhead(file(1)) || w.saveAhead(file(1)) || w.saveAhead(file(2)) || time.Since(began) != saveAheadTimeout {
+		first := w.saveAhead(file(1))
+		if first || w.saveAhead(file(1)) || w.saveAhead(file(2)) || time.Since(began) != saveAheadTimeout {
 			t.Fatalf("an unsaved file counted as saved, or the loop was blocked for %v", time.Since(began))
 		}
 		<-changed

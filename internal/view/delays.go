@@ -70,12 +70,13 @@ func TimingWarnings(p *witnessv1.Pair, change *witnessv1.Policy) (texts []string
 		}
 	}
 	if worst > 0 {
-		remedy := "No profile fits: reduce the delays, or set a longer --lease."
+		remedy := "No profile fits. If that was a single incident, check again in ten minutes; otherwise set a --lease of " +
+			"three times the delay."
 		if fit, ok := timing.Suggest(worst); ok {
 			remedy = "The shortest profile that fits: witnessctl pair set " + p.GetName() + " --profile " + fit.Name
 		}
-		texts = append(texts, fmt.Sprintf("this timing leaves too little room: a renewal that is %v late stops the "+
-			"primary. %s", t.Tolerance(), remedy))
+		texts = append(texts, fmt.Sprintf("this timing leaves too little room: two delays of %v in a row can stop the "+
+			"primary. %s", t.DelayLimit(), remedy))
 	}
 	return append(texts, listLeaseLimits(p, t)...)
 }
@@ -92,7 +93,7 @@ func explainUnmeasured(p *witnessv1.Pair, h *witnessv1.HostState) string {
 	case d.Partner == 0:
 		return "its partner has not answered"
 	case readTiming(p).Judge(d) == timing.NotMeasured:
-		return "its agent has only " + Duration(d.Measured) + " of samples; repeat the command in a minute"
+		return "its agent has only " + Duration(d.Measured) + " of samples; check pair show in a minute"
 	}
 	return ""
 }

@@ -96,6 +96,7 @@ func TestPairMetrics(t *testing.T) {
 	optional := scrapeReplicaMetrics(t) + scrapeClusterMetrics(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
+		w.startAndAbortDrill(a, b) // first, because a warning prevents a drill
 		a.updateReport(func(r *witnessv1.PairReport) {
 			r.Engine = &witnessv1.EngineState{Running: true, SystemId: "7", Commits: "held", Position: 5000,
 				MirrorAttached: true, MirrorFlushed: 4000, Warnings: []*witnessv1.Warning{
@@ -105,7 +106,6 @@ func TestPairMetrics(t *testing.T) {
 		b.updateReport(func(r *witnessv1.PairReport) { r.FenceLevel = "made up" })
 		time.Sleep(time.Second)
 		leader := w.waitLeader()
-		w.startAndAbortDrill(a, b)
 		w.reportAsDuplicate(t, "a", leader)
 		for _, id := range w.ids {
 			if shows := strings.Contains(w.scrapeMetrics(t, id), "\nwitnessd_pair_armed{"); shows != (id == leader) {

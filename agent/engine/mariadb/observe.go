@@ -243,7 +243,9 @@ func (e *Engine) observeReceivers(
 		}
 	}
 	if why != "" {
-		state.Commits = engine.CommitsUnknown
+		if state.Commits == engine.CommitsHeld { // Released commits stay so, or the agent would release them in a loop.
+			state.Commits = engine.CommitsUnknown
+		}
 		warn(state, engine.Warning{
 			Code: "foreign_semi_sync_replica", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text: why,

@@ -375,6 +375,10 @@ func TestDelayedReplica(t *testing.T) {
 
 	c.mustExec("stop slave io_thread", "set global rpl_semi_sync_slave_enabled = on", "start slave io_thread")
 	a.awaitState("notices", func(s engine.State) bool { return hasWarning(s, "foreign_semi_sync_replica") })
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.awaitState("still counts its commits as released", func(s engine.State) bool {
+		return hasWarning(s, "foreign_semi_sync_replica") && s.Commits == engine.CommitsAlone
+	})
 	if got := c.mustObserve(); got.Following || got.Async || !strings.Contains(c.examine(a), "replica acknowledges") {
 		t.Errorf("a replica that acknowledges: %+v", got)
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // Instance state that is shared with package hold.
@@ -60,8 +61,11 @@ const (
 
 // MirrorStatus is the mirror's copy as the primary's engine sees it.
 type MirrorStatus struct {
-	Attached bool     // the mirror receives changes right now
-	Flushed  Position // what the mirror has confirmed to have on disk, on the primary's timeline
+	Attached bool // the mirror receives changes right now
+	// Confirmed is a recent point that the primary has on disk and the mirror has confirmed; zero: none. A promotion or
+	// a crash of either server must keep it, so it is never inside a WAL record or transaction.
+	Confirmed lineage.Point
+	Flushed   Position // what the mirror has confirmed to have on disk, on the primary's timeline
 	// CommitWait is how long recent commits waited for the mirror's acknowledgment, for display. It is zero if the engine
 	// does not measure it, or if there was no recent commit.
 	CommitWait time.Duration
@@ -79,6 +83,12 @@ type State struct {
 	SystemID string
 	// Position is the flushed position on a primary, and the received and flushed position on a mirror.
 	Position Position
+	// History is what the copy would hold after recovery, also while its server is stopped; nil: unknown. It includes
+	// what a standby has received and not applied, and nothing that a crash of the server could take back. On a primary,
+	// the last branch is the one that it writes.
+	History *lineage.History
+	// UsedTimeline is the highest timeline ID that this copy has used or seen; 0 if the engine's IDs cannot collide.
+	UsedTimeline uint64
 	// Replayed is the position up to which changes are visible to readers on a mirror.
 	Replayed Position
 	Commits  Commits
@@ -146,6 +156,16 @@ type Peer struct {
 	// host afterwards, and no client should notice. An engine that ignores it pauses commits until ReleaseCommits.
 	KeepReleased bool
 
+	// Mark is the last point known to be acknowledged (rule R27). Unless the server is already an open primary, Promote
+	// passes the recovered history to [Peer.CheckMark] before it begins a branch.
+	Mark lineage.Point
+	// UsedTimeline is the highest timeline ID that any host of the pair may have used. Promote takes a higher one.
+	UsedTimeline uint64
+	// Keep is what Follow must not give up without an operator; see [lineage.WouldDiscard] (rule R28).
+	Keep []lineage.Point
+	// LossAccepted tells Follow that the primary was promoted although it may lack commits that a mirror had confirmed.
+	LossAccepted bool
+
 	// The remaining fields are for the Follow of a [Replicator].
 
 	// Async makes the instance a replica, which never acknowledges a commit and applies each one after Delay. A
@@ -162,6 +182,14 @@ type Peer struct {
 // Receiver returns a unique name for the mirror's replication connection, so that neither another pair's mirror nor a
 // former mirror can acknowledge commits in its place.
 func (p Peer) Receiver() string { return p.Pair + "@" + p.Mirror }
+
+// CheckMark returns ErrOlder if the history lacks the mark. Only an exact history can prove that.
+func (p Peer) CheckMark(h *lineage.History) error {
+	if h.Lacks(p.Mark) && !h.LossAccepted {
+		return ErrOlder
+	}
+	return nil
+}
 
 // Progress describes a long-running step.
 type Progress struct {
@@ -216,6 +244,10 @@ var (
 	// ErrHung means that the instance is running but known to be unresponsive. A mere timeout is
 	// context.DeadlineExceeded.
 	ErrHung = errors.New("the instance hangs")
+	// ErrOlder means that the instance to be promoted lacks [Peer.Mark].
+	ErrOlder = errors.New("this copy is older than the pair")
+	// ErrKeepsCommits means that Follow left the copy as it is, because of [Peer.Keep].
+	ErrKeepsCommits = errors.New("this copy has acknowledged commits that the primary lacks")
 	// ErrNoData means that the instance to be promoted has no usable data.
 	ErrNoData = errors.New("no usable data")
 )

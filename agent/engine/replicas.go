@@ -39,4 +39,8 @@ type Divergence struct {
 	Bytes   uint64        // of WAL or binlog
 	Span    time.Duration // from the first of them to the last
 	SavedIn string        // where they are now
+	// Unacknowledged is set if it is proved that no client was told of their success.
+	Unacknowledged bool
+	// CanceledWaits is how many waits for the mirror were canceled, as by a query timeout; negative: unknown.
+	CanceledWaits int64
 }

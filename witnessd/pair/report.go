@@ -3,6 +3,7 @@ package pair
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
 
@@ -38,7 +39,8 @@ type Engine struct {
 	SystemID string
 	// Timeline counts the promotions in the data's history, and Position is the end of the data on it; 0: unknown.
 	Timeline, Position uint64
-	Following          bool // mirror: is replicating now
+	History            *lineage.History // nil: unknown, or the agent or engine reports none
+	Following          bool             // mirror: is replicating now
 	Promotable         bool
 	NotPromotable      string // the reason if Promotable is false
 	// LossBound is the longest time span of acknowledged commits that the mirror may lack if the primary stops
@@ -154,6 +156,10 @@ type Report struct {
 	SiteRequest   SiteRequest   // for RequestRevision
 	SiteStandby   HostID        // the host that SiteRequestArm names
 	SitePromise   time.Duration // replica: time left on the last site lease that it granted
+
+	// LacksMark is set if the copy is proved to lack a commit that was acknowledged (rule R27). That is normal for a
+	// standby that commits do not wait for. A primary, or the mirror of an armed pair, is then older than the pair.
+	LacksMark bool
 
 	Task                   task.Result
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures

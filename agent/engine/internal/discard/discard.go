@@ -1,0 +1,48 @@
+// Package discard decides what may happen to data that a rewind, clone, truncation or prune would remove (rule R28).
+// Engines collect the evidence and call [Decide] before each of those steps.
+package discard
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// Evidence is what an engine has established about the data. The zero value proves nothing.
+type Evidence struct {
+	// Own and Primary are the histories of this copy and of its primary, read in that order. A prune needs neither.
+	Own, Primary *lineage.History
+	// Requested is set if an operator asked for the copy to be replaced.
+	Requested bool
+	// NoUniqueCommits is set if the data is proved to have no client transaction that the primary lacks.
+	NoUniqueCommits bool
+	// Unacknowledged is set if all such transactions are proved to have been waiting for the mirror: replication was
+	// synchronous throughout, and no wait was canceled.
+	Unacknowledged bool
+}
+
+// Verdict is what must be done with the data.
+type Verdict int
+
+// The verdicts, from the most careful.
+const (
+	SaveAndWarn Verdict = iota // keep it until an operator deletes it, and name it in a warning
+	Save                       // keep it, without a warning
+	Delete                     // it may be deleted
+)
+
+// Decide returns the verdict, or an error that wraps [engine.ErrKeepsCommits] if the copy must stay as it is.
+func Decide(peer engine.Peer, e Evidence) (Verdict, error) {
+	protected := lineage.WouldDiscard(e.Own, e.Primary, peer.Keep...)
+	switch {
+	case e.NoUniqueCommits:
+		return Delete, nil
+	case protected && !e.Requested:
+		return SaveAndWarn, fmt.Errorf("%w, so %s probably runs on an older disk or snapshot", engine.ErrKeepsCommits,
+			peer.Host)
+	case e.Unacknowledged && !protected && !peer.LossAccepted:
+		return Save, nil
+	}
+	return SaveAndWarn, nil
+}

@@ -1,0 +1,81 @@
+// Package lineage describes what a copy of a database holds, in terms that are the same for every engine, so that
+// agents and witness can compare copies. It is pure.
+//
+// A branch is what one server wrote between its promotion and its stop: a timeline in PostgreSQL, a server_id in
+// MariaDB. Two copies that hold a branch up to the same offset have the same commits up to there.
+package lineage
+
+import "slices"
+
+// Point is the end of a complete WAL record or transaction. The zero value is no point, which every copy contains.
+type Point struct {
+	// Series increases when the engine restarts its numbering, as in pg_upgrade. Different series cannot be compared.
+	Series uint64
+	Branch uint64
+	// Offset keeps growing from one branch to the next.
+	Offset uint64
+}
+
+// IsZero reports whether p is no point.
+func (p Point) IsZero() bool { return p.Offset == 0 }
+
+// MaxReported is how many of its newest branches a copy reports to other machines.
+const MaxReported = 8
+
+// History is what one copy holds. A nil History is unknown. It is never changed in place.
+type History struct {
+	// Ends has the last point that the copy holds of each branch, oldest first. All are of one series.
+	Ends []Point
+	// Exact is set if the copy held nothing beyond its last end. Otherwise that end is only a lower bound.
+	Exact bool
+	// Truncated is set if Ends omits older branches.
+	Truncated bool
+	// LossAccepted is set if an operator has told the engine, on the host, to use this copy whatever it lacks.
+	LossAccepted bool
+}
+
+// End returns the last point that the copy is known to hold.
+func (h *History) End() Point {
+	if h == nil || len(h.Ends) == 0 {
+		return Point{}
+	}
+	return h.Ends[len(h.Ends)-1]
+}
+
+// EndOf returns the last point that the copy is known to hold of p's branch.
+func (h *History) EndOf(p Point) Point {
+	if h != nil {
+		for _, end := range slices.Backward(h.Ends) {
+			if end.Series == p.Series && end.Branch == p.Branch {
+				return end
+			}
+		}
+	}
+	return Point{}
+}
+
+// Contains reports whether the copy is known to hold everything up to p.
+func (h *History) Contains(p Point) bool { return h.EndOf(p).Offset >= p.Offset }
+
+// Lacks reports whether the copy is known not to hold p. If neither it nor Contains is true, the answer is unknown.
+func (h *History) Lacks(p Point) bool {
+	end := h.End()
+	switch {
+	case end.IsZero() || end.Series != p.Series || h.Contains(p):
+		return false
+	case p.Offset > end.Offset:
+		return h.Exact
+	}
+	// The copy went past p on another branch, unless p's branch was omitted.
+	return !h.Truncated || p.Offset > h.Ends[0].Offset
+}
+
+// Newest returns the history with at most MaxReported branches.
+func (h *History) Newest() *History {
+	if h == nil || len(h.Ends) <= MaxReported {
+		return h
+	}
+	short := *h
+	short.Ends, short.Truncated = h.Ends[len(h.Ends)-MaxReported:], true
+	return &short
+}

@@ -49,7 +49,7 @@ const electionTime = 700 * time.Millisecond
 // then use: whether the mirror may be promoted ([FailoverVerdict]), and who can grant the primary a lease.
 func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 	p := predictWithReplicas(r, w, now, l, predictFromReports(r, w, now, l))
-	if p.Fate == FateDown && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
+	if (p.Fate == FateDown || p.To != "") && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
 		return unknownFate(ReasonGrace, fmt.Sprintf("%s has just rebooted and will be admitted within one lease", r.Mirror))
 	}
 	return p
@@ -108,6 +108,7 @@ func PredictNextFault(r Record, w Watch, now Instant) Prediction {
 	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {
 		return p
 	}
+	r.SiteStandby = "" // a site failover loses commits, so it does not count as surviving
 	return Predict(r, w, now, Lost{Hosts: map[HostID]bool{r.Primary: true}})
 }
 
@@ -125,6 +126,11 @@ func (w *Watch) leasesExpired(r Record, now Instant) bool {
 
 // predictTakeover handles the case in which the primary is lost.
 func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
+	if r.SiteStandby != "" && (l.Hosts[r.Mirror] || !w.Fresh(r, r.Mirror, now)) {
+		if p := predictSiteLoss(r, w, now, l); p.Fate != FateDown {
+			return p
+		}
+	}
 	blocked := FailoverBlocker(r, w, now)
 	switch {
 	case l.Hosts[r.Mirror]:

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// predictSiteLoss handles the case in which both members are lost.
+// predictSiteLoss handles the case in which each member is lost, or is unreachable already.
 func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 	down := Prediction{Fate: FateDown, Reason: ReasonHostsLost, Detail: "both hosts are lost"}
 	if r.Replicas == nil || l.Witness {
@@ -17,6 +17,12 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 		}
 		if !w.lastReport(r, h).Report.HearsPartner { // the pair is about to be disarmed, or its outage has begun
 			return unknownFate(ReasonPrimarySilent, fmt.Sprintf("site standby %s cannot reach %s", h, r.Primary))
+		}
+		if !l.Hosts[r.Primary] { // it may go on renewing its site lease
+			return unknownFate(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
+		}
+		if !l.Hosts[r.Mirror] && now < w.Since.Add(r.LongestLease) {
+			return unknownFate(ReasonGrace, w.reportAgeText(r, r.Mirror, now))
 		}
 		return Prediction{
 			Fate: FateMoves, To: h, Outage: r.Policy.SiteLimit + w.lastReport(r, h).Report.Engine.ServeIn + time.Second,

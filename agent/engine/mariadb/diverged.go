@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,50 +25,6 @@ import (
 // A rejoin discards transactions that only this host has. They are counted first, and saved if they may have been
 // acknowledged. After a forced failover, or if the primary ran without a mirror, no other copy exists.
 
-const (
-	summaryFile = "summary.json"
-	// statementsFile contains the transactions as executable statements, with decoded rows in comments.
-	statementsFile = "transactions.sql"
-)
-
-// summary describes discarded transactions.
-type summary struct {
-	Time    string `json:"time"`
-	Primary string `json:"primary"` // the new primary
-	From    string `json:"from,omitempty"`
-	To      string `json:"to,omitempty"`
-	// Transactions is the number of discarded transactions.
-	Transactions int `json:"transactions"`
-	// Acknowledged is true if clients may have seen these commits succeed.
-	Acknowledged bool `json:"acknowledged"`
-	// Rows counts the changed rows by table.
-	Rows       map[string]int `json:"rows,omitempty"`
-	Directory  string         `json:"directory,omitempty"`
-	Incomplete string         `json:"incomplete,omitempty"` // why not all of it was read
-
-	clients engine.Divergence // the transactions that are not the agent's own
-}
-
-// onlyCopy reports whether the saved data may be the only copy of an acknowledged transaction. The agent never deletes
-// such data.
-func (s summary) onlyCopy() bool { return s.Acknowledged && (s.Transactions > 0 || s.Incomplete != "") }
-
-func (s summary) describe() string {
-	text := fmt.Sprintf("%d transactions that %s does not have", s.Transactions, s.Primary)
-	var tables []string
-	for table, rows := range s.Rows {
-		tables = append(tables, fmt.Sprintf("%d in %s", rows, table))
-	}
-	slices.Sort(tables)
-	if len(tables) > 0 {
-		text += " (rows: " + strings.Join(tables[:min(len(tables), 5)], ", ") + ")"
-	}
-	if !s.Acknowledged {
-		text += ", none of them acknowledged"
-	}
-	return text
-}
-
 // saveDiverged counts the transactions that the primary lacks, and saves them if they may have been acknowledged. After
 // an error, a rejoin would lose them.
 func (f *rejoin) saveDiverged(ctx context.Context) error {
@@ -83,7 +38,7 @@ func (f *rejoin) saveDiverged(ctx context.Context) error {
 	if err != nil {
 		s.Incomplete, missing.Files = err.Error(), files
 	}
-	if s.onlyCopy() {
+	if s.Acknowledged && s.onlyCopy() {
 		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving diverged transactions"})
 		s.Directory = f.siblingDirs().AsideName()
 		if err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID)); err != nil {
@@ -109,6 +64,8 @@ func (f *rejoin) countDiverged(was instance.Meta, files []string, s *summary) (m
 		s.Transactions, s.From, s.To = len(found), found[0].String(), found[len(found)-1].String()
 	}
 	s.clients = missing.Measure(sqlconn.Schema)
+	commits := s.clients.Commits
+	s.ClientTransactions = &commits
 	s.Acknowledged = s.Acknowledged || (s.clients.Commits > 0 || err != nil) && f.mayFollowReplica(was)
 	return missing, err
 }
@@ -139,7 +96,7 @@ func (f *rejoin) reportDiverged() {
 func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
 	was := instance.ReadMetaIn(dir)
 	s := summary{Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Directory: dir,
-		Acknowledged: was.Alone || was.Role != instance.WasMirror && was.Role != instance.WasPrimary}
+		Acknowledged: true} // What no truncation has removed was committed.
 	base := was.Binlog
 	if filepath.Dir(base) == f.cfg.DataDir {
 		base = filepath.Join(dir, filepath.Base(base))
@@ -153,8 +110,6 @@ func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
 		missing, err = f.countDiverged(was, files, &s)
 	}
 	if s.Transactions > 0 {
-		// Commits on a mirror do not wait, so a client's write there was acknowledged.
-		s.Acknowledged = s.Acknowledged || was.Written
 		err = f.writeStatements(ctx, dir, missing.Before, missing.Files, &s)
 	}
 	if err != nil {
@@ -228,42 +183,4 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	}
 	defer files.Close()
 	return errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true))
-}
-
-// savedDir is a directory that an earlier rejoin saved, with its summary.
-type savedDir struct {
-	path string
-	summary
-	known bool
-}
-
-func (k savedDir) onlyCopy() bool { return !k.known || k.summary.onlyCopy() }
-
-func (e *Engine) listSavedDirs() ([]savedDir, error) {
-	found, err := e.siblingDirs().Kept()
-	all := make([]savedDir, len(found))
-	for i, dir := range found {
-		all[i].path = dir
-		text, err := os.ReadFile(filepath.Join(dir, summaryFile))
-		all[i].known = err == nil && json.Unmarshal(text, &all[i].summary) == nil
-	}
-	return all, err
-}
-
-// pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a
-// commit.
-func (e *Engine) pruneSavedDirs() error {
-	all, err := e.listSavedDirs()
-	if err != nil {
-		return err
-	}
-	spare := slices.DeleteFunc(all, savedDir.onlyCopy)
-	for _, dir := range spare[:max(0, len(spare)-e.cfg.Rejoin.KeepDiverged)] {
-		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
-			slog.String("dir", dir.path))
-		if err := os.RemoveAll(dir.path); err != nil {
-			return fmt.Errorf("delete a saved directory: %w", err)
-		}
-	}
-	return nil
 }

@@ -160,27 +160,3 @@ func (e *Engine) killedWaits(ctx context.Context, s *sqlconn.Session) (string, e
 	return fmt.Sprintf("%d commits were acknowledged before the mirror had them, because their wait was killed",
 		status.Async.Transactions-proved.alone.Transactions), nil
 }
-
-// maxListedDirs limits the saved directories that a notice lists.
-const maxListedDirs = 3
-
-// savedDirsNotice lists the saved directories that an administrator must review and delete.
-func (e *Engine) savedDirsNotice() (string, error) {
-	all, err := e.listSavedDirs()
-	if err != nil {
-		return "", err
-	}
-	all = slices.DeleteFunc(all, func(k savedDir) bool { return !k.onlyCopy() })
-	var reported []string
-	for _, k := range all[max(0, len(all)-maxListedDirs):] {
-		if !k.known {
-			reported = append(reported, k.path+" may hold transactions that are nowhere else")
-		} else {
-			reported = append(reported, fmt.Sprintf("%s holds %s", k.path, k.describe()))
-		}
-	}
-	if more := len(all) - len(reported); more > 0 {
-		reported = append(reported, fmt.Sprintf("so do %d older ones", more))
-	}
-	return strings.Join(reported, "; "), nil
-}

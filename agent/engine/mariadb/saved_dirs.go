@@ -1,0 +1,142 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+)
+
+const (
+	summaryFile = "summary.json"
+	// statementsFile contains the transactions as executable statements, with decoded rows in comments.
+	statementsFile = "transactions.sql"
+)
+
+// summary describes discarded transactions.
+type summary struct {
+	Time    string `json:"time"`
+	Primary string `json:"primary"` // the new primary
+	From    string `json:"from,omitempty"`
+	To      string `json:"to,omitempty"`
+	// Transactions is the number of discarded transactions.
+	Transactions int `json:"transactions"`
+	// ClientTransactions is how many of them are not the agent's own. Earlier releases did not record it, and cleared
+	// Acknowledged without proof.
+	ClientTransactions *int64 `json:"client_transactions,omitempty"`
+	// Acknowledged is true if clients may have seen these commits succeed.
+	Acknowledged bool `json:"acknowledged"`
+	// Rows counts the changed rows by table.
+	Rows       map[string]int `json:"rows,omitempty"`
+	Directory  string         `json:"directory,omitempty"`
+	Incomplete string         `json:"incomplete,omitempty"` // why not all of it was read
+
+	clients engine.Divergence // the transactions that are not the agent's own
+}
+
+// onlyCopy reports whether the saved data may be the only copy of a client's transaction.
+func (s summary) onlyCopy() bool {
+	switch {
+	case s.Incomplete != "":
+		return true
+	case s.ClientTransactions != nil:
+		return *s.ClientTransactions > 0
+	}
+	return s.Transactions != s.Rows[sqlconn.Schema+".proof"] // Each test commit of the agent changes one row.
+}
+
+// unacknowledged reports whether it was proved that no client saw one of the transactions succeed.
+func (s summary) unacknowledged() bool { return !s.Acknowledged && s.ClientTransactions != nil }
+
+func (s summary) describe() string {
+	text := fmt.Sprintf("%d transactions that %s does not have", s.Transactions, s.Primary)
+	var tables []string
+	for table, rows := range s.Rows {
+		tables = append(tables, fmt.Sprintf("%d in %s", rows, table))
+	}
+	slices.Sort(tables)
+	if len(tables) > 0 {
+		text += " (rows: " + strings.Join(tables[:min(len(tables), 5)], ", ") + ")"
+	}
+	if s.unacknowledged() {
+		text += ", none of them acknowledged"
+	}
+	return text
+}
+
+// savedDir is a directory that an earlier rejoin saved, with its summary.
+type savedDir struct {
+	path string
+	summary
+	known bool
+}
+
+// verdict returns what may happen to the directory (rule R28). A missing or torn summary proves nothing.
+func (k savedDir) verdict() discard.Verdict {
+	verdict, _ := discard.Decide(engine.Peer{}, discard.Evidence{ // It fails only for a peer with points to keep.
+		NoUniqueCommits: k.known && !k.onlyCopy(), Unacknowledged: k.known && k.unacknowledged(),
+	})
+	return verdict
+}
+
+func (e *Engine) listSavedDirs() ([]savedDir, error) {
+	found, err := e.siblingDirs().Kept()
+	all := make([]savedDir, len(found))
+	for i, dir := range found {
+		all[i].path = dir
+		text, err := os.ReadFile(filepath.Join(dir, summaryFile))
+		all[i].known = err == nil && json.Unmarshal(text, &all[i].summary) == nil && all[i].Time != ""
+	}
+	return all, err
+}
+
+// pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a
+// commit.
+func (e *Engine) pruneSavedDirs() error {
+	all, err := e.listSavedDirs()
+	if err != nil {
+		return err
+	}
+	spare := slices.DeleteFunc(all, func(k savedDir) bool { return k.verdict() != discard.Delete })
+	for _, dir := range spare[:max(0, len(spare)-e.cfg.Rejoin.KeepDiverged)] {
+		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
+			slog.String("dir", dir.path))
+		if err := os.RemoveAll(dir.path); err != nil {
+			return fmt.Errorf("delete a saved directory: %w", err)
+		}
+	}
+	return nil
+}
+
+// maxListedDirs limits the saved directories that a notice lists.
+const maxListedDirs = 3
+
+// savedDirsNotice lists the saved directories that an administrator must review and delete.
+func (e *Engine) savedDirsNotice() (string, error) {
+	all, err := e.listSavedDirs()
+	if err != nil {
+		return "", err
+	}
+	all = slices.DeleteFunc(all, func(k savedDir) bool { return k.verdict() != discard.SaveAndWarn })
+	var reported []string
+	for _, k := range all[max(0, len(all)-maxListedDirs):] {
+		if !k.known || k.Transactions == 0 {
+			reported = append(reported, k.path+" may hold transactions that are nowhere else")
+		} else {
+			reported = append(reported, fmt.Sprintf("%s holds %s", k.path, k.describe()))
+		}
+	}
+	if more := len(all) - len(reported); more > 0 {
+		reported = append(reported, fmt.Sprintf("so do %d older ones", more))
+	}
+	return strings.Join(reported, "; "), nil
+}

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -75,6 +76,7 @@ func TestTakeOver(t *testing.T) {
 	b.mustWait("insert into t values (1)")
 	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.mustExec("insert into t values (2)")
+	b.awaitDeferred(b.promotePlan)
 	if slots := b.queryValue("select count(*) from pg_replication_slots"); slots != "1" {
 		t.Errorf("it retains WAL for %s receivers", slots)
 	}
@@ -82,6 +84,25 @@ func TestTakeOver(t *testing.T) {
 	check(t, b.HoldCommits(timeoutContext(t, eventTimeout), a.asPeer()))
 	a.crashServer()
 	b.mustWait("insert into t values (3)")
+}
+
+// TestWALKeptBeforeSlot checks that checkpoints remove no WAL that the former primary needs while its slot, which is a
+// deferred step, does not exist.
+func TestWALKeptBeforeSlot(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
+	check(t, err)
+	b.becomePrimary(a)
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	b.mustExec("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
+	for range 3 {
+		b.mustExec("insert into t values (1); select pg_switch_wal(); checkpoint")
+	}
+	if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
+		t.Errorf("rejoined by %s", steps)
+	}
+	a.awaitRows("3")
 }
 
 // TestPause compares the write downtime of the engine's switchover with a plain pg_ctl shutdown and promotion,

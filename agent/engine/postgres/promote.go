@@ -35,7 +35,7 @@ func (e *Engine) newPromotePlan() *plan {
 		emergency.Required("hold_commits", e.checkReload, e.holdAfterPromotion),
 
 		// These can wait for the disk, so they must not take the connection that releases commits. The mirror may have
-		// been replaced by the time they are retried.
+		// been replaced by the time they are retried. Until the slot exists, wal_keep_size retains the mirror's WAL.
 		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
 			return e.retainWAL(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
 		}),

@@ -38,6 +38,7 @@ func (h *host) failOver(lost *host) {
 	peer.Alone = true
 	check(h.t, h.Promote(timeoutContext(h.t, eventTimeout), peer))
 	check(h.t, h.ReleaseCommits(timeoutContext(h.t, eventTimeout)))
+	h.awaitDeferred(h.promotePlan)
 }
 
 // TestDryRunNamesCause checks that a dry run reports why an operation would fail, but does not block the attempt.

@@ -18,6 +18,7 @@ func serveAlone(t *testing.T, change ...func(*Config)) (a, b *host) {
 	a, b = newHosts(t, change...)
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.awaitDeferred(a.releasePlan) // It would repair the gate while a test changes it.
 	a.mustExec("create table t (n int)")
 	return a, b
 }

@@ -56,6 +56,7 @@ func (d *deferredWork) stop(ctx context.Context) {
 // stopDeferred stops all deferred work, because the instance is no longer the primary.
 func (e *Engine) stopDeferred(ctx context.Context) {
 	e.promoted.Store(nil)
+	e.lossAccepted.Store(nil)
 	e.afterPromote.stop(ctx)
 	e.afterRelease.stop(ctx)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
@@ -53,6 +52,8 @@ type Engine struct {
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
+	promoting    atomic.Bool
+	lossAccepted atomic.Pointer[process.Run] // the run that an operator has had promoted although it lacks the mark
 	promoted     atomic.Pointer[process.Run] // the run that this agent has made the primary; nil in any other role
 
 	runMu   sync.Mutex        // held while a server becomes the current run
@@ -71,7 +72,9 @@ type Engine struct {
 	step     string // what a long Follow is doing
 
 	mirror            mirrorPoller
-	binlogEnd         binlog.EndCache        // used only by Observe
+	logs              logScan
+	synced            syncedHistory          // used only by Observe
+	lastPosition      engine.Position        // used only by Observe
 	backlog           backlog                // used only by Observe
 	lastAcknowledging time.Time              // used only by Observe; see PollReplica
 	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe

@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -30,9 +31,8 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if err != nil {
 		return err
 	}
-	logged, errLogged := binlog.ParseHistory(found["history"])
-	applied, errApplied := binlog.ParsePosition(found["applied"])
-	if err := errors.Join(errLogged, errApplied); err != nil {
+	logged, applied, err := sqlconn.GTIDStateIn(found)
+	if err != nil {
 		return err
 	}
 	replicated := binlog.History{}
@@ -66,14 +66,32 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	}
 	e.log.WarnContext(ctx, "statements that change no rows were run on this mirror; its binary log is reset",
 		slog.Int("transactions", len(own.Transactions)), slog.String("first", own.Transactions[0].String()))
-	if err := e.resetBinlog(ctx); err != nil {
-		return err
-	}
-	return e.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", found["applied"])
+	return e.restartBinlog(ctx, replicated, applied)
 }
 
-// resetBinlog deletes a mirror's binlog and records which downstream replicas lose their position.
+// resetBinlog deletes a mirror's binlog, and starts a new one at the position in its tables.
 func (e *Engine) resetBinlog(ctx context.Context) error {
+	logged, applied, err := e.adminConn.GTIDState(ctx)
+	if err != nil {
+		return err
+	}
+	return e.restartBinlog(ctx, logged, applied)
+}
+
+// restartBinlog replaces the binlog with an empty one that continues a history at a position. Without the history,
+// this copy would appear to lack all earlier branches.
+func (e *Engine) restartBinlog(ctx context.Context, history binlog.History, at binlog.Position) error {
+	if err := e.deleteBinlog(ctx); err != nil {
+		return err
+	}
+	if err := e.adminConn.Exec(ctx, "set global gtid_binlog_state = ?", history.UpTo(at).String()); err != nil {
+		return err
+	}
+	return e.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", at.String())
+}
+
+// deleteBinlog deletes a mirror's binlog and records which downstream replicas lose their position.
+func (e *Engine) deleteBinlog(ctx context.Context) error {
 	all, err := e.adminConn.ProcessList(ctx)
 	if err != nil {
 		return err

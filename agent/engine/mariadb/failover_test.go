@@ -27,8 +27,12 @@ func TestFailover(t *testing.T) {
 	for round := range 2 {
 		w := a.startWriters(8, int64(round)*1_000_000)
 		eventually(t, "rows", func() error { return atLeast(w.count(), 100) })
+		mark := a.mustObserve().Mirror.Confirmed
 		a.crash()
-		b.becomePrimary(a)
+		if mark.IsZero() || !a.awaitExact().Contains(mark) || !b.awaitExact().Contains(mark) {
+			t.Errorf("%+v was confirmed, and the copies have %+v and %+v", mark, a.awaitExact(), b.awaitExact())
+		}
+		check(t, b.promoteWith(a, b.awaitExact().End()))
 		acknowledged = append(acknowledged, w.stopWriters()...)
 		if lost := b.missingRows(acknowledged); len(lost) > 0 {
 			t.Fatalf("round %d: of %d acknowledged rows %d are lost: %v", round, len(acknowledged), len(lost), lost)
@@ -52,9 +56,23 @@ func TestBothKilled(t *testing.T) {
 	w := a.startWriters(8, 0)
 	eventually(t, "rows", func() error { return atLeast(w.count(), 100) })
 	a.crash()
+	received := b.awaitExact().End()
 	b.crash()
 	acknowledged := w.stopWriters()
-	b.becomePrimary(a)
+	stopped := b.awaitExact()
+	if !stopped.Contains(received) || b.mustObserve().Position.Offset != stopped.End().Offset {
+		t.Errorf("the mirror had received %+v, and reports %+v while it is stopped", received, stopped)
+	}
+	b.startManually()
+	if got := b.awaitExact(); got.End() != stopped.End() {
+		t.Errorf("the mirror had %+v, and reports %+v after a start", stopped, got)
+	}
+	beyond := stopped.End()
+	beyond.Offset++
+	if err := b.promoteWith(a, beyond); !errors.Is(err, engine.ErrOlder) {
+		t.Fatalf("promotion without the mark: %v", err)
+	}
+	check(t, b.promoteWith(a, stopped.End()))
 	if lost := b.missingRows(acknowledged); len(lost) > 0 {
 		t.Fatalf("of %d acknowledged rows %d are lost: %v", len(acknowledged), len(lost), lost)
 	}
@@ -269,10 +287,13 @@ func TestAcceptLoss(t *testing.T) {
 		t.Errorf("after a loss of power: %v", err)
 	}
 	check(t, os.Remove(b.inst.Path(instance.MetaFile)))
-	if got := b.mustObserve(); !got.Promotable || got.SystemID != a.mustObserve().SystemID {
+	if got := b.mustObserve(); !got.Promotable || !got.History.LossAccepted || got.SystemID != a.mustObserve().SystemID {
 		t.Errorf("accepted: %+v", got)
 	}
-	b.becomePrimary(a)
+	check(t, b.promoteWith(a, a.awaitExact().End().WholeBranch()))
+	if !b.mustObserve().History.LossAccepted {
+		t.Error("the promotion has withdrawn the acceptance")
+	}
 	if got := b.queryValue("select count(*) from shop.t"); got != "1" {
 		t.Errorf("%s rows", got)
 	}

@@ -249,10 +249,15 @@ func (f *rejoin) setClonePosition(ctx context.Context) error {
 	if err := f.adminConn.ResetReplica(ctx); err != nil {
 		return err
 	}
-	if err := f.resetBinlog(ctx); err != nil {
+	begin, err := binlog.ParsePosition(f.inst.ReadMeta().Begin)
+	if err != nil {
 		return err
 	}
-	if err := f.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", f.inst.ReadMeta().Begin); err != nil {
+	if err := f.restartBinlog(ctx, f.up.history, begin); err != nil {
+		return err
+	}
+	// The position must be on disk first, or a power loss would leave the stale one that the backup has.
+	if err := f.adminConn.ExecAll(ctx, "flush local engine logs"); err != nil {
 		return err
 	}
 	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Begin = "" })

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // A successful query proves little, because it is served from memory over an established connection. Two probes
@@ -40,7 +41,8 @@ type health struct {
 	run            string
 	checked        time.Time
 	end            uint64 // last observed end of the binlog
-	moved          time.Time
+	branchEnd      lineage.Point
+	moved          time.Time     // when branchEnd last changed
 	locked         time.Time     // when a lock began to block the commit; zero if none does
 	unserved       time.Duration // how long new connections have been failing
 	rejectsAll     bool
@@ -100,8 +102,12 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	passed := at.Sub(h.checked)
 	h.checked = at
 	if state.Position.Offset != h.end {
-		h.end, h.moved = state.Position.Offset, at
+		h.end = state.Position.Offset
 		h.large.bytes, h.large.deadline = 0, time.Time{}
+	}
+	// Commits in another GTID domain or with another server ID do not count, because they advance no mark.
+	if end := state.History.End(); end != h.branchEnd {
+		h.branchEnd, h.moved = end, at
 	}
 	// Without a mirror the commit would only wait, and this host may be about to lose its write lease.
 	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= testCommitInterval &&

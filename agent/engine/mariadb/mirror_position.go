@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
@@ -122,6 +123,13 @@ func (e *Engine) mirrorAddress(ctx context.Context) (string, error) {
 		}
 	}
 	return "", nil
+}
+
+// lastReceived returns what the mirror had received when it last answered.
+func (p *mirrorPoller) lastReceived() binlog.Position {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.last.Received
 }
 
 // checkFollows fails unless the mirror was receiving and applying when it was last asked.

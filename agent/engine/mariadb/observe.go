@@ -50,8 +50,10 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if r == nil {
-		e.observeFiles(&state)
+		e.observeFiles(ctx, &state)
 	}
+	e.lastPosition = state.Position
+	e.observeLossAccepted(r, &state)
 	e.observeStorage(ctx, &state)
 	if state.NotPromotable == "" {
 		state.NotPromotable = e.dataLossRisk()
@@ -72,13 +74,23 @@ func (e *Engine) disconnect() {
 }
 
 // observeFiles fills in the state of a stopped instance from its files.
-func (e *Engine) observeFiles(state *engine.State) {
+func (e *Engine) observeFiles(ctx context.Context, state *engine.State) {
 	if state.Data != engine.DataPresent {
 		return
 	}
 	was := e.inst.ReadMeta()
 	state.SystemID = cmp.Or(was.SystemID, e.inst.InitialSystemID())
-	state.Position = e.binlogEnd.EndOf(was.Binlog)
+	state.Position = e.lastPosition
+	if state.Running || e.promoting.Load() || was.Begin != "" {
+		return // The logs are changing, or belong to the data that a clone has replaced.
+	}
+	logs := e.logs.read(ctx, e, was, nil)
+	if logs.history != nil {
+		state.Position = logs.history.End().ToEngine()
+	}
+	if !e.rebootedUnsynced(was) { // Otherwise the logs may be ahead of the tables or behind them.
+		state.History = logs.history.Lineage(logs.exact)
+	}
 }
 
 const observeSQL = `select ` + sqlconn.ReadOnlyColumn + `, ` + sqlconn.ErrantColumns + `, version() as version,
@@ -100,7 +112,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 			Code: "agent_login_refused", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text: "the readiness checks cannot run: " + err.Error(), Remedy: "let " + e.cfg.User + " in over " + e.cfg.Socket,
 		})
-		e.observeFiles(state)
+		e.observeFiles(ctx, state)
 		switch e.inst.ReadMeta().Role {
 		case instance.WasPrimary:
 			state.Role = engine.RolePrimary
@@ -112,7 +124,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 		if state.NotPromotable == "" {
 			state.NotPromotable = err.Error()
 		}
-		e.observeFiles(state)
+		e.observeFiles(ctx, state)
 		return nil
 	case err != nil:
 		return err
@@ -168,6 +180,9 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 		state.NotPromotable = "SHOW SLAVE STATUS timed out; the disk of the relay log may be full"
 		return nil
 	}
+	if err := e.observeStandbyHistory(ctx, found, at, state); err != nil {
+		return err
+	}
 	if !at.Configured || e.unpaired.Load() {
 		return nil
 	}
@@ -219,9 +234,11 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 	if err := e.observeBackups(ctx, r, status, all, state); err != nil {
 		return err
 	}
-	err = e.observeReceivers(ctx, r, status, all, state)
+	if err := e.observeReceivers(ctx, r, status, all, state); err != nil {
+		return err
+	}
 	state.Mirror.CommitWait, e.lastSemiSync = status.MeanWaitSince(e.lastSemiSync), status
-	return err
+	return e.observePrimaryHistory(ctx, r, found, all, state)
 }
 
 // observeReceivers fills in the mirror's state, and reports any other replica that could acknowledge commits.

@@ -80,6 +80,8 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	e.setPeer(peer)
 	return e.turn.Call(ctx, "promote", func(ctx context.Context) error {
 		began, p := clock.Now(), &promotion{keepReleased: peer.KeepReleased}
+		e.promoting.Store(true)
+		defer e.promoting.Store(false)
 		e.inst.Manage()
 		e.afterPromote.stop(ctx)
 		defer p.endEviction()
@@ -196,7 +198,10 @@ func (e *Engine) applyReceived(ctx context.Context, p *promotion) error {
 	if p.serving {
 		return nil
 	}
-	return e.finishReplication(ctx)
+	if err := e.finishReplication(ctx); err != nil {
+		return err
+	}
+	return e.checkMark(ctx, p.run)
 }
 
 func (e *Engine) checkTermSettings(ctx context.Context, _ *promotion) error {

@@ -451,7 +451,11 @@ func TestResetMaster(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	before := a.mustObserve().Position.Offset
+	mark := a.awaitExact().End()
 	a.mustExec("reset master")
+	if got := a.mustObserve().History; !got.Contains(mark) {
+		t.Errorf("after the reset the history %+v lacks %+v", got, mark)
+	}
 	a.awaitState("the mirror is not attached", func(s engine.State) bool { return !s.Mirror.Attached })
 	a.mustRelease()
 	a.awaitState("skips the old numbers", func(s engine.State) bool { return s.Position.Offset > before })

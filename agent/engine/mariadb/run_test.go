@@ -53,9 +53,7 @@ func TestExits(t *testing.T) {
 		t.Errorf("run %s was killed, got %+v", run, exit)
 	}
 	t.Logf("reported after %v", time.Since(began))
-	if got := a.mustObserve(); got.Running || got.SystemID == "" || got.Position.Offset == 0 {
-		t.Errorf("after the exit: %+v", got)
-	}
+	a.awaitState("stopped", func(s engine.State) bool { return !s.Running && s.SystemID != "" && s.Position.Offset > 0 })
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	check(t, a.Engine.Close())

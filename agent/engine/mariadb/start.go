@@ -165,13 +165,14 @@ func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 	}
 }
 
-// recordBinlogPath records the binlog's path for use while the server is stopped.
+// recordBinlogPath records the paths of binlog and relay log for use while the server is stopped.
 func (e *Engine) recordBinlogPath(ctx context.Context) error {
-	found, err := e.adminConn.QueryRow(ctx, "select @@global.log_bin_basename as base")
+	found, err := e.adminConn.QueryRow(ctx,
+		"select @@global.log_bin_basename as base, @@global.relay_log_basename as relay")
 	if err != nil {
 		return err
 	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Binlog = found["base"] })
+	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Binlog, n.Relay = found["base"], found["relay"] })
 }
 
 // ensureRunning returns the running server. It starts one read-only if there is none, or if a required setting needs a

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 func TestGTID(t *testing.T) {
@@ -112,5 +114,26 @@ func TestDivergedFromClone(t *testing.T) {
 	m, err := FindDiverged(files, History{{0, 3}: 9}, Position{0: {0, 2, 2}})
 	if err != nil || len(m.Transactions) != 1 || m.Before.String() != "0-2-2" {
 		t.Errorf("%+v: %v", m, err)
+	}
+}
+
+// TestLineage checks that a copy never appears to lack a point that it holds.
+func TestLineage(t *testing.T) {
+	applied := History{{0, 1}: 10, {0, 2}: 20, {7, 2}: 99}
+	for name, test := range map[string]struct {
+		history     *lineage.History
+		end, inside GTID
+		exact       bool
+	}{
+		"backlog":                    {applied.StandbyLineage(Position{0: {0, 2, 30}}, 2), GTID{0, 2, 30}, GTID{0, 1, 10}, true},
+		"backlog across a promotion": {applied.StandbyLineage(Position{0: {0, 3, 30}}, 3), GTID{0, 3, 30}, GTID{0, 2, 25}, true},
+		"older session on a standby": {applied.StandbyLineage(Position{0: {0, 2, 30}}, 1), GTID{0, 2, 30}, GTID{0, 1, 25}, true},
+		"older session on a primary": {applied.PrimaryLineage(1, true), GTID{0, 1, 10}, GTID{0, 2, 20}, false},
+		"deleted binlog":             {applied.Lineage(true), GTID{0, 2, 20}, GTID{0, 9, 5}, true},
+		"clone":                      {applied.UpTo(Position{0: {0, 2, 15}}).Lineage(true), GTID{0, 2, 15}, GTID{0, 1, 10}, true},
+	} {
+		if h := test.history; h.End() != test.end.Point() || h.Lacks(test.inside.Point()) || h.Exact != test.exact {
+			t.Errorf("%s: %+v", name, h)
+		}
 	}
 }

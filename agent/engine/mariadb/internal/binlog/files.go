@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,9 @@ import (
 
 // Files returns the numbered files of a binlog, oldest first.
 func Files(base string) ([]string, error) {
+	if base == "" {
+		return nil, nil
+	}
 	found, err := filepath.Glob(fsutil.GlobEscape(base) + ".[0-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("list the binlog files: %w", err)
@@ -47,9 +49,9 @@ func FindMissing(files []string, other History) (Missing, error) {
 	for i, name := range slices.Backward(files) {
 		here, shared := Position{}, true
 		var more []Transaction
-		err := scanTransactions([]string{name}, func(begin Position) {
-			maps.Copy(here, begin)
-			shared = other.HasAll(begin)
+		err := scanTransactions([]string{name}, func(begin History) {
+			maps.Copy(here, begin.End())
+			shared = other.HasAll(begin.End())
 		}, func(t Transaction) {
 			if !other.Has(t.GTID) {
 				more = append(more, t)
@@ -105,31 +107,4 @@ func (m Missing) Measure(own string) (d engine.Divergence) {
 		}
 	}
 	return d
-}
-
-// EndCache caches the end position of a stopped server's binlog, because finding it reads the last file.
-type EndCache struct {
-	stamp string
-	last  Position
-}
-
-// EndOf returns the end of the binlog with the given base name, or zero if it cannot be read.
-func (l *EndCache) EndOf(base string) engine.Position {
-	if base == "" {
-		return engine.Position{}
-	}
-	files, err := Files(base)
-	if err != nil || len(files) == 0 {
-		return engine.Position{}
-	}
-	info, err := os.Stat(files[len(files)-1])
-	if err != nil {
-		return engine.Position{}
-	}
-	stamp := fmt.Sprint(info.Name(), info.Size(), info.ModTime())
-	if stamp != l.stamp {
-		l.stamp = stamp
-		l.last, _ = endPosition(files)
-	}
-	return l.last.ToEngine()
 }

@@ -97,39 +97,3 @@ func (p Position) ToEngine() engine.Position {
 	}
 	return at
 }
-
-// Source is a server, in one domain.
-type Source struct{ Domain, Server uint32 }
-
-// History is the last sequence number of each source in a binlog, as in gtid_binlog_state.
-type History map[Source]uint64
-
-// ParseHistory parses gtid_binlog_state.
-func ParseHistory(text string) (History, error) {
-	all, err := parseGTIDs(text)
-	found := History{}
-	for _, g := range all {
-		found.add(g)
-	}
-	return found, err
-}
-
-func (h History) add(g GTID) {
-	from := Source{g.Domain, g.Server}
-	h[from] = max(h[from], g.Sequence)
-}
-
-// Has reports whether the binlog contains g.
-func (h History) Has(g GTID) bool {
-	return h[Source{g.Domain, g.Server}] >= g.Sequence
-}
-
-// HasAll reports whether the binlog contains every transaction up to p.
-func (h History) HasAll(p Position) bool {
-	for _, g := range p {
-		if !h.Has(g) {
-			return false
-		}
-	}
-	return true
-}

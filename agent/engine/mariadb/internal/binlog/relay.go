@@ -11,6 +11,7 @@ import (
 type Relay struct {
 	Files   []string
 	Pending []Transaction
+	History History // of all transactions in the files, applied or not
 	// Runs are the pending transactions, split wherever something lies between two of them that must not be applied:
 	// an applied transaction of another domain, or a fragment.
 	Runs [][]Transaction
@@ -23,18 +24,19 @@ func (l Relay) Has(g GTID) bool {
 
 // ReadRelay finds the transactions after applied in the relay log files. It fails if there is a gap.
 func ReadRelay(paths []string, applied Position) (Relay, error) {
-	l := Relay{Files: paths}
+	l := Relay{Files: paths, History: History{}}
 	var gap error
 	var starts []int
 	seen, contiguous := map[uint32]bool{}, false
 	// The primary begins each of its files with a list of all earlier GTIDs, which are applied or pending by then.
 	reached := maps.Clone(applied)
-	err := scanTransactions(paths, func(before Position) {
-		if !reached.Covers(before) {
+	err := scanTransactions(paths, func(earlier History) {
+		if before := earlier.End(); !reached.Covers(before) {
 			gap = fmt.Errorf("the mirror has received transactions up to %v, but has only those up to %v", before, reached)
 		}
 	}, func(t Transaction) {
 		reached.Advance(t.GTID)
+		l.History.add(t.GTID)
 		last, first := applied[t.Domain], !seen[t.Domain]
 		seen[t.Domain] = true
 		if t.Sequence <= last.Sequence {

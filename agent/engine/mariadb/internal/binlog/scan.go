@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"slices"
 )
@@ -40,18 +39,18 @@ const (
 // ErrEncrypted means that a log cannot be scanned because encrypt_binlog is on.
 var ErrEncrypted = errors.New("the log is encrypted")
 
-// endPosition returns the end position of a binlog. files are oldest first. Each file begins with a list of earlier
+// ReadHistory returns the history of a binlog. files are oldest first. Each file begins with a list of earlier
 // GTIDs and no transaction spans two files, so the last file is usually enough. Neither holds for a relay log.
-func endPosition(files []string) (Position, error) {
-	end := Position{}
+func ReadHistory(files []string) (History, error) {
+	h := History{}
 	for _, name := range slices.Backward(files) {
-		err := scanTransactions([]string{name}, func(before Position) { maps.Copy(end, before) },
-			func(t Transaction) { end.Advance(t.GTID) })
-		if err != nil || len(end) > 0 {
-			return end, err
+		err := scanTransactions([]string{name}, func(before History) { h = h.Merge(before) },
+			func(t Transaction) { h.add(t.GTID) })
+		if err != nil || len(h) > 0 {
+			return h, err
 		}
 	}
-	return end, nil
+	return h, nil
 }
 
 // Location is a byte offset in one of a log's files.
@@ -72,7 +71,7 @@ type Transaction struct {
 
 // scanTransactions reads files in order. It calls begin with each list of earlier GTIDs, and each with every complete
 // transaction. A relay log rotates by size, so a transaction may span files. An incomplete one was never acknowledged.
-func scanTransactions(files []string, begin func(Position), each func(Transaction)) error {
+func scanTransactions(files []string, begin func(History), each func(Transaction)) error {
 	s := logScanner{begin: begin, each: each}
 	for i, name := range files {
 		if err := s.scanFile(i, name); err != nil {
@@ -84,7 +83,7 @@ func scanTransactions(files []string, begin func(Position), each func(Transactio
 
 // logScanner carries the open transaction from file to file.
 type logScanner struct {
-	begin func(Position)
+	begin func(History)
 	each  func(Transaction)
 
 	open     *Transaction
@@ -206,9 +205,9 @@ func parseSchema(body []byte) string {
 	return string(name)
 }
 
-// parseGTIDList decodes a GTID list event, which holds the position at the start of a file.
-func parseGTIDList(body []byte) Position {
-	before := Position{}
+// parseGTIDList decodes a GTID list event, which holds the history at the start of a file.
+func parseGTIDList(body []byte) History {
+	before := History{}
 	if len(body) < 4 {
 		return before
 	}
@@ -219,7 +218,7 @@ func parseGTIDList(body []byte) Position {
 			return before
 		}
 		entry := body[at:]
-		before.Advance(GTID{
+		before.add(GTID{
 			Domain: binary.LittleEndian.Uint32(entry), Server: binary.LittleEndian.Uint32(entry[4:]),
 			Sequence: binary.LittleEndian.Uint64(entry[8:]),
 		})

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -26,6 +27,8 @@ type Meta struct {
 	Role string `json:"role,omitempty"`
 	// Binlog is the path of the binary log's files, without their numbers.
 	Binlog string `json:"binlog,omitempty"`
+	// Relay is the same for the relay log. Earlier releases did not record it.
+	Relay string `json:"relay,omitempty"`
 	// Boot is the ID of the host boot during which a mirror last replicated.
 	Boot string `json:"boot,omitempty"`
 	// Alone is true of a primary that has acknowledged commits which its mirror may not have.
@@ -69,6 +72,15 @@ const (
 	WasMirror  = "mirror"
 	HandedOver = "handed over" // a primary whose mirror has everything
 )
+
+// WroteLast reports whether the instance's last role was the primary's.
+func (n Meta) WroteLast() bool { return n.Role == WasPrimary || n.Role == HandedOver }
+
+// LossAccepted reports whether an operator has deleted the metadata to use the data whatever it lacks. A restored
+// backup has no metadata either, but also none of the other files of a pair's member.
+func (in *Instance) LossAccepted(n Meta) bool {
+	return n.Role == "" && (fsutil.Exists(in.Path(MetaFile+safefile.SpareSuffix)) || fsutil.Exists(in.Path("master.info")))
+}
 
 // ReadMeta returns the metadata, or the zero value if there is none.
 func (in *Instance) ReadMeta() Meta { return ReadMetaIn(in.cfg.DataDir) }

@@ -4,6 +4,7 @@ package sqlconn
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -151,4 +152,26 @@ const ErrantColumns = "@@global.server_id as server_id, @@global.gtid_binlog_sta
 // HasErrantTransactions reports whether a mirror has logged anything under its own server id.
 func HasErrantTransactions(found Row) bool {
 	return strings.Contains(found["history"], "-"+found["server_id"]+"-")
+}
+
+// GTIDState returns the history of the binlog, and the last GTIDs that replication has applied.
+func (s *Session) GTIDState(ctx context.Context) (binlog.History, binlog.Position, error) {
+	found, err := s.QueryRow(ctx, "select @@global.gtid_binlog_state as history, @@global.gtid_slave_pos as applied")
+	if err != nil {
+		return nil, nil, fmt.Errorf("query the GTID state: %w", err)
+	}
+	return GTIDStateIn(found)
+}
+
+// GTIDStateIn is GTIDState for a row with the columns history and applied.
+func GTIDStateIn(found Row) (binlog.History, binlog.Position, error) {
+	logged, errLogged := binlog.ParseHistory(found["history"])
+	applied, errApplied := binlog.ParsePosition(found["applied"])
+	return logged, applied, errors.Join(errLogged, errApplied)
+}
+
+// KnowsRelayEnd reports whether Received is the end of the relay log. It is not until the I/O thread has connected
+// in this run of the server.
+func (r ReplicaStatus) KnowsRelayEnd() bool {
+	return r.ByGTID && r.PrimaryID != 0 && len(r.Received) > 0
 }

@@ -106,3 +106,12 @@ func (r BinlogReaders) DescribeForeign(clients uint64) string {
 	}
 	return ""
 }
+
+// GroupCommits returns how many groups of commits have been synced to the binlog and have stopped waiting.
+func (s *Session) GroupCommits(ctx context.Context) (uint64, error) {
+	found, err := s.QueryRow(ctx, "show global status like 'Binlog_group_commits'")
+	if err != nil {
+		return 0, fmt.Errorf("count the group commits: %w", err)
+	}
+	return strconv.ParseUint(found["value"], 10, 64)
+}

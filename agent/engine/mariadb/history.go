@@ -1,0 +1,162 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// A branch is a server ID, and an offset is a sequence number of GTID domain 0. Every promotion draws a random ID, so
+// a host that boots from an older disk cannot continue a branch. The agent's test commits keep the branch growing while
+// clients write only in other domains.
+
+// tableHistory returns the transactions in a server's tables. The binlog may begin after the applied position, and on
+// a former primary that position may be left from replication before the pair.
+func tableHistory(logged binlog.History, applied binlog.Position, wroteLast bool) binlog.History {
+	if wroteLast {
+		end := logged.End()
+		applied = maps.Clone(applied)
+		maps.DeleteFunc(applied, func(domain uint32, g binlog.GTID) bool { return g.Sequence >= end[domain].Sequence })
+	}
+	return logged.With(applied)
+}
+
+// checkMark returns engine.ErrOlder if the recovered data lacks the pair's last acknowledged point (rule R27).
+func (e *Engine) checkMark(ctx context.Context, r *process.Run) error {
+	peer, was := e.currentPeer(), e.inst.ReadMeta()
+	if peer.Mark.IsZero() {
+		return nil
+	}
+	logged, applied, err := e.adminConn.GTIDState(ctx)
+	if err != nil {
+		return err
+	}
+	own := tableHistory(logged, applied, was.WroteLast())
+	h := own.Lineage(true)
+	switch {
+	case h != nil && peer.CheckMark(h) == nil:
+		return nil
+	case e.inst.LossAccepted(was) || e.lossAccepted.Load() == r:
+		e.lossAccepted.Store(r)
+		return nil
+	}
+	// A restored backup has no GTIDs at all, and would start its numbers over.
+	return fmt.Errorf("%w: clients have seen GTID 0-%d-%d, and the last one here is %s", engine.ErrOlder,
+		peer.Mark.Branch, peer.Mark.Offset, cmp.Or(own.End().String(), "unknown"))
+}
+
+// observeLossAccepted marks the history of a copy whose metadata an operator has deleted.
+func (e *Engine) observeLossAccepted(r *process.Run, state *engine.State) {
+	if r != nil && e.lossAccepted.Load() == r || e.inst.LossAccepted(e.inst.ReadMeta()) {
+		h := *cmp.Or(state.History, &lineage.History{})
+		h.LossAccepted, state.History = true, &h
+	}
+}
+
+// groupsInFlight is how many group commits can have GTIDs without being counted: one is being synced, one waits for
+// the mirror, and one is about to commit.
+const groupsInFlight = 3
+
+// syncedHistory tracks the part of a primary's binlog that is on disk. The server shows a GTID before it has written
+// the transaction, and a mark that a crash takes back would keep the primary from opening again.
+type syncedHistory struct {
+	run       string
+	synced    binlog.History
+	confirmed lineage.Point
+	// pending is on disk once groupsInFlight more group commits than pendingAt have completed.
+	pending   binlog.History
+	pendingAt uint64
+}
+
+// advance takes a history, and the count of group commits that was read after it.
+func (s *syncedHistory) advance(logged binlog.History, groups uint64) {
+	if s.pending != nil && groups >= s.pendingAt+groupsInFlight {
+		s.synced, s.pending = s.synced.Merge(s.pending), nil
+	}
+	if s.pending == nil || groups < s.pendingAt {
+		s.pending, s.pendingAt = logged, groups
+	}
+}
+
+// observePrimaryHistory fills in History and Mirror.Confirmed. The process list must have been read after found.
+// The history only grows during a run, so RESET MASTER does not make the primary look older.
+func (e *Engine) observePrimaryHistory(
+	ctx context.Context, r *process.Run, found sqlconn.Row, all []sqlconn.Row, state *engine.State,
+) error {
+	logged, applied, err := sqlconn.GTIDStateIn(found)
+	if err != nil {
+		return err
+	}
+	s, term := &e.synced, uint32(state.Position.Timeline)
+	if run := fmt.Sprint(r.ID, "/", term); s.run != run {
+		*s = syncedHistory{run: run}
+	}
+	own := tableHistory(logged, applied, true)
+	// The server sends only what it has synced.
+	if g := e.mirror.lastReceived()[0]; state.Mirror.Attached && g.Server == term {
+		if g.Sequence = min(g.Sequence, logged[binlog.Source{Server: term}]); g.Sequence > s.confirmed.Offset {
+			s.confirmed, s.synced = g.Point(), s.synced.Merge(own.UpTo(binlog.Position{0: g}))
+		}
+	}
+	if !slices.ContainsFunc(all, func(session sqlconn.Row) bool {
+		return session.MayCommit() && !session.WaitsForMirror() && !session.IsOneOf(r, e.pollConn, e.checkConn)
+	}) {
+		s.synced = s.synced.Merge(own)
+	}
+	if !s.synced.HasAll(own.End()) {
+		groups, err := e.pollConn.GroupCommits(ctx)
+		if err != nil {
+			return err
+		}
+		s.advance(own, groups)
+	}
+	state.Mirror.Confirmed = s.confirmed
+	state.History = s.synced.PrimaryLineage(term, s.synced.HasAll(own.End()))
+	return nil
+}
+
+// observeStandbyHistory fills in the history of a read-only server.
+func (e *Engine) observeStandbyHistory(
+	ctx context.Context, found sqlconn.Row, at sqlconn.ReplicaStatus, state *engine.State,
+) error {
+	logged, applied, err := sqlconn.GTIDStateIn(found)
+	was := e.inst.ReadMeta()
+	if err != nil || was.Begin != "" || e.promoting.Load() {
+		return err
+	}
+	if id, err := strconv.ParseUint(found["server_id"], 10, 32); err == nil && was.Role == instance.WasMirror {
+		delete(logged, binlog.Source{Server: uint32(id)}) // A promotion removes errant transactions.
+	}
+	own := tableHistory(logged, applied, was.WroteLast())
+	switch {
+	case e.rebootedUnsynced(was): // The logs may be ahead of the tables.
+		state.History = binlog.History{}.With(applied).Lineage(false)
+	case was.WroteLast():
+		state.History = own.Lineage(!was.Behind)
+	case at.KnowsRelayEnd():
+		state.History = own.StandbyLineage(at.Received, at.PrimaryID)
+	default:
+		var logs logContents
+		if state.Step == "" {
+			logs = e.logs.read(ctx, e, was, own)
+		}
+		if state.History = logs.history.Lineage(logs.exact); state.History == nil {
+			state.History = own.Lineage(false)
+		} else {
+			state.Position = logs.history.End().ToEngine()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+)
+
+// logScanTimeout is how long the health check that starts a scan waits for it. A later one picks up the result.
+const logScanTimeout = 10 * time.Millisecond
+
+// logContents is what a server would hold after recovery, according to its binlog and relay log.
+type logContents struct {
+	history binlog.History // nil: unknown
+	exact   bool
+}
+
+// logScan caches the contents of logs that do not grow. It reads them in the background, because each file may have a
+// gigabyte.
+type logScan struct {
+	mu       sync.Mutex
+	underway bool
+	stamp    string // of the files that contents describes
+	contents logContents
+}
+
+// read returns the contents if they are known for the present files, and otherwise starts a scan. tables is the
+// history that a running server has reported, or nil.
+func (l *logScan) read(ctx context.Context, e *Engine, was instance.Meta, tables binlog.History) logContents {
+	stamp := fmt.Sprint(was, tables, stampLog(was.Binlog), stampLog(was.Relay))
+	if done := l.start(ctx, e, stamp, func() logContents { return scanLogs(was, tables) }); done != nil {
+		select {
+		case <-done:
+		case <-time.After(logScanTimeout):
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.stamp != stamp {
+		return logContents{}
+	}
+	return l.contents
+}
+
+// start returns a channel that is closed at the end of the scan, or nil if none was started.
+func (l *logScan) start(ctx context.Context, e *Engine, stamp string, scan func() logContents) <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.underway || l.stamp == stamp {
+		return nil
+	}
+	done := make(chan struct{})
+	l.underway = e.runInBackground(ctx, nil, func(context.Context) {
+		defer close(done)
+		contents := scan()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.underway, l.stamp, l.contents = false, stamp, contents
+	})
+	return done
+}
+
+// stampLog returns a text that changes when a log does.
+func stampLog(base string) string {
+	files, err := binlog.Files(base)
+	if err != nil || len(files) == 0 {
+		return ""
+	}
+	last, err := os.Stat(files[len(files)-1])
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint(len(files), last.Name(), last.Size(), last.ModTime())
+}
+
+// scanLogs reads the relay log, and also the binlog unless tables is known.
+func scanLogs(was instance.Meta, tables binlog.History) logContents {
+	exact := was.Role != ""
+	if tables == nil {
+		files, errList := binlog.Files(was.Binlog)
+		logged, err := binlog.ReadHistory(files)
+		if errList != nil || err != nil || len(logged) == 0 {
+			return logContents{}
+		}
+		tables, exact = logged, exact && was.Filtered == "" // The binlog omits what a filter has skipped.
+	}
+	if was.WroteLast() {
+		return logContents{history: tables, exact: exact && !was.Behind}
+	}
+	files, errList := binlog.Files(was.Relay)
+	relay, err := binlog.ReadRelay(files, tables.End())
+	if errList != nil || err != nil {
+		return logContents{history: tables}
+	}
+	return logContents{history: tables.Merge(relay.History), exact: exact && was.Relay != ""}
+}

@@ -52,7 +52,7 @@ func TestTakenTimelineCut(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return b.archived.Reserve(ctx, r, b.actionConn.Bind(r))
+		return b.archived.Reserve(ctx, b.actionConn.Bind(r), 0)
 	}))
 	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
 		t.Fatal("the promotion did not start")

@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -86,10 +87,13 @@ type Engine struct {
 	catchUpState catchUp      // used only by the current observation
 	replay       replayState  // used only by the current observation
 	applied      applyTracker // used only by the current observation
+	walEnd       walend.Tracker
 	archived     archive.Timelines
 	health       health
 
-	backfilledRun string // used only by the current round of warning checks
+	// These are used only by the current round of warning checks.
+	backfilledRun string
+	archiveQueue  archive.Queue
 
 	checkCache checkCache
 	highWater  highWaterState
@@ -158,6 +162,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.checkConn, e.deferred = instance.NewSession(e.inst), map[*plan]deferredWork{}
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
+	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
 	e.watcher, err = process.NewWatcher()
 	return e, err
 }
@@ -220,6 +225,23 @@ func (e *Engine) goBackground(work func()) bool {
 	}
 	e.workers.Go(work)
 	return true
+}
+
+// goCancelable is goBackground for work that outlives ctx, and ends when it is canceled or the engine closes.
+func (e *Engine) goCancelable(ctx context.Context, work func(context.Context)) context.CancelFunc {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	e.goBackground(func() {
+		defer cancel()
+		select {
+		case <-e.closing:
+		case <-ctx.Done():
+		}
+	})
+	e.goBackground(func() {
+		defer cancel()
+		work(ctx)
+	})
+	return cancel
 }
 
 // goCheck is goBackground for a periodic check. It declines during a role change, and a later poll starts the check.

@@ -284,7 +284,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	if err != nil {
 		return err
 	}
-	if err := f.detach(ctx, r); err != nil {
+	if err := errors.Join(f.detach(ctx, r), f.archived.DropReserved(ctx)); err != nil {
 		return err
 	}
 	if err := f.awaitLocalReplay(ctx, r); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 )
 
 func TestHolds(t *testing.T) {
@@ -152,7 +153,7 @@ func TestOlderDisk(t *testing.T) {
 	a.crashServer()
 	refused := func(what string) {
 		t.Helper()
-		if got := b.observeState(); got.Promotable || !strings.Contains(got.NotPromotable, "older disk or snapshot") {
+		if got := b.awaitExactEnd(); got.Promotable || !strings.Contains(got.NotPromotable, "older disk or snapshot") {
 			t.Errorf("%s: %+v", what, got)
 		}
 	}
@@ -196,10 +197,12 @@ func TestOlderDiskAccepted(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	check(t, os.Remove(b.cfg.StateFile))
-	if got := b.observeState(); !got.Promotable {
+	if got := b.observeState(); !got.Promotable || !got.History.LossAccepted {
 		t.Errorf("after the file was deleted: %+v", got)
 	}
-	b.becomePrimary(a)
+	peer := a.asPeer()
+	peer.Mark = a.awaitExactEnd().History.End()
+	check(t, b.Promote(timeoutContext(t, eventTimeout), peer))
 }
 
 // TestCrashedMirrorPromotable checks that a mirror killed under load is promotable after replay, even if its last
@@ -240,7 +243,7 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 		if got.Position.Offset < had.Position.Offset {
 			torn++
 		}
-		check(t, b.Engine.checkHighWater(timeoutContext(t, eventTimeout), mustRun(t, b)))
+		check(t, b.Engine.checkMarks(timeoutContext(t, eventTimeout), &attempt{run: mustRun(t, b), wasStandby: true}))
 		b.becomeMirror(a)
 	}
 	t.Logf("%d of 8 crashes left the mirror behind what it had received", torn)
@@ -409,11 +412,11 @@ func TestHighWaterCaughtUp(t *testing.T) {
 		t.Errorf("in another pair: %+v", got)
 	}
 
-	// A corrupt file is ignored.
+	// A corrupt file neither blocks a promotion nor accepts a loss.
 	check(t, b.Engine.Close())
 	check(t, os.WriteFile(b.cfg.StateFile, []byte("{"), 0o600))
 	b.openEngine()
-	if got := b.observeState(); !got.Promotable {
+	if got := b.observeState(); !got.Promotable || got.History.LossAccepted {
 		t.Errorf("with a broken file: %+v", got)
 	}
 }
@@ -446,7 +449,7 @@ func TestHighWaterUnknownTimeline(t *testing.T) {
 				b.fillSenders()
 			}
 			b.awaitState("promotable", func(s engine.State) bool { return s.Promotable })
-			b.Engine.highWater.verifiedRun = "" // As if there had been no Observe call in between.
+			b.Engine.walEnd = walend.Tracker{Log: b.log, Go: b.goCancelable} // As if there had been no Observe call in between.
 			b.becomePrimary(a)
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 )
 
 // observeSQL reads everything that State needs in one query. A primary's timeline comes from its current WAL file name,
@@ -30,7 +31,7 @@ select r.recovering,
 	case when r.recovering
 		then (select received_tli from pg_stat_wal_receiver)
 		else ('x' || substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int end,
-	(select system_identifier from pg_control_system()),
+	(select m.flush_lsn <= sent_lsn from pg_stat_get_wal_senders() s where s.pid = m.pid),
 	current_setting('synchronous_standby_names'),
 	(select status from pg_stat_wal_receiver) = 'streaming',
 	m.attached,
@@ -46,6 +47,7 @@ select r.recovering,
 	split_part(current_setting('server_version'), ' ', 1),
 	current_setting('recovery_min_apply_delay') <> '0',
 	(select (extract(epoch from flush_lag) * 1e6)::bigint from pg_stat_get_wal_senders() s where s.pid = m.pid),
+	` + walSQL + `,
 	` + replicasSQL + `
 from (select pg_is_in_recovery() as recovering offset 0) r
 left join lateral (
@@ -83,7 +85,7 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 		}
 		if e.hasExited(r) { // The server exited during the check.
 			r, state.Running, state.Run, state.Role = nil, false, "", engine.RoleNone
-			state.Warnings = nil
+			state.Warnings, state.History = nil, nil
 		}
 	}
 	if r == nil {
@@ -117,8 +119,7 @@ func (e *Engine) observePaired(ctx context.Context, r *postmaster.Run, state *en
 	return err
 }
 
-// observeFiles fills in the state from the files. The position is a lower bound, because WAL after the last checkpoint
-// is known only after replay.
+// observeFiles fills in the state from the files. The position is a lower bound until the WAL has been scanned.
 func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 	if state.Data != engine.DataPresent && state.Data != engine.DataIncomplete {
 		return nil
@@ -135,9 +136,11 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 	if state.NotPromotable == "" && c.Backup {
 		state.NotPromotable = "a base backup was restored and not yet replayed to its end"
 	}
-	if state.NotPromotable == "" {
-		state.NotPromotable = e.stoppedBehind(c)
+	end := e.observeWALFiles(ctx, c, state)
+	if state.NotPromotable == "" && end.Exact {
+		state.NotPromotable = e.behindHighWater(end)
 	}
+	e.reportHistory(end, state)
 	return nil
 }
 
@@ -169,24 +172,35 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if err != nil {
 		return err
 	}
-	state.SystemID, state.ServerVersion = row.Text(3), row.Text(16)
+	wal := e.newWALSample(r, row[19:])
+	state.SystemID, state.ServerVersion = wal.SystemID, row.Text(16)
 	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
-	timeline, err := e.timelineOf(ctx, r, row[2], at)
-	if err != nil {
+	if wal.Timeline, err = e.timelineOf(ctx, r, row[2], at); err != nil {
 		return err
 	}
+	wal.Flushed, wal.Writing = at, row[2] != nil
+	timeline := cmp.Or(wal.Timeline, wal.Checkpointed) // Good enough to display.
 	state.Position = pgwal.Point{Timeline: timeline, At: at}.Position()
 	if state.Role = engine.RolePrimary; row.Bool(0) {
 		state.Role = engine.RoleMirror
 	}
-	e.observeReplicas(ctx, r, row[19:], state)
+	e.observeReplicas(ctx, r, row[22:], state)
 	if state.Role == engine.RoleMirror {
-		return e.observeStandby(ctx, r, row, pgwal.Point{Timeline: timeline, At: at}, state)
+		return e.observeStandby(ctx, r, row, wal, state)
 	}
 	if proof.receiver != receiver {
 		proof = holdProof{} // The proof is for a former mirror.
 	}
 	state.Commits = proof.commits(r, row.Text(4), row.Bool(9))
+	return e.observePrimary(ctx, r, row, wal, state)
+}
+
+// observePrimary fills in a primary's history and its view of the mirror.
+func (e *Engine) observePrimary(
+	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
+) error {
+	e.reportHistory(e.walEnd.ObserveServer(ctx, wal), state)
+	e.highWater.lossAccepted.Store(false)
 	state.Mirror.Attached = row.Bool(6)
 	state.Mirror.CommitWait = time.Duration(max(0, pgconf.WholeNumber(row.Text(18)))) * time.Microsecond
 	if row[7] == nil {
@@ -196,27 +210,35 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 		if err != nil {
 			return err
 		}
-		if flushed, err = e.acknowledgedLSN(ctx, r, at, flushed, replayed); err != nil {
+		if row.Bool(3) { // A diverged mirror reports the end of its own WAL, which this server has not sent.
+			state.Mirror.Confirmed = e.walEnd.Confirmed(ctx, wal, flushed, replayed).Lineage(wal.SystemID, false).End()
+		}
+		if flushed, err = e.acknowledgedLSN(ctx, r, wal.Flushed, flushed, replayed); err != nil {
 			return err
 		}
-		state.Mirror.Flushed = pgwal.Point{Timeline: timeline, At: flushed}.Position()
+		state.Mirror.Flushed = pgwal.Point{Timeline: wal.Timeline, At: flushed}.Position()
 	}
 	return nil
 }
 
-// observeStandby fills in the state of a standby whose WAL reaches end.
+// observeStandby fills in the state of a standby.
 func (e *Engine) observeStandby(
-	ctx context.Context, r *postmaster.Run, row sqlconn.Row, end pgwal.Point, state *engine.State,
+	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
 ) error {
 	state.Following = row.Bool(5)
+	end := pgwal.Point{Timeline: uint32(state.Position.Timeline), At: wal.Flushed}
 	replayed, err := pgwal.ParseLSN(row.Text(8))
 	if err != nil {
 		return err
 	}
 	state.Replayed = pgwal.Point{Timeline: end.Timeline, At: replayed}.Position()
-	sample := standbySample{systemID: state.SystemID, own: end, replayed: replayed}
+	if wal.Replayed = replayed; row.Bool(12) {
+		wal.Flushed = 0
+	}
+	sample := standbySample{End: e.walEnd.ObserveServer(ctx, wal), replayed: replayed}
 	if state.Following {
 		sample.slot = row.Text(10)
+		sample.primary, _ = pgwal.ParseLSN(row.Text(11)) // It is null until the first message.
 	}
 	if err := e.observeLag(ctx, r, end.At, row[11]); err != nil {
 		return err
@@ -228,9 +250,10 @@ func (e *Engine) observeStandby(
 	if err := e.observeReplay(ctx, r, replay, state); err != nil {
 		return err
 	}
-	if why := e.observeHighWater(ctx, r, sample); state.NotPromotable == "" {
+	if why := e.observeHighWater(ctx, sample); state.NotPromotable == "" {
 		state.NotPromotable = why
 	}
+	e.reportHistory(sample.End, state)
 	return nil
 }
 
@@ -260,7 +283,8 @@ type knownTimeline struct {
 	pgwal.Point
 }
 
-// timelineOf returns the server's timeline. A standby without a WAL receiver exposes it only through IDENTIFY_SYSTEM.
+// timelineOf returns the server's timeline, or 0 if it is unknown. A standby without a WAL receiver exposes it only
+// through IDENTIFY_SYSTEM.
 func (e *Engine) timelineOf(ctx context.Context, r *postmaster.Run, shown []byte, at pgwal.LSN) (uint32, error) {
 	if shown != nil {
 		n, err := strconv.ParseUint(string(shown), 10, 32)
@@ -277,10 +301,8 @@ func (e *Engine) timelineOf(ctx context.Context, r *postmaster.Run, shown []byte
 	}
 	id, err := e.inst.IdentifySelf(ctx, r)
 	if err != nil {
-		// Follow reports the error. Until then pg_control's timeline is good enough to display.
 		e.log.DebugContext(ctx, "could not get the timeline from the server", slog.Any("error", err))
-		c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
-		return c.Least().Timeline, err
+		return 0, nil // Follow reports the error.
 	}
 	e.mu.Lock()
 	e.timeline = knownTimeline{run: r.ID, Point: pgwal.Point{Timeline: id.End.Timeline, At: at}}

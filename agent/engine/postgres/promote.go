@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -27,8 +28,8 @@ func (e *Engine) newPromotePlan() *plan {
 	return emergency.NewPlan(emergency.Promote,
 		emergency.Required("start_server", e.checkStart, e.startForPromotion),
 		emergency.Required("hold_first_commit", e.checkFirstCommit, onStandby(e.verifyFirstHold)),
-		emergency.Required("replay_wal", e.checkReplay, onStandby(e.checkHighWater)),
-		emergency.Required("end_recovery", e.checkEndRecovery, onStandby(e.endRecovery)),
+		emergency.Required("replay_wal", e.checkReplay, e.checkMarks),
+		emergency.Required("end_recovery", e.checkEndRecovery, e.endRecovery),
 		// PostgreSQL removes the file when it ends recovery.
 		emergency.Required("standby_signal",
 			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.ensureStandbySignal),
@@ -38,6 +39,9 @@ func (e *Engine) newPromotePlan() *plan {
 		// been replaced by the time they are retried. Until the slot exists, wal_keep_size retains the mirror's WAL.
 		emergency.Deferred("create_slot", func(ctx context.Context, a *attempt) error {
 			return e.retainWAL(ctx, e.warningConn.Bind(a.run), e.currentReceiver())
+		}),
+		emergency.Deferred("timeline_history", func(ctx context.Context, a *attempt) error {
+			return archive.FillSkipped(ctx, e.inst, e.warningConn.Bind(a.run))
 		}),
 		emergency.Deferred("replica_slots", func(ctx context.Context, a *attempt) error {
 			e.replicas.PreparePrimary(ctx, a.run, e.warningConn.Bind(a.run))
@@ -129,11 +133,7 @@ func (e *Engine) checkRestart(ctx context.Context, a *attempt) error {
 // checkReplay fails if the standby is behind its high-water mark, or if sessions that block replay could not be
 // terminated. Observe tracks replay progress, which needs more than one sample.
 func (e *Engine) checkReplay(ctx context.Context, a *attempt) error {
-	why, _, err := e.compareHighWater(ctx, a.run, a.ask)
-	if err != nil {
-		return err
-	}
-	if why != "" {
+	if why := e.behindHighWater(e.walEnd.Last(a.run.ID)); why != "" {
 		return errors.New(why)
 	}
 	return e.checkFunctions("pg_terminate_backend(integer,bigint) pg_lock_status()")(ctx, a)
@@ -168,9 +168,13 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 }
 
 // endRecovery promotes a standby to a primary that holds all commits. PostgreSQL first replays all received WAL.
-func (e *Engine) endRecovery(ctx context.Context, r *postmaster.Run) error {
-	if err := e.archived.Reserve(ctx, r, e.actionConn.Bind(r)); err != nil {
-		e.log.WarnContext(ctx, "the archive may already use the new timeline ID", slog.Any("error", err))
+func (e *Engine) endRecovery(ctx context.Context, a *attempt) error {
+	if !a.wasStandby {
+		return nil
+	}
+	r := a.run
+	if err := e.archived.Reserve(ctx, e.actionConn.Bind(r), a.peer.UsedTimeline); err != nil {
+		e.log.WarnContext(ctx, "another host or the archive may already use the new timeline ID", slog.Any("error", err))
 	}
 	if err := e.holdConsumers(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "logical consumers may not wait until commits are held or released", slog.Any("error", err))

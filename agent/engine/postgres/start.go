@@ -98,7 +98,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if err := e.stripRecoverySettings(ctx); err != nil {
 		return nil, err
 	}
-	if err := e.archived.DropReserved(ctx); err != nil {
+	if err := e.archived.DropUnused(ctx); err != nil {
 		return nil, err
 	}
 	raised, err := e.inst.RaisedSettings(ctx)

@@ -68,6 +68,9 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 // returns no warnings, but runs as a warning source because it may be slow.
 func (e *Engine) watchArchive(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
 	e.archived.Refresh(ctx, r, ask)
+	if r.Governed() {
+		e.archiveQueue.Repair(ctx, e.inst, r, ask)
+	}
 	if e.backfilledRun == r.ID || !r.Governed() {
 		return nil
 	}

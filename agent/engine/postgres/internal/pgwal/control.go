@@ -22,6 +22,8 @@ type Control struct {
 	MinRecovery Point  // a standby is not consistent before this point
 	// Backup is true while a base backup was restored but not yet replayed to its end.
 	Backup bool
+	// Damaged is true if the file's checksum is wrong.
+	Damaged bool
 	// Rewindable means that pg_rewind can find the pages that changed.
 	Rewindable  bool
 	SegmentSize uint64
@@ -91,6 +93,7 @@ func ParseControl(text string) (Control, error) {
 		},
 		Backup: place("Backup start location") != 0 ||
 			fields["End-of-backup record required"] == "yes",
+		Damaged:     strings.Contains(text, "CRC checksum does not match"),
 		Rewindable:  fields["wal_log_hints setting"] == "on" || number("Data page checksum version") != 0,
 		Logical:     fields["wal_level setting"] == "logical",
 		SegmentSize: number("Bytes per WAL segment"),

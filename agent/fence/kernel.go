@@ -91,6 +91,8 @@ type ruleset interface {
 	// is true; new sets are filled from the plan, guarded by a token as in renew. Rules of other instances stay,
 	// but their elements without expiry are removed.
 	installRules(plan func() plan) error
+	// destroySockets resets the client connections of the service that have data left to send.
+	destroySockets(s Service) error
 	// checkIntact returns errLost if the rules differ from those that installRules created.
 	checkIntact() error
 	// changes signals any change of the rules, including the fence's own.
@@ -100,10 +102,11 @@ type ruleset interface {
 
 // state is the kernel state to set for a service. Without endless or time left, the port is closed.
 type state struct {
-	service Service
-	left    time.Duration
-	endless bool
-	readers bool // only a mirror's readers are admitted
+	service  Service
+	left     time.Duration
+	endless  bool
+	readers  bool // only a mirror's readers are admitted
+	withheld bool // data to clients is dropped
 	// fresh means that this process has not installed the rules yet, so open elements are from an earlier one.
 	// timed means that the known lease expires.
 	fresh, timed bool
@@ -164,15 +167,21 @@ type target struct {
 	needsShut bool   // the kernel may still have an element without a valid lease
 	endless   bool   // the kernel may have an element without expiry
 	fresh     bool   // rules not installed yet
+	withheld  withheldAnswers
 }
 
-func (w *target) isLive(now hold.Instant) bool { return w.right.Endless || w.right.Until > now }
+func (w *target) isLive(now hold.Instant) bool {
+	return !w.withheld.discarding && (w.right.Endless || w.right.Until > now)
+}
 
 // stateAt returns the desired state at an instant. A nearly expired lease counts as expired: see shortestOpening.
 func (w *target) stateAt(now hold.Instant) state {
+	if w.withheld.discarding {
+		return state{service: w.service, fresh: w.fresh, timed: true}
+	}
 	s := state{
 		service: w.service, readers: w.readers, endless: w.right.Endless, fresh: w.fresh,
-		timed: !w.right.Endless && w.right.Until != 0,
+		timed: !w.right.Endless && w.right.Until != 0, withheld: w.withheld.active,
 	}
 	if left := w.right.Until.Sub(now); !s.endless && w.right.Until > now && left >= shortestOpening {
 		s.left = left
@@ -225,6 +234,7 @@ type Shown struct {
 	Readers  bool          // only as a mirror's readers
 	Endless  bool          // open until Shut
 	Left     time.Duration // otherwise, the remaining time
+	Withheld bool          // answers to clients are withheld, or were when the port closed
 }
 
 // normalizeService returns the service with its addresses sorted and in their on-the-wire form.
@@ -326,13 +336,16 @@ func (k *Kernel) Bounded(name string) bool {
 // requestState records the desired state and returns its sequence number. ok is false for an instance without
 // rules.
 func (k *Kernel) requestState(name string, r Right, readers bool) (number uint64, ok bool) {
+	now := k.o.Clock()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	w := k.targets[name]
 	if w == nil {
 		return 0, false
 	}
+	w.reviewWithheld(now) // the former lease may have expired unnoticed
 	w.right, w.readers, w.needsShut = r, readers, true
+	w.reviewWithheld(now)
 	w.endless = w.endless || r.Endless
 	w.number++
 	k.wakeLoop()

@@ -173,6 +173,7 @@ func (r *netRules) renew(states func() []state) error {
 	list := []element{{set: tokenSet, key: r.tokenKey(), remove: true}}
 	for _, s := range states() {
 		list = append(list, flushElements(s.service)...)
+		list = append(list, s.withheldElements()...)
 		for _, p := range s.elements() {
 			list = append(list, element{set: p.set, key: portBytes(p.port), left: p.left})
 		}
@@ -412,7 +413,8 @@ func (r *netRules) listInstances() ([]Shown, error) {
 	in, _, err := r.readContent()
 	var list []Shown
 	for _, name := range in.sets {
-		if s, ok := parseOpenSet(name); ok {
+		if s, ok := parseOpenSet(name); ok && err == nil {
+			err = r.withConn(func() error { return r.showSets(in, &s) })
 			list = append(list, s)
 		}
 	}

@@ -49,6 +49,7 @@ func (k *Kernel) reconcile() error {
 		k.reportLost(lost, err)
 	}
 	if err == nil {
+		k.discardDue()
 		err = k.openDue()
 	}
 	if err != nil {
@@ -69,6 +70,9 @@ func (k *Kernel) nextWakeup(err error) hold.Instant {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, w := range k.targets {
+		if w.withheld.discarding {
+			next = min(next, max(soon, w.withheld.reopenAt))
+		}
 		if w.needsShut && !w.right.Endless {
 			next = min(next, w.right.Until)
 		}
@@ -145,6 +149,7 @@ func (k *Kernel) shutSome(fresh bool) error {
 	var due []Service
 	k.mu.Lock()
 	for _, w := range k.targets {
+		w.reviewWithheld(now)
 		if w.fresh == fresh && w.needsShut && !w.isLive(now) {
 			due = append(due, w.service)
 			numbers[w] = w.number

@@ -44,6 +44,7 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 	sets := []string{tokenSet, resetSet4, resetSet6, agent4, agent6}
 	chains := []string{
 		layout, inputChain, outputChain, forwardChain, resetChain, agentInChain, agentOutChain, askChain, replyChain,
+		withholdChain,
 	}
 	if err := w.addSet(token, in); err != nil {
 		return 0, err
@@ -61,10 +62,12 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 	if err != nil {
 		return 0, err
 	}
+	w.writeWithholdChain()
 	known := slices.Clone(p.letGo)
 	for _, s := range p.states {
 		known = append(known, s.service.Name)
 		sets, chains = append(sets, setNames(s.service)...), append(chains, chainNames(s.service.Name)...)
+		sets = append(sets, withheldSet(s.service))
 		if err := w.writeElements(in, s); err != nil {
 			return 0, err
 		}
@@ -96,7 +99,7 @@ func (w *writer) writeElements(in content, s state) error {
 			return err
 		}
 	}
-	return nil
+	return w.writeWithheldSet(in, s)
 }
 
 // leftoverTolerance is how long an element from an earlier process may outlast the same lease: [tokenLife] plus
@@ -126,7 +129,7 @@ func (w *writer) keepUnknown(b bases, in content, known []string) (sets, chains 
 			continue
 		}
 		sets = append(sets, name)
-		if e, open := in.open[name]; open && e.left == 0 {
+		if e, open := in.open[name]; open && e.left == 0 && !strings.HasPrefix(name, withheldPrefix) {
 			w.FlushSet(w.timedSet(name, nftables.TypeInetService))
 		}
 	}
@@ -243,9 +246,14 @@ func (w *writer) writeService(b bases, resetClient *nftables.Chain, own agentCha
 		}
 	}
 	w.writeBarred(output, forward, s)
-	w.writeVerdicts(in, s, toPort, matchSource)
+	for _, p := range s.Partners {
+		w.addRule(in, matchSource(p), accept())
+		w.addRule(out, matchDest(p), accept())
+	}
+	w.writeVerdicts(in, s, toPort)
 	w.addRule(in, reject())
-	w.writeVerdicts(out, s, fromPort, matchDest)
+	w.writeWithholdRules(out, s)
+	w.writeVerdicts(out, s, fromPort)
 	w.addRule(out, jumpTo(resetClient))
 }
 
@@ -271,14 +279,11 @@ func (w *writer) writeBarred(output, forward *nftables.Chain, s Service) {
 
 // writeVerdicts writes the rules that accept packets between a client and the database. Outbound packets are
 // filtered too, because a paused and resumed database may respond after its lease has expired.
-func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32, peer func(netip.Addr) []expr.Any) {
+func (w *writer) writeVerdicts(c *nftables.Chain, s Service, port uint32) {
 	for _, set := range []string{openSet(s), readsSet(s)} {
 		for range lookups {
 			w.addRule(c, loadPort(port), lookupSet(set), accept())
 		}
-	}
-	for _, p := range s.Partners {
-		w.addRule(c, peer(p), accept())
 	}
 	// Resets carry no response data, and the resets that these rules send also pass through these chains.
 	w.addRule(c, resetFlag(), accept())

@@ -53,7 +53,7 @@ func (r *netRules) showTable() ([]Shown, error) {
 		if err != nil || !ok {
 			continue
 		}
-		err = r.withConn(func() error { return r.showSets(&s) })
+		err = r.withConn(func() error { return r.showSets(in, &s) })
 		list = append(list, s)
 	}
 	if err = errors.Join(err, r.dropConn()); err != nil {
@@ -71,7 +71,7 @@ func parseOpenSet(name string) (Shown, bool) {
 
 // parseSet parses the name of any set of an instance.
 func parseSet(name string) (instance string, port uint16, ok bool) {
-	for _, prefix := range []string{openPrefix, readsPrefix, awayPrefix} {
+	for _, prefix := range []string{openPrefix, readsPrefix, awayPrefix, withheldPrefix} {
 		if rest, found := strings.CutPrefix(name, prefix); found {
 			digits, instance, both := strings.Cut(rest, "_")
 			port, err := strconv.ParseUint(digits, 10, 16)
@@ -81,8 +81,15 @@ func parseSet(name string) (instance string, port uint16, ok bool) {
 	return "", 0, false
 }
 
-func (r *netRules) showSets(s *Shown) error {
+func (r *netRules) showSets(in content, s *Shown) error {
 	service := Service{Name: s.Instance, Port: s.Port}
+	if name := withheldSet(service); slices.Contains(in.sets, name) { // the tables of earlier releases lack it
+		elements, err := r.conn.GetSetElements(r.portSet(name))
+		if err != nil {
+			return fmt.Errorf("read the set %s: %w", name, err)
+		}
+		s.Withheld = len(elements) > 0
+	}
 	for _, name := range []string{openSet(service), readsSet(service)} {
 		elements, err := r.conn.GetSetElements(r.portSet(name))
 		if err != nil {

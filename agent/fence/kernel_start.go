@@ -93,7 +93,9 @@ func (k *Kernel) initTargets(own []netip.Addr, left []Shown) {
 		}
 	}
 	for _, l := range left {
-		if k.targets[l.Instance] == nil {
+		if w := k.targets[l.Instance]; w != nil {
+			w.inheritWithheld(l, k.o.Clock())
+		} else {
 			k.o.Logger.WarnContext(k.ctx, "the kernel fence has leftover rules for an instance that this agent cannot "+
 				"fence; its port stays closed to clients, or closes when its lease expires. If the instance is no longer in "+
 				"a pair, run witness-agent fence remove; a running agent restores the rules of its other instances",

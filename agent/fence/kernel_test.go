@@ -105,6 +105,8 @@ func (r *fakeRules) installRules(makePlan func() plan) error {
 
 func (r *fakeRules) listInstances() ([]Shown, error) { return nil, r.recordCall("left") }
 
+func (r *fakeRules) destroySockets(Service) error { return r.recordCall("destroy") }
+
 func (r *fakeRules) checkIntact() error       { return r.recordCall("intact") }
 func (r *fakeRules) changes() <-chan struct{} { return nil }
 func (r *fakeRules) close() error             { return r.recordCall("close") }

@@ -22,14 +22,15 @@ type copyCarrier struct {
 // copyRelay is a relay handled by a copyCarrier.
 type copyRelay struct {
 	*relay
-	once sync.Once
-	cut  bool // by the gate, because the route ended
+	once     sync.Once
+	cut      bool // by the gate, because the route ended
+	wasReset chan struct{}
 }
 
 func newCopyCarrier(g *Gate) *copyCarrier { return &copyCarrier{gate: g, all: map[*relay]*copyRelay{}} }
 
 func (c *copyCarrier) startRelay(p *relay) bool {
-	t := &copyRelay{relay: p}
+	t := &copyRelay{relay: p, wasReset: make(chan struct{})}
 	c.mu.Lock()
 	c.all[p] = t
 	// Checked under mu: if the route closes later, cutRoute finds the relay in the map.
@@ -80,6 +81,9 @@ func (c *copyCarrier) writeIfOpen(t *copyRelay, to net.Conn, b []byte, count *at
 	if len(b) == 0 {
 		return true
 	}
+	if to == t.client && !t.awaitDelivery() {
+		return false
+	}
 	// The process may be paused between this check and the write. Only b is then delivered late.
 	open := t.route.isOpen(c.gate.o.Clock)
 	if open {
@@ -95,6 +99,7 @@ func (c *copyCarrier) writeIfOpen(t *copyRelay, to net.Conn, b []byte, count *at
 func (t *copyRelay) reset(cut bool) {
 	t.once.Do(func() {
 		t.cut = cut
+		close(t.wasReset)
 		resetConn(t.client)
 		resetConn(t.server)
 	})
@@ -116,6 +121,9 @@ func (c *copyCarrier) cutRoute(w *activeRoute) {
 		}
 	}
 }
+
+// resumeRelays has nothing to do, because each relay waits in awaitDelivery.
+func (c *copyCarrier) resumeRelays() {}
 
 func (c *copyCarrier) byteCounts() (toServers, toClients uint64) { return c.up.Load(), c.down.Load() }
 

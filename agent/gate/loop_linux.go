@@ -52,11 +52,12 @@ type loop struct {
 	ended    sync.WaitGroup
 }
 
-// command is a request to a loop: add a relay, cut a route, or stop.
+// command is a request to a loop: add a relay, cut a route, resume the relays, or stop.
 type command struct {
-	relay *loopRelay
-	route *activeRoute
-	stop  bool
+	relay  *loopRelay
+	route  *activeRoute
+	resume bool
+	stop   bool
 }
 
 func newLoop(g *Gate) (*loop, error) {
@@ -98,6 +99,8 @@ func (l *loop) startRelay(p *relay) bool {
 
 // cutRoute implements carrier.
 func (l *loop) cutRoute(w *activeRoute) { l.sendCommand(command{route: w}) }
+
+func (l *loop) resumeRelays() { l.sendCommand(command{resume: true}) }
 
 func (l *loop) stop() {
 	l.sendCommand(command{stop: true})
@@ -181,6 +184,10 @@ func (l *loop) runCommands() bool {
 			l.addRelay(o.relay)
 		case o.route != nil:
 			l.cutAll(func(n *loopRelay) bool { return n.route == o.route })
+		case o.resume:
+			for n := range l.all {
+				l.serveRelay(n)
+			}
 		case o.stop:
 			stop = true
 		}

@@ -17,6 +17,8 @@ type carrier interface {
 	startRelay(p *relay) bool
 	// cutRoute resets all relays of a route. It does not wait.
 	cutRoute(w *activeRoute)
+	// resumeRelays forwards the data that was withheld. It does not wait.
+	resumeRelays()
 	// byteCounts returns the bytes forwarded to servers and to clients.
 	byteCounts() (toServers, toClients uint64)
 	// stop resets all relays and waits until they are closed.

@@ -63,6 +63,8 @@ type activeRoute struct {
 
 	until atomic.Int64  // the expiry instant, or a sentinel
 	done  chan struct{} // closed when the route ends
+	// withheld is set while no data may go to clients. Its channel is closed when the data is delivered.
+	withheld atomic.Pointer[chan struct{}]
 }
 
 func newActiveRoute(r Route) *activeRoute {

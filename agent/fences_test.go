@@ -37,6 +37,7 @@ type fakeKernel struct {
 	shuts   []time.Time
 	letGo   int
 	closed  int
+	answers []hold.Answers // each change
 }
 
 func (k *fakeKernel) open(_ context.Context, o fence.KernelOptions) (kernelFence, error) {

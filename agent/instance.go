@@ -56,6 +56,7 @@ type instance struct {
 	peer      partnerStatus
 	topology  topology
 	replay    replayLag
+	withhold  withholding
 	accepting bool       // acceptsClients in the previous loop iteration
 	begun     hold.Epoch // the latest epoch seen by resumePoolers
 	managed   bool       // a pair is known for this instance

@@ -19,6 +19,8 @@ type kernelFence interface {
 	OpenNow(instance string, r fence.Right) error
 	Bounded(instance string) bool
 	OpenForReads(instance string, until hold.Instant)
+	SetAnswers(instance string, answers hold.Answers)
+	Withholds(instance string) bool
 	Shut(instance string) error
 	LetGo(instance string) error
 	Healthy() error

@@ -135,6 +135,7 @@ func (a *Agent) loop(ctx context.Context) error {
 		a.publishStatus()
 		a.propagateState(ctx, now)
 		a.sendDue(now)
+		a.updateWithholding(ctx, now)
 		if a.shutdownEnded(ctx, now) {
 			a.watchdog.Stop(ctx)
 			return nil
@@ -152,7 +153,7 @@ func (a *Agent) sleepTime(now hold.Instant) time.Duration {
 	next := min(now.Add(maxSleep), a.nextSendTime(now), hold.Instant(a.watchdog.Next()))
 	for _, i := range a.instances {
 		if i.managed {
-			next = min(next, i.state.Next(now))
+			next = min(next, i.state.Next(now), i.withhold.nextUpdate())
 		}
 		if i.kernel.err != nil {
 			next = min(next, i.kernel.retryAt)
@@ -251,6 +252,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	if !i.managed {
 		return nil
 	}
+	i.withhold.Record(&i.state, ev, a.clock())
 	for n := 0; n <= ticksToSettle; n++ {
 		did, err := a.stepOnce(ctx, i, ev)
 		if err != nil {

@@ -415,7 +415,7 @@ func (h *testHost) start() {
 		c.Witness.Endpoints = append(c.Witness.Endpoints, n.name)
 	}
 	if h.kernel != nil {
-		c.Fence = config.Fence{Level: config.FenceAuto, Table: "test", MirrorReads: true}
+		c.Fence = config.Fence{Level: config.FenceAuto, Table: "test", MirrorReads: true, WithholdAnswers: true}
 	}
 	logger := h.log
 	if logger == nil && testing.Verbose() {

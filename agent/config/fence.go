@@ -20,6 +20,9 @@ type Fence struct {
 	Table string `yaml:"table"`
 	// MirrorReads lets clients read from a mirror through the kernel fence.
 	MirrorReads bool `yaml:"mirror_reads"`
+	// WithholdAnswers stops a primary's answers to clients while it reaches neither mirror nor witness, at the levels
+	// kernel and gate.
+	WithholdAnswers bool `yaml:"withhold_answers"`
 	// WatchdogDevice restarts the host when the agent hangs (/dev/watchdog); empty: none.
 	WatchdogDevice string `yaml:"watchdog_device"`
 }

@@ -1,0 +1,200 @@
+package agent
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/hold"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (k *fakeKernel) SetAnswers(_ string, answers hold.Answers) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.answers = slices.Compact(append(k.answers, answers))
+}
+
+func (k *fakeKernel) Withholds(string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.answers) > 0 && k.answers[len(k.answers)-1] == hold.AnswersWithheld
+}
+
+// withholdingPair is an armed pair whose primary has a kernel fence.
+type withholdingPair struct {
+	*world
+	primary, mirror *testHost
+}
+
+// forEachHeartbeat runs a test with the heartbeats of the profiles, at several offsets from them.
+func forEachHeartbeat(t *testing.T, test func(p withholdingPair)) {
+	for _, heartbeat := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second} {
+		for _, offset := range []time.Duration{20 * time.Millisecond, 1490 * time.Millisecond} {
+			t.Run(heartbeat.String()+"+"+offset.String(), func(t *testing.T) {
+				inBubble(t, 1, func(_ *testing.T, w *world) {
+					w.set(func() {
+						w.pairs, w.policy.Heartbeat = []*witnessv1.PairAnswer{leasedAnswer()}, durationpb.New(heartbeat)
+						w.policy.Lease = durationpb.New(max(3*time.Second, 6*heartbeat))
+					})
+					p := withholdingPair{w, w.newFencedHost("db1"), w.newHost("db2")}
+					for _, h := range []*testHost{p.primary, p.mirror} {
+						h.start()
+						defer h.stop()
+					}
+					time.Sleep(10*time.Second + offset)
+					test(p)
+				})
+			})
+		}
+	}
+}
+
+// isolate cuts the primary off, with a commit that the mirror lacks.
+func (p withholdingPair) isolate() {
+	p.setSilent(true)
+	p.cut("db2:7412")
+	p.changeDatabase(func(d *fakeDB) { d.st.Position.Offset += 100 })
+}
+
+func (p withholdingPair) changeDatabase(change func(*fakeDB)) {
+	p.primary.db.mu.Lock()
+	defer p.primary.db.mu.Unlock()
+	change(p.primary.db)
+}
+
+// wantAfter checks all changes of the treatment of answers so far.
+func (p withholdingPair) wantAfter(delay time.Duration, want ...hold.Answers) {
+	p.t.Helper()
+	time.Sleep(delay)
+	k := p.primary.kernel
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !slices.Equal(k.answers, want) {
+		p.t.Errorf("answers were %v, want %v", k.answers, want)
+	}
+}
+
+// restoreWitness lets the witness answer again, starting now.
+func (p withholdingPair) restoreWitness() {
+	p.setSilent(false)
+	p.primary.agent.post(nudge{})
+}
+
+const withholdLimit = 751 * time.Millisecond
+
+func TestWithholdsWhenIsolated(t *testing.T) {
+	forEachHeartbeat(t, func(p withholdingPair) {
+		p.isolate()
+		p.wantAfter(withholdLimit, hold.AnswersWithheld)
+		p.wantAfter(12*time.Second, hold.AnswersWithheld, hold.AnswersDiscarded)
+	})
+}
+
+func TestWithholdsUntilSafe(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(p withholdingPair)
+		delay  time.Duration
+		want   hold.Answers
+	}{
+		"the mirror confirms": {func(p withholdingPair) {
+			p.changeDatabase(func(d *fakeDB) { d.st.Mirror.Flushed = d.st.Position })
+		}, 250 * time.Millisecond, hold.AnswersDelivered},
+		"the pair is exposed": {func(p withholdingPair) {
+			p.changeDatabase(func(d *fakeDB) { d.onObserve = func() { d.st.Mirror.Attached = false } })
+			time.Sleep(250 * time.Millisecond)
+			p.set(func() { p.pairs[0].Right = witnessv1.Right_RIGHT_SOLE; p.pairs[0].Revision++ })
+		}, time.Second, hold.AnswersDelivered},
+		"the database restarts": {func(p withholdingPair) {
+			p.changeDatabase(func(d *fakeDB) { d.st.Run, d.st.Mirror.Flushed = "another", d.st.Position })
+		}, 250 * time.Millisecond, hold.AnswersDiscarded},
+		"the link fails again": {withholdingPair.isolate, 12 * time.Second, hold.AnswersDiscarded},
+		"no proof comes":       {func(withholdingPair) {}, 15 * time.Second, hold.AnswersDiscarded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachHeartbeat(t, func(p withholdingPair) {
+				p.isolate()
+				time.Sleep(1200 * time.Millisecond)
+				p.restoreWitness()
+				p.wantAfter(time.Second, hold.AnswersWithheld)
+				c.change(p)
+				p.wantAfter(c.delay, hold.AnswersWithheld, c.want)
+			})
+		})
+	}
+}
+
+func turnWithholdingOff(c *config.Config, _ *Options) { c.Fence.WithholdAnswers = false }
+
+func TestWithholdsAcrossRestart(t *testing.T) {
+	forEachHeartbeat(t, func(p withholdingPair) {
+		p.isolate()
+		time.Sleep(time.Second)
+		p.primary.stop()
+		p.setSilent(false)
+		p.changeDatabase(func(d *fakeDB) { d.onObserve = func() { d.st.Mirror.Flushed.Offset = 10 } })
+		p.primary.customize = turnWithholdingOff
+		p.primary.start()
+		p.wantAfter(time.Second, hold.AnswersWithheld)
+		p.changeDatabase(func(d *fakeDB) { d.onObserve, d.st.Mirror.Flushed = nil, d.st.Position })
+		p.wantAfter(time.Second, hold.AnswersWithheld, hold.AnswersDelivered)
+	})
+}
+
+func TestWithholdsNothing(t *testing.T) {
+	for name, fault := range map[string]func(p withholdingPair){
+		"mirror lost":    func(p withholdingPair) { p.isolate(); p.setSilent(false) },
+		"witness lost":   func(p withholdingPair) { p.setSilent(true) },
+		"agent restarts": func(p withholdingPair) { p.primary.stop(); time.Sleep(time.Second); p.primary.start() },
+		"only replication works": func(p withholdingPair) {
+			p.changeDatabase(func(d *fakeDB) {
+				d.onObserve = func() { d.st.Mirror.Flushed = d.st.Position; d.st.Position.Offset += 1 << 20 }
+			})
+			time.Sleep(time.Second)
+			p.isolate()
+		},
+		"agent stalls": func(p withholdingPair) {
+			reply := make(chan []hold.PartnerMessage)
+			p.primary.agent.post(partnerRequest{reply: reply}) // blocks the loop
+			time.Sleep(1500 * time.Millisecond)
+			<-reply
+		},
+		"exposed": func(p withholdingPair) {
+			p.changeDatabase(func(d *fakeDB) { d.onObserve = func() { d.st.Mirror.Attached = false } })
+			time.Sleep(time.Second)
+			p.set(func() { p.pairs[0].Right = witnessv1.Right_RIGHT_SOLE; p.pairs[0].Revision++ })
+			time.Sleep(3 * time.Second)
+			p.isolate()
+		},
+		"turned off": func(p withholdingPair) {
+			p.primary.stop()
+			p.primary.customize = turnWithholdingOff
+			p.primary.start()
+			p.isolate()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachHeartbeat(t, func(p withholdingPair) {
+				fault(p)
+				p.wantAfter(5 * time.Second)
+			})
+		})
+	}
+}
+
+func TestWithholdingAddsNoIdleReports(t *testing.T) {
+	forEachHeartbeat(t, func(p withholdingPair) {
+		const period = 10 * time.Second
+		p.set(func() { p.nodes[0].heartbeats = nil })
+		time.Sleep(period)
+		p.set(func() {
+			got, want := len(p.nodes[0].heartbeats), 2*int(period/p.policy.GetHeartbeat().AsDuration())
+			if got > want+2 {
+				p.t.Errorf("two hosts sent %d reports, want %d", got, want)
+			}
+		})
+	})
+}

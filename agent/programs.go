@@ -3,6 +3,8 @@ package agent
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 	"sync"
@@ -26,8 +28,9 @@ type programRunner struct {
 	log     *slog.Logger
 	changed func() // there is something new to report
 
-	mu    sync.Mutex
-	state link.ProgramState
+	mu      sync.Mutex
+	state   link.ProgramState
+	damaged bool // the file could not be read, so the next order may have been run already
 }
 
 // openPrograms loads the previous agent process's state. An interrupted program has unknown effects, so it is not
@@ -44,6 +47,7 @@ func openPrograms(ctx context.Context, c config.Config, file string, log *slog.L
 	p.runner = hook.New(ctx, hook.Options{Hooks: hooks, Environ: os.LookupEnv, Logger: log, OnDone: p.handleResult})
 	raw, err := safefile.Read(file)
 	if err != nil || json.Unmarshal(raw, &p.state) != nil {
+		p.state, p.damaged = link.ProgramState{}, !errors.Is(err, fs.ErrNotExist)
 		return p
 	}
 	if !p.state.Ended {
@@ -61,6 +65,12 @@ func (p *programRunner) applyOrder(o link.ProgramOrder) {
 		return
 	}
 	p.state = link.ProgramState{Order: o}
+	if p.damaged {
+		p.damaged = false
+		go p.handleResult(hook.Result{Instance: o.Program, Detail: "not started: " + p.file +
+			" was damaged, so the program may have run already; check the host, then repeat the command"})
+		return
+	}
 	if _, known := p.named[o.Program]; !known {
 		p.state.Ended, p.state.Detail = true, "the agent's configuration has no program named "+o.Program+" (programs)"
 		go p.changed()

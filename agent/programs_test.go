@@ -71,4 +71,13 @@ func TestPrograms(t *testing.T) {
 	if s := p.currentState(); !s.Ended || s.OK || s.Detail != "the agent exited while the program was running" {
 		t.Errorf("after a crash it is %+v", s)
 	}
+
+	if err := os.Truncate(file, 0); err != nil {
+		t.Fatal(err)
+	}
+	p = open()
+	defer p.runner.Close()
+	if first, repeated := ends("five", "good"), ends("six", "good"); first.OK || !repeated.OK {
+		t.Errorf("with an empty file: %+v, then %+v", first, repeated)
+	}
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // The format file records the directory's format version, so that after a downgrade the older program refuses a
@@ -58,7 +60,7 @@ func checkFormat(dir string, insecure bool) error {
 // mustBeEmpty creates the directory if necessary, and fails if it is not empty. It ignores the entries that a
 // file system keeps at its root, and a partly written format file.
 func mustBeEmpty(dir string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir); err != nil {
 		return fmt.Errorf("create the data directory: %w", withRemedy(err))
 	}
 	entries, err := os.ReadDir(dir)

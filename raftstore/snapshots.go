@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const (
@@ -80,7 +82,7 @@ func removeAll(dir, pattern string) error {
 
 // checkWritable performs the same write test as raft, but preserves the error's type.
 func checkWritable(dir string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(dir, "try")

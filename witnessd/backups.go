@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/raftstore"
 )
 
@@ -154,7 +155,7 @@ func (b *backups) newestTime(times []time.Time) (last time.Time) {
 }
 
 func (b *backups) writeBackup(ctx context.Context, at time.Time) error {
-	if err := os.MkdirAll(b.config.Dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(b.config.Dir); err != nil {
 		return err
 	}
 	if err := b.checkSpace(b.dataDir); err != nil { // for the Raft snapshot that the backup is made of

@@ -88,7 +88,7 @@ type host struct {
 // checkDir writes and syncs a file, because an agent that cannot do that fences its databases.
 func checkDir(what, dir string) Finding {
 	f := Finding{Check: what, Result: Good, Detail: dir + " is writable"}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir); err != nil {
 		return f.withError(err, "create it, owned by the agent's user (root)")
 	}
 	path := filepath.Join(dir, fmt.Sprintf(".doctor-%d", os.Getpid()))

@@ -49,3 +49,22 @@ func TestEpochFileDamagedAnywhere(t *testing.T) {
 	clear(zeroed[len(zeroed)/2:])
 	try(zeroed)
 }
+
+func TestTornIdentityFiles(t *testing.T) {
+	for content, isCopy := range map[string]bool{
+		"": true, "\x00\x00\x00": true, "db1": true, "db10\n": true, "db1\n": false,
+	} {
+		m := In(t.TempDir(), t.TempDir())
+		for _, name := range []string{"duplicate", "agent-id"} {
+			if err := os.WriteFile(filepath.Join(m.stateDir, name), []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := m.IsCopyOf("db10"); got != isCopy {
+			t.Errorf("%q: is a copy: %v", content, got)
+		}
+		if id, err := m.AgentID(); err != nil || id == "" || id[0] == 0 {
+			t.Errorf("%q: ID %q, %v", content, id, err)
+		}
+	}
+}

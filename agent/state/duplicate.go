@@ -1,7 +1,9 @@
 package state
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"strings"
 
@@ -11,10 +13,14 @@ import (
 func (m Store) duplicatePath() string { return filepath.Join(m.stateDir, "duplicate") }
 
 // IsCopyOf reports whether this machine was found to be a clone of the host (rule R17). It returns false once the
-// machine has been given its own host name.
+// machine has been given its own host name. A file that is unreadable, empty or cut short may have named this host.
 func (m Store) IsCopyOf(host string) bool {
 	raw, err := safefile.Read(m.duplicatePath())
-	return err == nil && strings.TrimSpace(string(raw)) == host
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	name, complete := trimLine(raw), strings.HasSuffix(string(raw), "\n")
+	return name == host || !complete && strings.HasPrefix(host, name)
 }
 
 // MarkCopyOf records that this machine is a clone of the host.

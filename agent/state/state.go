@@ -46,13 +46,14 @@ func (m Store) InUse() bool { return safefile.IsLocked(m.lockPath()) }
 func (m Store) lockPath() string { return filepath.Join(m.stateDir, "lock") }
 
 // AgentID reads or creates the state directory's ID, which distinguishes two agents that claim the same host.
+// An empty file gets a new ID, which the witness accepts once the former one has stopped reporting.
 func (m Store) AgentID() (string, error) {
 	path := filepath.Join(m.stateDir, "agent-id")
 	raw, err := os.ReadFile(path)
-	if err == nil {
-		return strings.TrimSpace(string(raw)), nil
+	if id := trimLine(raw); err == nil && id != "" {
+		return id, nil
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("read agent id: %w", err)
 	}
 	id := rand.Text()
@@ -61,3 +62,6 @@ func (m Store) AgentID() (string, error) {
 	}
 	return id, nil
 }
+
+// trimLine returns the text of a one-line file. A crash can leave zeros in place of the content.
+func trimLine(raw []byte) string { return strings.Trim(string(raw), "\x00 \t\r\n") }

@@ -48,3 +48,25 @@ func Remove(path string) error {
 	}
 	return nil
 }
+
+// MkdirAll creates a directory and its parents with mode 0700, and syncs the new entries. Otherwise a power cut could
+// take the directory away, with all the files that were synced in it.
+func MkdirAll(dir string) error {
+	var parents []string
+	for at := filepath.Clean(dir); at != filepath.Dir(at); at = filepath.Dir(at) {
+		if _, err := os.Lstat(at); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		parents = append(parents, filepath.Dir(at))
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for _, parent := range parents {
+		// A parent that is writable but not readable cannot be opened for a sync.
+		if err := SyncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+	}
+	return nil
+}

@@ -15,7 +15,7 @@ import (
 const PermissionRemedy = "the next start of the agent closes it"
 
 // MakeDir creates a directory for keys.
-func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
+func MakeDir(dir string) error { return MkdirAll(dir) }
 
 // forOthers masks the group and world permissions.
 const forOthers fs.FileMode = 0o077

@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
@@ -63,7 +64,7 @@ func (d Dir) CreateCA(witness string, days int, trust []string) (*authority.Auth
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := os.MkdirAll(string(d), 0o700); err != nil {
+	if err := safefile.MkdirAll(string(d)); err != nil {
 		return nil, nil, fmt.Errorf("create the CA directory: %w", err)
 	}
 	files := []File{{d.Path(CAKeyFile), key, 0o600}, {d.Path(CAFile), a.CertPEM(), 0o644},

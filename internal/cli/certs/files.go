@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // File is a file to be written.
@@ -51,7 +52,7 @@ func (f File) createNew() error {
 		return fmt.Errorf("write: %w", err)
 	}
 	_, err = to.Write(f.Content)
-	if err = errors.Join(err, to.Sync(), to.Close()); err != nil {
+	if err = errors.Join(err, to.Sync(), to.Close(), safefile.SyncDir(filepath.Dir(f.Path))); err != nil {
 		return fmt.Errorf("write: %w", errors.Join(err, os.Remove(f.Path)))
 	}
 	return nil
@@ -80,5 +81,5 @@ func (f File) replaceAtomically() error {
 	if err != nil {
 		return errors.Join(err, os.Remove(to.Name()))
 	}
-	return nil
+	return safefile.SyncDir(filepath.Dir(f.Path))
 }

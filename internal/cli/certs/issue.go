@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
@@ -44,7 +44,7 @@ func (d Dir) Issue(
 		}
 	}
 	dir := d.Path(filepath.Join(string(who.Kind)+"s", who.Name))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MkdirAll(dir); err != nil {
 		return Issued{}, fmt.Errorf("create the certificate's directory: %w", err)
 	}
 	key, cert, err := signCertificate(a, who, addresses, request, valid)

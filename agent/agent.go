@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -29,6 +30,7 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/timing"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -41,6 +43,8 @@ type Options struct {
 	Engines map[string]engine.Engine // by instance name; overrides the configured engines
 	Lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 	Kernel  func(ctx context.Context, o fence.KernelOptions) (kernelFence, error)
+	// KernelLog opens the records of /dev/kmsg from now on. If it is nil and Clock is set, none are read.
+	KernelLog func() (io.ReadCloser, error)
 	// Identity overrides the certificate files named in the configuration.
 	Identity *identity.Keeper
 	Version  string
@@ -131,7 +135,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	}
 	a.reg.MustRegister(a.cert.Gauges()...)
 	for _, dir := range []string{c.StateDir, c.RunDir} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := safefile.MkdirAll(dir); err != nil {
 			return nil, fmt.Errorf("create directory %s: %w", dir, err)
 		}
 	}
@@ -163,7 +167,7 @@ const atEndVariable = "WITNESS_AGENT_AT_END"
 
 // Run runs the agent until ctx is canceled, and then returns nil. Databases keep running, so that the next agent
 // process can take over within the lease. Run also returns nil after ShutDown. ErrUnsafe means that safety state
-// could not be persisted and the databases were fenced.
+// could not be persisted and the databases were fenced. ErrReverted also leaves them fenced.
 func (a *Agent) Run(ctx context.Context) error {
 	lock, err := a.store.Lock()
 	if err != nil {
@@ -216,6 +220,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		control := controlServer{runDir: a.config.RunDir, log: a.log, post: a.post, spawn: a.background.Go}
 		a.background.Go(func() { control.serveControl(ctx) })
 	}
+	a.background.Go(func() { a.watchVMGeneration(ctx) })
 	a.warnIfInsecure(ctx)
 	a.background.Go(func() { a.cert.Keep(ctx) })
 	a.logStartup(ctx)
@@ -300,7 +305,8 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		OnAnswer: func(partner string, seq uint64, says []hold.PartnerMessage) {
 			a.post(partnerAnswer{partner: partner, seq: seq, says: says})
 		},
-		OnAsk: a.postPartnerRequest, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
+		OnHighest: func(partner string, sequence uint64) { a.post(partnerHighest{partner, sequence}) },
+		OnAsk:     a.postPartnerRequest, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
 		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.describeInstance,
 		OnPassword: compare.replicationPassword, OnOpen: func(partner string) { a.post(linkOpened{partner}) },
 	})

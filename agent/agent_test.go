@@ -84,6 +84,7 @@ func TestRestartWithinTheLease(t *testing.T) {
 func TestRestartWithoutWitnessEndsWithTheMark(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
+		time.Sleep(100 * time.Millisecond) // between two heartbeats, so that no grant is on its way
 		h.stop()
 		w.setSilent(true)
 		h.start()

@@ -12,6 +12,9 @@ import (
 // handleAnswer applies the witness's answer to all pairs of the host.
 func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 	b := &a.heartbeat
+	if err := checkSequence("the witness", answer.HighestSequence, b.sequence); err != nil {
+		return err
+	}
 	sent, ours := b.sent[answer.Sequence]
 	if !ours {
 		return nil // already answered through another node, or too old to matter
@@ -173,6 +176,8 @@ func (a *Agent) logSessionFailure(ctx context.Context, s link.SessionState) {
 	switch {
 	case isUnreachable(s.Reason):
 		log.InfoContext(ctx, "witness node is unreachable")
+	case s.Reason == link.ReasonOlderGeneration:
+		log.ErrorContext(ctx, "left a node of a witness that has been replaced")
 	case s.Reason == link.ReasonTLS:
 		log.ErrorContext(ctx, "cannot connect to a witness node because of certificates")
 	default:
@@ -216,17 +221,13 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 	return nil
 }
 
-// handleLinkOpened sends a heartbeat at once if the host belongs to a pair with replicas. Such links are opened after a
-// change of roles, when a replica is waiting to follow.
+// handleLinkOpened sends a heartbeat at once. A link is opened after a change of roles, when a replica is waiting to
+// follow, and after a pause of this machine, when the partner may know a later epoch (rule R31).
 func (a *Agent) handleLinkOpened(host string) {
 	if p := a.peers[host]; p != nil {
 		p.roundTrips.since = a.clock()
 	}
-	for _, i := range a.instances {
-		if _, listed := i.state.File.Hosts.Find(host); listed {
-			a.heartbeat.sendPartners = true
-		}
-	}
+	a.heartbeat.sendPartners = true
 }
 
 // handleNotPartner records that the partner's agent is alive but knows no pair with this host. This happens to a
@@ -273,6 +274,8 @@ func (a *Agent) listProblems() []string {
 		switch {
 		case isUnreachable(reason):
 			list = append(list, endpoint+" is unreachable: "+reason)
+		case reason == link.ReasonOlderGeneration:
+			list = append(list, endpoint+" belongs to a witness that has been replaced: "+reason)
 		case reason != "":
 			list = append(list, endpoint+" rejected this agent: "+reason)
 		}

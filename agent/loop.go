@@ -128,7 +128,12 @@ func (a *Agent) loop(ctx context.Context) error {
 		}
 		began := min(due, a.clock())
 		if err := a.handleEvent(ctx, ev); err != nil {
-			a.fenceAll(ctx)
+			if errors.Is(err, ErrReverted) {
+				a.fenceAll(ctx, ErrReverted.Error())
+				a.forgetBoot(ctx, err)
+			} else {
+				a.fenceAll(ctx, "the agent cannot persist its safety state")
+			}
 			return err
 		}
 		now := a.clock()
@@ -206,6 +211,10 @@ func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 		i.hooks.recordRescue(ctx, i.pairFile(), e.act)
 	case partnerAnswer:
 		return a.handlePartnerAnswer(ctx, e)
+	case partnerHighest:
+		return checkSequence(e.partner, e.sequence, a.peers[e.partner].sequence) // only a request is answered
+	case vmGenerationChanged:
+		return fmt.Errorf("%w: the VM generation ID has changed", ErrReverted)
 	case linkOpened:
 		a.handleLinkOpened(e.partner)
 	case notPartner:
@@ -399,15 +408,15 @@ func (a *Agent) fenceInstance(ctx context.Context, i *instance, why string) {
 	}
 }
 
-// fenceAll fences every database that may be accepting writes, before the agent exits with ErrUnsafe. The unsaved
+// fenceAll fences every database that may be accepting writes, before the agent exits with an error. An unsaved
 // change may be this host's demotion, so the database's observed role counts too.
-func (a *Agent) fenceAll(ctx context.Context) {
+func (a *Agent) fenceAll(ctx context.Context, why string) {
 	for _, i := range a.instances {
 		now := a.clock()
 		st := i.state.Status(now)
 		bound := i.managed && st.Managed && !i.state.Report(now).Unmanaged
 		if bound && (st.Primary || i.lastSeen.Role == hold.RolePrimary) {
-			a.fenceInstance(ctx, i, "the agent cannot persist its safety state")
+			a.fenceInstance(ctx, i, why)
 		}
 	}
 }

@@ -147,6 +147,7 @@ func decodeAnswer(m *witnessv1.Answer) (Answer, []decodeProblem) {
 	a := Answer{
 		Sequence: m.GetSequence(), Term: m.GetTerm(), ReportInterval: reportInterval(m),
 		Slower: int(min(m.GetSlower(), 1000)), Rest: m.GetRest(), Cluster: m.GetCluster(),
+		HighestSequence: m.GetHighestSequence(),
 	}
 	var problems []decodeProblem
 	for _, p := range m.GetPairs() {

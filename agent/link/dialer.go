@@ -141,11 +141,34 @@ func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
 	if !needsLease {
 		delay += spreadIntervals * w.reportInterval
 	}
+	answered := w.answered
 	w.scheduleWithLock(jitter(delay), func() {
-		if w.missed >= maxUnansweredRetries {
+		if w.missed > 0 && w.answered == answered {
+			w.redialSilentLocked()
 			w.dialAllLocked()
 		}
 	})
+}
+
+// redialSilentLocked replaces one connection, unless another node can give this host a new one (rule R31). All
+// connections of a machine that was paused or reverted may be dead without an error. One new connection since the last
+// answer rules that out, so a witness that is busy or has no quorum is not dialed again and again.
+func (w *Witness) redialSilentLocked() {
+	var silent *session
+	for _, s := range w.sessions {
+		unused := s.paused != nil && s.failed.IsZero()
+		renewed := s.paused == nil && !s.reached.IsZero() && s.answeredAtDial == w.answered
+		if unused || renewed {
+			return
+		}
+		if s.isUp() && (silent == nil || s == w.preferred) {
+			silent = s
+		}
+	}
+	if silent != nil {
+		silent.pauseLocked()
+		silent.resumeLocked()
+	}
 }
 
 // leaderAndReserveLocked returns the two sessions to keep. Either is nil if missing.
@@ -153,7 +176,7 @@ func (w *Witness) leaderAndReserveLocked() (leader, reserve *session) {
 	for _, s := range w.sessions {
 		switch {
 		case !s.isUp():
-		case s.node == w.leader && w.leader != "":
+		case s.node == w.leader && w.leader != "" && !s.isOutdated():
 			leader = s
 		case reserve == nil || reserve.outside || s == w.preferred && !s.outside:
 			reserve = s
@@ -177,7 +200,7 @@ func (w *Witness) connectedLocked() bool {
 // closeExtraSessionsLocked pauses all other sessions if the leader's and the reserve work.
 func (w *Witness) closeExtraSessionsLocked() {
 	leader, reserve := w.leaderAndReserveLocked()
-	if !w.hasBothSessionsLocked() || w.missed >= maxUnansweredRetries {
+	if !w.hasBothSessionsLocked() || w.missed > 0 {
 		return
 	}
 	for _, s := range w.sessions {

@@ -83,6 +83,9 @@ func (w *Witness) handleWelcome(s *session, m *witnessv1.Welcome) {
 
 // applyWelcomeLocked records the nodes and the leader from a Welcome.
 func (w *Witness) applyWelcomeLocked(s *session, m *witnessv1.Welcome) {
+	if w.recordGenerationLocked(s, m.Generation); s.isOutdated() && !s.isUp() {
+		return
+	}
 	s.nodes = usableNodes(m)
 	s.outside = m.GetLeader() == "" &&
 		!slices.ContainsFunc(s.nodes, func(n *witnessv1.WitnessNode) bool { return n.GetId() == s.node })
@@ -141,7 +144,7 @@ func (w *Witness) reconcileSessions(ctx context.Context) {
 		if reached[n.GetId()] == nil && w.sessions[n.GetApiAddress()] == nil && learned < wire.MaxNodes {
 			w.addSessionLocked(ctx, n.GetApiAddress(), false)
 			learned++
-			if w.missed >= maxUnansweredRetries {
+			if w.missed > 0 {
 				w.sessions[n.GetApiAddress()].resumeLocked() // the others were woken when the answers stopped
 			}
 		}
@@ -156,7 +159,7 @@ func (w *Witness) dedupSessionsLocked() map[string]*session {
 	for _, s := range w.sessions {
 		other := reached[s.node]
 		switch {
-		case !s.isUp() && (s.paused == nil || !s.failed.IsZero()) || s.node == "":
+		case !s.isUp() && (s.paused == nil || !s.failed.IsZero()) || s.node == "" || s.isOutdated():
 		case other == nil:
 			reached[s.node] = s
 		case !s.configured:

@@ -31,6 +31,8 @@ const (
 type KnownNodes struct {
 	Learned    []string `json:"learned"`    // API addresses
 	Configured []string `json:"configured"` // the endpoints of the configuration at that time, sorted
+	// Generation is the highest one that a node has reported.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // KnownNodesFile returns the path of the learned nodes' file in a state directory.
@@ -67,6 +69,7 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 	configured := slices.Sorted(slices.Values(w.options.Endpoints))
 	var fallback, retry <-chan time.Time
 	if slices.Equal(saved.Configured, configured) {
+		w.raiseGeneration(saved.Generation)
 		w.addEndpoints(ctx, saved.Learned)
 	} else {
 		fallback = time.After(reconfiguredDelay)
@@ -77,6 +80,7 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-fallback:
+			w.raiseGeneration(saved.Generation)
 			w.addEndpoints(ctx, learned)
 			continue
 		case <-retry:
@@ -87,10 +91,11 @@ func (w *Witness) keepKnownNodes(ctx context.Context) {
 			}
 			learned, fallback = current, nil
 		}
-		if slices.Equal(learned, saved.Learned) && slices.Equal(configured, saved.Configured) {
+		next := KnownNodes{Learned: learned, Configured: configured, Generation: w.raiseGeneration(0)}
+		if slices.Equal(learned, saved.Learned) && slices.Equal(configured, saved.Configured) &&
+			next.Generation == saved.Generation {
 			continue
 		}
-		next := KnownNodes{Learned: learned, Configured: configured}
 		raw, _ := json.Marshal(next) // encoding strings cannot fail
 		if err := safefile.Replace(path, append(raw, '\n'), true); err != nil {
 			if !failed {
@@ -120,7 +125,7 @@ func (w *Witness) addEndpoints(ctx context.Context, addresses []string) {
 }
 
 // currentNodes returns the addresses to save; nil if no node names any. Only the leader's list replaces the former one:
-// another node may be behind, or may have been removed.
+// another node may be behind, or may have been removed or outdated.
 func (w *Witness) currentNodes(former []string) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -6,13 +6,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-const (
-	// maxUnansweredRetries is the number of consecutive unanswered retries before more nodes are dialed.
-	maxUnansweredRetries = 2
-	// followerRouteTimeout is how long heartbeats are routed through a follower that answered before the leader
-	// did.
-	followerRouteTimeout = 15 * time.Second
-)
+// followerRouteTimeout is how long heartbeats are routed through a follower that answered before the leader did.
+const followerRouteTimeout = 15 * time.Second
 
 // setLeaderLocked records the leader, and routes heartbeats to it if possible.
 func (w *Witness) setLeaderLocked(leader string) {
@@ -39,9 +34,8 @@ func (w *Witness) setLeaderLocked(leader string) {
 // routeLocked returns the session for a heartbeat; nil means all of them.
 func (w *Witness) routeLocked(h *Heartbeat, overdue bool) *session {
 	if overdue && w.answered == w.answeredAtLastSend {
-		if w.missed++; w.missed >= maxUnansweredRetries {
-			w.dialIfUnansweredLocked(h.needsLease())
-		}
+		w.missed++
+		w.dialIfUnansweredLocked(h.needsLease())
 	}
 	w.answeredAtLastSend = w.answered
 	// After a long interval the preferred session may have died unnoticed, and a primary has no time to find out.

@@ -38,6 +38,9 @@ type session struct {
 	end     context.CancelCauseFunc                // cancels the current attempt and its connection
 	reached time.Time                              // when the current attempt's TCP connect succeeded, or zero
 	failed  time.Time                              // when the last attempt failed, or zero
+	// answeredAtDial is Witness.answered at the time of reached.
+	answeredAtDial uint64
+	generation     *uint64 // of the last Welcome; nil: unknown
 	// paused is non-nil while the session is paused, and is closed to resume it.
 	paused chan struct{}
 }
@@ -59,12 +62,15 @@ func (s *session) run(ctx context.Context) {
 		s.settled = nil
 		try, end := s.beginAttempt(ctx)
 		err := s.connectOnce(try)
-		spare := errors.Is(context.Cause(try), errSpare)
+		if try.Err() != nil {
+			err = context.Cause(try)
+		}
 		end(nil)
 		if s.checkStopped(ctx) {
 			return
 		}
-		if spare {
+		if errors.Is(err, errSpare) {
+			s.reported.Up = false // the next connection is reported, so that it gets a heartbeat at once
 			continue
 		}
 		reason, detail, refused := wire.ClassifyError(err)
@@ -146,6 +152,9 @@ func (s *session) runStream(
 
 	s.witness.activateSession(s, welcome, out)
 	defer s.witness.handleDisconnect(s)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	s.reportUp(ctx, &beside)
 	for {
 		message, err := stream.Recv()
@@ -212,7 +221,7 @@ func (s *session) dialSocket(ctx context.Context, address string) (net.Conn, err
 	conn, err := s.witness.options.Dial(ctx, address)
 	if err == nil {
 		s.witness.mu.Lock()
-		s.reached = clock.Now()
+		s.reached, s.answeredAtDial = clock.Now(), s.witness.answered
 		s.witness.mu.Unlock()
 	}
 	return conn, err

@@ -145,6 +145,8 @@ type Answer struct {
 	Rest   bool
 	// Cluster is the answer to a cluster node, or nil. The receiver must validate it.
 	Cluster *witnessv1.ClusterAnswer
+	// HighestSequence is the highest one that the leader has from this agent process, if that is above Sequence.
+	HighestSequence uint64
 }
 
 // Witness maintains sessions with the witness nodes: normally the leader and one reserve, or all nodes while no
@@ -169,6 +171,7 @@ type Witness struct {
 	leader             string    // the last reported leader; empty if none
 	viaFollowerSince   time.Time // since when a non-leader is preferred, or zero
 	missed             int       // heartbeats in a row without an answer
+	generation         uint64    // the highest that any node has reported
 
 	reportInterval time.Duration // the latest from the witness
 	noDialUntil    time.Time     // applies while a session is up

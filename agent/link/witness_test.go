@@ -32,18 +32,19 @@ type node struct {
 	net           *network
 	server        *grpc.Server
 
-	mu       sync.Mutex
-	refusal  error         // of sessions
-	deaf     chan struct{} // not nil: heartbeats are read only when it is closed
-	silent   bool          // sessions get no Welcome
-	late     error         // refusal of sessions that were welcomed
-	nodes    []*witnessv1.WitnessNode
-	leader   string                                                  // listed in its Welcome
-	interval *durationpb.Duration                                    // as sent in its Welcome
-	answer   func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse // nil: the session ends
-	hellos   list[*witnessv1.Hello]
-	got      list[uint64] // sequences of heartbeats
-	streams  map[nodeStream]bool
+	mu         sync.Mutex
+	refusal    error         // of sessions
+	deaf       chan struct{} // not nil: heartbeats are read only when it is closed
+	silent     bool          // sessions get no Welcome
+	late       error         // refusal of sessions that were welcomed
+	nodes      []*witnessv1.WitnessNode
+	leader     string                                                  // listed in its Welcome
+	interval   *durationpb.Duration                                    // as sent in its Welcome
+	answer     func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse // nil: the session ends
+	generation *uint64                                                 // as sent in its Welcome
+	hellos     list[*witnessv1.Hello]
+	got        list[uint64] // sequences of heartbeats
+	streams    map[nodeStream]bool
 }
 
 func newNode(n *network, name string) *node {
@@ -98,6 +99,7 @@ func (d *node) Session(stream nodeStream) error {
 	}
 	d.mu.Lock()
 	welcome := &witnessv1.Welcome{Node: d.name, Nodes: d.nodes, Leader: d.leader, ReportInterval: d.interval}
+	welcome.Generation = d.generation
 	d.streams[stream] = true
 	d.mu.Unlock()
 	defer d.set(func() { delete(d.streams, stream) })

@@ -3,8 +3,11 @@ package state
 import (
 	"crypto/rand"
 	"fmt"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. A cloned machine has
@@ -18,5 +21,13 @@ func (m Store) Incarnation() (string, error) {
 	if err := unix.Stat(m.stateDir, &dir); err != nil {
 		return "", fmt.Errorf("identify state directory %s: %w", m.stateDir, err)
 	}
-	return hashHex(fmt.Appendf(nil, "%s %d %d", m.boot, dir.Dev, dir.Ino))[:16], nil
+	salt, _ := safefile.Read(m.saltPath()) // exists only after RenewIncarnation
+	return hashHex(fmt.Appendf(nil, "%s %d %d%s", m.boot, dir.Dev, dir.Ino, salt))[:16], nil
 }
+
+// RenewIncarnation gives the next agent process another incarnation, as a boot would (rule R31).
+func (m Store) RenewIncarnation() error {
+	return safefile.Replace(m.saltPath(), []byte(rand.Text()), false)
+}
+
+func (m Store) saltPath() string { return filepath.Join(m.runDir, "incarnation-salt") }

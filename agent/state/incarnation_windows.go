@@ -20,3 +20,8 @@ func (m Store) Incarnation() (string, error) {
 	_ = safefile.Replace(path, []byte(prefix+id), false) // on failure the next start counts as a reboot, which is safe
 	return id, nil
 }
+
+// RenewIncarnation gives the next agent process another incarnation, as a boot would (rule R31).
+func (m Store) RenewIncarnation() error {
+	return safefile.Remove(filepath.Join(m.runDir, "incarnation"))
+}

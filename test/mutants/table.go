@@ -5,7 +5,7 @@ func allMutants() []mutant {
 	var all []mutant
 	for _, part := range [][]mutant{
 		leaseMutants(), leaderMutants(), promotionMutants(), epochFileMutants(), armingMutants(), releaseMutants(),
-		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(),
+		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(), revertMutants(),
 		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), clusterMutants(),
 	} {
 		all = append(all, part...)

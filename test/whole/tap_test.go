@@ -25,6 +25,7 @@ type tap struct {
 	grants  []grant
 	answers []receivedAnswer
 	reports []report
+	hello   *witnessv1.SessionRequest
 }
 
 // report is one pair's part of a heartbeat.
@@ -76,12 +77,16 @@ func (t *tap) dial(ctx context.Context, from *raftstoretest.Host, to string) (ne
 
 func (t *tap) recordHeartbeat(raw []byte) {
 	var m witnessv1.SessionRequest
-	if proto.Unmarshal(raw, &m) != nil || m.GetHeartbeat() == nil {
+	if proto.Unmarshal(raw, &m) != nil {
 		return
 	}
 	reported := m.GetHeartbeat()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if reported == nil {
+		t.hello = &m
+		return
+	}
 	if _, twice := t.beats[reported.GetSequence()]; twice {
 		return
 	}

@@ -18,6 +18,7 @@ type pendingRequest struct {
 	// The remaining fields are set for a heartbeat.
 	session        *session
 	sequence       uint64
+	highest        uint64 // as in Answer.HighestSequence
 	receipt        pair.Instant
 	leaseRequests  []pair.ID      // pairs for which a lease is requested
 	unmatchedPairs []pair.ID      // reported pairs that may no longer include the host
@@ -126,7 +127,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 	}
 	a := Answer{
 		Sequence: q.sequence, Term: t.number, Pairs: make([]PairAnswer, 0, len(h.pairs)),
-		ReportInterval: t.reportInterval(), Slower: Slower(t.pairedHosts),
+		ReportInterval: t.reportInterval(), Slower: Slower(t.pairedHosts), HighestSequence: q.highest,
 	}
 	var run ProgramOrder
 	if c, ok := t.Ledger.Drain(host); ok && c.Kind == campaign.Run && h.program.Campaign != c.ID {

@@ -152,6 +152,7 @@ func (t *Term) retryThrottled() {
 // handleHeartbeat applies a heartbeat's reports to their pairs and cluster, and queues the answer for confirmation.
 func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 	q := pendingRequest{mark: b.mark, session: b.session, sequence: b.Sequence, receipt: b.receipt}
+	q.highest = h.sequences.Record(b.session.agent.Start, b.Sequence)
 	var moving *pairState // a pair with a pending promotion of this host
 	for i := range b.Reports {
 		r := &b.Reports[i]

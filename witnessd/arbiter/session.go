@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -99,6 +100,8 @@ type Answer struct {
 	Rest bool
 	// Cluster is nil unless the host is a node of a cluster.
 	Cluster *ClusterAnswer
+	// HighestSequence is the highest one received from this start, if that is above Sequence (rule R31).
+	HighestSequence uint64
 }
 
 // Sender sends to an agent. It is called on the term's goroutine and must not block.
@@ -147,6 +150,7 @@ type host struct {
 	// program is the reported state of the host's last campaign program.
 	program        campaign.Program
 	heartbeatQuota *rate.Limiter // see minHeartbeatInterval
+	sequences      reporting.Sequences
 }
 
 func (h *host) isInUse() bool { return len(h.pairs) > 0 || h.cluster != nil }

@@ -111,6 +111,9 @@ func (c *partnerClient) runStream(
 			c.settled = time.After(wire.MinStableTime)
 			c.reportState(wire.SessionState{Up: true})
 		}
+		if highest := message.GetHighestSequence(); highest > 0 {
+			c.partners.options.OnHighest(c.host, highest)
+		}
 		c.partners.options.OnAnswer(c.host, message.GetSequence(), wire.DecodePartnerPairs(message.GetPairs()))
 	}
 }

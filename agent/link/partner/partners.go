@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -27,6 +28,9 @@ type Options struct {
 
 	// OnAnswer delivers a partner's response to the request with that sequence.
 	OnAnswer func(partner string, sequence uint64, says []hold.PartnerMessage)
+	// OnHighest precedes OnAnswer if the partner has received a later request from this agent process than the one that
+	// it answers (rule R31). May be nil.
+	OnHighest func(partner string, sequence uint64)
 	// OnAsk answers a partner's request, and must return when ctx is canceled. After a timeout or an error the
 	// request is dropped, and the partner retries with its next heartbeat.
 	OnAsk func(ctx context.Context, from string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error)
@@ -74,6 +78,8 @@ type Partners struct {
 	peers   map[string]string // wanted: link address by host
 	callers map[string]*partnerClient
 	inbound map[string]*inboundPeer // by the name in the certificate
+	// received has the sequences of the requests of present and former peers.
+	received map[string]reporting.Sequences
 }
 
 // NewPartners prepares the links; Run opens them, Serve answers.
@@ -93,6 +99,9 @@ func NewPartners(o Options) *Partners {
 	if o.OnPassword == nil {
 		o.OnPassword = func(string, string) string { return "" }
 	}
+	if o.OnHighest == nil {
+		o.OnHighest = func(string, uint64) {}
+	}
 	if o.OnOpen == nil {
 		o.OnOpen = func(string) {}
 	}
@@ -103,10 +112,11 @@ func NewPartners(o Options) *Partners {
 		o.OnTurnedAway = func(string) {}
 	}
 	return &Partners{
-		options: o,
-		changed: wire.NewOutbox[struct{}](),
-		callers: map[string]*partnerClient{},
-		inbound: map[string]*inboundPeer{},
+		options:  o,
+		changed:  wire.NewOutbox[struct{}](),
+		callers:  map[string]*partnerClient{},
+		inbound:  map[string]*inboundPeer{},
+		received: map[string]reporting.Sequences{},
 	}
 }
 

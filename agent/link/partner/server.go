@@ -166,6 +166,19 @@ func (a *partnerServer) callHandler(ctx context.Context, m *witnessv1.LinkReques
 	o := a.partners.options
 	return &witnessv1.LinkResponse{
 		Host: wire.ToUTF8(o.Host), Start: wire.ToUTF8(o.Start), Sequence: m.GetSequence(),
-		Pairs: wire.EncodePartnerPairs(says),
+		Pairs: wire.EncodePartnerPairs(says), HighestSequence: a.partners.recordSequence(m),
 	}, nil
+}
+
+// recordSequence notes a peer's request, and returns the sequence of a later one that arrived before it, or 0.
+func (p *Partners) recordSequence(m *witnessv1.LinkRequest) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, known := p.peers[m.GetHost()]; !known {
+		return 0
+	}
+	received := p.received[m.GetHost()]
+	higher := received.Record(m.GetStart(), m.GetSequence())
+	p.received[m.GetHost()] = received
+	return higher
 }

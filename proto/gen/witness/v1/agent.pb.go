@@ -526,8 +526,11 @@ type Welcome struct {
 	Slower uint32 `protobuf:"varint,5,opt,name=slower,proto3" json:"slower,omitempty"`
 	// Also from the latest Answer. The longer it is, the longer a connected agent waits before opening another session.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,6,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Rises with each restore or recovery of the witness. An agent leaves a node when it reaches one of a later
+	// generation. Absent: the node has no state yet, or is of an earlier release.
+	Generation    *uint64 `protobuf:"varint,7,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -600,6 +603,13 @@ func (x *Welcome) GetReportInterval() *durationpb.Duration {
 		return x.ReportInterval
 	}
 	return nil
+}
+
+func (x *Welcome) GetGeneration() uint64 {
+	if x != nil && x.Generation != nil {
+		return *x.Generation
+	}
+	return 0
 }
 
 // WitnessNode is where a node of the witness listens.
@@ -1833,9 +1843,12 @@ type Answer struct {
 	// How often a host reports while none of its reports is urgent. Unset: at the heartbeat interval of its policies.
 	ReportInterval *durationpb.Duration `protobuf:"bytes,8,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
 	// Set if the host is a node of a cluster.
-	Cluster       *ClusterAnswer `protobuf:"bytes,9,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cluster *ClusterAnswer `protobuf:"bytes,9,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The highest sequence that this leader has received from this run of the agent, if it is above the answered one. If
+	// the agent has not sent it yet, its machine was reverted to a snapshot with memory.
+	HighestSequence uint64 `protobuf:"varint,10,opt,name=highest_sequence,json=highestSequence,proto3" json:"highest_sequence,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Answer) Reset() {
@@ -1929,6 +1942,13 @@ func (x *Answer) GetCluster() *ClusterAnswer {
 		return x.Cluster
 	}
 	return nil
+}
+
+func (x *Answer) GetHighestSequence() uint64 {
+	if x != nil {
+		return x.HighestSequence
+	}
+	return 0
 }
 
 // PairAnswer is the record, and a lease if one is granted.
@@ -2456,7 +2476,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"reads_same\x18\x06 \x01(\bR\treadsSame\x12 \n" +
 	"\vincarnation\x18( \x01(\tR\vincarnation\x12\x18\n" +
-	"\aaddress\x18) \x01(\tR\aaddress\"\xdf\x01\n" +
+	"\aaddress\x18) \x01(\tR\aaddress\"\x93\x02\n" +
 	"\aWelcome\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12-\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x17.witness.v1.WitnessNodeR\x05nodes\x12\x16\n" +
@@ -2464,7 +2484,11 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"reads_same\x18\x04 \x01(\bR\treadsSame\x12\x16\n" +
 	"\x06slower\x18\x05 \x01(\rR\x06slower\x12B\n" +
-	"\x0freport_interval\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\">\n" +
+	"\x0freport_interval\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\x12#\n" +
+	"\n" +
+	"generation\x18\a \x01(\x04H\x00R\n" +
+	"generation\x88\x01\x01B\r\n" +
+	"\v_generation\">\n" +
 	"\vWitnessNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +
@@ -2584,7 +2608,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\acommand\x18\x04 \x01(\tR\acommand\x12\x0e\n" +
 	"\x02ok\x18\x05 \x01(\bR\x02ok\x12\x16\n" +
 	"\x06detail\x18\x06 \x01(\tR\x06detail\x12-\n" +
-	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\"\xb9\x02\n" +
+	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\"\xe4\x02\n" +
 	"\x06Answer\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12,\n" +
@@ -2594,7 +2618,9 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x06slower\x18\x06 \x01(\rR\x06slower\x12\x12\n" +
 	"\x04rest\x18\a \x01(\bR\x04rest\x12B\n" +
 	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\x123\n" +
-	"\acluster\x18\t \x01(\v2\x19.witness.v1.ClusterAnswerR\acluster\"\x8b\t\n" +
+	"\acluster\x18\t \x01(\v2\x19.witness.v1.ClusterAnswerR\acluster\x12)\n" +
+	"\x10highest_sequence\x18\n" +
+	" \x01(\x04R\x0fhighestSequence\"\x8b\t\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -2802,6 +2828,7 @@ func file_witness_v1_agent_proto_init() {
 		(*SessionResponse_Answer)(nil),
 		(*SessionResponse_Nudge)(nil),
 	}
+	file_witness_v1_agent_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -105,9 +105,11 @@ type LinkResponse struct {
 	// The request's sequence.
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// One for each pair of the request that the answering host knows.
-	Pairs         []*PartnerSays `protobuf:"bytes,4,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Pairs []*PartnerSays `protobuf:"bytes,4,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	// The highest sequence received from this run of the caller, if it is above the answered one; see Answer.
+	HighestSequence uint64 `protobuf:"varint,5,opt,name=highest_sequence,json=highestSequence,proto3" json:"highest_sequence,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LinkResponse) Reset() {
@@ -166,6 +168,13 @@ func (x *LinkResponse) GetPairs() []*PartnerSays {
 		return x.Pairs
 	}
 	return nil
+}
+
+func (x *LinkResponse) GetHighestSequence() uint64 {
+	if x != nil {
+		return x.HighestSequence
+	}
+	return 0
 }
 
 // PartnerSays is an agent's message to its partner about one pair.
@@ -651,12 +660,13 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
-	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\x83\x01\n" +
+	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\xae\x01\n" +
 	"\fLinkResponse\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
-	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\"\xd1\a\n" +
+	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xd1\a\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +

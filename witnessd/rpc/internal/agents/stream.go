@@ -66,6 +66,9 @@ func (a *Service) newWelcome(s *session) *witnessv1.SessionResponse {
 		Node: a.NodeID, Leader: s.leader, ReadsSame: true,
 		ReportInterval: latest.GetReportInterval(), Slower: latest.GetSlower(),
 	}
+	if a.Ledger.AppliedIndex() > 0 {
+		m.Generation = new(a.Ledger.Generation())
+	}
 	for _, n := range s.nodes {
 		m.Nodes = append(m.Nodes, convert.FromNode(n))
 	}

@@ -262,6 +262,7 @@ func displayTrimmer() limits.Trimmer {
 // FromAnswer converts the arbiter's answer for the agent on host.
 func FromAnswer(host pair.HostID, a arbiter.Answer) *witnessv1.Answer {
 	m := &witnessv1.Answer{Sequence: a.Sequence, Term: uint64(a.Term), Slower: uint32(a.Slower), Rest: a.Rest}
+	m.HighestSequence = a.HighestSequence
 	if a.ReportInterval > 0 {
 		m.ReportInterval = durationpb.New(a.ReportInterval)
 	}

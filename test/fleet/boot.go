@@ -15,6 +15,12 @@ func (h *Host) beginBoot() error {
 	_, _ = rand.Read(id[:]) // never fails
 	text := fmt.Appendf(nil, "%x-%x-%x-%x-%x\n", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 	h.rebooted = true
+	sockets, _ := filepath.Glob(filepath.Join(h.Path(SocketDir), "*")) // on a real host they are in /run too
+	for _, path := range sockets {
+		if err := os.RemoveAll(path); err != nil {
+			return err
+		}
+	}
 	return errors.Join(os.RemoveAll(h.Path(RunDir)), os.WriteFile(h.bootIDFile(), text, 0o644))
 }
 

@@ -127,13 +127,8 @@ func (d *disk) injectError() error {
 
 // shutDown stops the file system, as the kernel does when its device has gone.
 func (d *disk) shutDown() error {
-	const ext4Shutdown, flushJournal = 0x8004587d, 1 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_LOGFLUSH
-	root, err := os.Open(d.at)
+	err := d.withRoot(func(fd int) error { return unix.IoctlSetPointerInt(fd, ioctlShutdown, shutdownFlushJournal) })
 	if err != nil {
-		return err
-	}
-	defer root.Close()
-	if err := unix.IoctlSetPointerInt(int(root.Fd()), ext4Shutdown, flushJournal); err != nil {
 		return fmt.Errorf("make %s unreadable: %w", d.at, err)
 	}
 	return nil

@@ -66,6 +66,10 @@ type Options struct {
 	StateOnDisk bool
 	// RunInMemory puts each agent's run_dir on a tmpfs, as /run is. It needs root, and hosts without a Site.
 	RunInMemory bool
+	// MachineDisks gives every host and node a file system for all its files. A power cut then drops what was not
+	// synced, a host boots with a new boot ID, and it can be reverted to a snapshot. It needs namespaces, and excludes
+	// Clocks, RunInMemory and all other disks.
+	MachineDisks bool
 }
 
 func (o Options) sqlServer() bool { return strings.HasPrefix(o.Engine, "sqlserver") }
@@ -239,13 +243,17 @@ func (f *Fleet) startNodes() error {
 			}
 		}
 		f.Nodes = append(f.Nodes, n)
+		var err error
+		if n.system, err = f.newMachineDisk(dir); err != nil {
+			return err
+		}
 	}
 	for _, n := range f.Nodes {
 		config, err := f.nodeConfig(n)
 		if err != nil {
 			return err
 		}
-		if err := os.WriteFile(n.config, []byte(config), 0o600); err != nil {
+		if err := errors.Join(os.WriteFile(n.config, []byte(config), 0o600), n.system.sync()); err != nil {
 			return err
 		}
 		if err := n.Start(); err != nil {
@@ -397,6 +405,9 @@ func (f *Fleet) Close() {
 	}
 	for _, n := range f.Nodes {
 		n.Kill()
+		if err := n.system.detach(); err != nil {
+			f.logf("disk of %s: %v", n.ID, err)
+		}
 	}
 	f.aside.Lock()
 	for _, p := range f.others {

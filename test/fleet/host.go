@@ -42,6 +42,8 @@ type Host struct {
 	rebooted   bool          // it has a boot ID of its own
 	clock      *steppedClock // nil: the machine's
 	disk, wal  *disk         // for data and WAL; nil: the fleet's
+	system     *machineDisk  // for all its files; nil: the fleet's
+	cutErr     error         // of the last power cut
 	fleet      *Fleet
 }
 
@@ -149,7 +151,12 @@ func (h *Host) agentProgram(args ...string) program {
 
 // Start starts the host's agent, which starts the database.
 func (h *Host) Start() error {
-	if h.poweredOff && h.Made.Site != "" {
+	if h.system != nil {
+		if err := errors.Join(h.cutErr, h.system.sync()); err != nil {
+			return fmt.Errorf("disk of %s: %w", h.Name, err)
+		}
+	}
+	if h.poweredOff && (h.Made.Site != "" || h.system != nil) {
 		if err := h.beginBoot(); err != nil {
 			return fmt.Errorf("boot %s: %w", h.Name, err)
 		}
@@ -173,7 +180,8 @@ func (h *Host) Start() error {
 	return nil
 }
 
-// Kill kills every process of the host with SIGKILL, as a power cut would.
+// Kill kills every process of the host with SIGKILL, as a power cut would. With [Options.MachineDisks] the host also
+// loses what it has not synced.
 func (h *Host) Kill() {
 	if h.space != nil {
 		h.powerCut()
@@ -198,11 +206,15 @@ func (h *Host) powerCut() {
 	if h.supervisor != nil {
 		h.supervisor.updateState(func(s *supervisor) { s.off, s.skipStopPost = true, true })
 	}
-	if err := h.space.powerOff(); err != nil {
-		h.fleet.logf("power cut of %s: %v", h.Name, err)
-	}
-	if h.supervisor != nil {
-		<-h.supervisor.ended
+	h.cutErr = h.system.cutPower(h.space, func() error {
+		err := h.space.powerOff()
+		if h.supervisor != nil {
+			<-h.supervisor.ended
+		}
+		return err
+	})
+	if h.cutErr != nil {
+		h.fleet.logf("power cut of %s: %v", h.Name, h.cutErr)
 	}
 }
 

@@ -17,6 +17,10 @@ func (h *Host) walDir() string { return filepath.Join(h.dir, "wal") }
 // addDisks mounts the host's disks. It must run before any file is created there.
 func (h *Host) addDisks() error {
 	opts := h.fleet.opts
+	var err error
+	if h.system, err = h.fleet.newMachineDisk(h.dir); err != nil {
+		return err
+	}
 	if opts.RunInMemory {
 		dir := h.Path(RunDir)
 		if err := errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("run", dir, "tmpfs", 0, "mode=700")); err != nil {
@@ -29,7 +33,6 @@ func (h *Host) addDisks() error {
 	if h.space == nil {
 		return errors.New("disks of hosts need namespaces")
 	}
-	var err error
 	if opts.DiskMB > 0 {
 		if h.disk, err = newDisk(h.fleet.dir, h.Name+"-data", h.dataDir(), opts.DiskMB); err != nil {
 			return err
@@ -45,7 +48,7 @@ func (h *Host) closeDisks() error {
 	if h.fleet.opts.RunInMemory {
 		_ = syscall.Unmount(h.Path(RunDir), syscall.MNT_DETACH) // Retire may have done so
 	}
-	return errors.Join(h.disk.close(), h.wal.close())
+	return errors.Join(h.disk.close(), h.wal.close(), h.system.detach())
 }
 
 // FillDisk keeps the data disk full until FreeDisk. Writes to existing WAL segments still succeed. It needs

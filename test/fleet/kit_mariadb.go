@@ -91,6 +91,9 @@ func (k *mariadbKit) configSection() string {
 	if k.h.Made.Separate {
 		text += fmt.Sprintf("      log_file: %s\n", k.h.serverLog())
 	}
+	if k.h.Made.MirrorSync != "" {
+		text += fmt.Sprintf("      mirror_sync: %s\n", k.h.Made.MirrorSync)
+	}
 	if k.bin != "" {
 		text += fmt.Sprintf("      bin_dir: %s\n", k.bin)
 	}

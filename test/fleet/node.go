@@ -20,6 +20,7 @@ type Node struct {
 	config  string
 	space   *namespace
 	clock   *steppedClock // nil: the machine's
+	system  *machineDisk  // nil: the fleet's
 	process *process
 	fleet   *Fleet
 }

@@ -53,6 +53,9 @@ type Setup struct {
 	// Lines are added to the configuration file of each host before its first start. With PostgreSQL they need Outside.
 	Lines [2][]string
 
+	// MirrorSync is MariaDB's mirror_sync; "" is the default.
+	MirrorSync string
+
 	// Edition is that of a fake SQL Server, Standard or Enterprise; "" is Enterprise. No other field applies to one.
 	Edition string
 }

@@ -101,6 +101,7 @@ func runFaults(ctx context.Context) error {
 	flag.StringVar(&o.logs, "logs", "", "directory for the logs of failed runs; empty: none")
 	flag.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flag.StringVar(&o.note, "note", "", "a sentence for the page, about the conditions of the measurement")
+	flag.BoolVar(&o.machineDisks, "machine-disks", false, "in the rows, a power cut drops what was not synced")
 	flag.BoolVar(&o.keep, "keep", false, "leave logs and data behind")
 	flag.Parse()
 	if *list {
@@ -140,6 +141,8 @@ type options struct {
 	programs  string // directory; empty: built
 	note      string
 	keep      bool
+
+	machineDisks bool
 }
 
 // selectRows fills in the rows.

@@ -55,6 +55,9 @@ func (m *matrix) ensureFleet(ctx context.Context, l lab, profile string) error {
 			Programs: m.options.programs, Lines: l.Lines, Clocks: l.Clocks, Gates: l.Gates,
 			Address: l.Address, Bouncer: l.Bouncer, RunInMemory: true,
 		}
+		if m.options.machineDisks && !l.Clocks && !l.Disks {
+			opts.MachineDisks, opts.RunInMemory = true, false
+		}
 		if l.Clocks {
 			opts.Programs = "" // prebuilt binaries cannot use a stepped clock
 		}

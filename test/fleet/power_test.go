@@ -1,0 +1,257 @@
+package fleet
+
+import (
+	"errors"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+var allPowerCuts = flag.Bool("all-power-cuts", false, "TestPowerCuts runs every situation with both engines")
+
+func TestMachineDisk(t *testing.T) {
+	_, machines := newTestNetwork(t, "m")
+	f := &Fleet{dir: t.TempDir(), opts: Options{Namespaces: true, MachineDisks: true}}
+	d, err := f.newMachineDisk(filepath.Join(f.dir, "m"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = d.detach() }()
+	write := func(name, text string, durable bool) error {
+		return safefile.Replace(filepath.Join(d.at, name), []byte(text), durable)
+	}
+	expect := func(err error, name, want string) {
+		t.Helper()
+		if got, _ := os.ReadFile(filepath.Join(d.at, name)); err != nil || string(got) != want {
+			t.Fatalf("%s has %q, want %q; error: %v", name, got, want, err)
+		}
+	}
+	expect(errors.Join(write("synced", "old", true), d.snapshot(), write("synced", "new", true)), "synced", "new")
+	expect(errors.Join(write("cached", "x", false), d.cutPower(machines["m"], func() error { return nil })), "cached", "")
+	expect(nil, "synced", "new")
+	expect(d.revert(), "synced", "old")
+}
+
+// TestPowerCuts takes the power from machines under load, and boots some from an older disk. In the end the pair must
+// be armed with every acknowledged row.
+func TestPowerCuts(t *testing.T) {
+	requireRoot(t)
+	t.Setenv("COLUMNS", "0")
+	for _, engine := range []string{"postgres", "mariadb"} {
+		for _, s := range []struct {
+			name, mirrorSync string
+			quickWith        string // the engine with which it runs by default
+			run              func(*powerLab)
+		}{
+			{"paused-primary-reverted", "", "", (*powerLab).revertPausedPrimary},
+			{"all-off-primary-reverted", "disk", "postgres", (*powerLab).revertPrimaryWhileAllOff},
+			{"mirror-reverted-boots-first", "disk", "", (*powerLab).bootRevertedMirrorFirst},
+			{"both-off-after-attach", "disk", "mariadb", (*powerLab).cutBothAfterAttach},
+			{"honest-cuts", "", "", (*powerLab).cutInTurn},
+		} {
+			if *allPowerCuts || s.quickWith == engine {
+				t.Run(engine+"/"+s.name, func(t *testing.T) {
+					l := newPowerLab(t, engine, s.mirrorSync)
+					s.run(l)
+					l.expectRecovery()
+				})
+			}
+		}
+	}
+}
+
+// markDelay is how long clients write after a snapshot, so that the witness has logged a later position.
+const markDelay = 7 * time.Second
+
+func (l *powerLab) revertPausedPrimary() {
+	l.ctl("pair", "pause", "p", "--reason", "patching")
+	l.must(l.primary.Snapshot())
+	l.writeFor(markDelay)
+	l.must(CutPower([]*Host{l.primary}, nil), l.primary.Revert(), l.primary.Start())
+	l.expectOlder(l.primary)
+	p, err := l.Get(l.t.Context(), "p")
+	l.must(err)
+	l.ctl("pair", "failover", "p", "--force", "--accept-loss", "--epoch", strconv.FormatUint(p.GetEpoch(), 10))
+	l.ctl("pair", "resume", "p")
+}
+
+func (l *powerLab) revertPrimaryWhileAllOff() {
+	reverted := l.snapshotWhileArmed(&l.primary)
+	l.must(CutPower(l.hosts, l.Nodes), reverted.Revert())
+	l.bootAll()
+}
+
+func (l *powerLab) bootRevertedMirrorFirst() {
+	reverted := l.snapshotWhileArmed(&l.mirror)
+	l.must(CutPower(l.hosts, nil), reverted.Revert(), reverted.Start())
+	l.expectOlder(reverted)
+	l.must(l.primary.Start())
+}
+
+// cutBothAfterAttach strikes before the kernel has written back the mirror's new files, and while the mirror has not
+// applied the last rows.
+func (l *powerLab) cutBothAfterAttach() {
+	if k, ok := l.mirror.engine.(*mariadbKit); ok {
+		backup := exec.CommandContext(l.t.Context(), filepath.Join(k.base, "bin", "mariadb"), "--no-defaults",
+			"--socket="+k.socketPath(), "--execute=FLUSH TABLES WITH READ LOCK; DO SLEEP(60)")
+		l.must(l.mirror.space.runInside(backup.Start))
+		go func() { _ = backup.Wait() }() // the power cut kills it
+	} else {
+		_, err := l.mirror.SQL(l.t.Context(), "select pg_wal_replay_pause()")
+		l.must(err)
+	}
+	l.writeFor(time.Second)
+	l.must(CutPower(l.hosts, nil), l.mirror.Start())
+	l.expectAllRows()
+	l.must(l.primary.Start())
+}
+
+// cutInTurn loses nothing that was synced, so no step may need an operator.
+func (l *powerLab) cutInTurn() {
+	for _, role := range []**Host{&l.primary, &l.mirror} {
+		lost := *role
+		l.must(CutPower([]*Host{lost}, nil))
+		l.expectAllRows()
+		l.must(lost.Start())
+		l.expectRecovery()
+	}
+	l.must(CutPower(l.hosts, l.Nodes))
+	l.bootAll()
+	l.expectRecovery()
+	// An exposed primary reopens in place.
+	l.must(CutPower([]*Host{l.mirror}, nil))
+	l.writeFor(markDelay)
+	l.must(CutPower([]*Host{l.primary}, nil), l.primary.Start())
+	l.expectAllRows()
+	l.must(l.mirror.Start())
+}
+
+// powerLab is one pair with clients that write to both hosts.
+type powerLab struct {
+	*Fleet
+	t               *testing.T
+	clients         *Clients
+	primary, mirror *Host // when the pair was last seen armed
+}
+
+func newPowerLab(t *testing.T, engine, mirrorSync string) *powerLab {
+	f, err := Start(t.Context(), Options{
+		Engine: engine, Pairs: []string{"p"}, Programs: programs, Namespaces: true, MachineDisks: true,
+		Made: map[string]Setup{"p": {SmallSegments: true, MirrorSync: mirrorSync}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(f.Close)
+	l := &powerLab{Fleet: f, t: t}
+	l.awaitArmed()
+	l.clients, err = f.Pairs[0].Run(t.Context(), l.primary, f.Pairs[0].PerHostWriters())
+	l.must(err)
+	t.Cleanup(l.clients.Stop)
+	l.writeFor(0)
+	return l
+}
+
+func (l *powerLab) must(errs ...error) {
+	l.t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		shown, _ := l.Ctl(l.t.Context(), "pair", "show", "p")
+		events, _ := l.Ctl(l.t.Context(), "events")
+		l.t.Fatalf("%v\n%s\n%s%s", err, shown, events, l.AllLogs(30))
+	}
+}
+
+func (l *powerLab) require(ok bool, problem string) {
+	l.t.Helper()
+	if !ok {
+		l.must(errors.New(problem))
+	}
+}
+
+func (l *powerLab) ctl(args ...string) {
+	l.t.Helper()
+	out, err := l.Ctl(l.t.Context(), args...)
+	l.require(err == nil, out)
+}
+
+func (l *powerLab) awaitArmed() {
+	l.t.Helper()
+	_, err := l.WaitArmed(l.t.Context(), 2*time.Minute)
+	l.must(err)
+	l.primary, l.mirror, err = l.Pairs[0].Primary()
+	l.must(err)
+}
+
+// writeFor waits for an acknowledged commit that is sent after d, and returns the host that took it.
+func (l *powerLab) writeFor(d time.Duration) (writer *Host) {
+	l.t.Helper()
+	from := time.Now().Add(d)
+	l.require(eventually(func() bool {
+		for _, h := range l.hosts {
+			if _, ok := l.clients.FirstOn(h.Name, from); ok {
+				writer = h
+			}
+		}
+		return writer != nil
+	}), "no host accepts writes")
+	return writer
+}
+
+// snapshotWhileArmed takes a snapshot of the host in a role, and lets clients write on. A slow snapshot can cause a
+// failover, and is then repeated.
+func (l *powerLab) snapshotWhileArmed(role **Host) (h *Host) {
+	l.t.Helper()
+	for h != *role {
+		h = *role
+		l.must(h.Snapshot())
+		l.writeFor(markDelay)
+		l.awaitArmed()
+	}
+	return h
+}
+
+func (l *powerLab) bootAll() {
+	l.t.Helper()
+	for _, n := range l.Nodes {
+		l.must(n.Start())
+	}
+	l.must(l.primary.Start(), l.mirror.Start())
+}
+
+// expectOlder waits until the pair explains why a host stays closed.
+func (l *powerLab) expectOlder(h *Host) {
+	l.t.Helper()
+	from := time.Now()
+	l.require(eventually(func() bool {
+		time.Sleep(500 * time.Millisecond)
+		_, wrote := l.clients.FirstOn(h.Name, from)
+		l.require(!wrote, h.Name+" accepts writes on an older disk")
+		out, _ := l.Ctl(l.t.Context(), "pair", "show", "p")
+		return strings.Contains(out, "older than the pair")
+	}), "the pair does not report that "+h.Name+" is older")
+}
+
+func (l *powerLab) expectAllRows() {
+	l.t.Helper()
+	var lost int
+	var err error
+	eventually(func() bool { // a busy server may not accept the connection in time
+		lost, err = l.clients.Lost(l.t.Context(), l.writeFor(0))
+		return err == nil
+	})
+	l.must(err)
+	l.require(lost == 0, "acknowledged rows are missing")
+}
+
+func (l *powerLab) expectRecovery() {
+	l.t.Helper()
+	l.expectAllRows()
+	l.awaitArmed()
+}

@@ -199,5 +199,6 @@ func (e *Engine) abandonProbe(ctx context.Context, r *process.Run, all []sqlconn
 	e.mu.Lock()
 	e.proof = proof{abandoned: true}
 	e.mu.Unlock()
+	e.killed.held = false // The next poll does not count this wait.
 	return true, e.pollConn.ExecAll(ctx, "kill query "+all[i]["id"])
 }

@@ -24,6 +24,9 @@ import (
 // clone copies the primary into a sibling of the data directory, which stays untouched until the copy is complete.
 // why explains why a clone is unavoidable.
 func (f *rejoin) clone(ctx context.Context, why string) error {
+	if err := f.permitClone(ctx); err != nil {
+		return err
+	}
 	set, err := f.checkClone(ctx, why)
 	if err == nil {
 		err = f.checkCloneVersion(ctx, why)

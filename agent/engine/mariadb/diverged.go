@@ -3,80 +3,74 @@
 package mariadb
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A rejoin discards transactions that only this host has. They are counted first, and saved if they may have been
-// acknowledged. After a forced failover, or if the primary ran without a mirror, no other copy exists.
-
-// saveDiverged counts the transactions that the primary lacks, and saves them if they may have been acknowledged. After
-// an error, a rejoin would lose them.
-func (f *rejoin) saveDiverged(ctx context.Context) error {
-	was := f.inst.ReadMeta()
-	s := summary{Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Acknowledged: was.Alone}
-	files, err := binlog.Files(was.Binlog)
-	if was.Binlog == "" || err != nil {
-		return err
+// summarize describes the transactions of a copy with the metadata was.
+func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict) summary {
+	clients := u.clients()
+	s := summary{
+		Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Acknowledged: verdict == discard.SaveAndWarn,
+		ClientTransactions: &clients.Commits, CanceledWaits: cmp.Or(was.CanceledWaits, f.tail.CanceledWaits),
+		clients: clients,
 	}
-	missing, err := f.countDiverged(was, files, &s)
-	if err != nil {
-		s.Incomplete, missing.Files = err.Error(), files
-	}
-	if s.Acknowledged && s.onlyCopy() {
-		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving diverged transactions"})
-		s.Directory = f.siblingDirs().AsideName()
-		if err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID)); err != nil {
-			return fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err)
-		}
-		if err := f.writeStatements(ctx, s.Directory, missing.Before, missing.Files, &s); err != nil {
-			return errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
-				os.RemoveAll(s.Directory))
-		}
-	}
-	f.tailDir = s.Directory
-	return f.recordDiscarded(ctx, s)
-}
-
-// countDiverged finds the transactions in a binlog that the primary lacks, and describes them in s.
-func (f *rejoin) countDiverged(was instance.Meta, files []string, s *summary) (missing binlog.Missing, err error) {
-	if was.Written { // Replicated transactions may follow a local one.
-		missing, err = binlog.FindMissing(files, f.up.history)
-	} else {
-		missing, err = binlog.FindDiverged(files, f.up.history, f.up.applied)
-	}
-	if found := missing.Transactions; len(found) > 0 {
+	if found := u.transactions(); len(found) > 0 {
 		s.Transactions, s.From, s.To = len(found), found[0].String(), found[len(found)-1].String()
 	}
-	s.clients = missing.Measure(sqlconn.Schema)
-	commits := s.clients.Commits
-	s.ClientTransactions = &commits
-	s.Acknowledged = s.Acknowledged || (s.clients.Commits > 0 || err != nil) && f.mayFollowReplica(was)
-	return missing, err
+	if u.incomplete != nil {
+		s.Incomplete = engine.OneLine(u.incomplete.Error())
+	}
+	return s
 }
 
-// mayFollowReplica reports whether a replica may have been promoted since this host last took part. That loses even
-// commits which the mirror has acknowledged. Only a primary that was directly succeeded by its mirror can rule it out.
-func (f *rejoin) mayFollowReplica(was instance.Meta) bool {
-	t := f.currentTopology()
-	succeeded := was.Role == instance.WasPrimary && t.Epoch == was.Epoch+1 &&
-		strings.HasPrefix(was.Mirror, f.peer.Host+"=")
-	return (len(t.Hosts) > 0 || was.Epoch > 0) && !succeeded
+// saveUnique saves transactions in a directory of their own if the verdict requires it, and then returns its summary.
+// After an error, the rejoin must not go on.
+func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdict) (summary, error) {
+	was := f.inst.ReadMeta()
+	s := f.summarize(u, was, verdict)
+	if verdict == discard.Delete {
+		return summary{}, f.recordDiscarded(ctx, s)
+	}
+	// A server that fails to start must not fill the disk with one copy for each attempt.
+	earlier, _ := f.listSavedDirs() // Without the list, the transactions are saved again.
+	if n := len(earlier) - 1; was.Behind && n >= 0 && earlier[n].isTailOf(s) {
+		s.Directory, s.Rows, s.Acknowledged = earlier[n].path, earlier[n].Rows, s.Acknowledged || earlier[n].Acknowledged
+		return s, f.recordDiscarded(ctx, s)
+	}
+	s.Directory = f.siblingDirs().AsideName()
+	err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID))
+	if err == nil {
+		err = errors.Join(f.exportUnique(ctx, u, &s), safefile.SyncDir(filepath.Dir(s.Directory)))
+	}
+	if err == nil {
+		err = f.recordDiscarded(ctx, s)
+	}
+	if err != nil {
+		return summary{}, errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
+			os.RemoveAll(s.Directory))
+	}
+	return s, nil
 }
 
 // reportDiverged passes the last saved transactions to the agent. A rejoin may save the same ones twice: before it
@@ -86,75 +80,91 @@ func (f *rejoin) reportDiverged() {
 	if f.peer.OnDiverged == nil || s.Transactions == 0 && !s.onlyCopy() {
 		return
 	}
-	if s.clients.SavedIn = s.Directory; s.Transactions == 0 {
-		s.clients.Commits = -1
+	d := s.clients
+	d.SavedIn, d.Unacknowledged, d.CanceledWaits = s.Directory, s.unacknowledged(), s.CanceledWaits
+	if d.Commits == 0 && s.Incomplete != "" {
+		d.Commits = -1
 	}
-	f.peer.OnDiverged(s.clients)
+	f.peer.OnDiverged(d)
 }
 
-// summarizeReplaced writes a summary of the diverged transactions into a replaced data directory.
+// summarizeReplaced writes the diverged transactions and their summary into a replaced data directory. What no
+// truncation has removed was committed, so it may have been acknowledged.
 func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
-	was := instance.ReadMetaIn(dir)
-	s := summary{Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Directory: dir,
-		Acknowledged: true} // What no truncation has removed was committed.
-	base := was.Binlog
-	if filepath.Dir(base) == f.cfg.DataDir {
-		base = filepath.Join(dir, filepath.Base(base))
-	}
-	files, err := binlog.Files(base)
-	if err == nil && (base == "" || len(files) == 0) {
-		err = errors.New("its binary log was not found")
-	}
-	var missing binlog.Missing
-	if err == nil {
-		missing, err = f.countDiverged(was, files, &s)
-	}
-	if s.Transactions > 0 {
-		err = f.writeStatements(ctx, dir, missing.Before, missing.Files, &s)
-	}
-	if err != nil {
+	was := f.withLogPaths(dir)
+	u := f.findUnique(was, f.replaced)
+	s := f.summarize(u, was, discard.SaveAndWarn)
+	s.Directory, s.Acknowledged = dir, s.onlyCopy()
+	if err := f.exportUnique(ctx, u, &s); err != nil && s.onlyCopy() {
 		s.Incomplete = err.Error()
 	}
-	tail := f.saved
-	err = f.recordDiscarded(ctx, s)
-	if tail.clients.Commits > s.clients.Commits {
-		f.saved = tail // The truncation has removed commits that may have been acknowledged.
-	} else if err == nil && s.Incomplete == "" && f.tailDir != "" {
-		err = os.RemoveAll(f.tailDir) // The replaced directory contains the same transactions.
+	earlier := f.saved
+	err := f.recordDiscarded(ctx, s)
+	if err == nil && f.tail.Directory != "" && f.tail.Incomplete+s.Incomplete == "" &&
+		f.tail.From == s.From && f.tail.clients.Commits == s.clients.Commits {
+		err = os.RemoveAll(f.tail.Directory) // The replaced directory contains the same transactions.
+	} else if earlier.onlyCopy() && (!s.onlyCopy() || earlier.Acknowledged && earlier.clients.Commits > s.clients.Commits) {
+		f.saved = earlier
 	}
 	if err != nil {
 		f.log.WarnContext(ctx, "failed to summarize the discarded transactions", slog.Any("error", err))
 	}
 }
 
-// writeStatements writes the transactions after the given position as SQL, and counts the rows that they change.
-func (f *rejoin) writeStatements(
-	ctx context.Context, dir string, before binlog.Position, files []string, s *summary,
-) error {
-	args := []string{"--no-defaults", "--verbose"}
-	if len(before) > 0 {
-		args = append(args, "--start-position="+before.String())
+// exportUnique writes the transactions into the summary's directory as SQL. It copies logs that cannot be decoded.
+func (f *rejoin) exportUnique(ctx context.Context, u unique, s *summary) (err error) {
+	if s.Transactions > 0 {
+		err = f.writeStatements(ctx, u, s)
 	}
-	cmd, err := f.inst.Command(ctx, instance.BinlogProgram, append(args, files...)...)
-	if err != nil {
-		return err
+	if ctx.Err() != nil || err == nil && u.incomplete == nil {
+		return context.Cause(ctx)
 	}
-	name := filepath.Join(dir, statementsFile)
+	f.log.WarnContext(ctx, "saving whole log files", slog.Any("error", errors.Join(err, u.incomplete)))
+	for _, name := range slices.Concat(u.logged.Files, u.received.Files) {
+		if fsutil.IsWithin(s.Directory, name) {
+			continue
+		}
+		if err := f.writeSaved(filepath.Join(s.Directory, filepath.Base(name)), func(out *os.File) error {
+			in, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW, 0)
+			if err != nil {
+				return err
+			}
+			defer in.Close()
+			_, err = io.Copy(out, in)
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeStatements writes the transactions as SQL, and counts the rows that they change.
+func (f *rejoin) writeStatements(ctx context.Context, u unique, s *summary) (err error) {
+	if len(u.received.Transactions) > 0 {
+		name := filepath.Join(s.Directory, receivedFile)
+		if err := f.writeSaved(name, func(out *os.File) error { return binlog.Extract(out, u.received) }); err != nil {
+			return err
+		}
+		u.received.Files = []string{name}
+	}
+	name := filepath.Join(s.Directory, statementsFile)
+	err = f.writeSaved(name, func(out *os.File) error {
+		return errors.Join(f.decodeBinlog(ctx, u.logged, out), f.decodeBinlog(ctx, u.received, out))
+	})
+	if err == nil {
+		s.Rows, err = binlog.CountChangedRows(name)
+	}
+	return err
+}
+
+// writeSaved creates and syncs a file that belongs to the server's user.
+func (f *rejoin) writeSaved(name string, write func(*os.File) error) error {
 	out, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	defer out.Close()
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = out, &output
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%s: %w: %s", instance.BinlogProgram, err, instance.LastLines(output.String()))
-	}
-	if err := errors.Join(out.Chown(f.user.UID, f.user.GID), out.Sync()); err != nil {
-		return err
-	}
-	s.Rows, err = binlog.CountChangedRows(name)
-	return err
+	return errors.Join(write(out), out.Chown(f.user.UID, f.user.GID), out.Sync(), out.Close())
 }
 
 // recordDiscarded records discarded transactions in the agent's log, the progress report, the saved directory, and a
@@ -176,11 +186,13 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	if s.Directory == "" {
 		return err
 	}
-	f.saved = s
 	files, open := owner.Open(s.Directory, f.user)
 	if open != nil {
 		return errors.Join(err, open)
 	}
 	defer files.Close()
-	return errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true))
+	if err = errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true)); err == nil {
+		f.saved = s
+	}
+	return err
 }

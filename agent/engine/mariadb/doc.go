@@ -18,6 +18,11 @@
 // A mirror acknowledges a transaction once it is in the relay log, but START SLAVE deletes that log after a
 // restart. The engine therefore always has the server apply the relay log first (relay.go).
 //
+// # History and discarding
+//
+// history.go reports what the copy holds, and discard.go stands before every step that removes data. power_loss.go
+// covers the files that the server does not sync.
+//
 // # Replicas
 //
 // A replica is a mirror that does not acknowledge, and shares the mirror's code. The server cannot tell receivers

@@ -78,6 +78,8 @@ type Engine struct {
 	backlog           backlog                // used only by Observe
 	lastAcknowledging time.Time              // used only by Observe; see PollReplica
 	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe
+	killed            killedWaits
+	refusal           refusal // used by the call that holds the turn
 	dump              dumpWatch
 	health            health
 	storage           storageWatch

@@ -6,11 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -56,11 +59,14 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if err != nil || len(own.Transactions) == 0 {
 		return err
 	}
-	text, err := e.decodeBinlog(ctx, own.Before, own.Files)
-	if err != nil {
+	var text strings.Builder
+	if err := e.decodeBinlog(ctx, own, &text); err != nil {
 		return err
 	}
-	if what := binlog.FirstWrite(text); what != "" {
+	// The replicated transactions stay in the tables, so only the errant ones need proof.
+	what := binlog.FirstWrite(text.String())
+	verdict, _ := discard.Decide(engine.Peer{}, discard.Evidence{NoUniqueCommits: what == ""})
+	if verdict != discard.Delete {
 		return errors.Join(fmt.Errorf("%w: %s", errWritten, what),
 			e.inst.UpdateMeta(func(n *instance.Meta) { n.Written = true }))
 	}
@@ -137,19 +143,23 @@ func (e *Engine) deleteBinlog(ctx context.Context) error {
 // flushInterval is how often InnoDB's log is flushed while RESET MASTER waits.
 const flushInterval = 100 * time.Millisecond
 
-// decodeBinlog returns mariadb-binlog's output for the transactions after the given position.
-func (e *Engine) decodeBinlog(ctx context.Context, before binlog.Position, files []string) (string, error) {
+// decodeBinlog writes mariadb-binlog's output for the missing transactions.
+func (e *Engine) decodeBinlog(ctx context.Context, m binlog.Missing, out io.Writer) error {
+	if len(m.Transactions) == 0 {
+		return nil
+	}
 	args := []string{"--no-defaults", "--verbose"}
-	if len(before) > 0 {
-		args = append(args, "--start-position="+before.String())
+	if len(m.Before) > 0 {
+		args = append(args, "--start-position="+m.Before.String())
 	}
-	cmd, err := e.inst.Command(ctx, instance.BinlogProgram, append(args, files...)...)
+	cmd, err := e.inst.Command(ctx, instance.BinlogProgram, append(args, m.Files...)...)
 	if err != nil {
-		return "", err
+		return err
 	}
-	text, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", instance.BinlogProgram, instance.ToolError(err))
+	var output strings.Builder
+	cmd.Stdout, cmd.Stderr = out, &output
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%s: %w: %s", instance.BinlogProgram, err, instance.LastLines(output.String()))
 	}
-	return string(text), nil
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
@@ -39,6 +40,9 @@ func TestFailover(t *testing.T) {
 		}
 		if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
 			t.Errorf("rejoined by %q", steps)
+		}
+		if notice, err := a.savedDirsNotice(); notice != "" || err != nil {
+			t.Errorf("an ordinary failover has left the warning %q: %v", notice, err)
 		}
 		b.holdFor(a)
 		a.awaitState("follows", func(s engine.State) bool { return s.Promotable && s.Following })
@@ -263,6 +267,10 @@ func TestUnreachablePrimary(t *testing.T) {
 		defer c.Close()
 		if at, err := c.ReplicaStatus(timeoutContext(t, eventTimeout)); err != nil || at.Configured {
 			return fmt.Errorf("%+v, %w", at, err)
+		}
+		// hasRelayLog would take a leftover for the relay log of a mirror.
+		if files, err := binlog.Files(b.inst.ReadMeta().Relay); err != nil || len(files) > 0 {
+			return fmt.Errorf("%v, %w", files, err)
 		}
 		return nil
 	})

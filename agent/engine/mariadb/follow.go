@@ -51,8 +51,10 @@ type rejoin struct {
 	peer     engine.Peer
 	progress func(engine.Progress)
 	up       upstream
-	// tailDir is where diverged transactions were saved before the binlog was truncated, if any were.
-	tailDir string
+	// tail describes the transactions that were saved before the binlog was truncated, if any were.
+	tail summary
+	// replaced is the last state of the server that a clone replaces.
+	replaced serverState
 	// saved describes the directory that was saved last.
 	saved summary
 	// retrying is true if the applier restarts at a transaction on which it has failed before.
@@ -87,11 +89,14 @@ func (f *rejoin) follow(ctx context.Context) error {
 		if done, err := f.isReplicating(ctx); err != nil {
 			return err
 		} else if done {
-			return f.recordPartner(f.peer.Host, "")
+			return errors.Join(f.recordPartner(f.peer.Host, ""), f.recordBinlogPath(ctx), f.applyDurability(ctx))
 		}
 		if r, err = f.killIfSpaceFreed(ctx, r); err != nil {
 			return err
 		}
+	}
+	if err := f.repeatRefusal(ctx); err != nil {
+		return err
 	}
 	if err := f.queryPrimary(ctx); err != nil {
 		return err
@@ -114,9 +119,13 @@ func (f *rejoin) follow(ctx context.Context) error {
 	if f.reclone {
 		return f.clone(ctx, "an operator requested it")
 	}
-	r, err = f.startReadOnly(ctx, r)
+	if f.inst.ReadMeta().Torn {
+		return f.clone(ctx, instance.MetaFile+" is damaged, so this copy's last role is unknown")
+	}
+	if r, err = f.startReadOnly(ctx, r); err == nil {
+		err = f.checkUnsyncedFiles(ctx)
+	}
 	if errors.Is(err, errInconsistent) || errors.Is(err, errDamaged) {
-		f.tailDir = "" // Keep the saved transactions: the failed start may have truncated the binlog.
 		return f.clone(ctx, err.Error())
 	}
 	if err != nil {
@@ -197,7 +206,7 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 		return r, err
 	}
 	f.reportProgress(engine.Progress{Step: "attach", Detail: "rolling back unacknowledged transactions"})
-	if err := f.saveDiverged(ctx); err != nil {
+	if err := f.permitTruncation(ctx); err != nil {
 		return nil, err
 	}
 	// Truncation may also remove acknowledged commits, which the peer has.
@@ -211,36 +220,10 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 			slog.Any("error", err))
 		r, err = f.ensureRunning(ctx, false)
 	}
-	return r, err
-}
-
-// errInconsistent means that a mirror's files are inconsistent after a power loss.
-var errInconsistent = errors.New("the mirror's files are inconsistent after a reboot")
-
-// relaxDurability stops syncing each applied transaction, so that a mirror can keep up with many writers. A promotion
-// restores syncing before the first commit.
-func (f *rejoin) relaxDurability(ctx context.Context) error {
-	if f.cfg.MirrorSync == SyncDisk {
-		return nil
-	}
-	boot, err := process.BootID()
 	if err != nil {
-		return err
+		return r, err
 	}
-	// Record the boot first: after a power loss, the logs may not match the tables.
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = boot }); err != nil {
-		return err
-	}
-	return f.adminConn.ExecAll(ctx, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
-}
-
-// resetLogs resets a mirror's binlog and relay log, which may be ahead of or behind its tables after a power loss.
-func (f *rejoin) resetLogs(ctx context.Context) error {
-	f.log.WarnContext(ctx, "the host has rebooted; the mirror resumes from the position in its tables")
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
-		return err
-	}
-	return errors.Join(f.adminConn.ResetReplica(ctx), f.resetBinlog(ctx))
+	return r, f.checkTruncation(ctx)
 }
 
 // setClonePosition sets a clone's replication position. It resets the logs first, because logs outside the data
@@ -279,7 +262,9 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	case f.peer.Delay > 0:
 		keep = f.discardReceived
 	}
-	if err := keep(ctx); err != nil {
+	if err := keep(ctx); errors.Is(err, errInconsistent) {
+		return f.clone(ctx, err.Error())
+	} else if err != nil {
 		return err
 	}
 	// Query again, because this host may have received or cloned newer transactions.
@@ -303,12 +288,11 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 		"set global server_id = "+conf.NewServerID(),
 		"set global rpl_semi_sync_master_enabled = off",
 		"set global rpl_semi_sync_slave_enabled = "+strconv.FormatBool(!f.peer.Async),
-		"set global sync_relay_log = "+conf.SyncRelayLog(f.cfg.MirrorSync),
 		applierSettings,
 	); err != nil {
 		return err
 	}
-	if err := f.relaxDurability(ctx); err != nil {
+	if err := f.applyDurability(ctx); err != nil {
 		return err
 	}
 	if err := f.changeMaster(ctx, f.peer, user); err != nil {
@@ -356,7 +340,7 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 		return "", err
 	}
 	was := f.inst.ReadMeta()
-	if was.Role == instance.WasPrimary || was.Role == instance.HandedOver {
+	if was.WroteLast() {
 		// Its own transactions are only in its binlog, and gtid_slave_pos may predate the pair.
 		maps.DeleteFunc(applied, func(domain uint32, _ binlog.GTID) bool { return f.up.position[domain] == binlog.GTID{} })
 		maps.Copy(applied, logged)
@@ -391,12 +375,16 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 // may fail before it has resent them.
 func (f *rejoin) keepReceived(ctx context.Context) error {
 	was, err := f.adminConn.ReplicaStatus(ctx)
-	if err != nil || !was.Configured {
+	if err != nil || !was.Configured && !f.hasRelayLog() {
 		return err
 	}
 	err = f.finishReplication(ctx)
 	if err == nil && f.inst.ReadMeta().Role == instance.WasMirror {
 		err = f.discardErrant(ctx, binlog.Relay{}) // The applier may not have run into them yet.
+	} else if err == nil { // In another role, part of the relay log may be left.
+		if err := f.permitRelayReset(ctx); err != nil {
+			return err
+		}
 	}
 	if err == nil {
 		return f.adminConn.ResetReplica(ctx)
@@ -407,6 +395,9 @@ func (f *rejoin) keepReceived(ctx context.Context) error {
 	f.log.WarnContext(ctx, "cannot apply the relay log; the primary will resend its transactions",
 		slog.Any("error", err))
 	f.retrying = true
+	if err := f.permitRelayReset(ctx); err != nil {
+		return err
+	}
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
 		return err
 	}
@@ -415,6 +406,9 @@ func (f *rejoin) keepReceived(ctx context.Context) error {
 
 // discardReceived deletes a delayed replica's relay log, because applying it would cancel the delay.
 func (f *rejoin) discardReceived(ctx context.Context) error {
+	if err := f.permitRelayReset(ctx); err != nil {
+		return err
+	}
 	if err := f.adminConn.ResetReplica(ctx); err != nil || f.inst.ReadMeta().Role != instance.WasMirror {
 		return err
 	}
@@ -479,5 +473,6 @@ func (f *rejoin) recordCaughtUp(ctx context.Context) error {
 	f.cloneHistory().Forget()
 	return f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
+		n.CanceledWaits = 0
 	})
 }

@@ -107,7 +107,7 @@ func (e *Engine) observePrimaryHistory(
 	// The server sends only what it has synced.
 	if g := e.mirror.lastReceived()[0]; state.Mirror.Attached && g.Server == term {
 		if g.Sequence = min(g.Sequence, logged[binlog.Source{Server: term}]); g.Sequence > s.confirmed.Offset {
-			s.confirmed, s.synced = g.Point(), s.synced.Merge(own.UpTo(binlog.Position{0: g}))
+			s.confirmed, s.synced = g.Point(), s.synced.Merge(own.Limit(g))
 		}
 	}
 	if !slices.ContainsFunc(all, func(session sqlconn.Row) bool {

@@ -34,7 +34,7 @@ type logScan struct {
 // read returns the contents if they are known for the present files, and otherwise starts a scan. tables is the
 // history that a running server has reported, or nil.
 func (l *logScan) read(ctx context.Context, e *Engine, was instance.Meta, tables binlog.History) logContents {
-	stamp := fmt.Sprint(was, tables, stampLog(was.Binlog), stampLog(was.Relay))
+	stamp := stampLogs(was) + tables.String()
 	if done := l.start(ctx, e, stamp, func() logContents { return scanLogs(was, tables) }); done != nil {
 		select {
 		case <-done:
@@ -67,7 +67,11 @@ func (l *logScan) start(ctx context.Context, e *Engine, stamp string, scan func(
 	return done
 }
 
-// stampLog returns a text that changes when a log does.
+// stampLogs returns a text that changes when the metadata or a log does.
+func stampLogs(was instance.Meta) string {
+	return fmt.Sprint(was, stampLog(was.Binlog), stampLog(was.Relay))
+}
+
 func stampLog(base string) string {
 	files, err := binlog.Files(base)
 	if err != nil || len(files) == 0 {

@@ -84,12 +84,12 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 					err.Error(), "")
 			}
 		}
-		killed, errKilled := e.killedWaits(ctx, s)
-		add("commit_wait_killed", killed, "")
+		emptied, errEmptied := e.describeEmptiedFiles()
+		add("files_emptied", emptied, "switch over if the mirror has them, or repeat the statements that wrote them")
 		accounts, errAccounts := s.AccountWarnings(ctx, e.cfg.User)
 		tables, errTables := e.notices.scanTables(ctx, s) // Last: it may take long.
 		found = slices.Concat(found, accounts, tables)
-		return errors.Join(err, errKilled, errAccounts, errTables)
+		return errors.Join(err, errEmptied, errAccounts, errTables)
 	})
 	skipped, errSkipped := e.skippedRowsWarning()
 	found = append(found, skipped...)
@@ -103,7 +103,7 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 	if kept != "" {
 		found = append(found, engine.Warning{
 			Code: "diverged_data_kept", Severity: engine.SeverityNotice, Text: kept,
-			Remedy: "move or delete what is not needed; the agent never does",
+			Remedy: "review " + statementsFile + " there, then move or delete the directory; the agent never does",
 		})
 	}
 	return found
@@ -145,18 +145,4 @@ func (e *Engine) cutOffReplicas(ctx context.Context, s *sqlconn.Session) (string
 		return "", err
 	}
 	return "the binary log had to be reset, which has cut off the replicas " + sqlconn.FirstFew(left), err
-}
-
-// killedWaits describes commits that completed without the mirror although they should have waited.
-func (e *Engine) killedWaits(ctx context.Context, s *sqlconn.Session) (string, error) {
-	status, err := s.SemiSyncStatus(ctx)
-	// After the counters: a release clears the proof first, and its commits were not killed.
-	e.mu.Lock()
-	proved := e.proof
-	e.mu.Unlock()
-	if err != nil || proved.run == "" || status.Async.Transactions <= proved.alone.Transactions {
-		return "", err
-	}
-	return fmt.Sprintf("%d commits were acknowledged before the mirror had them, because their wait was killed",
-		status.Async.Transactions-proved.alone.Transactions), nil
 }

@@ -55,7 +55,7 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	e.lastPosition = state.Position
 	e.observeLossAccepted(r, &state)
 	e.observeStorage(ctx, &state)
-	if state.NotPromotable == "" {
+	if state.NotPromotable == "" && state.Role != engine.RolePrimary {
 		state.NotPromotable = e.dataLossRisk()
 	}
 	if state.NotPromotable == "" && state.Step != "" {
@@ -191,7 +191,9 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	state.Position.Offset = max(state.Position.Offset, at.Received.ToEngine().Offset)
 	state.Position.Timeline, state.Replayed.Timeline = term, term
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
-	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && e.inst.ReadMeta().Role == instance.WasMirror
+	was := e.inst.ReadMeta()
+	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && was.Role == instance.WasMirror &&
+		e.hasDurability(was)
 	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}
@@ -231,6 +233,9 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return err
 	}
 	state.Commits = e.commitMode(r, found, status)
+	if err := e.observeKilledWaits(ctx, r, status, state); err != nil {
+		return err
+	}
 	if err := e.observeBackups(ctx, r, status, all, state); err != nil {
 		return err
 	}

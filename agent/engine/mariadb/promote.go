@@ -102,9 +102,14 @@ func (e *Engine) finishPromotion(ctx context.Context, r *process.Run) {
 	e.afterPromote.start(ctx, e, r, func(ctx context.Context) { e.promotePlan.RunDeferred(ctx, &promotion{run: r}) })
 }
 
-func (e *Engine) checkData(context.Context, *promotion) error {
+func (e *Engine) checkData(ctx context.Context, _ *promotion) error {
 	if err := e.inst.CheckData(); err != nil {
 		return err
+	}
+	if e.inst.ReadMeta().Torn { // A server that accepts writes shows its role itself.
+		if found, _ := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn); found["closed"] == "0" {
+			return nil
+		}
 	}
 	if why := e.dataLossRisk(); why != "" {
 		return errors.New(why)
@@ -227,7 +232,7 @@ func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 			}
 		}
 	}
-	// This also undoes relaxDurability: the next commit syncs everything that the mirror applied.
+	// This also undoes applyDurability: the next commit syncs everything that the mirror applied.
 	return e.enforceSettings(ctx, p.run)
 }
 
@@ -255,6 +260,7 @@ func (e *Engine) recordRole(_ context.Context, p *promotion) error {
 		case n.Events == "":
 			n.Events = eventsScheduler
 		}
+		n.Alone, n.Torn = n.Alone || n.Torn, false
 		n.PromotedWith = cmp.Or(n.Filtered, n.SourceFilter, n.PromotedWith)
 		n.Role, n.Filtered, n.SourceFilter = instance.WasPrimary, "", ""
 	})
@@ -317,6 +323,9 @@ func (e *Engine) dataLossRisk() string {
 	n := e.inst.ReadMeta()
 	accept := "; if the primary is permanently lost, delete " + e.inst.Path(instance.MetaFile) +
 		" to continue with the local data"
+	if n.Torn {
+		return "the record of this copy's last role is damaged or unreadable, so it may lack acknowledged commits" + accept
+	}
 	if n.Behind {
 		return "this copy has not caught up with its primary since it was cloned or rolled back, so it may lack " +
 			"acknowledged commits" + accept

@@ -54,6 +54,11 @@ func (e *Engine) prepareForEmergency(ctx context.Context) {
 	if e.inst.ReadMeta().Role == "" {
 		return // The instance has not been a primary or a mirror yet.
 	}
+	if e.inst.ReadMeta().Started == "" { // An earlier release has started the server.
+		if err := e.recordBinlogPath(ctx); err != nil {
+			e.log.DebugContext(ctx, "recording the paths of the logs failed", slog.Any("error", err))
+		}
+	}
 	if err := errors.Join(e.inst.ReserveMeta(), e.inst.CloseGate(ctx)); err != nil {
 		e.log.DebugContext(ctx, "preparing for emergencies failed", slog.Any("error", err))
 	}

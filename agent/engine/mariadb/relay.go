@@ -34,6 +34,9 @@ func (e *Engine) readRelay(ctx context.Context) (binlog.Relay, error) {
 	if err != nil {
 		return binlog.Relay{}, err
 	}
+	if len(paths) == 0 && e.hasRelayLog() {
+		return binlog.Relay{}, fmt.Errorf("%s is empty; stop the server, and the agent will rebuild it", found["name"])
+	}
 	return binlog.ReadRelay(paths, applied)
 }
 
@@ -92,8 +95,13 @@ func (e *Engine) applyRun(ctx context.Context, files []string, run []binlog.Tran
 		wanted.Advance(t.GTID)
 	}
 	// Specifying a relay log position keeps CHANGE MASTER from deleting the relay log.
-	if err := e.adminConn.Exec(ctx, "change master to master_use_gtid = no, master_delay = 0, relay_log_file = ?, "+
-		"relay_log_pos = ?", filepath.Base(files[start.File]), start.Offset); err != nil {
+	text := "change master to master_use_gtid = no, master_delay = 0, relay_log_file = ?, relay_log_pos = ?"
+	if at, err := e.adminConn.ReplicaStatus(ctx); err != nil {
+		return err
+	} else if !at.Configured {
+		text += ", master_host = 'localhost'" // The applier needs a name. Nothing connects to it.
+	}
+	if err := e.adminConn.Exec(ctx, text, filepath.Base(files[start.File]), start.Offset); err != nil {
 		return err
 	}
 	if err := e.adminConn.Exec(ctx, "start slave sql_thread until relay_log_file = ?, relay_log_pos = ?",

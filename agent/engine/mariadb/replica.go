@@ -69,5 +69,5 @@ func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string
 	if err := e.adminConn.Exec(ctx, text, values...); err != nil {
 		return fmt.Errorf("configure replication from %s: %w", peer.Host, err)
 	}
-	return nil
+	return e.inst.SyncReplicationFiles()
 }

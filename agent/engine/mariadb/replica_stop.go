@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 )
 
@@ -19,10 +20,10 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 		return err
 	}
 	was, err := e.adminConn.ReplicaStatus(ctx)
-	if err != nil || !was.Configured {
+	if err != nil || !was.Configured && !e.hasRelayLog() {
 		return err
 	}
-	if role := e.inst.ReadMeta().Role; !was.Applying && (role == instance.WasPrimary || role == instance.HandedOver) {
+	if !was.Applying && e.inst.ReadMeta().WroteLast() {
 		return nil // The promotion completed, and only ResetReplica was interrupted.
 	}
 	if was.Applying && was.ByGTID && was.Delay == 0 {
@@ -58,6 +59,13 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 			applied)
 	}
 	return err
+}
+
+// hasRelayLog reports whether a standby has relay log files. A server that has lost master.info ignores them.
+func (e *Engine) hasRelayLog() bool {
+	was := e.inst.ReadMeta()
+	files, err := binlog.Files(was.Relay)
+	return (was.Role == instance.WasMirror || e.inst.LossAccepted(was)) && (err != nil || len(files) > 0)
 }
 
 // salvageRelayLog applies as much of the relay log as possible after an administrator has accepted data loss. It resets

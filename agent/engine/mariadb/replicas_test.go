@@ -327,9 +327,10 @@ func TestReplicaFollowsPrimary(t *testing.T) {
 	r.assignRoles(a, b)
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
-	if r.rejoin(b) || len(r.diverged) > 0 {
+	if r.rejoin(b) || len(r.diverged) != 1 || !r.diverged[0].Unacknowledged {
 		t.Errorf("the former primary has lost nothing, but was cloned or saved %+v", r.diverged)
 	}
+	r.diverged = nil
 	if !r.rejoin(c) || len(r.diverged) != 1 || r.diverged[0].Commits != 1 {
 		t.Errorf("the replica was ahead, and saved %+v", r.diverged)
 	}

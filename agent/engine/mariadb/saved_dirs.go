@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
@@ -20,6 +21,8 @@ const (
 	summaryFile = "summary.json"
 	// statementsFile contains the transactions as executable statements, with decoded rows in comments.
 	statementsFile = "transactions.sql"
+	// receivedFile is a binlog with the transactions that were only in the relay log.
+	receivedFile = "received.binlog"
 )
 
 // summary describes discarded transactions.
@@ -35,6 +38,8 @@ type summary struct {
 	ClientTransactions *int64 `json:"client_transactions,omitempty"`
 	// Acknowledged is true if clients may have seen these commits succeed.
 	Acknowledged bool `json:"acknowledged"`
+	// CanceledWaits counts the commits whose wait for the mirror was killed; -1: unknown.
+	CanceledWaits int64 `json:"canceled_waits,omitempty"`
 	// Rows counts the changed rows by table.
 	Rows       map[string]int `json:"rows,omitempty"`
 	Directory  string         `json:"directory,omitempty"`
@@ -67,6 +72,9 @@ func (s summary) describe() string {
 	if len(tables) > 0 {
 		text += " (rows: " + strings.Join(tables[:min(len(tables), 5)], ", ") + ")"
 	}
+	if s.CanceledWaits > 0 {
+		text += fmt.Sprintf(", after %d waits for the mirror were killed", s.CanceledWaits)
+	}
 	if s.unacknowledged() {
 		text += ", none of them acknowledged"
 	}
@@ -78,6 +86,12 @@ type savedDir struct {
 	path string
 	summary
 	known bool
+}
+
+// isTailOf reports whether the directory holds just the transactions that s describes, and no tables.
+func (k savedDir) isTailOf(s summary) bool {
+	return k.known && k.From == s.From && k.To == s.To && k.Incomplete == s.Incomplete &&
+		!fsutil.Exists(filepath.Join(k.path, "ibdata1"))
 }
 
 // verdict returns what may happen to the directory (rule R28). A missing or torn summary proves nothing.

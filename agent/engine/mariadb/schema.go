@@ -87,9 +87,9 @@ func (e *Engine) prepareAccountOf(ctx context.Context, s *sqlconn.Session, host,
 		return fmt.Errorf("look for the account %s@%s: %w", user, host, err)
 	}
 	if found["same"] == "1" {
-		return nil
+		return s.GrantShowDatabases(ctx, user, host) // Earlier releases did not.
 	}
-	privileges := "replica monitor, binlog monitor"
+	privileges := "replica monitor, binlog monitor, show databases"
 	if !e.inst.ReadMeta().Dedicated {
 		privileges += ", replication slave"
 	}

@@ -42,6 +42,9 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if err := e.awaitReaped(ctx); err != nil {
 		return nil, err
 	}
+	if err := errors.Join(e.inst.UpdateMeta(recordBoot), e.inst.RepairReplicationFiles(set)); err != nil {
+		return nil, fmt.Errorf("start the server: %w", err)
+	}
 	cmd, err := e.serverCommand(set, truncate)
 	if err != nil {
 		return nil, err
@@ -172,7 +175,10 @@ func (e *Engine) recordBinlogPath(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Binlog, n.Relay = found["base"], found["relay"] })
+	return e.inst.UpdateMeta(func(n *instance.Meta) {
+		recordBoot(n)
+		n.Binlog, n.Relay = found["base"], found["relay"]
+	})
 }
 
 // ensureRunning returns the running server. It starts one read-only if there is none, or if a required setting needs a

@@ -24,6 +24,9 @@ type upstream struct {
 	readOnly bool            // read_only is on
 }
 
+// tables returns the transactions that the primary has.
+func (u upstream) tables() binlog.History { return tableHistory(u.history, u.applied, true) }
+
 // isReplicating reports whether the running server already replicates from this peer, in the wanted role.
 func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
 	quick, cancel := context.WithTimeout(ctx, quickQueryTimeout)
@@ -39,7 +42,8 @@ func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
 		"select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ErrantColumns)
 	// Deciding whether a filter was removed requires querying the primary.
 	was := f.inst.ReadMeta()
-	if err != nil || !now.IsReplicating(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" {
+	if err != nil || !now.IsReplicating(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" ||
+		was.PowerLost || f.rebootedUnsynced(was) {
 		return false, err
 	}
 	if !f.peer.Verify {

@@ -114,5 +114,5 @@ func (p Place) AppendBeside(suffix, line string) error {
 		return err
 	}
 	_, err = f.WriteString(line + "\n")
-	return errors.Join(err, f.Chown(p.User.UID, p.User.GID), f.Close())
+	return errors.Join(err, f.Chown(p.User.UID, p.User.GID), f.Sync(), f.Close())
 }

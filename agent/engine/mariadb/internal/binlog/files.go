@@ -2,8 +2,10 @@ package binlog
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,14 +75,10 @@ func FindMissing(files []string, other History) (Missing, error) {
 	return m, nil
 }
 
-// FindDiverged is FindMissing for a server whose binlog may begin late, as a clone's does. That server also has what
+// FindDiverged is FindMissing for a server whose binlog may begin late, as after a reset. That server also has what
 // it has applied, and everything before a transaction that both have.
 func FindDiverged(files []string, logged History, applied Position) (Missing, error) {
-	other := History{}
-	maps.Copy(other, logged)
-	for _, g := range applied {
-		other.add(g)
-	}
+	other := logged.With(applied)
 	m, err := FindMissing(files, other)
 	inherited := false
 	for _, t := range m.Transactions {
@@ -95,6 +93,17 @@ func FindDiverged(files []string, logged History, applied Position) (Missing, er
 	return m, err
 }
 
+// IsComplete reports whether the files reach back to a position that other has. Otherwise more is missing, in files
+// that were purged or in the backup from which the server was cloned.
+func (m Missing) IsComplete(other History) bool {
+	if len(m.Before) > 0 || len(m.Transactions) == 0 {
+		return len(m.Before) > 0 && other.HasAll(m.Before)
+	}
+	previous := m.Transactions[0].GTID
+	previous.Sequence--
+	return other.Has(previous)
+}
+
 // Measure counts the transactions, except those on the tables of the schema own.
 func (m Missing) Measure(own string) (d engine.Divergence) {
 	first, last := uint32(math.MaxUint32), uint32(0)
@@ -102,9 +111,26 @@ func (m Missing) Measure(own string) (d engine.Divergence) {
 		if t.Schema != own {
 			first, last = min(first, t.Time), max(last, t.Time)
 			d.Commits++
-			d.Bytes += uint64(t.End.Offset - t.Start.Offset)
+			d.Bytes += t.Size
 			d.Span = time.Duration(last-first) * time.Second
 		}
 	}
 	return d
+}
+
+// WasClosed reports whether the server closed the last file of a binlog, as it does in a clean shutdown.
+func WasClosed(base string) bool {
+	files, err := Files(base)
+	if err != nil || len(files) == 0 {
+		return false
+	}
+	f, err := os.Open(files[len(files)-1])
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	const flags, inUse = len(magic) + eventHeader - 2, 1
+	var head [flags + 1]byte
+	_, err = io.ReadFull(f, head[:])
+	return err == nil && string(head[:len(magic)]) == magic && head[flags]&inUse == 0
 }

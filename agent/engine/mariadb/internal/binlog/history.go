@@ -71,6 +71,17 @@ func (h History) UpTo(p Position) History {
 	return earlier.With(p)
 }
 
+// Limit returns the sources of g's domain, with no sequence number beyond g's.
+func (h History) Limit(g GTID) History {
+	limited := History{}
+	for from, sequence := range h {
+		if from.Domain == g.Domain {
+			limited[from] = min(sequence, g.Sequence)
+		}
+	}
+	return limited
+}
+
 // sorted returns the last GTID of each source, in the order of their sequence numbers.
 func (h History) sorted() []GTID {
 	all := make([]GTID, 0, len(h))

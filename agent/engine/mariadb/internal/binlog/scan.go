@@ -17,6 +17,9 @@ import (
 // Types of events (enum Log_event_type).
 const (
 	eventQuery     = 2
+	eventStop      = 3
+	eventRotate    = 4
+	eventFormat    = 15
 	eventXID       = 16
 	eventTableMap  = 19
 	eventGTID      = 162
@@ -28,6 +31,7 @@ const (
 )
 
 const (
+	magic       = "\xfebin"
 	eventHeader = 19 // timestamp 4, type 1, server id 4, length 4, next position 4, flags 2
 	// Flags of a transaction that ends with its first query: DDL, and the second phase of an XA transaction.
 	flagStandalone  = 1
@@ -63,6 +67,7 @@ type Location struct {
 type Transaction struct {
 	GTID
 	Start, End Location
+	Size       uint64 // in bytes
 	Time       uint32 // of the commit on the primary, in Unix seconds
 	Schema     string // of the first table whose rows it changes
 	// afterFragment is true if an incomplete transaction precedes it.
@@ -106,7 +111,6 @@ func (s *logScanner) scanFile(index int, name string) error {
 }
 
 func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
-	const magic = "\xfebin"
 	var head [eventHeader]byte
 	if _, err := io.ReadFull(in, head[:len(magic)]); err != nil {
 		return ignoreEOF(err)
@@ -129,6 +133,9 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 		}
 		start := at
 		at.Offset += int64(eventHeader + length)
+		if s.open != nil {
+			s.open.Size += uint64(eventHeader + length)
+		}
 		switch {
 		case kind == eventGTIDList:
 			s.begin(parseGTIDList(body))
@@ -136,7 +143,7 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 			return errors.New("a transaction has no GTID")
 		case kind == eventGTID:
 			s.fragment = s.fragment || s.open != nil
-			s.open = &Transaction{Start: start, afterFragment: s.fragment, GTID: GTID{
+			s.open = &Transaction{Start: start, Size: uint64(eventHeader + length), afterFragment: s.fragment, GTID: GTID{
 				Domain: binary.LittleEndian.Uint32(body[8:]), Server: binary.LittleEndian.Uint32(head[5:]),
 				Sequence: binary.LittleEndian.Uint64(body),
 			}}

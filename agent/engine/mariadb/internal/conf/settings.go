@@ -78,13 +78,16 @@ func SyncRelayLog(m MirrorSync) string {
 	return "10000" // The server's own default.
 }
 
+// DefaultRelayLog is the base name of the relay log, unless the option files have another.
+const DefaultRelayLog = "witness-relay"
+
 // DefaultSettings returns the settings that the administrator may override.
 func DefaultSettings() []Setting {
 	return []Setting{
 		// By default the server never purges its binlog.
 		{"binlog_expire_logs_seconds", "864000"},
 		{"log_bin", "witness-bin"},
-		{"relay_log", "witness-relay"},
+		{"relay_log", DefaultRelayLog},
 		// One thread falls behind where the primary has many writers.
 		{"slave_parallel_threads", "8"},
 		// Apply in parallel only what the primary group-committed. Optimistic mode rolls back on row conflicts,

@@ -31,6 +31,14 @@ type Meta struct {
 	Relay string `json:"relay,omitempty"`
 	// Boot is the ID of the host boot during which a mirror last replicated.
 	Boot string `json:"boot,omitempty"`
+	// Started is the ID of the host boot during which the server last ran.
+	Started string `json:"started,omitempty"`
+	// PowerLost is true if the host went down while the server ran, until the files that it never syncs are checked.
+	PowerLost bool `json:"power_lost,omitempty"`
+	// Torn is true if this file was found damaged, so that what it had recorded is unknown.
+	Torn bool `json:"torn,omitempty"`
+	// CanceledWaits counts a primary's commits whose wait was killed, while the mirror may lack them.
+	CanceledWaits int64 `json:"canceled_waits,omitempty"`
 	// Alone is true of a primary that has acknowledged commits which its mirror may not have.
 	Alone bool `json:"alone,omitempty"`
 	// Behind is true if acknowledged commits may be missing: on a clone, or on a former primary whose binlog was
@@ -79,25 +87,38 @@ func (n Meta) WroteLast() bool { return n.Role == WasPrimary || n.Role == Handed
 // LossAccepted reports whether an operator has deleted the metadata to use the data whatever it lacks. A restored
 // backup has no metadata either, but also none of the other files of a pair's member.
 func (in *Instance) LossAccepted(n Meta) bool {
-	return n.Role == "" && (fsutil.Exists(in.Path(MetaFile+safefile.SpareSuffix)) || fsutil.Exists(in.Path("master.info")))
+	return n.Role == "" && !n.Torn &&
+		(fsutil.Exists(in.Path(MetaFile+safefile.SpareSuffix)) || fsutil.Exists(in.Path(masterInfoFile)))
 }
 
 // ReadMeta returns the metadata, or the zero value if there is none.
 func (in *Instance) ReadMeta() Meta { return ReadMetaIn(in.cfg.DataDir) }
 
 // ReadMetaIn returns the metadata of the data directory dir.
-func ReadMetaIn(dir string) (n Meta) {
-	if text, err := os.ReadFile(filepath.Join(dir, MetaFile)); err == nil {
-		_ = json.Unmarshal(text, &n) // A corrupt file counts as missing.
-	}
+func ReadMetaIn(dir string) Meta {
+	n, _ := readMeta(dir) // An unreadable file counts as torn.
 	return n
+}
+
+func readMeta(dir string) (n Meta, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, MetaFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return Meta{}, nil
+	}
+	if err != nil || json.Unmarshal(text, &n) != nil {
+		n = Meta{Torn: true}
+	}
+	return n, err
 }
 
 // UpdateMeta applies change to the metadata and writes it durably if it differs.
 func (in *Instance) UpdateMeta(change func(*Meta)) error {
 	in.metaMu.Lock()
 	defer in.metaMu.Unlock()
-	before := in.ReadMeta()
+	before, err := readMeta(in.cfg.DataDir)
+	if err != nil {
+		return err
+	}
 	after := before
 	change(&after)
 	if after == before {
@@ -160,5 +181,5 @@ func (in *Instance) RemoveMeta() error {
 			return err
 		}
 	}
-	return nil
+	return safefile.SyncDir(in.cfg.DataDir)
 }

@@ -40,6 +40,16 @@ func (s *Session) RevokeStreaming(ctx context.Context, l Login) error {
 	return s.Exec(ctx, unlogged+"revoke replication slave on *.* from ?@?", l.User, l.Host)
 }
 
+// GrantShowDatabases lets an account list this server's databases, unless it can already.
+func (s *Session) GrantShowDatabases(ctx context.Context, user, host string) error {
+	found, err := s.QueryRow(ctx, `select json_value(priv, '$.access') & ? = 0 as lacks
+		from mysql.global_priv where user = ? and host = ?`, privilegeShowDatabases, user, host)
+	if err != nil || found["lacks"] != "1" {
+		return err
+	}
+	return s.Exec(ctx, unlogged+"grant show databases on *.* to ?@?", user, host)
+}
+
 var requireClause = regexp.MustCompile(` REQUIRE (SSL|X509|( ?(ISSUER|SUBJECT|CIPHER) '[^']*')+)`)
 
 // GrantStreaming lets an account read this server's binlog, and creates it if necessary. It gets the TLS requirements

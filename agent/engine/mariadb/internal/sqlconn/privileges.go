@@ -11,6 +11,7 @@ import (
 
 // Bits of a global privilege in mysql.global_priv.
 const (
+	privilegeShowDatabases    = 1 << 14
 	privilegeSuper            = 1 << 15
 	privilegeReplicationSlave = 1 << 19
 	privilegeReadOnlyAdmin    = 1 << 33

@@ -46,3 +46,18 @@ func (s *Session) HasTables(ctx context.Context) (bool, error) {
 	}
 	return found["n"] == "1", err
 }
+
+// DatabaseDefaults returns the collation and comment of each user database that the session can see.
+func (s *Session) DatabaseDefaults(ctx context.Context) (map[string]string, error) {
+	rows, err := s.Query(ctx, `select schema_name as name,
+		trim(concat(default_collation_name, ' ', schema_comment)) as value
+		from information_schema.schemata where schema_name not in `+systemSchemas)
+	if err != nil {
+		return nil, fmt.Errorf("list the databases: %w", err)
+	}
+	defaults := map[string]string{}
+	for _, found := range rows {
+		defaults[found["name"]] = found["value"]
+	}
+	return defaults, nil
+}

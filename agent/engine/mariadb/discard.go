@@ -1,0 +1,251 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// A rejoin removes data in three ways: it truncates a former primary's binlog, resets a standby's logs, or clones.
+// Each first finds the transactions that only this host has, and asks package discard (rule R28).
+
+// unique describes the transactions that only this copy has.
+type unique struct {
+	logged, received binlog.Missing // in the binlog, and only in the relay log
+	incomplete       error          // why there may be more
+}
+
+// clients measures those that are not the agent's own.
+func (u unique) clients() engine.Divergence {
+	return binlog.Missing{Transactions: u.transactions()}.Measure(sqlconn.Schema)
+}
+
+func (u unique) transactions() []binlog.Transaction {
+	return slices.Concat(u.logged.Transactions, u.received.Transactions)
+}
+
+// serverState is what a running server has reported of its data. The zero value stands for a stopped server.
+type serverState struct {
+	tables   binlog.History
+	received binlog.Position // nil if the server does not know the end of its relay log
+}
+
+func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
+	ctx, cancel := context.WithTimeout(ctx, instance.PartnerTimeout)
+	defer cancel()
+	logged, applied, errState := f.adminConn.GTIDState(ctx)
+	at, errStatus := f.adminConn.ReplicaStatus(ctx)
+	if err := cmp.Or(errState, errStatus); err != nil {
+		return serverState{}, err
+	}
+	s := serverState{tables: tableHistory(logged, applied, f.inst.ReadMeta().WroteLast())}
+	if at.KnowsRelayEnd() {
+		s.received = at.Received
+	}
+	return s, nil
+}
+
+// findUnique compares the logs that was names with the primary's history.
+func (f *rejoin) findUnique(was instance.Meta, server serverState) (u unique) {
+	var errLogged, errReceived error
+	u.logged, errLogged = f.findLogged(was, server)
+	if !was.WroteLast() || was.Behind { // Its role changes only when it has caught up.
+		u.received, errReceived = f.findReceived(was, server, historyOf(u.logged))
+	}
+	u.incomplete = errors.Join(errLogged, errReceived)
+	return u
+}
+
+// historyOf returns the history that consists of the missing transactions.
+func historyOf(m binlog.Missing) binlog.History {
+	h := binlog.History{}
+	for _, t := range m.Transactions {
+		h[binlog.Source{Domain: t.Domain, Server: t.Server}] = t.Sequence
+	}
+	return h
+}
+
+func (f *rejoin) findLogged(was instance.Meta, server serverState) (m binlog.Missing, err error) {
+	primary := f.up.tables()
+	if len(server.tables) > 0 && maps.Equal(primary.Merge(server.tables), primary) {
+		return m, nil
+	}
+	files, err := binlog.Files(was.Binlog)
+	switch {
+	case err != nil || len(files) == 0:
+		return m, cmp.Or(err, errors.New("its binary log was not found"))
+	case was.Written: // Replicated transactions may follow a local one.
+		m, err = binlog.FindMissing(files, primary)
+	default:
+		m, err = binlog.FindDiverged(files, primary, nil)
+	}
+	switch {
+	case err != nil:
+		// A truncation reaches at most into the file before the last.
+		return binlog.Missing{Files: files[max(0, len(files)-2):]}, err
+	case !m.IsComplete(primary):
+		err = errors.New("its binary log does not reach back to a transaction that the primary has")
+	case !primary.Merge(historyOf(m)).HasAll(server.tables.End()),
+		server.tables == nil && f.rebootedUnsynced(was) && m.Before[0].Server != f.up.position[0].Server:
+		err = errors.New("its tables may be ahead of its binary log")
+	}
+	return m, err
+}
+
+// findReceived finds the transactions in the relay log that are neither on the primary nor in except.
+func (f *rejoin) findReceived(was instance.Meta, server serverState, except binlog.History) (binlog.Missing, error) {
+	if server.received != nil && f.up.tables().HasAll(server.received) {
+		return binlog.Missing{}, nil
+	}
+	files, err := binlog.Files(was.Relay)
+	if err != nil || was.Relay == "" {
+		return binlog.Missing{}, cmp.Or(err, errors.New("its relay log was not found"))
+	}
+	return binlog.FindReceived(files, f.up.tables().Merge(except))
+}
+
+// decide returns what may happen to the transactions, or engine.ErrKeepsCommits.
+func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiting bool) (discard.Verdict, error) {
+	evidence := discard.Evidence{
+		Requested: f.reclone, NoUniqueCommits: u.incomplete == nil && u.clients().Commits == 0, Unacknowledged: waiting,
+	}
+	if !evidence.NoUniqueCommits {
+		own := server.tables.With(server.received).With(u.logged.Before).Merge(historyOf(u.logged)).Merge(historyOf(u.received))
+		if err := f.queryPrimary(ctx); err != nil {
+			return discard.SaveAndWarn, err
+		}
+		evidence.Own, evidence.Primary = own.Lineage(false), f.up.tables().Lineage(true)
+	}
+	verdict, err := discard.Decide(f.peer, evidence)
+	if err != nil {
+		f.refusal = refusal{own: evidence.Own, stamp: stampLogs(f.inst.ReadMeta())}
+	}
+	return verdict, err
+}
+
+// refusal remembers the history of a copy that had to stay as it is.
+type refusal struct {
+	own   *lineage.History
+	stamp string // of its logs at that time
+}
+
+// repeatRefusal fails as long as the last refusal stands. A full rejoin would read the logs in every retry, and
+// meanwhile the copy that has the commits could not be promoted.
+func (f *rejoin) repeatRefusal(ctx context.Context) error {
+	if f.refusal.own == nil || f.refusal.stamp != stampLogs(f.inst.ReadMeta()) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, instance.PartnerTimeout)
+	defer cancel()
+	if err := f.readUpstream(ctx); err != nil {
+		return err
+	}
+	_, err := discard.Decide(f.peer,
+		discard.Evidence{Own: f.refusal.own, Primary: f.up.tables().Lineage(true), Requested: f.reclone})
+	return err
+}
+
+// permitTruncation saves the transactions of a stopped former primary that the new primary lacks.
+func (f *rejoin) permitTruncation(ctx context.Context) error {
+	was := f.inst.ReadMeta()
+	if was.Binlog == "" {
+		return nil
+	}
+	var u unique
+	u.logged, u.incomplete = f.findLogged(was, serverState{})
+	waiting := !was.Alone && was.CanceledWaits == 0 && !f.mayFollowReplica(was)
+	verdict, err := f.decide(ctx, u, serverState{}, waiting)
+	if err == nil {
+		f.tail, err = f.saveUnique(ctx, u, verdict)
+	}
+	return err
+}
+
+// checkTruncation withdraws the claim that the saved transactions were waiting if one has survived the truncation.
+// InnoDB had committed it, so a wait had ended without the mirror, and others may have too.
+func (f *rejoin) checkTruncation(ctx context.Context) error {
+	if !f.tail.unacknowledged() {
+		return nil
+	}
+	server, err := f.queryServerState(ctx)
+	if err != nil || f.up.tables().HasAll(server.tables.End()) {
+		return err
+	}
+	f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
+	return f.recordDiscarded(ctx, f.tail)
+}
+
+// permitRelayReset stops replication, and saves the unapplied transactions that the primary could not send again.
+func (f *rejoin) permitRelayReset(ctx context.Context) error {
+	if err := f.adminConn.ExecAll(ctx, "stop slave"); err != nil {
+		return err
+	}
+	server, err := f.queryServerState(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.queryPrimary(ctx); err != nil {
+		return err
+	}
+	var u unique
+	u.received, err = f.findReceived(f.inst.ReadMeta(), server, server.tables)
+	// An unreadable relay log does not matter if the primary is still in the term in which it sent that log.
+	if server.tables.End()[0].Server != f.up.position[0].Server {
+		u.incomplete = err
+	}
+	verdict, err := f.decide(ctx, u, server, false)
+	if err == nil {
+		_, err = f.saveUnique(ctx, u, verdict)
+	}
+	return err
+}
+
+// permitClone fails if the data directory must stay. summarizeReplaced later describes what it holds.
+func (f *rejoin) permitClone(ctx context.Context) error {
+	f.replaced = serverState{}
+	if data, _ := f.inst.DataState(); data != engine.DataPresent {
+		return nil
+	}
+	f.replaced, _ = f.queryServerState(ctx) // The files must do for a server that is stopped or hangs.
+	_, err := f.decide(ctx, f.findUnique(f.withLogPaths(f.cfg.DataDir), f.replaced), f.replaced, false)
+	return err
+}
+
+// withLogPaths returns the metadata in dir, with the paths that its logs have there.
+func (f *rejoin) withLogPaths(dir string) instance.Meta {
+	was := instance.ReadMetaIn(dir)
+	// Earlier releases did not record the relay log.
+	if name := conf.DefaultRelayLog; was.Relay == "" && fsutil.Exists(filepath.Join(dir, name+".index")) {
+		was.Relay = f.inst.Path(name)
+	}
+	for _, path := range []*string{&was.Binlog, &was.Relay} {
+		if inside, found := strings.CutPrefix(*path, f.cfg.DataDir+"/"); found {
+			*path = filepath.Join(dir, inside)
+		}
+	}
+	return was
+}
+
+// mayFollowReplica reports whether a replica may have been promoted since this host last took part. That loses even
+// commits which the mirror has acknowledged. Only a primary that was directly succeeded by its mirror can rule it out.
+func (f *rejoin) mayFollowReplica(was instance.Meta) bool {
+	t := f.currentTopology()
+	succeeded := was.Role == instance.WasPrimary && t.Epoch == was.Epoch+1 &&
+		strings.HasPrefix(was.Mirror, f.peer.Host+"=")
+	return (len(t.Hosts) > 0 || was.Epoch > 0) && !succeeded
+}

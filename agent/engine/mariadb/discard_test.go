@@ -1,0 +1,128 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"errors"
+	"os/exec"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// TestRevertedPrimary: a primary on an older disk is refused. If it opens all the same, its mirror keeps what it has
+// applied and received until an operator asks for a clone, and the saved transactions can be replayed.
+func TestRevertedPrimary(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) { c.Settings["max_relay_log_size"] = "4096" })
+	snapshot := a.cfg.DataDir + ".snapshot"
+	check(t, a.lastRun().Signal(unix.SIGSTOP))
+	eventually(t, "a snapshot", func() error { // The agent's temporary files may vanish meanwhile.
+		return exec.CommandContext(t.Context(), "cp", "-aT", a.cfg.DataDir, snapshot).Run()
+	})
+	check(t, a.lastRun().Signal(unix.SIGCONT))
+	a.mustExec("insert into shop.t values (0, 'applied')")
+	awaitSameRows(t, a, b)
+	b.mustExec("stop slave sql_thread")
+	a.mustExec("insert into shop.t select seq, 'spans relay logs' from shop.seq_1_to_2000")
+	a.crash()
+	mark := b.awaitExact().End()
+	copyDir(t, snapshot, a.cfg.DataDir)
+	if err := a.promoteWith(b, mark); !errors.Is(err, engine.ErrOlder) {
+		t.Fatalf("promotion of the older disk: %v", err)
+	}
+	a.becomePrimary(b)
+	a.mustRelease()
+
+	defer a.startPolling()()
+	var reported engine.Divergence
+	peer := a.asPeer()
+	peer.Mirror, peer.Keep = b.asPeer().Mirror, []lineage.Point{mark.WholeBranch()}
+	peer.OnDiverged = func(d engine.Divergence) { reported = d }
+	before := b.inst.ReadMeta()
+	for step, change := range map[string]func(*engine.Peer, *instance.Meta){
+		"relay log reset": func(p *engine.Peer, _ *instance.Meta) { p.Delay = time.Hour },
+		"clone":           func(_ *engine.Peer, n *instance.Meta) { n.Boot = "another" },
+	} {
+		changed := peer
+		check(t, b.inst.UpdateMeta(func(n *instance.Meta) { change(&changed, n) }))
+		err := b.Follow(timeoutContext(t, eventTimeout), changed, nil)
+		again := b.Follow(timeoutContext(t, eventTimeout), changed, func(p engine.Progress) {
+			t.Errorf("%s: a retry makes the mirror unpromotable: %v", step, p)
+		})
+		check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = before.Boot }))
+		if !errors.Is(err, engine.ErrKeepsCommits) || !errors.Is(again, engine.ErrKeepsCommits) ||
+			!b.awaitExact().Contains(mark) || !b.mustObserve().Promotable {
+			t.Fatalf("%s: %v, and the mirror is %+v", step, err, b.mustObserve())
+		}
+	}
+	check(t, b.Reclone(timeoutContext(t, eventTimeout), peer, nil))
+	if reported.Commits != 2 || reported.Unacknowledged {
+		t.Fatalf("reported %+v", reported)
+	}
+	b.awaitWarning("diverged_data_kept", "2001 in shop.t")
+
+	// The command in the manual.
+	replay := exec.CommandContext(t.Context(), "sh", "-c",
+		`grep -Ev '^/\*.*SET @@session\.(gtid_seq_no|server_id)=' transactions.sql | "$@" --binary-mode`, "sh",
+		testbed.base+"/bin/mariadb", "--no-defaults", "--socket="+a.cfg.Socket, "--user="+a.cfg.User)
+	replay.Dir = reported.SavedIn
+	if output, err := replay.CombinedOutput(); err != nil || a.queryValue("select count(*) from shop.t") != "2001" {
+		t.Fatalf("the saved rows were not restored: %v: %s", err, output)
+	}
+	if a.awaitExact().Contains(mark) {
+		t.Error("the replay has continued the old branch")
+	}
+	awaitSameRows(t, a, b)
+}
+
+// TestKilledWait: a commit whose wait was killed is reported at once, and after a failover even if no poll saw it.
+func TestKilledWait(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	killWait := func(statement string) {
+		t.Helper()
+		b.mustExec("stop slave io_thread")
+		done := a.startWaitingCommit(statement)
+		eventually(t, "a commit without the mirror", func() error {
+			if id := a.findSession(sqlconn.Row.WaitsForMirror); id != "" {
+				a.mustExec("kill query " + id)
+			}
+			return atLeast(len(done), 1)
+		})
+		check(t, <-done)
+	}
+	killWait("insert into shop.t values (1, 'seen')")
+	a.awaitState("warns and records", func(s engine.State) bool {
+		return hasWarning(s, "commit_wait_killed") && a.inst.ReadMeta().CanceledWaits > 0
+	})
+	b.mustExec("start slave io_thread")
+	a.awaitState("the mirror has the commit", func(s engine.State) bool {
+		return !hasWarning(s, "commit_wait_killed") && a.inst.ReadMeta().CanceledWaits == 0
+	})
+
+	killWait("insert into shop.t values (2, 'unseen')")
+	a.mustExec("flush local engine logs")
+	a.crash()
+	b.becomePrimary(a)
+	b.mustRelease()
+	var reported engine.Divergence
+	peer := b.asPeer()
+	peer.Keep = []lineage.Point{a.awaitExact().End()}
+	if err := a.Follow(timeoutContext(t, eventTimeout), peer, nil); !errors.Is(err, engine.ErrKeepsCommits) || a.inst.ReadMeta().Behind {
+		t.Fatalf("truncation of a point to keep: %v", err)
+	}
+	peer.Keep, peer.OnDiverged = nil, func(d engine.Divergence) { reported = d }
+	a.followWith(b, peer)
+	if reported.Commits != 1 || reported.Unacknowledged || reported.CanceledWaits == 0 || !fsutil.Exists(reported.SavedIn) {
+		t.Errorf("reported %+v", reported)
+	}
+	a.awaitWarning("diverged_data_kept", "1 in shop.t")
+}

@@ -1,0 +1,97 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+)
+
+// KILL QUERY, which drivers send after a query timeout, ends a commit's wait for the mirror. The client sees a success,
+// and so do the other clients in its commit group. The server only counts these commits.
+
+// killedWaits tracks such commits until the mirror has them. Only Observe uses the fields that are not atomic.
+type killedWaits struct {
+	run      string
+	counters sqlconn.AsyncCounters // at the last poll
+	held     bool                  // commits waited at the last poll
+	upTo     binlog.Position       // includes the commits; nil if it has not been read yet
+
+	count  atomic.Int64
+	saving atomic.Bool
+}
+
+// countNew returns how many waits were killed since the last poll or the proof, whichever came later. A release
+// completes commits too, but also increases Times.
+func (k *killedWaits) countNew(now sqlconn.AsyncCounters, held bool, proved proof) int64 {
+	before, known := k.counters, k.held && k.counters.Times == now.Times
+	k.counters, k.held = now, held
+	if !known && proved.run == k.run {
+		before, known = proved.alone, proved.alone.Times == now.Times
+	}
+	if !known || !held {
+		return 0
+	}
+	return max(0, int64(now.Transactions)-int64(before.Transactions))
+}
+
+// observeKilledWaits warns while the mirror lacks such commits, and records them for a later rejoin.
+func (e *Engine) observeKilledWaits(
+	ctx context.Context, r *process.Run, status sqlconn.SemiSyncStatus, state *engine.State,
+) error {
+	was := e.inst.ReadMeta()
+	if was.Role != instance.WasPrimary {
+		return nil
+	}
+	k, recorded := &e.killed, was.CanceledWaits
+	if k.run != r.ID {
+		k.run, k.held, k.upTo = r.ID, false, nil
+		k.count.Store(recorded)
+	}
+	e.mu.Lock()
+	proved := e.proof
+	e.mu.Unlock()
+	if more := k.countNew(status.Async, state.Commits != engine.CommitsAlone, proved); more > 0 {
+		e.log.WarnContext(ctx, "commits succeeded without the mirror, because their wait was killed",
+			slog.Int64("commits", more))
+		k.count.Add(more)
+		k.upTo = nil
+	}
+	if k.upTo != nil && e.mirror.lastReceived().Covers(k.upTo) {
+		k.count.Store(0)
+	}
+	count := k.count.Load()
+	if count != recorded && k.saving.CompareAndSwap(false, true) {
+		e.runInBackground(ctx, nil, func(ctx context.Context) { // The disk may hang.
+			defer k.saving.Store(false)
+			if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.CanceledWaits = k.count.Load() }); err != nil {
+				e.log.WarnContext(ctx, "could not record the killed waits", slog.Any("error", err))
+			}
+		})
+	}
+	if count == 0 {
+		return nil
+	}
+	warn(state, engine.Warning{
+		Code: "commit_wait_killed", Severity: engine.SeverityWarning,
+		Text: fmt.Sprintf("%d commits succeeded without the mirror, because a wait was killed (KILL QUERY or a query "+
+			"timeout); a failover would lose them", count),
+		Remedy: "bring the mirror back, and keep query timeouts above the lease",
+	})
+	if k.upTo != nil {
+		return nil
+	}
+	logged, _, err := e.pollConn.GTIDState(ctx) // Read after the counters, it includes the commits.
+	if err == nil {
+		k.upTo = logged.End()
+	}
+	return err
+}

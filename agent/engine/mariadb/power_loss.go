@@ -1,0 +1,159 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+)
+
+// errInconsistent means that a standby's files may not match its position after a power loss.
+var errInconsistent = errors.New("this copy's files cannot be trusted after the reboot")
+
+// hasDurability reports whether a standby runs as mirror_sync says.
+func (e *Engine) hasDurability(n instance.Meta) bool {
+	return (n.Boot == "") == (e.cfg.MirrorSync == SyncDisk)
+}
+
+// applyDurability applies mirror_sync to a standby. With memory it stops syncing each applied transaction, so that it
+// can keep up with many writers. A promotion restores syncing before the first commit.
+func (f *rejoin) applyDurability(ctx context.Context) error {
+	relay := "set global sync_relay_log = " + conf.SyncRelayLog(f.cfg.MirrorSync)
+	if f.cfg.MirrorSync != SyncDisk {
+		boot, err := process.BootID()
+		if err != nil {
+			return err
+		}
+		// Record the boot first: after a power loss, the logs may not match the tables.
+		if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = boot }); err != nil {
+			return err
+		}
+		return f.adminConn.ExecAll(ctx, relay, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
+	}
+	was := f.inst.ReadMeta()
+	err := f.adminConn.ExecAll(ctx, relay, "set global sync_binlog = 1", "set global innodb_flush_log_at_trx_commit = 1")
+	if err != nil || was.Boot == "" {
+		return err
+	}
+	// The record stays until what was written without syncing is on disk too.
+	if err := f.adminConn.ExecAll(ctx, "flush local engine logs"); err != nil {
+		return err
+	}
+	logged, errLogged := binlog.Files(was.Binlog)
+	received, errReceived := binlog.Files(was.Relay)
+	if err := errors.Join(errLogged, errReceived); err != nil {
+		return err
+	}
+	for _, name := range slices.Concat(logged, received) {
+		if err := copies.SyncTree(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
+}
+
+// recordBoot notes that the server runs during this boot, and whether the last boot ended while it ran. After a
+// manual start that is unknown, and assumed.
+func recordBoot(n *instance.Meta) {
+	boot, err := process.BootID()
+	if err != nil {
+		return
+	}
+	if last := cmp.Or(n.Started, n.Boot); last != "" && last != boot && !binlog.WasClosed(n.Binlog) {
+		n.PowerLost = true
+	}
+	n.Started = boot
+}
+
+// checkUnsyncedFiles returns errInconsistent if a power loss may have undone changes that the position includes.
+// InnoDB keeps the position, but the server syncs neither a database's defaults nor the tables of other engines.
+func (f *rejoin) checkUnsyncedFiles(ctx context.Context) error {
+	was := f.inst.ReadMeta()
+	if !was.PowerLost && !f.rebootedUnsynced(was) {
+		return nil
+	}
+	found, err := f.inst.FindUnsyncedFiles()
+	switch {
+	case err != nil:
+		return err
+	case len(found.Emptied) > 0:
+		return fmt.Errorf("%w: nothing is left in %s", errInconsistent, sqlconn.FirstFew(found.Emptied))
+	case !was.PowerLost:
+		return nil
+	case len(found.Tables) > 0:
+		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, sqlconn.FirstFew(found.Tables))
+	case f.peer.Delay == 0: // A delayed replica is meant to differ.
+		if err := f.compareDatabases(ctx); err != nil {
+			return err
+		}
+	}
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost = false })
+}
+
+// compareDatabases returns errInconsistent if a database has other defaults on the primary.
+func (f *rejoin) compareDatabases(ctx context.Context) error {
+	own, err := f.adminConn.DatabaseDefaults(ctx)
+	if err != nil {
+		return err
+	}
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(ctx, replicaConnectTimeout)
+	defer cancel()
+	theirs, err := s.DatabaseDefaults(ctx)
+	for name, want := range theirs {
+		if have, found := own[name]; found && have != want {
+			return fmt.Errorf("%w: database %s has %s, but %s on %s", errInconsistent, name, have, want, f.peer.Host)
+		}
+	}
+	return err
+}
+
+// describeEmptiedFiles names the files that a primary has lost with its power. No clone can repair a primary.
+func (e *Engine) describeEmptiedFiles() (string, error) {
+	if !e.inst.ReadMeta().PowerLost {
+		return "", nil
+	}
+	found, err := e.inst.FindUnsyncedFiles()
+	switch {
+	case err != nil:
+		return "", err
+	case len(found.Emptied) > 0:
+		return "a power loss has emptied " + sqlconn.FirstFew(found.Emptied) + " in " + e.cfg.DataDir, nil
+	}
+	return "", e.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost = false })
+}
+
+// resetLogs resets a mirror's binlog and relay log, which may be ahead of or behind its tables after a power loss.
+func (f *rejoin) resetLogs(ctx context.Context) error {
+	server, err := f.queryServerState(ctx)
+	if err != nil {
+		return err
+	}
+	if !f.up.tables().HasAll(server.tables.End()) { // A clone keeps the logs.
+		return fmt.Errorf("%w: it has transactions up to %v, which %s does not have", errInconsistent,
+			server.tables.End(), f.peer.Host)
+	}
+	if err := f.permitRelayReset(ctx); err != nil {
+		return err
+	}
+	f.log.WarnContext(ctx, "the host has rebooted; the mirror resumes from the position in its tables")
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
+		return err
+	}
+	return errors.Join(f.adminConn.ResetReplica(ctx), f.resetBinlog(ctx))
+}

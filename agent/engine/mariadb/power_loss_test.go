@@ -1,0 +1,96 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+)
+
+// losePower kills the server, empties files in its data directory, and makes the next start one after a reboot.
+func (h *host) losePower(emptied ...string) {
+	h.t.Helper()
+	h.crash()
+	for _, name := range emptied {
+		check(h.t, os.Truncate(h.inst.Path(name), 0))
+	}
+	check(h.t, h.inst.UpdateMeta(func(n *instance.Meta) {
+		if n.Started = "another"; n.Boot != "" {
+			n.Boot = "another"
+		}
+	}))
+}
+
+// TestDiskSync: mirror_sync disk applies after an agent restart, and then the relay log survives a power loss that
+// empties the files which describe it.
+func TestDiskSync(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	awaitSameRows(t, a, b)
+	check(t, b.Engine.Close())
+	b.cfg.MirrorSync = SyncDisk
+	b.openEngine()
+	if b.mustObserve().Following {
+		t.Error("nothing makes the agent apply the change")
+	}
+	b.becomeMirror(a)
+	got := b.queryValue("select concat(@@sync_relay_log, @@sync_binlog, @@innodb_flush_log_at_trx_commit)")
+	if got != "111" || !b.mustObserve().Following {
+		t.Errorf("the settings are %s: %+v", got, b.mustObserve())
+	}
+	b.mustExec("stop slave sql_thread")
+	a.mustExec("insert into shop.t values (1, 'received')")
+	a.crash()
+	b.losePower("master.info", "relay-log.info", "witness-relay.index", "shop/db.opt")
+	b.becomePrimary(a)
+	if len(b.missingRows([]int64{1})) > 0 {
+		t.Error("the promotion has skipped the relay log")
+	}
+	b.awaitWarning("files_emptied", "shop/db.opt")
+
+	b.crash()
+	check(t, b.Engine.Close())
+	check(t, os.Truncate(b.inst.Path(instance.MetaFile), 0))
+	b.openEngine()
+	if got := b.mustObserve(); got.Promotable || got.History != nil {
+		t.Errorf("empty metadata counts as deleted: %+v", got)
+	}
+}
+
+// TestUnsyncedFiles: after a power loss a mirror is cloned if a file that the server never syncs may be out of date.
+func TestUnsyncedFiles(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) { c.Rejoin.AllowClone = false })
+	awaitSameRows(t, a, b)
+	a.mustRelease()
+	// As an earlier release has left the account.
+	a.mustExec("set sql_log_bin = 0", "revoke show databases on *.* from "+a.cfg.ReplicationUser)
+	check(t, a.inst.WithSession(t.Context(), a.prepareAccount))
+	needsClone := func(why string) {
+		t.Helper()
+		err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
+		if !errors.Is(err, engine.ErrNeedsClone) || !strings.Contains(err.Error(), why) {
+			t.Fatalf("%s: %v", why, err)
+		}
+	}
+	b.losePower("shop/db.opt")
+	needsClone("shop/db.opt")
+	b.mustExec("set sql_log_bin = 0", "alter database shop collate latin2_bin")
+	needsClone("latin2_bin")
+	a.mustExec("alter database shop collate latin2_bin")
+	b.mustExec("set sql_log_bin = 0", "create table shop.old (n int) engine = MyISAM")
+	needsClone("shop/old.MYD")
+	b.mustExec("set sql_log_bin = 0", "drop table shop.old")
+	b.becomeMirror(a)
+
+	// An orderly reboot leaves nothing in doubt.
+	b.mustExec("set sql_log_bin = 0", "create table shop.old (n int) engine = MyISAM")
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Started, n.Boot = "another", "another" }))
+	b.becomeMirror(a)
+}

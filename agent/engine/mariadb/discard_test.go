@@ -71,7 +71,7 @@ func TestRevertedPrimary(t *testing.T) {
 
 	// The command in the manual.
 	replay := exec.CommandContext(t.Context(), "sh", "-c",
-		`grep -Ev '^/\*.*SET @@session\.(gtid_seq_no|server_id)=' transactions.sql | "$@" --binary-mode`, "sh",
+		`grep -aEv '^/\*.*SET @@session\.(gtid_seq_no|server_id)=' transactions.sql | "$@" --binary-mode`, "sh",
 		testbed.base+"/bin/mariadb", "--no-defaults", "--socket="+a.cfg.Socket, "--user="+a.cfg.User)
 	replay.Dir = reported.SavedIn
 	if output, err := replay.CombinedOutput(); err != nil || a.queryValue("select count(*) from shop.t") != "2001" {

@@ -86,6 +86,7 @@ func newPair(t testing.TB, change ...func(*Config)) (a, b *host) {
 	a, b = newHosts(t, change...)
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.awaitDeferred()
 	b.becomeMirror(a)
 	a.holdFor(b)
 	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB")
@@ -173,6 +174,16 @@ const eventTimeout = time.Minute
 func (h *host) becomePrimary(partner *host) {
 	h.t.Helper()
 	check(h.t, h.Promote(timeoutContext(h.t, eventTimeout), partner.asPeer()))
+}
+
+// awaitDeferred waits for the deferred steps of the last promotion, which would repair what a test breaks next.
+func (h *host) awaitDeferred() {
+	h.t.Helper()
+	select {
+	case <-h.afterPromote.done:
+	case <-time.After(eventTimeout):
+		h.t.Fatalf("deferred steps have not finished: %+v", h.promotePlan.DeferredWarnings())
+	}
 }
 
 // becomeMirror makes the host the partner's mirror and returns the steps that it took.

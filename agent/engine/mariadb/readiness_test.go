@@ -194,6 +194,7 @@ func TestChecks(t *testing.T) {
 		"create table shop.ledger (n int primary key) engine = aria with system versioning")
 	a.restartAgent()
 	a.becomePrimary(b)
+	a.awaitDeferred()
 	if w := a.awaitWarning("read_only_bypass", "'webshop'@'%'"); strings.Contains(w.Text, "'app'") || w.NotReady {
 		t.Errorf("%+v", w)
 	}

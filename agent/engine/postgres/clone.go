@@ -29,6 +29,9 @@ import (
 // clonePrimary restores or takes a base backup beside the data directory, which stays untouched until the copy is
 // complete. why explains why neither streaming nor pg_rewind can work.
 func (f *follower) clonePrimary(ctx context.Context, why string) error {
+	if err := f.checkDiscard(ctx); err != nil {
+		return err
+	}
 	if !f.cfg.Rejoin.AllowClone && !f.reclone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
@@ -98,8 +101,13 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 		rows, _ := f.actionConn.Query(ctx, r, `select from pg_stat_wal_receiver
 			where status = 'streaming' and current_setting('primary_conninfo') = $1`, f.conninfo)
 		own, segmentSize, err := f.localHistory(ctx, r)
-		if len(rows) > 0 && err == nil && up.Refresh(ctx) == nil {
-			f.lost = &walreport.Divergence{Own: own, Relation: pgwal.Relate(own, up.History), SegmentSize: segmentSize}
+		if err == nil && up.Refresh(ctx) == nil {
+			// Equal histories prove equal WAL only while it streams, and its end is known only after replay.
+			replayed, _ := f.actionConn.Query(ctx, r, replayedSQL+" and current_setting('primary_conninfo') = ''")
+			rel := pgwal.Relate(own, up.History)
+			if len(rows) > 0 || rel.Diverged && !rel.SameTimeline && len(replayed) > 0 && replayed[0].Bool(0) {
+				f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
+			}
 		}
 	}
 	up.Close(ctx)

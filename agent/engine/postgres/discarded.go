@@ -17,11 +17,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
@@ -36,12 +38,15 @@ func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
 func (f *follower) saveTail(ctx context.Context) error {
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reading the diverged WAL"})
 	s := f.newSummary(*f.lost)
-	f.readTail(ctx, f.inst.Path("pg_wal"), *f.lost, &s)
-	if (walreport.KeptDir{Summary: s, Known: true}).OnlyCopy() {
+	verdict, err := f.judgeTail(ctx, f.inst.Path("pg_wal"), *f.lost, &s)
+	if err != nil {
+		return err
+	}
+	if verdict != discard.Delete {
 		s.Directory = f.inst.Beside().AsideName()
 		err := f.copyTail(ctx, s.Directory, *f.lost)
 		if err == nil {
-			err = f.writeSummary(s.Directory, s, walreport.TailText)
+			err = f.writeSummary(s.Directory, s, f.lost.TailText(f.inst.BinDir()))
 		}
 		if err != nil {
 			// This removes only the copy; the WAL is still in place.
@@ -58,11 +63,15 @@ func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 	if f.lost == nil {
 		f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
 			slog.String("directory", dir))
+		f.saved = walreport.Summary{Discarded: walreport.Discarded{Directory: dir}, Uncounted: true}
+		f.reportDivergence()
 		return
 	}
 	s := f.newSummary(*f.lost)
 	s.Directory = dir
-	f.readTail(ctx, filepath.Join(dir, "pg_wal"), *f.lost, &s)
+	if _, err := f.judgeTail(ctx, filepath.Join(dir, "pg_wal"), *f.lost, &s); err != nil {
+		s.MarkIncomplete("%v", err) // checkDiscard has allowed the clone, but could read more of the WAL.
+	}
 	if err := f.writeSummary(dir, s, walreport.WholeText); err != nil {
 		f.log.WarnContext(ctx, "could not write the summary of the discarded WAL", slog.Any("error", err))
 	}
@@ -78,8 +87,10 @@ func (f *follower) reportDivergence() {
 	}
 }
 
-// readTail lists the transactions in the diverged WAL.
-func (f *follower) readTail(ctx context.Context, wal string, what walreport.Divergence, s *walreport.Summary) {
+// judgeTail lists the transactions in the diverged WAL, and returns what may happen to them.
+func (f *follower) judgeTail(
+	ctx context.Context, wal string, what walreport.Divergence, s *walreport.Summary,
+) (discard.Verdict, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, walreport.DumpTimeout,
 		fmt.Errorf("it took more than %v", walreport.DumpTimeout))
 	defer cancel()
@@ -92,8 +103,12 @@ func (f *follower) readTail(ctx context.Context, wal string, what walreport.Dive
 		}
 	}
 	dump.Fill(s)
-	// More commits than sessions show that some session has switched synchronous_commit off for itself.
-	s.Unacknowledged = what.WaitingLimit > 0 && s.Committed <= what.WaitingLimit && s.Incomplete == ""
+	verdict, err := f.decideDiscard(what, s)
+	s.Unacknowledged = verdict == discard.Save || verdict == discard.Delete && what.AllWaited(*s)
+	if s.CanceledWaits = what.Canceled.Count; what.WaitingLimit > 0 { // Otherwise commits may not have waited at all.
+		s.CanceledUnknown = what.Canceled.Unknown
+	}
+	return verdict, err
 }
 
 // copyTail copies the diverged segments and their timeline histories. Hard links would not work, because PostgreSQL
@@ -134,7 +149,7 @@ func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Dive
 			}
 		}
 	}
-	return nil
+	return errors.Join(safefile.SyncDir(wal), safefile.SyncDir(filepath.Dir(dir)))
 }
 
 func (f *follower) copyOne(to, from string) error {
@@ -173,7 +188,7 @@ func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport
 		slog.String("from", s.From),
 		slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),
 		slog.Int("committed", s.Committed), slog.Int("unfinished", s.Unfinished),
-		slog.Bool("may_be_acknowledged", !s.Unacknowledged),
+		slog.Bool("may_be_acknowledged", !s.Unacknowledged), slog.Int64("canceled_waits", s.CanceledWaits),
 		slog.String("directory", s.Directory), slog.String("incomplete", s.Incomplete))
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: s.Sentence()})
 	line, err := json.Marshal(s.Discarded)

@@ -25,6 +25,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 var _ engine.Engine = (*Engine)(nil)
@@ -97,6 +98,7 @@ type Engine struct {
 
 	checkCache checkCache
 	highWater  highWaterState
+	canceled   canceledWaits
 
 	drift    *drift.Detector // compares this instance with the partner's
 	replicas *replicas.Keeper
@@ -163,6 +165,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
+	e.canceled.File, e.canceled.DataDir, e.canceled.Boot = inst.StateFile(".canceled"), inst.Cfg.DataDir, clock.BootID()
 	e.watcher, err = process.NewWatcher()
 	return e, err
 }
@@ -178,6 +181,7 @@ func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
 // Close releases the engine's resources and leaves the server running. All other calls must have returned.
 func (e *Engine) Close() error {
+	e.goBackground(func() { e.logCountError(e.canceled.Suspend()) })
 	e.mu.Lock()
 	first := !e.closed
 	e.closed = true

@@ -46,6 +46,7 @@ type follower struct {
 	peer     engine.Peer
 	receiver string
 	conninfo string
+	systemID string // the primary's
 	progress func(engine.Progress)
 	// own is this host's configuration, read before anything replaces it.
 	own hostfiles.OwnFiles
@@ -53,6 +54,8 @@ type follower struct {
 	end pgwal.Point
 	// lost is the diverged WAL, or nil before the histories are compared.
 	lost *walreport.Divergence
+	// unstartable stands in for lost if the server does not start. It cannot prove that a directory is expendable.
+	unstartable *walreport.Divergence
 	// saved describes the diverged WAL once it is saved.
 	saved walreport.Summary
 	// archive supplies the WAL that this host or the primary has removed. fetchedFrom is where the last catch-up began.
@@ -125,7 +128,7 @@ func (f *follower) follow(ctx context.Context) error {
 		return err
 	}
 	defer up.Close(ctx)
-	f.end = up.End
+	f.end, f.systemID = up.End, up.SystemID
 	// Recompute, because a different address of the primary may have answered.
 	if f.conninfo, err = f.inst.ReceiverConninfo(ctx, f.peer.Address, f.receiver); err != nil {
 		return err
@@ -164,6 +167,7 @@ func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data 
 	if data != engine.DataEmpty {
 		if why := f.corruptionReason(ctx); why != "" {
 			up.Close(ctx)
+			f.compareUnstartable(ctx, up.History)
 			return f.replaceCorrupt(ctx, why)
 		}
 	}
@@ -312,6 +316,7 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 		f.lost.FromBegin() // The WAL diverged at an unknown earlier LSN.
 	} else if rel.Diverged && !rel.SameTimeline {
 		f.lost.WaitingLimit = f.waitingCommitLimit(ctx, r, rel.Common, own.End())
+		f.lost.Canceled = f.countCanceledWaits(ctx, r, rel.Common.At)
 	}
 	switch {
 	case errors.Is(err, errWALDiffers), errors.Is(err, errWALRemoved), errors.Is(err, errLocalWALMissing):
@@ -348,7 +353,8 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 		return nil, err
 	}
 	if r == nil {
-		archive.PushRemaining(ctx, f.inst) // A standby would recycle the files without archiving them.
+		f.logCountError(f.canceled.Finish(clock.Now())) // A start may rotate the server log.
+		archive.PushRemaining(ctx, f.inst)              // A standby would recycle the files without archiving them.
 	}
 	if r, err = f.ensureRunning(ctx); err != nil {
 		return nil, err
@@ -360,6 +366,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	if err := f.stopServer(ctx, r); err != nil {
 		return nil, err
 	}
+	f.logCountError(f.canceled.Finish(clock.Now()))
 	archive.PushRemaining(ctx, f.inst)
 	return f.ensureRunning(ctx)
 }
@@ -448,6 +455,7 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 		return err
 	}
 	f.cloneHistory().Forget()
+	f.logCountError(f.canceled.Reset())
 	return errors.Join(f.markComplete(), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
 }
 

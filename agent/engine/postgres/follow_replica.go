@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
@@ -53,10 +54,17 @@ func (f *follower) setApplyDelay(ctx context.Context) error {
 }
 
 // verifyHistory reports whether a streaming standby may go on. With Peer.Verify its WAL must be a prefix of the
-// primary's (rule R19).
+// primary's (rule R19). So must that of a standby that has seen a later timeline, because it seems to stream for a
+// moment each time that it asks for its own.
 func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, error) {
 	if !f.peer.Verify {
-		return true, nil
+		rows, err := f.actionConn.Query(ctx, r, "select received_tli + 1 from pg_stat_wal_receiver")
+		if err != nil || len(rows) == 0 {
+			return false, err
+		}
+		if !fsutil.Exists(f.inst.Path("pg_wal/" + pgwal.HistoryName(uint32(pgconf.WholeNumber(rows[0].Text(0)))))) {
+			return true, nil
+		}
 	}
 	own, segmentSize, err := f.localHistory(ctx, r) // Before the primary's, which must not be older.
 	if err != nil {
@@ -169,6 +177,9 @@ func (f *follower) dropAbandonedWAL(
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil || c.Least().At > s.Replayed.At {
 		return nil, cmp.Or(err, errors.New("WAL replay went on after the comparison with the primary"))
+	}
+	if err := f.checkTruncation(ctx, s.Replayed); err != nil {
+		return nil, err
 	}
 	if err := s.Remove(abandoned); err != nil {
 		return nil, err

@@ -168,6 +168,8 @@ func TestSkippedTimelines(t *testing.T) {
 	}
 	partial := a.queryValue("select pg_walfile_name(pg_current_wal_flush_lsn())") + ".partial"
 	b.crashServer()
+	restored := newHost(t, filepath.Dir(archive), "restored")
+	copyDir(t, b.cfg.DataDir, restored.cfg.DataDir)
 	a.crashServer()
 	a.becomePrimary(b)
 	awaitArchived(a, partial)
@@ -178,12 +180,16 @@ func TestSkippedTimelines(t *testing.T) {
 	peer := a.asPeer()
 	peer.UsedTimeline = 4
 	check(t, b.Promote(timeoutContext(t, eventTimeout), peer))
+	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	b.mustExec("insert into t values (1)")
 	segment := b.queryValue("select pg_walfile_name(pg_switch_wal())")
 	if segment[:8] != "00000005" {
 		t.Fatalf("the new primary writes %s, want timeline 5", segment)
 	}
 	awaitArchived(b, segment)
 	awaitArchived(b, "00000004.history")
+	restored.byHand("-w", "-o", restored.handOptions()+" -c restore_command='cp "+archive+"/%f %p'", "start")
+	restored.awaitRows("1")
 	if steps := a.rejoin(b); steps[:6] != "rewind" || len(a.savedDirs()) > 0 {
 		t.Errorf("rejoined by %s, saved %v", steps, a.savedDirs())
 	}
@@ -192,6 +198,6 @@ func TestSkippedTimelines(t *testing.T) {
 	b.crashServer()
 	peer.UsedTimeline = 7
 	check(t, b.Promote(timeoutContext(t, eventTimeout), peer))
-	b.mustExec("insert into t values (1)")
-	a.awaitRows("1")
+	b.mustExec("insert into t values (2)")
+	a.awaitRows("2")
 }

@@ -245,7 +245,9 @@ func (e *Engine) openProbe(ctx context.Context, r *postmaster.Run) *pendingProbe
 	o := &pendingProbe{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(o.done)
-		conn, err := e.inst.DialLocal(ctx, r, sqlconn.ProbeName, map[string]string{"synchronous_commit": "on"})
+		// The probe's canceled wait must not be logged, or it would count as a client's.
+		settings := map[string]string{"synchronous_commit": "on", "log_min_messages": "error"}
+		conn, err := e.inst.DialLocal(ctx, r, sqlconn.ProbeName, settings)
 		if o.err = err; err == nil {
 			o.probe = &probe{engine: e, run: r, conn: conn}
 		}

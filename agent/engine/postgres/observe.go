@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // observeSQL reads everything that State needs in one query. A primary's timeline comes from its current WAL file name,
@@ -64,7 +65,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 }
 
 func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
-	state := engine.State{}
+	state, began := engine.State{}, clock.Now()
 	e.mu.Lock()
 	state.Step = e.step
 	e.mu.Unlock()
@@ -96,6 +97,9 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 	}
 	if err != nil {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
+	}
+	if !e.unpaired.Load() {
+		e.observeCanceledWaits(r, began, &state)
 	}
 	if state.NotPromotable == "" && state.Step != "" {
 		state.NotPromotable = "it is rejoining as a mirror: " + state.Step

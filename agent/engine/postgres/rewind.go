@@ -29,6 +29,9 @@ var errNoRewind = errors.New("cannot rewind")
 // rewind discards diverged changes with pg_rewind. The directory is renamed meanwhile, so that a half-rewound one
 // cannot be started.
 func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.History) error {
+	if err := f.checkDiscard(ctx); err != nil {
+		return err
+	}
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil {
 		return err

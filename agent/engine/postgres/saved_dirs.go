@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
@@ -59,7 +60,7 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 	if err != nil {
 		return nil, err
 	}
-	kept = slices.DeleteFunc(kept, func(k walreport.KeptDir) bool { return !k.OnlyCopy() || k.Unacknowledged })
+	kept = slices.DeleteFunc(kept, func(k walreport.KeptDir) bool { return k.Verdict() != discard.SaveAndWarn })
 	if len(kept) == 0 {
 		return nil, nil
 	}

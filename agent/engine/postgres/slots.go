@@ -59,9 +59,10 @@ func slotsText(bound int64) []byte {
 		"max_slot_wal_keep_size = '%dMB'\n", bound>>20)
 }
 
-// ensureSlotBound writes the initial limit before a start, when the retained WAL is unknown.
+// ensureSlotBound writes the initial limit before a start, when the retained WAL is unknown. It also replaces a file
+// that a power cut has torn, with which the server would not start.
 func (e *Engine) ensureSlotBound(files *owner.Files) error {
-	if files.Has(pgconf.SlotsFile) {
+	if text, _ := files.Root.ReadFile(pgconf.SlotsFile); strings.HasSuffix(string(text), "'\n") {
 		return nil
 	}
 	const between = 2 << 30 // twice the default max_wal_size

@@ -51,6 +51,11 @@ func (e *Engine) recordHeld(ctx context.Context, r *postmaster.Run, peer engine.
 }
 
 func (e *Engine) writeHeldSince(ctx context.Context, r *postmaster.Run, peer engine.Peer) error {
+	// A count that begins now must not be taken for one that covers an earlier record.
+	e.forgetHeld(ctx)
+	if err := e.canceled.Begin(r.ID, r.PID); err != nil {
+		return err
+	}
 	// A commit is flushed before it decides whether to wait, so those that did not wait end before this position.
 	rows, err := e.actionConn.Query(ctx, r, "select at, left(pg_walfile_name(at), 8) from pg_current_wal_flush_lsn() at")
 	if err != nil {
@@ -68,7 +73,7 @@ func (e *Engine) writeHeldSince(ctx context.Context, r *postmaster.Run, peer eng
 	if err != nil {
 		return err
 	}
-	return safefile.Replace(e.heldSinceFile(), append(text, '\n'), false)
+	return safefile.Replace(e.heldSinceFile(), append(text, '\n'), true)
 }
 
 // forgetHeld deletes the record durably, or a crash could bring it back and hide a loss. It needs no free space, and

@@ -23,6 +23,15 @@ func TestDiscardedCommitWarning(t *testing.T) {
 		unacknowledged bool
 	}{
 		{name: "waiting", unacknowledged: true, after: func(a, _ *host) { a.startWaitingCommit("insert into t values (1)") }},
+		{
+			name:   "canceled waits are not logged",
+			before: func(a, _ *host) { a.mustExec("alter database postgres set log_min_messages = error") },
+			after:  func(a, _ *host) { a.mustWait("insert into t values (1)") },
+		},
+		{name: "terminated", after: func(a, _ *host) {
+			a.startWaitingCommit("insert into t values (1)")
+			a.mustExec("select pg_terminate_backend(pid, 60000) from pg_stat_activity where wait_event = 'SyncRep'")
+		}},
 		{name: "released", after: func(a, _ *host) {
 			check(a.t, a.ReleaseCommits(timeoutContext(a.t, eventTimeout)))
 			a.mustExec("insert into t values (1)")

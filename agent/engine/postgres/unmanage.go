@@ -56,6 +56,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 		if err := e.replicas.Stop(ctx); err != nil {
 			return err
 		}
+		e.logCountError(e.canceled.Reset())
 		e.clearHighWater() // Any later data belongs to another pair, or to none.
 		r, primary, err := e.lastRole(ctx)
 		if err != nil {

@@ -48,6 +48,7 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("how the hosts differ", e.drift.DifferenceWarnings),
 		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
 		e.checkedSource("backup_slots", e.copyBackupSlots),
+		e.watchLogSettings,
 		e.watchArchive,
 	}
 }

@@ -12,12 +12,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // DropStaleLocks removes a killed server's lock files if another program has reused their PID. PostgreSQL would mistake
@@ -33,16 +35,27 @@ func (in *Instance) DropStaleLocks(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read the lock file %s: %w", name, err)
 		}
-		if pid == 0 {
+		if pid == 0 && !isTornLock(name) {
 			continue
 		}
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove a stale lock file: %w", err)
 		}
-		in.Log.WarnContext(ctx, "removed a stale lock file whose PID now belongs to another program",
+		in.Log.WarnContext(ctx, "removed a stale lock file that is empty or whose PID now belongs to another program",
 			slog.String("file", name), slog.Int("pid", pid))
 	}
 	return nil
+}
+
+// tornLockAge is the age at which an empty lock file cannot be that of a starting server.
+const tornLockAge = 10 * time.Second
+
+// isTornLock reports whether a power cut has left a lock file without content. PostgreSQL refuses to start with one.
+func isTornLock(name string) bool {
+	text, errRead := os.ReadFile(name)
+	info, err := os.Stat(name)
+	return errRead == nil && err == nil && strings.Trim(string(text), "\x00") == "" &&
+		clock.Since(info.ModTime()).Abs() > tornLockAge
 }
 
 // staleLock returns the PID in a lock file of this instance if it now belongs to another program, or 0. The file's

@@ -53,7 +53,7 @@ func (in *Instance) SaveMounts() {
 		return
 	}
 	if err == nil {
-		err = safefile.Replace(name, want, false)
+		err = safefile.Replace(name, want, true)
 	}
 	if err != nil {
 		in.Log.Warn("could not record the data's mount points", slog.Any("error", err))
@@ -79,8 +79,9 @@ func (in *Instance) CheckMounted() error {
 		return err
 	}
 	var place LastPlace
-	if text, err := os.ReadFile(in.PlaceFile()); err == nil {
-		_ = json.Unmarshal(text, &place) // Treat a corrupt file as missing.
+	if text, err := os.ReadFile(in.PlaceFile()); err == nil && json.Unmarshal(text, &place) != nil {
+		return fmt.Errorf("%w, or may be: the record of its mount points is damaged; check that all of the database's "+
+			"file systems are mounted, then delete %s", ErrUnmounted, in.PlaceFile())
 	}
 	for dir, mount := range place.Mounts {
 		if !slices.Contains(mounted, mount) && fsutil.IsWithin(mount, dir) {

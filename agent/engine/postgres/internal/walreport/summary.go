@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/canceled"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
@@ -33,6 +35,24 @@ type Divergence struct {
 	SegmentSize uint64
 	// WaitingLimit is how many commits in it can have been waiting for the primary; 0: any may have been acknowledged.
 	WaitingLimit int
+	// Canceled counts the commits in it that stopped waiting.
+	Canceled canceled.Tally
+}
+
+// AllWaited reports whether every commit in the summary was still waiting for the mirror. More commits than sessions
+// show that some session has switched synchronous_commit off for itself.
+func (l Divergence) AllWaited(s Summary) bool {
+	return l.WaitingLimit > 0 && s.Committed <= l.WaitingLimit && s.Incomplete == "" && l.Canceled == canceled.Tally{}
+}
+
+// TailText returns the instructions for reading the WAL that a rewind has saved.
+func (l Divergence) TailText(binDir string) string {
+	var commands strings.Builder
+	for _, part := range l.Spans() {
+		fmt.Fprintf(&commands, "    %s/pg_waldump --path=pg_wal --timeline=%d --start=%v --end=%v\n",
+			binDir, part.Timeline, part.Begin, part.End)
+	}
+	return fmt.Sprintf(tailText, &commands)
 }
 
 // Spans returns the local WAL after the point of divergence, by timeline.
@@ -70,6 +90,9 @@ type Discarded struct {
 	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
 	// Unacknowledged means that the commits were still waiting for the mirror, so no client was told of them.
 	Unacknowledged bool `json:"unacknowledged"`
+	// CanceledWaits counts the waits for the mirror that were canceled, and CanceledUnknown explains why it may be too low.
+	CanceledWaits   int64  `json:"canceled_waits,omitempty"`
+	CanceledUnknown string `json:"canceled_unknown,omitempty"`
 }
 
 // Summary describes discarded WAL.
@@ -87,6 +110,10 @@ type Summary struct {
 // Divergence returns the figures for the statement of loss.
 func (s Summary) Divergence() engine.Divergence {
 	d := engine.Divergence{Commits: int64(s.Committed), Bytes: s.Bytes, Span: s.Span, SavedIn: s.Directory}
+	d.Unacknowledged, d.CanceledWaits = s.Unacknowledged, s.CanceledWaits
+	if s.CanceledWaits == 0 && s.CanceledUnknown != "" {
+		d.CanceledWaits = -1
+	}
 	if s.Uncounted {
 		d.Commits = -1
 	}
@@ -110,11 +137,23 @@ func (s Discarded) Sentence() string {
 	}
 	if s.Unacknowledged {
 		text += ", none of them acknowledged"
+	} else if note := s.describeCanceled(); note != "" && s.Committed > 0 {
+		text += ", possibly acknowledged (" + note + ")"
 	}
 	if s.Directory != "" {
 		text += ", kept in " + s.Directory
 	}
 	return text
+}
+
+func (s Discarded) describeCanceled() string {
+	switch {
+	case s.CanceledWaits > 0:
+		return fmt.Sprintf("canceled waits for the mirror: %d", s.CanceledWaits)
+	case s.CanceledUnknown != "":
+		return "canceled waits for the mirror could not be counted: " + s.CanceledUnknown
+	}
+	return ""
 }
 
 // Text returns a human-readable summary.
@@ -131,6 +170,9 @@ func (s Summary) Text(how string) string {
 		b.WriteString(unacknowledgedText)
 	} else {
 		b.WriteString(possiblyAcknowledgedText)
+	}
+	if note := s.describeCanceled(); note != "" {
+		fmt.Fprintf(&b, "A commit succeeds when a query timeout cancels its wait (%s).\n\n", note)
 	}
 	b.WriteString(how)
 	b.WriteString("\nA directory that may hold the only copy of a committed transaction stays until you move or " +
@@ -160,10 +202,19 @@ func (k KeptDir) OnlyCopy() bool {
 		slices.ContainsFunc(k.Transactions, func(t transaction) bool { return t.Outcome == outcomePrepared })
 }
 
+// Verdict returns whether the directory may be deleted, and whether it needs a warning (rule R28).
+func (k KeptDir) Verdict() discard.Verdict {
+	// Only a live copy can be refused with an error.
+	verdict, _ := discard.Decide(engine.Peer{}, discard.Evidence{
+		NoUniqueCommits: !k.OnlyCopy(), Unacknowledged: k.Known && k.Unacknowledged,
+	})
+	return verdict
+}
+
 // Prunable returns the directories without unique transactions, except for the newest ones; stay is how many to
 // keep.
 func Prunable(kept []KeptDir, stay int) []KeptDir {
-	left := slices.DeleteFunc(slices.Clone(kept), KeptDir.OnlyCopy)
+	left := slices.DeleteFunc(slices.Clone(kept), func(k KeptDir) bool { return k.Verdict() != discard.Delete })
 	return left[:max(0, len(left)-max(0, stay))]
 }
 

@@ -189,9 +189,9 @@ func (d *Dump) Fill(s *Summary) {
 // Whether clients were told of the transactions.
 const (
 	unacknowledgedText = `NOT ACKNOWLEDGED: replication was synchronous, and these commits were still
-waiting for the mirror. No client was told that they had succeeded, unless its session had
-lowered synchronous_commit or cancelled the wait. If your clients do neither, nothing was
-lost and you can delete this directory.
+waiting for the mirror. The server logged no canceled wait. No client was told that they had
+succeeded, unless its session had lowered synchronous_commit. If your clients do not do that,
+nothing was lost and you can delete this directory.
 
 `
 	possiblyAcknowledgedText = `POSSIBLY ACKNOWLEDGED: these commits are not known to have waited for
@@ -203,11 +203,10 @@ clients' own records.
 
 // Instructions for inspecting the saved data.
 const (
-	TailText = `Contents: pg_wal has this host's WAL segments from the point of divergence on.
-To list the records and their changes (one timeline at a time), run:
+	tailText = `Contents: pg_wal has this host's WAL segments from the point of divergence on.
+To list the records and their changes, run in this directory:
 
-    pg_waldump --path=pg_wal --timeline=N --start=FROM --end=TO
-
+%s
 Rows cannot be selected from WAL. summary.json lists the changed tables by tablespace/database/filenode
 (select pg_filenode_relation(tablespace, filenode), where the default tablespace counts as 0).
 `

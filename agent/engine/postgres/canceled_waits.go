@@ -1,0 +1,82 @@
+//go:build linux
+
+package postgres
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/canceled"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+)
+
+// canceledWaits runs the counter beside the health checks, which must not wait for the log's disk.
+type canceledWaits struct {
+	canceled.Counter
+	busy   atomic.Bool
+	failed atomic.Bool // the last save failed; logged once
+}
+
+// observeCanceledWaits passes a health check that began at the given time to the counter, and adds its warning.
+func (e *Engine) observeCanceledWaits(r *postmaster.Run, at time.Time, state *engine.State) {
+	w := &e.canceled
+	var update func() error
+	switch {
+	case r == nil && state.History != nil && !state.History.Exact:
+		return // Like the scan of the WAL, saving the count must not compete with the failover.
+	case r == nil:
+		update = func() error { return w.Finish(at) }
+	case state.Role != engine.RolePrimary || !r.Governed():
+		return
+	case state.Refused != "":
+		update = w.Suspend
+	default:
+		s := canceled.Sample{
+			Run: r.ID, PID: r.PID, At: at, Released: state.Commits == engine.CommitsAlone,
+			Flushed: pgwal.LSN(state.Position.Offset), Confirmed: pgwal.LSN(state.Mirror.Confirmed.Offset),
+		}
+		update = func() error { return w.Observe(s) }
+		if w.Unconfirmed() > 0 && !s.Released {
+			state.Warnings = append(state.Warnings, engine.Warning{
+				Code: "canceled_waits", Severity: engine.SeverityWarning,
+				Text: "commits whose wait for the mirror was canceled are visible on the primary but not yet on the " +
+					"mirror; clients may have been told that they succeeded, and a failover would discard them",
+				Remedy: "bring the mirror back, and keep query timeouts above the lease",
+			})
+		}
+	}
+	if w.busy.CompareAndSwap(false, true) && !e.goCheck(func() { e.logCountError(update()); w.busy.Store(false) }) {
+		w.busy.Store(false)
+	}
+}
+
+func (e *Engine) logCountError(err error) {
+	if reported := e.canceled.failed.Swap(err != nil); err != nil && !reported {
+		e.log.Warn("could not save the count of canceled commit waits", slog.Any("error", err))
+	}
+}
+
+// watchLogSettings tells the counter whether the server logs canceled waits. It returns no warnings, but runs as a
+// warning source because it reads the configuration files.
+func (e *Engine) watchLogSettings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
+	if why, err := canceled.FindSuppression(ctx, ask, r.PID); err == nil { // A rejoin checks again.
+		e.canceled.SetSuppression(why)
+	}
+	return nil
+}
+
+// countCanceledWaits returns the canceled waits in the WAL after common. r is the former primary, now a standby.
+func (e *Engine) countCanceledWaits(ctx context.Context, r *postmaster.Run, common pgwal.LSN) canceled.Tally {
+	tally := e.canceled.After(common)
+	if why, err := canceled.FindSuppression(ctx, e.checkConn.Bind(r), r.PID); err != nil {
+		tally.Unknown = err.Error()
+	} else if why != "" {
+		tally.Unknown = why
+	}
+	return tally
+}

@@ -1,0 +1,78 @@
+//go:build linux
+
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+)
+
+// decideDiscard returns what may happen to diverged WAL (rule R28). s is its summary, or nil if it was not read.
+func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary) (discard.Verdict, error) {
+	evidence := discard.Evidence{
+		Own: lost.Own.Lineage(f.systemID, true),
+		// Only the common part, because the primary may have other WAL on an identical timeline. Offset 0 means unknown.
+		Primary:   lost.Own.UpTo(max(1, lost.Common.At)).Lineage(f.systemID, true),
+		Requested: f.reclone,
+	}
+	if s != nil {
+		evidence.NoUniqueCommits = !walreport.KeptDir{Summary: *s, Known: true}.OnlyCopy()
+		evidence.Unacknowledged = lost.AllWaited(*s)
+	}
+	return discard.Decide(f.peer, evidence)
+}
+
+// checkDiscard returns ErrKeepsCommits if the data directory must stay as it is. It precedes every rewind and clone.
+func (f *follower) checkDiscard(ctx context.Context) error {
+	lost := cmp.Or(f.lost, f.unstartable)
+	if lost == nil || f.isRestoring() {
+		return nil // A clone saves a directory that could not be compared, and warns of it.
+	}
+	if _, err := f.decideDiscard(*lost, nil); err == nil {
+		return nil
+	}
+	s := f.newSummary(*lost)
+	if _, err := f.judgeTail(ctx, f.inst.Path("pg_wal"), *lost, &s); err != nil {
+		// A primary that went back on the same timeline would later take this standby's position for a confirmation.
+		if r, _ := f.currentRun(); r != nil {
+			err = errors.Join(err, f.stopReceiver(ctx, r))
+		}
+		return fmt.Errorf("the WAL from %s to %s is kept: %w", s.From, s.To, err)
+	}
+	return nil
+}
+
+// compareUnstartable compares the WAL files of a server that does not start with the primary's history.
+func (f *follower) compareUnstartable(ctx context.Context, primary pgwal.History) {
+	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
+	if err != nil || f.inst.CheckUsable() != nil {
+		return
+	}
+	dir := f.walDir(c.SegmentSize)
+	own, err := dir.FindEnd(ctx, dir.LowerBound(c))
+	if err != nil {
+		f.log.WarnContext(ctx, "could not compare the local WAL with the primary's", slog.Any("error", err))
+		return
+	}
+	f.unstartable = &walreport.Divergence{Own: own, Relation: pgwal.Relate(own, primary), SegmentSize: c.SegmentSize}
+}
+
+// checkTruncation allows a stopped standby's WAL to be cut at the end of its replay if no complete record follows.
+func (f *follower) checkTruncation(ctx context.Context, replayed pgwal.Point) error {
+	own, err := f.walDir(f.lost.SegmentSize).FindEnd(ctx, replayed)
+	if err != nil {
+		return err
+	}
+	verdict, err := discard.Decide(f.peer, discard.Evidence{NoUniqueCommits: own.End().At == replayed.At})
+	if err == nil && verdict != discard.Delete {
+		return errors.New("more WAL has arrived since the comparison with the primary")
+	}
+	return err
+}

@@ -1,0 +1,108 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// TestKeepsCommits opens a primary on an older disk. Its mirror gives up nothing until an operator asks for it.
+func TestKeepsCommits(t *testing.T) {
+	t.Parallel()
+	a, b, mark := revertPrimary(t)
+	a.becomePrimary(b)
+	b.awaitState("has fetched the history of a timeline that it cannot follow", func(engine.State) bool {
+		return fsutil.Exists(b.inst.Path("pg_wal/00000003.history"))
+	})
+	var reported []engine.Divergence
+	peer := a.asPeer()
+	peer.Keep = []lineage.Point{mark.WholeBranch()}
+	peer.OnDiverged = func(d engine.Divergence) { reported = append(reported, d) }
+	for _, rewind := range []bool{true, false} {
+		b.Engine.cfg.Rejoin.AllowRewind = rewind
+		if err := b.Follow(timeoutContext(t, eventTimeout), peer, nil); !errors.Is(err, engine.ErrKeepsCommits) {
+			t.Fatalf("allow_rewind %v: got %v, want ErrKeepsCommits", rewind, err)
+		}
+		if s := b.awaitExactEnd(); !s.Promotable || !s.History.Contains(mark) || s.UsedTimeline != 3 {
+			t.Errorf("allow_rewind %v: %+v", rewind, s)
+		}
+		b.awaitRows("1")
+		if rewind {
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
+		}
+	}
+	check(t, b.Reclone(timeoutContext(t, eventTimeout), peer, nil))
+	if len(reported) != 1 || reported[0].Commits != 1 || reported[0].Unacknowledged {
+		t.Fatalf("reported %+v, want one acknowledged commit", reported)
+	}
+	b.awaitWarning("saved_data", reported[0].SavedIn)
+}
+
+// TestCanceledWait follows a canceled wait from the warning on the primary to the saved WAL.
+func TestCanceledWait(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
+	thaw := b.freezeReceiver()
+	a.mustWait("insert into t values (1)")
+	a.awaitWarning("canceled_waits", "")
+	thaw()
+	a.awaitState("the mirror has the commit", func(s engine.State) bool {
+		return !strings.Contains(warningText(s), "canceled")
+	})
+
+	b.crashServer()
+	a.mustWait("insert into t values (2)")
+	check(t, a.holdForNobody(timeoutContext(t, eventTimeout), mustRun(t, a))) // The agent cancels its own probe.
+	b.failOver(a)
+	a.reopenEngine()
+	var got engine.Divergence
+	peer := b.asPeer()
+	peer.OnDiverged = func(d engine.Divergence) { got = d }
+	eventually(t, "a rejoins", func() error { return a.Follow(timeoutContext(t, eventTimeout), peer, nil) })
+	if got.Commits != 1 || got.CanceledWaits != 1 || got.Unacknowledged {
+		t.Fatalf("reported %+v, want one commit whose wait was canceled", got)
+	}
+	a.awaitWarning("saved_data", "canceled")
+
+	readme, err := os.ReadFile(filepath.Join(got.SavedIn, walreport.ReadmeFile))
+	check(t, err)
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", string(regexp.MustCompile(`.*/pg_waldump .*`).Find(readme)))
+	cmd.Dir = got.SavedIn
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "desc: INSERT") {
+		t.Errorf("the command in\n%s\nprints %s, %v", readme, out, err)
+	}
+}
+
+// TestTornFiles starts a server with the files that a power cut can leave.
+func TestTornFiles(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.becomePrimary(b)
+	a.crashServer()
+	for name, text := range map[string]string{
+		pgconf.SlotsFile: "\x00\x00", pgconf.RunFile: "", "postmaster.pid": "", "pg_wal/00000003.history": "",
+	} {
+		check(t, os.WriteFile(a.inst.Path(name), []byte(text), 0o644))
+		check(t, os.Chtimes(a.inst.Path(name), time.Time{}, time.Now().Add(-time.Minute)))
+	}
+	a.becomePrimary(b)
+
+	check(t, os.WriteFile(b.inst.PlaceFile(), nil, 0o600))
+	if got := b.observeState(); got.Data != engine.DataUnknown {
+		t.Errorf("an empty directory whose mount points are unknown: %+v", got)
+	}
+}

@@ -22,7 +22,7 @@ const (
 // pure lists the packages that only decide. They may import each other and pureStd, and nothing else.
 var pure = []string{
 	"witnessd/pair", "witnessd/campaign", "witnessd/internal/cluster", "agent/hold", "internal/reporting",
-	"internal/qnet", "internal/task", "internal/timing", "internal/vote", "internal/workqueue",
+	"internal/lineage", "internal/qnet", "internal/task", "internal/timing", "internal/vote", "internal/workqueue",
 }
 
 var pureStd = []string{

@@ -19,6 +19,11 @@ type Point struct {
 // IsZero reports whether p is no point.
 func (p Point) IsZero() bool { return p.Offset == 0 }
 
+// SameBranch reports whether both are points of one branch.
+func (p Point) SameBranch(o Point) bool {
+	return !p.IsZero() && !o.IsZero() && p.Series == o.Series && p.Branch == o.Branch
+}
+
 // MaxReported is how many of its newest branches a copy reports to other machines.
 const MaxReported = 8
 
@@ -46,7 +51,7 @@ func (h *History) End() Point {
 func (h *History) EndOf(p Point) Point {
 	if h != nil {
 		for _, end := range slices.Backward(h.Ends) {
-			if end.Series == p.Series && end.Branch == p.Branch {
+			if end.SameBranch(p) {
 				return end
 			}
 		}

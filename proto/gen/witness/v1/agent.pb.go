@@ -1007,7 +1007,13 @@ type PairReport struct {
 	// The agent and its engine can upgrade to another major version.
 	CanUpgrade bool `protobuf:"varint,62,opt,name=can_upgrade,json=canUpgrade,proto3" json:"can_upgrade,omitempty"`
 	// What delays this host's lease renewals; absent: the agent is older.
-	Delays        *Delays `protobuf:"bytes,63,opt,name=delays,proto3" json:"delays,omitempty"`
+	Delays *Delays `protobuf:"bytes,63,opt,name=delays,proto3" json:"delays,omitempty"`
+	// The latest marks that the host knows.
+	Marks *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
+	// The copy is proved to lack an acknowledged commit, and is not replicating.
+	LacksMark bool `protobuf:"varint,71,opt,name=lacks_mark,json=lacksMark,proto3" json:"lacks_mark,omitempty"`
+	// Standby: it has acknowledged commits that the primary lacks, and does not rejoin until an operator decides.
+	KeepsCommits  bool `protobuf:"varint,72,opt,name=keeps_commits,json=keepsCommits,proto3" json:"keeps_commits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1453,6 +1459,27 @@ func (x *PairReport) GetDelays() *Delays {
 		return x.Delays
 	}
 	return nil
+}
+
+func (x *PairReport) GetMarks() *DataMarks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *PairReport) GetLacksMark() bool {
+	if x != nil {
+		return x.LacksMark
+	}
+	return false
+}
+
+func (x *PairReport) GetKeepsCommits() bool {
+	if x != nil {
+		return x.KeepsCommits
+	}
+	return false
 }
 
 // The worst delays that an agent has measured in the last ten minutes, rounded up. No decision depends on them.
@@ -2017,7 +2044,9 @@ type PairAnswer struct {
 	// The primary needs a site lease.
 	SiteArmed bool `protobuf:"varint,45,opt,name=site_armed,json=siteArmed,proto3" json:"site_armed,omitempty"`
 	// This host's part in a reclone or an upgrade. It is repeated for as long as it applies.
-	Task          *TaskOrder `protobuf:"bytes,46,opt,name=task,proto3" json:"task,omitempty"`
+	Task *TaskOrder `protobuf:"bytes,46,opt,name=task,proto3" json:"task,omitempty"`
+	// The latest marks that the witness knows; absent until all its nodes support them.
+	Marks         *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2269,6 +2298,13 @@ func (x *PairAnswer) GetTask() *TaskOrder {
 	return nil
 }
 
+func (x *PairAnswer) GetMarks() *DataMarks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
 // ReplicaLag holds ages at the time of a replica's report, on its own clock. An absent age is unknown.
 type ReplicaLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2509,7 +2545,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xb9\x12\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xaa\x13\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2579,7 +2615,11 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"canReclone\x12\x1f\n" +
 	"\vcan_upgrade\x18> \x01(\bR\n" +
 	"canUpgrade\x12*\n" +
-	"\x06delays\x18? \x01(\v2\x12.witness.v1.DelaysR\x06delays\"\x82\x01\n" +
+	"\x06delays\x18? \x01(\v2\x12.witness.v1.DelaysR\x06delays\x12+\n" +
+	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12\x1d\n" +
+	"\n" +
+	"lacks_mark\x18G \x01(\bR\tlacksMark\x12#\n" +
+	"\rkeeps_commits\x18H \x01(\bR\fkeepsCommits\"\x82\x01\n" +
 	"\x06Delays\x12\x1d\n" +
 	"\n" +
 	"witness_ms\x18\x01 \x01(\rR\twitnessMs\x12\x1d\n" +
@@ -2620,7 +2660,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x0freport_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x0ereportInterval\x123\n" +
 	"\acluster\x18\t \x01(\v2\x19.witness.v1.ClusterAnswerR\acluster\x12)\n" +
 	"\x10highest_sequence\x18\n" +
-	" \x01(\x04R\x0fhighestSequence\"\x8b\t\n" +
+	" \x01(\x04R\x0fhighestSequence\"\xb8\t\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -2655,7 +2695,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\fsite_standby\x18, \x01(\tR\vsiteStandby\x12\x1d\n" +
 	"\n" +
 	"site_armed\x18- \x01(\bR\tsiteArmed\x12)\n" +
-	"\x04task\x18. \x01(\v2\x15.witness.v1.TaskOrderR\x04task\"\xad\x01\n" +
+	"\x04task\x18. \x01(\v2\x15.witness.v1.TaskOrderR\x04task\x12+\n" +
+	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\"\xad\x01\n" +
 	"\n" +
 	"ReplicaLag\x125\n" +
 	"\breplayed\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\breplayed\x123\n" +
@@ -2739,14 +2780,15 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*SharedState)(nil),         // 26: witness.v1.SharedState
 	(*DrillState)(nil),          // 27: witness.v1.DrillState
 	(*Replica)(nil),             // 28: witness.v1.Replica
-	(*ClusterAnswer)(nil),       // 29: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 30: witness.v1.Stage
-	(Right)(0),                  // 31: witness.v1.Right
-	(Mode)(0),                   // 32: witness.v1.Mode
-	(*Policy)(nil),              // 33: witness.v1.Policy
-	(*Procedure)(nil),           // 34: witness.v1.Procedure
-	(*Shared)(nil),              // 35: witness.v1.Shared
-	(*DrillOrder)(nil),          // 36: witness.v1.DrillOrder
+	(*DataMarks)(nil),           // 29: witness.v1.DataMarks
+	(*ClusterAnswer)(nil),       // 30: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 31: witness.v1.Stage
+	(Right)(0),                  // 32: witness.v1.Right
+	(Mode)(0),                   // 33: witness.v1.Mode
+	(*Policy)(nil),              // 34: witness.v1.Policy
+	(*Procedure)(nil),           // 35: witness.v1.Procedure
+	(*Shared)(nil),              // 36: witness.v1.Shared
+	(*DrillOrder)(nil),          // 37: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
@@ -2778,37 +2820,39 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	22, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
 	21, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
 	12, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
-	13, // 29: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	22, // 30: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	18, // 31: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	22, // 32: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	29, // 33: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	30, // 34: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	31, // 35: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	32, // 36: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	33, // 37: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	22, // 38: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	34, // 39: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	24, // 40: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	22, // 41: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	35, // 42: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	36, // 43: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	13, // 44: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	22, // 45: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	28, // 46: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	20, // 47: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	22, // 48: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	22, // 49: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	22, // 50: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 51: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	20, // 52: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 53: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 54: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	54, // [54:55] is the sub-list for method output_type
-	53, // [53:54] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	29, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
+	13, // 30: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	22, // 31: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	18, // 32: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	22, // 33: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	30, // 34: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	31, // 35: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	32, // 36: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	33, // 37: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	34, // 38: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	22, // 39: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	35, // 40: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	24, // 41: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	22, // 42: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	36, // 43: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	37, // 44: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	13, // 45: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	22, // 46: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	28, // 47: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	20, // 48: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	29, // 49: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	22, // 50: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	22, // 51: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	22, // 52: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 53: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	20, // 54: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 55: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 56: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	56, // [56:57] is the sub-list for method output_type
+	55, // [55:56] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }

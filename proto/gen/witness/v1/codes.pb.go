@@ -512,6 +512,8 @@ const (
 	Reason_REASON_INVALID_REPORT Reason = 109
 	// The witness has reached its limit of clusters.
 	Reason_REASON_TOO_MANY_CLUSTERS Reason = 110
+	// A host lacks acknowledged commits that it should have, as after the restore of a disk or snapshot.
+	Reason_REASON_OLDER_THAN_PAIR Reason = 120
 )
 
 // Enum value maps for Reason.
@@ -629,6 +631,7 @@ var (
 		108: "REASON_OUTRANKED",
 		109: "REASON_INVALID_REPORT",
 		110: "REASON_TOO_MANY_CLUSTERS",
+		120: "REASON_OLDER_THAN_PAIR",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":                  0,
@@ -743,6 +746,7 @@ var (
 		"REASON_OUTRANKED":                    108,
 		"REASON_INVALID_REPORT":               109,
 		"REASON_TOO_MANY_CLUSTERS":            110,
+		"REASON_OLDER_THAN_PAIR":              120,
 	}
 )
 
@@ -835,7 +839,7 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x1aEVENT_KIND_CLUSTER_NO_VOTE\x103\x12\x1d\n" +
 	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
-	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\xee\x17\n" +
+	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\x8a\x18\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -949,7 +953,8 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x0fREASON_MINORITY\x10k\x12\x14\n" +
 	"\x10REASON_OUTRANKED\x10l\x12\x19\n" +
 	"\x15REASON_INVALID_REPORT\x10m\x12\x1c\n" +
-	"\x18REASON_TOO_MANY_CLUSTERS\x10nB\xa2\x01\n" +
+	"\x18REASON_TOO_MANY_CLUSTERS\x10n\x12\x1a\n" +
+	"\x16REASON_OLDER_THAN_PAIR\x10xB\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
 	"CodesProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +

@@ -1012,7 +1012,9 @@ type EngineState struct {
 	// Primary: it is not ready for replicas to connect.
 	ReplicasWait bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
 	// Primary: how long recent commits waited for the mirror's acknowledgment, for display; absent: not measured.
-	CommitWait    *durationpb.Duration `protobuf:"bytes,45,opt,name=commit_wait,json=commitWait,proto3" json:"commit_wait,omitempty"`
+	CommitWait *durationpb.Duration `protobuf:"bytes,45,opt,name=commit_wait,json=commitWait,proto3" json:"commit_wait,omitempty"`
+	// What the copy holds, also while its server is stopped; absent: unknown.
+	History       *DataHistory `protobuf:"bytes,70,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1267,6 +1269,13 @@ func (x *EngineState) GetReplicasWait() bool {
 func (x *EngineState) GetCommitWait() *durationpb.Duration {
 	if x != nil {
 		return x.CommitWait
+	}
+	return nil
+}
+
+func (x *EngineState) GetHistory() *DataHistory {
+	if x != nil {
+		return x.History
 	}
 	return nil
 }
@@ -1745,6 +1754,206 @@ func (x *Replica) GetDelay() *durationpb.Duration {
 	return nil
 }
 
+// DataHistory is what one copy of a database holds. A branch is what one server wrote from its promotion to its stop.
+type DataHistory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in DataMarks.
+	Series uint64 `protobuf:"varint,1,opt,name=series,proto3" json:"series,omitempty"`
+	// The newest branches, oldest first; at most eight.
+	Branches []uint64 `protobuf:"varint,2,rep,packed,name=branches,proto3" json:"branches,omitempty"`
+	// For each branch, the position up to which the copy holds it.
+	Offsets []uint64 `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// The copy holds nothing beyond the last offset. Otherwise that is a lower bound.
+	Exact bool `protobuf:"varint,4,opt,name=exact,proto3" json:"exact,omitempty"`
+	// Older branches are omitted.
+	Truncated bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// An operator has told the host to use this copy whatever it lacks.
+	LossAccepted  bool `protobuf:"varint,6,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataHistory) Reset() {
+	*x = DataHistory{}
+	mi := &file_witness_v1_pair_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataHistory) ProtoMessage() {}
+
+func (x *DataHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_pair_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataHistory.ProtoReflect.Descriptor instead.
+func (*DataHistory) Descriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DataHistory) GetSeries() uint64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
+}
+
+func (x *DataHistory) GetBranches() []uint64 {
+	if x != nil {
+		return x.Branches
+	}
+	return nil
+}
+
+func (x *DataHistory) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *DataHistory) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
+func (x *DataHistory) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *DataHistory) GetLossAccepted() bool {
+	if x != nil {
+		return x.LossAccepted
+	}
+	return false
+}
+
+// DataMarks is how far a pair is known to have got. No host opens as primary with less, unless the loss is accepted.
+type DataMarks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first epoch whose marks count: 1, or the last epoch that began with an accepted loss.
+	Since uint64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	// The epoch in which the mark was made.
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The revision at which the mark was made.
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Changes when the engine restarts its numbering, as in a major upgrade.
+	Series uint64 `protobuf:"varint,4,opt,name=series,proto3" json:"series,omitempty"`
+	// What the primary was writing: a PostgreSQL timeline, or a MariaDB server_id.
+	Branch uint64 `protobuf:"varint,5,opt,name=branch,proto3" json:"branch,omitempty"`
+	// The position up to which commits may have been acknowledged; zero: there is no mark.
+	Offset uint64 `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The series of timeline.
+	TimelineSeries uint64 `protobuf:"varint,7,opt,name=timeline_series,json=timelineSeries,proto3" json:"timeline_series,omitempty"`
+	// The highest PostgreSQL timeline ID that a host has used or announced.
+	Timeline      uint64 `protobuf:"varint,8,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataMarks) Reset() {
+	*x = DataMarks{}
+	mi := &file_witness_v1_pair_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataMarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataMarks) ProtoMessage() {}
+
+func (x *DataMarks) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_pair_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataMarks.ProtoReflect.Descriptor instead.
+func (*DataMarks) Descriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DataMarks) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *DataMarks) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *DataMarks) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *DataMarks) GetSeries() uint64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
+}
+
+func (x *DataMarks) GetBranch() uint64 {
+	if x != nil {
+		return x.Branch
+	}
+	return 0
+}
+
+func (x *DataMarks) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *DataMarks) GetTimelineSeries() uint64 {
+	if x != nil {
+		return x.TimelineSeries
+	}
+	return 0
+}
+
+func (x *DataMarks) GetTimeline() uint64 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
+}
+
 var File_witness_v1_pair_proto protoreflect.FileDescriptor
 
 const file_witness_v1_pair_proto_rawDesc = "" +
@@ -1799,7 +2008,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\xe2\b\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\x95\t\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -1838,7 +2047,8 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x05async\x18$ \x01(\bR\x05async\x12#\n" +
 	"\rreplicas_wait\x18% \x01(\bR\freplicasWait\x12:\n" +
 	"\vcommit_wait\x18- \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"commitWait\"\xbd\x02\n" +
+	"commitWait\x121\n" +
+	"\ahistory\x18F \x01(\v2\x17.witness.v1.DataHistoryR\ahistory\"\xbd\x02\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +
@@ -1873,7 +2083,23 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\aReplica\x12*\n" +
 	"\x06member\x18\x01 \x01(\v2\x12.witness.v1.MemberR\x06member\x12\x14\n" +
 	"\x05spare\x18\x02 \x01(\bR\x05spare\x12/\n" +
-	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay*@\n" +
+	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay\"\xb4\x01\n" +
+	"\vDataHistory\x12\x16\n" +
+	"\x06series\x18\x01 \x01(\x04R\x06series\x12\x1a\n" +
+	"\bbranches\x18\x02 \x03(\x04R\bbranches\x12\x18\n" +
+	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x14\n" +
+	"\x05exact\x18\x04 \x01(\bR\x05exact\x12\x1c\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12#\n" +
+	"\rloss_accepted\x18\x06 \x01(\bR\flossAccepted\"\xe0\x01\n" +
+	"\tDataMarks\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x16\n" +
+	"\x06series\x18\x04 \x01(\x04R\x06series\x12\x16\n" +
+	"\x06branch\x18\x05 \x01(\x04R\x06branch\x12\x16\n" +
+	"\x06offset\x18\x06 \x01(\x04R\x06offset\x12'\n" +
+	"\x0ftimeline_series\x18\a \x01(\x04R\x0etimelineSeries\x12\x1a\n" +
+	"\btimeline\x18\b \x01(\x04R\btimeline*@\n" +
 	"\x05Right\x12\x15\n" +
 	"\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1943,7 +2169,7 @@ func file_witness_v1_pair_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_witness_v1_pair_proto_goTypes = []any{
 	(Right)(0),                    // 0: witness.v1.Right
 	(Mode)(0),                     // 1: witness.v1.Mode
@@ -1962,43 +2188,46 @@ var file_witness_v1_pair_proto_goTypes = []any{
 	(*SharedState)(nil),           // 14: witness.v1.SharedState
 	(*DatabaseState)(nil),         // 15: witness.v1.DatabaseState
 	(*Replica)(nil),               // 16: witness.v1.Replica
-	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
-	(*DrillWindow)(nil),           // 19: witness.v1.DrillWindow
+	(*DataHistory)(nil),           // 17: witness.v1.DataHistory
+	(*DataMarks)(nil),             // 18: witness.v1.DataMarks
+	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*DrillWindow)(nil),           // 21: witness.v1.DrillWindow
 }
 var file_witness_v1_pair_proto_depIdxs = []int32{
 	3,  // 0: witness.v1.Procedure.kind:type_name -> witness.v1.ProcedureKind
 	4,  // 1: witness.v1.Procedure.step:type_name -> witness.v1.ProcedureStep
-	17, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
-	18, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
+	19, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
+	20, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
 	6,  // 4: witness.v1.Outcome.procedure:type_name -> witness.v1.Procedure
-	18, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
-	17, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
-	17, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
-	17, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
-	17, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
-	17, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
-	17, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
-	17, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
-	17, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
-	19, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
-	17, // 15: witness.v1.Policy.spare_after:type_name -> google.protobuf.Duration
-	17, // 16: witness.v1.Policy.site_failover:type_name -> google.protobuf.Duration
-	17, // 17: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
-	17, // 18: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
+	20, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
+	19, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
+	19, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
+	19, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
+	19, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
+	19, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
+	19, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
+	19, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
+	19, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
+	21, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
+	19, // 15: witness.v1.Policy.spare_after:type_name -> google.protobuf.Duration
+	19, // 16: witness.v1.Policy.site_failover:type_name -> google.protobuf.Duration
+	19, // 17: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
+	19, // 18: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
 	15, // 19: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
-	17, // 20: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
+	19, // 20: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
 	11, // 21: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
-	17, // 22: witness.v1.EngineState.commit_wait:type_name -> google.protobuf.Duration
-	5,  // 23: witness.v1.Warning.severity:type_name -> witness.v1.Severity
-	13, // 24: witness.v1.Shared.settings:type_name -> witness.v1.Setting
-	9,  // 25: witness.v1.Replica.member:type_name -> witness.v1.Member
-	17, // 26: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	19, // 22: witness.v1.EngineState.commit_wait:type_name -> google.protobuf.Duration
+	17, // 23: witness.v1.EngineState.history:type_name -> witness.v1.DataHistory
+	5,  // 24: witness.v1.Warning.severity:type_name -> witness.v1.Severity
+	13, // 25: witness.v1.Shared.settings:type_name -> witness.v1.Setting
+	9,  // 26: witness.v1.Replica.member:type_name -> witness.v1.Member
+	19, // 27: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_pair_proto_init() }
@@ -2014,7 +2243,7 @@ func file_witness_v1_pair_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_pair_proto_rawDesc), len(file_witness_v1_pair_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -231,7 +231,9 @@ type PartnerSays struct {
 	// Response: the site lease granted for the epoch; zero: none.
 	SiteLease *durationpb.Duration `protobuf:"bytes,47,opt,name=site_lease,json=siteLease,proto3" json:"site_lease,omitempty"`
 	// How old the state in engine was when the message was sent.
-	EngineAge     *durationpb.Duration `protobuf:"bytes,48,opt,name=engine_age,json=engineAge,proto3" json:"engine_age,omitempty"`
+	EngineAge *durationpb.Duration `protobuf:"bytes,48,opt,name=engine_age,json=engineAge,proto3" json:"engine_age,omitempty"`
+	// The latest marks that the sender knows.
+	Marks         *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +446,13 @@ func (x *PartnerSays) GetSiteLease() *durationpb.Duration {
 func (x *PartnerSays) GetEngineAge() *durationpb.Duration {
 	if x != nil {
 		return x.EngineAge
+	}
+	return nil
+}
+
+func (x *PartnerSays) GetMarks() *DataMarks {
+	if x != nil {
+		return x.Marks
 	}
 	return nil
 }
@@ -666,7 +675,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
 	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
-	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xd1\a\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xfe\a\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -696,7 +705,8 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\n" +
 	"site_lease\x18/ \x01(\v2\x19.google.protobuf.DurationR\tsiteLease\x128\n" +
 	"\n" +
-	"engine_age\x180 \x01(\v2\x19.google.protobuf.DurationR\tengineAge\";\n" +
+	"engine_age\x180 \x01(\v2\x19.google.protobuf.DurationR\tengineAge\x12+\n" +
+	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +
@@ -738,6 +748,7 @@ var file_witness_v1_partner_proto_goTypes = []any{
 	(*PasswordResponse)(nil),    // 6: witness.v1.PasswordResponse
 	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
 	(*EngineState)(nil),         // 8: witness.v1.EngineState
+	(*DataMarks)(nil),           // 9: witness.v1.DataMarks
 }
 var file_witness_v1_partner_proto_depIdxs = []int32{
 	2,  // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
@@ -748,17 +759,18 @@ var file_witness_v1_partner_proto_depIdxs = []int32{
 	7,  // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
 	7,  // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
 	7,  // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
-	0,  // 8: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
-	3,  // 9: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
-	5,  // 10: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
-	1,  // 11: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4,  // 12: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6,  // 13: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	11, // [11:14] is the sub-list for method output_type
-	8,  // [8:11] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	9,  // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
+	0,  // 9: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
+	3,  // 10: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
+	5,  // 11: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
+	1,  // 12: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4,  // 13: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6,  // 14: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_partner_proto_init() }

@@ -681,6 +681,7 @@ type Entry struct {
 	//	*Entry_StepCampaign
 	//	*Entry_EndCampaign
 	//	*Entry_Cluster
+	//	*Entry_AdvanceMarks
 	Body isEntry_Body `protobuf_oneof:"body"`
 	// Who requested the change. Without a body, it records a request that was handled elsewhere. Since level 2.
 	Audit         *Audit `protobuf:"bytes,7,opt,name=audit,proto3" json:"audit,omitempty"`
@@ -851,6 +852,15 @@ func (x *Entry) GetCluster() *ClusterCommand {
 	return nil
 }
 
+func (x *Entry) GetAdvanceMarks() *AdvanceMarks {
+	if x != nil {
+		if x, ok := x.Body.(*Entry_AdvanceMarks); ok {
+			return x.AdvanceMarks
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetAudit() *Audit {
 	if x != nil {
 		return x.Audit
@@ -932,6 +942,11 @@ type Entry_Cluster struct {
 	Cluster *ClusterCommand `protobuf:"bytes,15,opt,name=cluster,proto3,oneof"`
 }
 
+type Entry_AdvanceMarks struct {
+	// The marks of several pairs advance (level 9).
+	AdvanceMarks *AdvanceMarks `protobuf:"bytes,16,opt,name=advance_marks,json=advanceMarks,proto3,oneof"`
+}
+
 func (*Entry_Command) isEntry_Body() {}
 
 func (*Entry_Restore) isEntry_Body() {}
@@ -960,6 +975,8 @@ func (*Entry_EndCampaign) isEntry_Body() {}
 
 func (*Entry_Cluster) isEntry_Body() {}
 
+func (*Entry_AdvanceMarks) isEntry_Body() {}
+
 // PairCommand is a proposed change to one pair. Every node validates it independently, from these fields alone.
 type PairCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -971,6 +988,8 @@ type PairCommand struct {
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	// The leader's wall clock at the decision; stored so that every node has the same history.
 	AtMs int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Merged into the record if the command is accepted (level 9).
+	Marks *Marks `protobuf:"bytes,5,opt,name=marks,proto3" json:"marks,omitempty"`
 	// What the command changes. One message for each, never reused.
 	//
 	// Types that are valid to be assigned to Body:
@@ -1064,6 +1083,13 @@ func (x *PairCommand) GetAtMs() int64 {
 		return x.AtMs
 	}
 	return 0
+}
+
+func (x *PairCommand) GetMarks() *Marks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
 }
 
 func (x *PairCommand) GetBody() isPairCommand_Body {
@@ -5958,8 +5984,10 @@ type Pair struct {
 	OutdatedSystemId string `protobuf:"bytes,27,opt,name=outdated_system_id,json=outdatedSystemId,proto3" json:"outdated_system_id,omitempty"`
 	// The revision that withdrew an order to clone the mirror, until the pair is armed again. Since level 8.
 	RecloneWithdrawn uint64 `protobuf:"varint,28,opt,name=reclone_withdrawn,json=recloneWithdrawn,proto3" json:"reclone_withdrawn,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// How far the pair got (level 9).
+	Marks         *Marks `protobuf:"bytes,29,opt,name=marks,proto3" json:"marks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Pair) Reset() {
@@ -6186,6 +6214,13 @@ func (x *Pair) GetRecloneWithdrawn() uint64 {
 		return x.RecloneWithdrawn
 	}
 	return 0
+}
+
+func (x *Pair) GetMarks() *Marks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
 }
 
 // Event is one history entry. The history is stored so that it survives the loss of the leader.
@@ -7048,11 +7083,221 @@ func (x *ClusterNode) GetId() uint32 {
 	return 0
 }
 
+// AdvanceMarks merges marks into records, without changing their revisions (level 9).
+type AdvanceMarks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each pair.
+	Pairs         []*PairMarks `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdvanceMarks) Reset() {
+	*x = AdvanceMarks{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdvanceMarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdvanceMarks) ProtoMessage() {}
+
+func (x *AdvanceMarks) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdvanceMarks.ProtoReflect.Descriptor instead.
+func (*AdvanceMarks) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *AdvanceMarks) GetPairs() []*PairMarks {
+	if x != nil {
+		return x.Pairs
+	}
+	return nil
+}
+
+// PairMarks is one pair's marks.
+type PairMarks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// Its marks.
+	Marks         *Marks `protobuf:"bytes,2,opt,name=marks,proto3" json:"marks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PairMarks) Reset() {
+	*x = PairMarks{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairMarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairMarks) ProtoMessage() {}
+
+func (x *PairMarks) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairMarks.ProtoReflect.Descriptor instead.
+func (*PairMarks) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *PairMarks) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *PairMarks) GetMarks() *Marks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+// Marks is how far a pair is known to have got.
+type Marks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first epoch whose marks count: 1, or the last epoch that began with an accepted loss.
+	Since uint64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	// The epoch in which the mark was made.
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The revision at which the mark was made.
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Changes when the engine restarts its numbering, as in a major upgrade.
+	Series uint64 `protobuf:"varint,4,opt,name=series,proto3" json:"series,omitempty"`
+	// What the primary was writing: a PostgreSQL timeline, or a MariaDB server_id.
+	Branch uint64 `protobuf:"varint,5,opt,name=branch,proto3" json:"branch,omitempty"`
+	// The position up to which commits may have been acknowledged; zero: there is no mark.
+	Offset uint64 `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The series of timeline.
+	TimelineSeries uint64 `protobuf:"varint,7,opt,name=timeline_series,json=timelineSeries,proto3" json:"timeline_series,omitempty"`
+	// The highest PostgreSQL timeline ID that a host has used or announced.
+	Timeline      uint64 `protobuf:"varint,8,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Marks) Reset() {
+	*x = Marks{}
+	mi := &file_witnesslog_v1_log_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Marks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Marks) ProtoMessage() {}
+
+func (x *Marks) ProtoReflect() protoreflect.Message {
+	mi := &file_witnesslog_v1_log_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Marks.ProtoReflect.Descriptor instead.
+func (*Marks) Descriptor() ([]byte, []int) {
+	return file_witnesslog_v1_log_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *Marks) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *Marks) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Marks) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Marks) GetSeries() uint64 {
+	if x != nil {
+		return x.Series
+	}
+	return 0
+}
+
+func (x *Marks) GetBranch() uint64 {
+	if x != nil {
+		return x.Branch
+	}
+	return 0
+}
+
+func (x *Marks) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Marks) GetTimelineSeries() uint64 {
+	if x != nil {
+		return x.TimelineSeries
+	}
+	return 0
+}
+
+func (x *Marks) GetTimeline() uint64 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
+}
+
 var File_witnesslog_v1_log_proto protoreflect.FileDescriptor
 
 const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17witnesslog/v1/log.proto\x12\rwitnesslog.v1\"\xf9\x06\n" +
+	"\x17witnesslog/v1/log.proto\x12\rwitnesslog.v1\"\xbd\a\n" +
 	"\x05Entry\x126\n" +
 	"\acommand\x18\x01 \x01(\v2\x1a.witnesslog.v1.PairCommandH\x00R\acommand\x122\n" +
 	"\arestore\x18\x02 \x01(\v2\x16.witnesslog.v1.RestoreH\x00R\arestore\x123\n" +
@@ -7070,14 +7315,16 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0estart_campaign\x18\f \x01(\v2\x17.witnesslog.v1.CampaignH\x00R\rstartCampaign\x12B\n" +
 	"\rstep_campaign\x18\r \x01(\v2\x1b.witnesslog.v1.StepCampaignH\x00R\fstepCampaign\x12?\n" +
 	"\fend_campaign\x18\x0e \x01(\v2\x1a.witnesslog.v1.EndCampaignH\x00R\vendCampaign\x129\n" +
-	"\acluster\x18\x0f \x01(\v2\x1d.witnesslog.v1.ClusterCommandH\x00R\acluster\x12*\n" +
+	"\acluster\x18\x0f \x01(\v2\x1d.witnesslog.v1.ClusterCommandH\x00R\acluster\x12B\n" +
+	"\radvance_marks\x18\x10 \x01(\v2\x1b.witnesslog.v1.AdvanceMarksH\x00R\fadvanceMarks\x12*\n" +
 	"\x05audit\x18\a \x01(\v2\x14.witnesslog.v1.AuditR\x05auditB\x06\n" +
-	"\x04body\"\xd4\r\n" +
+	"\x04body\"\x80\x0e\n" +
 	"\vPairCommand\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x13\n" +
-	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12/\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12*\n" +
+	"\x05marks\x18\x05 \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\x12/\n" +
 	"\x06create\x18\n" +
 	" \x01(\v2\x15.witnesslog.v1.CreateH\x00R\x06create\x125\n" +
 	"\bannounce\x18\v \x01(\v2\x17.witnesslog.v1.AnnounceH\x00R\bannounce\x12,\n" +
@@ -7417,7 +7664,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x19\n" +
-	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xc0\b\n" +
+	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xec\b\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12*\n" +
@@ -7450,7 +7697,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\fsite_standby\x18\x19 \x01(\tR\vsiteStandby\x12)\n" +
 	"\x10upgraded_version\x18\x1a \x01(\rR\x0fupgradedVersion\x12,\n" +
 	"\x12outdated_system_id\x18\x1b \x01(\tR\x10outdatedSystemId\x12+\n" +
-	"\x11reclone_withdrawn\x18\x1c \x01(\x04R\x10recloneWithdrawn\"\xc7\x02\n" +
+	"\x11reclone_withdrawn\x18\x1c \x01(\x04R\x10recloneWithdrawn\x12*\n" +
+	"\x05marks\x18\x1d \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\xc7\x02\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -7523,7 +7771,21 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\bstranded\x18\x11 \x01(\bR\bstranded\"1\n" +
 	"\vClusterNode\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id*@\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\">\n" +
+	"\fAdvanceMarks\x12.\n" +
+	"\x05pairs\x18\x01 \x03(\v2\x18.witnesslog.v1.PairMarksR\x05pairs\"K\n" +
+	"\tPairMarks\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
+	"\x05marks\x18\x02 \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\xdc\x01\n" +
+	"\x05Marks\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x16\n" +
+	"\x06series\x18\x04 \x01(\x04R\x06series\x12\x16\n" +
+	"\x06branch\x18\x05 \x01(\x04R\x06branch\x12\x16\n" +
+	"\x06offset\x18\x06 \x01(\x04R\x06offset\x12'\n" +
+	"\x0ftimeline_series\x18\a \x01(\x04R\x0etimelineSeries\x12\x1a\n" +
+	"\btimeline\x18\b \x01(\x04R\btimeline*@\n" +
 	"\x05Right\x12\x15\n" +
 	"\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -7613,7 +7875,7 @@ func file_witnesslog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_witnesslog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_witnesslog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_witnesslog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_witnesslog_v1_log_proto_goTypes = []any{
 	(Right)(0),              // 0: witnesslog.v1.Right
 	(Mode)(0),               // 1: witnesslog.v1.Mode
@@ -7698,6 +7960,9 @@ var file_witnesslog_v1_log_proto_goTypes = []any{
 	(*ClusterCommand)(nil),  // 80: witnesslog.v1.ClusterCommand
 	(*Cluster)(nil),         // 81: witnesslog.v1.Cluster
 	(*ClusterNode)(nil),     // 82: witnesslog.v1.ClusterNode
+	(*AdvanceMarks)(nil),    // 83: witnesslog.v1.AdvanceMarks
+	(*PairMarks)(nil),       // 84: witnesslog.v1.PairMarks
+	(*Marks)(nil),           // 85: witnesslog.v1.Marks
 }
 var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	10,  // 0: witnesslog.v1.Entry.command:type_name -> witnesslog.v1.PairCommand
@@ -7714,117 +7979,122 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	66,  // 11: witnesslog.v1.Entry.step_campaign:type_name -> witnesslog.v1.StepCampaign
 	67,  // 12: witnesslog.v1.Entry.end_campaign:type_name -> witnesslog.v1.EndCampaign
 	80,  // 13: witnesslog.v1.Entry.cluster:type_name -> witnesslog.v1.ClusterCommand
-	60,  // 14: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
-	11,  // 15: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
-	12,  // 16: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
-	13,  // 17: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
-	14,  // 18: witnesslog.v1.PairCommand.arm:type_name -> witnesslog.v1.Arm
-	15,  // 19: witnesslog.v1.PairCommand.expose:type_name -> witnesslog.v1.Expose
-	16,  // 20: witnesslog.v1.PairCommand.promote:type_name -> witnesslog.v1.Promote
-	19,  // 21: witnesslog.v1.PairCommand.reinstate:type_name -> witnesslog.v1.Reinstate
-	20,  // 22: witnesslog.v1.PairCommand.set_mode:type_name -> witnesslog.v1.SetMode
-	21,  // 23: witnesslog.v1.PairCommand.set_policy:type_name -> witnesslog.v1.SetPolicy
-	22,  // 24: witnesslog.v1.PairCommand.lower_longest:type_name -> witnesslog.v1.LowerLongest
-	23,  // 25: witnesslog.v1.PairCommand.start_procedure:type_name -> witnesslog.v1.StartProcedure
-	24,  // 26: witnesslog.v1.PairCommand.step_procedure:type_name -> witnesslog.v1.StepProcedure
-	25,  // 27: witnesslog.v1.PairCommand.end_procedure:type_name -> witnesslog.v1.EndProcedure
-	26,  // 28: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
-	27,  // 29: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
-	28,  // 30: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
-	36,  // 31: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
-	37,  // 32: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
-	38,  // 33: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
-	42,  // 34: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
-	43,  // 35: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
-	44,  // 36: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
-	30,  // 37: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
-	31,  // 38: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
-	32,  // 39: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
-	33,  // 40: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
-	34,  // 41: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
-	35,  // 42: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
-	69,  // 43: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
-	1,   // 44: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
-	70,  // 45: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
-	69,  // 46: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
-	17,  // 47: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
-	3,   // 48: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
-	17,  // 49: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
-	1,   // 50: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
-	71,  // 51: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
-	70,  // 52: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
-	72,  // 53: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
-	4,   // 54: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
-	69,  // 55: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
-	29,  // 56: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
-	69,  // 57: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
-	29,  // 58: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
-	17,  // 59: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
-	17,  // 60: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
-	46,  // 61: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
-	47,  // 62: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
-	7,   // 63: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
-	7,   // 64: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
-	8,   // 65: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
-	41,  // 66: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
-	40,  // 67: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
-	8,   // 68: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
-	41,  // 69: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
-	46,  // 70: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
-	47,  // 71: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
-	68,  // 72: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
-	53,  // 73: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
-	54,  // 74: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
-	59,  // 75: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
-	61,  // 76: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
-	5,   // 77: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
-	63,  // 78: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
-	64,  // 79: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
-	65,  // 80: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	6,   // 81: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
-	17,  // 82: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
-	64,  // 83: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
-	65,  // 84: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	64,  // 85: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
-	39,  // 86: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
-	3,   // 87: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
-	4,   // 88: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
-	59,  // 89: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
-	73,  // 90: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
-	73,  // 91: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
-	72,  // 92: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
-	2,   // 93: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
-	69,  // 94: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
-	0,   // 95: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
-	1,   // 96: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
-	71,  // 97: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
-	70,  // 98: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
-	72,  // 99: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
-	74,  // 100: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
-	45,  // 101: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
-	45,  // 102: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
-	18,  // 103: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
-	40,  // 104: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
-	29,  // 105: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
-	61,  // 106: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	78,  // 107: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	68,  // 108: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	75,  // 109: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	76,  // 110: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	79,  // 111: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	53,  // 112: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	58,  // 113: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	54,  // 114: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	62,  // 115: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	81,  // 116: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
-	81,  // 117: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
-	59,  // 118: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
-	82,  // 119: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
-	120, // [120:120] is the sub-list for method output_type
-	120, // [120:120] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	83,  // 14: witnesslog.v1.Entry.advance_marks:type_name -> witnesslog.v1.AdvanceMarks
+	60,  // 15: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
+	85,  // 16: witnesslog.v1.PairCommand.marks:type_name -> witnesslog.v1.Marks
+	11,  // 17: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
+	12,  // 18: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
+	13,  // 19: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
+	14,  // 20: witnesslog.v1.PairCommand.arm:type_name -> witnesslog.v1.Arm
+	15,  // 21: witnesslog.v1.PairCommand.expose:type_name -> witnesslog.v1.Expose
+	16,  // 22: witnesslog.v1.PairCommand.promote:type_name -> witnesslog.v1.Promote
+	19,  // 23: witnesslog.v1.PairCommand.reinstate:type_name -> witnesslog.v1.Reinstate
+	20,  // 24: witnesslog.v1.PairCommand.set_mode:type_name -> witnesslog.v1.SetMode
+	21,  // 25: witnesslog.v1.PairCommand.set_policy:type_name -> witnesslog.v1.SetPolicy
+	22,  // 26: witnesslog.v1.PairCommand.lower_longest:type_name -> witnesslog.v1.LowerLongest
+	23,  // 27: witnesslog.v1.PairCommand.start_procedure:type_name -> witnesslog.v1.StartProcedure
+	24,  // 28: witnesslog.v1.PairCommand.step_procedure:type_name -> witnesslog.v1.StepProcedure
+	25,  // 29: witnesslog.v1.PairCommand.end_procedure:type_name -> witnesslog.v1.EndProcedure
+	26,  // 30: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
+	27,  // 31: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
+	28,  // 32: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
+	36,  // 33: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
+	37,  // 34: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
+	38,  // 35: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
+	42,  // 36: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
+	43,  // 37: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
+	44,  // 38: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
+	30,  // 39: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
+	31,  // 40: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
+	32,  // 41: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
+	33,  // 42: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
+	34,  // 43: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
+	35,  // 44: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
+	69,  // 45: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
+	1,   // 46: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
+	70,  // 47: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
+	69,  // 48: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
+	17,  // 49: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
+	3,   // 50: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
+	17,  // 51: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
+	1,   // 52: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
+	71,  // 53: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
+	70,  // 54: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
+	72,  // 55: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
+	4,   // 56: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
+	69,  // 57: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
+	29,  // 58: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
+	69,  // 59: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
+	29,  // 60: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
+	17,  // 61: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
+	17,  // 62: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
+	46,  // 63: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
+	47,  // 64: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
+	7,   // 65: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
+	7,   // 66: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
+	8,   // 67: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 68: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
+	40,  // 69: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
+	8,   // 70: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 71: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
+	46,  // 72: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
+	47,  // 73: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
+	68,  // 74: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
+	53,  // 75: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
+	54,  // 76: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
+	59,  // 77: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
+	61,  // 78: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
+	5,   // 79: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
+	63,  // 80: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
+	64,  // 81: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
+	65,  // 82: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	6,   // 83: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
+	17,  // 84: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
+	64,  // 85: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
+	65,  // 86: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	64,  // 87: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
+	39,  // 88: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
+	3,   // 89: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
+	4,   // 90: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
+	59,  // 91: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
+	73,  // 92: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
+	73,  // 93: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
+	72,  // 94: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
+	2,   // 95: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
+	69,  // 96: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
+	0,   // 97: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
+	1,   // 98: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
+	71,  // 99: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
+	70,  // 100: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
+	72,  // 101: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
+	74,  // 102: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
+	45,  // 103: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
+	45,  // 104: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
+	18,  // 105: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
+	40,  // 106: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
+	29,  // 107: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
+	85,  // 108: witnesslog.v1.Pair.marks:type_name -> witnesslog.v1.Marks
+	61,  // 109: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
+	78,  // 110: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	68,  // 111: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	75,  // 112: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	76,  // 113: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	79,  // 114: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	53,  // 115: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	58,  // 116: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	54,  // 117: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	62,  // 118: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	81,  // 119: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
+	81,  // 120: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
+	59,  // 121: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
+	82,  // 122: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
+	84,  // 123: witnesslog.v1.AdvanceMarks.pairs:type_name -> witnesslog.v1.PairMarks
+	85,  // 124: witnesslog.v1.PairMarks.marks:type_name -> witnesslog.v1.Marks
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }
@@ -7847,6 +8117,7 @@ func file_witnesslog_v1_log_proto_init() {
 		(*Entry_StepCampaign)(nil),
 		(*Entry_EndCampaign)(nil),
 		(*Entry_Cluster)(nil),
+		(*Entry_AdvanceMarks)(nil),
 	}
 	file_witnesslog_v1_log_proto_msgTypes[1].OneofWrappers = []any{
 		(*PairCommand_Create)(nil),
@@ -7896,7 +8167,7 @@ func file_witnesslog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witnesslog_v1_log_proto_rawDesc), len(file_witnesslog_v1_log_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   74,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

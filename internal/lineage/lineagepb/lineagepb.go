@@ -1,0 +1,58 @@
+// Package lineagepb converts histories and marks to and from their messages, for both agent and witness.
+package lineagepb
+
+import (
+	"github.com/witnessd/witnessd/internal/lineage"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// FromHistory encodes the newest branches of a history.
+func FromHistory(h *lineage.History) *witnessv1.DataHistory {
+	if h = h.Newest(); h == nil {
+		return nil
+	}
+	m := &witnessv1.DataHistory{
+		Series: h.End().Series, Exact: h.Exact, Truncated: h.Truncated, LossAccepted: h.LossAccepted,
+		Branches: make([]uint64, len(h.Ends)), Offsets: make([]uint64, len(h.Ends)),
+	}
+	for i, end := range h.Ends {
+		m.Branches[i], m.Offsets[i] = end.Branch, end.Offset
+	}
+	return m
+}
+
+// ToHistory decodes a history. One that is malformed or too long is unknown.
+func ToHistory(m *witnessv1.DataHistory) *lineage.History {
+	n := len(m.GetBranches())
+	if m == nil || n != len(m.GetOffsets()) || n > lineage.MaxReported {
+		return nil
+	}
+	h := &lineage.History{
+		Ends: make([]lineage.Point, n), Exact: m.GetExact(), Truncated: m.GetTruncated(), LossAccepted: m.GetLossAccepted(),
+	}
+	for i := range n {
+		h.Ends[i] = lineage.Point{Series: m.GetSeries(), Branch: m.GetBranches()[i], Offset: m.GetOffsets()[i]}
+	}
+	return h
+}
+
+// FromMarks encodes marks.
+func FromMarks(m lineage.Marks) *witnessv1.DataMarks {
+	if m == (lineage.Marks{}) {
+		return nil
+	}
+	a := m.Acknowledged
+	return &witnessv1.DataMarks{
+		Since: m.Since, Epoch: a.Epoch, Revision: a.Revision, Series: a.Series, Branch: a.Branch, Offset: a.Offset,
+		TimelineSeries: m.Timeline.Series, Timeline: m.Timeline.Number,
+	}
+}
+
+// ToMarks decodes marks.
+func ToMarks(m *witnessv1.DataMarks) lineage.Marks {
+	point := lineage.Point{Series: m.GetSeries(), Branch: m.GetBranch(), Offset: m.GetOffset()}
+	return lineage.Marks{
+		Since: m.GetSince(), Acknowledged: lineage.Mark{Epoch: m.GetEpoch(), Revision: m.GetRevision(), Point: point},
+		Timeline: lineage.Timeline{Series: m.GetTimelineSeries(), Number: m.GetTimeline()},
+	}
+}

@@ -137,7 +137,10 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 
 // disabledFeatures lists the features that are unavailable at a log format level.
 func disabledFeatures(level uint32) []string {
-	missing := []string{"corosync clusters"}
+	missing := []string{"detection of hosts that are older than their pair"}
+	if level < 7 {
+		missing = append(missing, "corosync clusters")
+	}
 	if level < 6 {
 		missing = append(missing, "replicas", "strict pairs", "site failover")
 	}

@@ -144,7 +144,7 @@ func (t *Term) sendAnswer(q *pendingRequest) {
 			HooksRecorded: ps.watch.HooksRecorded(*ps.record, host, q.session.agent.Start),
 			Shared:        report.Shared.Revision, Run: run, MirrorDrained: t.mirrorDrained(ps),
 			IncumbentAge: decision.IncumbentAge, PartnerIncarnation: decision.PartnerIncarnation, Challenge: decision.Challenge,
-			SiteCandidate: decision.SiteCandidate, Task: decision.Task,
+			SiteCandidate: decision.SiteCandidate, Task: decision.Task, Marks: t.supportedMarks(decision.Marks),
 		})
 	}
 	for _, id := range q.unmatchedPairs {

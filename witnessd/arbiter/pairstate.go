@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -40,6 +41,7 @@ type pairState struct {
 	drops  int
 	// changeQuotas limit the changes that each host may request; see minChangeInterval.
 	changeQuotas map[pair.HostID]*rate.Limiter
+	loggedMarks  lineage.Marks // as of the last batch
 }
 
 const (
@@ -191,6 +193,9 @@ func (t *Term) stepPair(ps *pairState, ev pair.Event) (answer pair.Answer) {
 	default:
 		ps.decisionDue = pair.Due(*ps.record, ps.watch, t.now)
 		t.scheduleTimer(ps)
+		if ps.watch.MarksAreUrgent(ps.record, ps.loggedMarks, t.now) {
+			t.markLog.urgent[ps.record.ID] = ps
+		}
 	}
 	return answer
 }

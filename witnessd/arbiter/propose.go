@@ -25,7 +25,7 @@ type proposalOutcome struct {
 // proposal in flight, which its watch marks as pending (rule R3).
 func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 	c := p.Command
-	c.At = t.Wall()
+	c.At, c.Marks = t.Wall(), t.supportedMarks(c.Marks)
 	switch b := c.Body.(type) {
 	case pair.StartProcedure:
 		b.Procedure.Started = c.At
@@ -37,7 +37,7 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		if t.Ledger.Level() < 1 { // an older node would stop at this field; the text also names the host
 			b.Host = ""
 		}
-		if !t.Ledger.SupportsOutages() { // likewise
+		if !t.Ledger.SupportsOutages() || b.Kind == pair.FactCommitsSaved && !t.Ledger.SupportsMarks() { // likewise
 			b.Toll = nil
 		}
 		c.Body = b

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -83,6 +84,8 @@ type PairAnswer struct {
 	Challenge          pair.Instant
 	SiteCandidate      pair.HostID
 	Task               task.Order
+	// Marks is as in [pair.Answer].
+	Marks lineage.Marks
 }
 
 // Answer answers one heartbeat.

@@ -78,6 +78,7 @@ type Term struct {
 	creating    map[string]*adminCall
 	campaigns   campaigns
 	clusters    clusters
+	markLog     markLog
 	swept       pair.Instant
 	lastSession uint64 // numbers the sessions
 	lastToken   uint64 // numbers the admin requests
@@ -99,6 +100,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		queue:     workqueue.New[*session, *pairState](options.ChangesAtOnce),
 		creating:  make(map[string]*adminCall),
 		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
+		markLog:   markLog{urgent: make(map[pair.ID]*pairState)},
 		clusters:  clusters{byID: make(map[pair.ID]*clusterState), byName: make(map[string]*clusterState)},
 	}
 	// Watch before reading, so that no change is missed.

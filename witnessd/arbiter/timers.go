@@ -79,12 +79,13 @@ func (t *Term) tick() error {
 		t.swept = t.now
 		t.forgetIdleHosts(t.now)
 	}
+	t.logMarks()
 	return t.tickClusters()
 }
 
 // nextWakeup returns when the loop must wake up if no event arrives.
 func (t *Term) nextWakeup() pair.Instant {
-	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck, t.clusters.nextCheck)
+	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck, t.clusters.nextCheck, t.markLog.nextDeadline())
 	if len(t.timers) > 0 {
 		next = min(next, t.timers[0].at)
 	}

@@ -158,7 +158,7 @@ func (d *decoder) fail(reason string, args ...any) {
 
 func fromCommand(c pair.Command) *logv1.PairCommand {
 	m := &logv1.PairCommand{
-		Pair: string(c.Pair), Revision: uint64(c.Revision), Term: uint64(c.Term), AtMs: c.At,
+		Pair: string(c.Pair), Revision: uint64(c.Revision), Term: uint64(c.Term), AtMs: c.At, Marks: fromMarks(c.Marks),
 	}
 	switch b := c.Body.(type) {
 	case pair.Create:
@@ -251,7 +251,7 @@ func fromSettings(m *logv1.PairCommand, body pair.Body) {
 func (d *decoder) decodeCommand(m *logv1.PairCommand) pair.Command {
 	return pair.Command{
 		Pair: pair.ID(m.GetPair()), Revision: pair.Revision(m.GetRevision()),
-		Term: pair.Term(m.GetTerm()), At: m.GetAtMs(), Body: d.decodeBody(m),
+		Term: pair.Term(m.GetTerm()), At: m.GetAtMs(), Body: d.decodeBody(m), Marks: toMarks(m.GetMarks()),
 	}
 }
 

@@ -20,7 +20,7 @@ func fromRecord(r pair.Record) *logv1.Pair {
 		Drill: fromDrill(r.Drill), DrilledMs: r.Drilled, DrillDone: r.DrillDone,
 		Replicas: fromReplicas(r.Replicas), SiteStandby: string(r.SiteStandby),
 		UpgradedVersion: r.Upgraded.Version, OutdatedSystemId: r.Upgraded.OldSystemID,
-		RecloneWithdrawn: uint64(r.RecloneWithdrawn),
+		RecloneWithdrawn: uint64(r.RecloneWithdrawn), Marks: fromMarks(r.Marks),
 	}
 	if p := r.Procedure; p != nil {
 		m.Procedure = fromProcedure(*p)
@@ -48,7 +48,7 @@ func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 		Drill: d.decodeDrill(m.GetDrill()), Drilled: m.GetDrilledMs(),
 		DrillDone: m.GetDrillDone(), Replicas: toReplicas(m.GetReplicas()), SiteStandby: pair.HostID(m.GetSiteStandby()),
 		Upgraded:         pair.Upgraded{Version: m.GetUpgradedVersion(), OldSystemID: m.GetOutdatedSystemId()},
-		RecloneWithdrawn: pair.Revision(m.GetRecloneWithdrawn()),
+		RecloneWithdrawn: pair.Revision(m.GetRecloneWithdrawn()), Marks: toMarks(m.GetMarks()),
 	}
 	if m.GetProcedure() != nil {
 		p := d.decodeProcedure(m.GetProcedure())

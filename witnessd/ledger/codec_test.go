@@ -195,12 +195,12 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	for _, b := range allBodies() {
 		v := reflect.New(reflect.TypeOf(b)).Elem()
 		fill(t, v, new(int))
-		want := pair.Command{Pair: "id", Revision: 1, Term: 2, At: 3}
+		want := pair.Command{Pair: "id", Revision: 1, Term: 2, At: 3, Marks: marksAt(1, 2, 9)}
 		want.Body, _ = reflect.TypeAssert[pair.Body](v)
 		roundTripCommand(t, want)
 	}
-	if got := reflect.TypeFor[pair.Command]().NumField(); got != 5 {
-		t.Errorf("pair.Command has %d fields, this test knows 5", got)
+	if got := reflect.TypeFor[pair.Command]().NumField(); got != 6 {
+		t.Errorf("pair.Command has %d fields, this test knows 6", got)
 	}
 }
 

@@ -162,6 +162,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeClusters()
 	n.writeSchedules()
 	n.writeMaintenance()
+	n.writeMarks()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

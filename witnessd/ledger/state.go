@@ -121,6 +121,8 @@ func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Chang
 		result = s.setLabels(b.SetLabels)
 	case *logv1.Entry_Delivered:
 		s.advanceCursors(b.Delivered.GetCursors())
+	case *logv1.Entry_AdvanceMarks:
+		s.advanceMarks(b.AdvanceMarks)
 	case *logv1.Entry_StartCampaign:
 		if c := d.decodeCampaign(b.StartCampaign); d.err == nil {
 			result, changes = s.startCampaign(c)

@@ -34,6 +34,7 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 		return r, nil, refusal
 	}
 	next.dropSiteStandby(&r)
+	next.Marks = r.Marks.Merge(c.Marks)
 	if _, note := c.Body.(Note); !note {
 		next.Revision++
 		next.Changed = max(r.Changed, c.At)
@@ -126,14 +127,7 @@ func (r *Record) applyBody(c Command) (Fact, *Refusal) {
 	case EndDrill:
 		return r.endDrill(b)
 	case Note:
-		host := b.Host
-		if host == "" {
-			host = r.Primary
-		}
-		if b.Toll != nil && (r.Cost == nil || r.Cost.Served) {
-			r.Cost = &Cost{To: host, At: c.At - b.Toll.Outage.Milliseconds(), Served: true, Toll: *b.Toll}
-		}
-		return r.newFact(b.Kind, host, "%s", b.Cause), nil
+		return r.applyNote(b, c.At), nil
 	default:
 		return r.applyReplicaBody(c)
 	}

@@ -1,6 +1,10 @@
 package pair
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/lineage"
+)
 
 // Command is a proposed change to one pair's record. It carries the revision and the term on which it was
 // decided, and Apply refuses it if either has changed (rule R6).
@@ -11,6 +15,8 @@ type Command struct {
 	// At is the leader's wall clock in milliseconds, for the history only; Apply never lets it go backwards.
 	At   int64
 	Body Body
+	// Marks is merged into the record if the command is accepted.
+	Marks lineage.Marks
 }
 
 // Body is the change that a command makes. Only the types below implement it.
@@ -121,7 +127,7 @@ type Note struct {
 	Kind  FactKind
 	Cause string
 	Host  HostID // the host concerned; empty: the primary
-	Toll  *Toll  // the cost of an outage, stored as Record.Cost
+	Toll  *Toll  // the cost of an outage, stored as Record.Cost; with FactCommitsSaved, a correction
 }
 
 // Share replaces the settings and pg_hba.conf rules of both hosts. The change is on trial until SettleShared.

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -91,6 +92,19 @@ func (r *Record) serveLate(b EndProcedure, at int64) Fact {
 	f := r.newFact(FactProcedureDone, r.Primary, "%v to %s: %s; %s", r.Cost.Kind, r.Cost.To, b.Detail, r.costText())
 	f.Procedure = b.ID
 	return f
+}
+
+// applyNote records a note, and the cost that it reports or corrects.
+func (r *Record) applyNote(b Note, at int64) Fact {
+	host := cmp.Or(b.Host, r.Primary)
+	switch {
+	case b.Toll == nil:
+	case b.Kind == FactCommitsSaved:
+		r.correctCost()
+	case r.Cost == nil || r.Cost.Served:
+		r.Cost = &Cost{To: host, At: at - b.Toll.Outage.Milliseconds(), Served: true, Toll: *b.Toll}
+	}
+	return r.newFact(b.Kind, host, "%s", b.Cause)
 }
 
 // costText describes the cost of the latest change of primary. Apply stores the result in the record, so the

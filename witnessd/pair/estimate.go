@@ -121,6 +121,8 @@ const (
 	lagPredatesAgent              // the lag began before the primary's agent started
 	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
 	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
+	olderMirror                   // the mirror lacks the mark
+	staleMark                     // the mirror may have booted from an older disk, and only the lagging mark in the log is left
 )
 
 func (d uncertainty) text(r Record) string {
@@ -133,6 +135,10 @@ func (d uncertainty) text(r Record) string {
 		return fmt.Sprintf("%s had fallen behind before the agent of %s started", r.Mirror, r.Primary)
 	case mayCommitAlone:
 		return fmt.Sprintf("%s may have committed alone since its last report", r.Primary)
+	case olderMirror:
+		return fmt.Sprintf("%s is older than the pair", r.Mirror)
+	case staleMark:
+		return fmt.Sprintf("%s is stopped, and %s has not told this leader how far it got", r.Mirror, r.Primary)
 	case staleMirrorReport:
 		return fmt.Sprintf("%s is not reporting", r.Mirror)
 	default:
@@ -151,17 +157,17 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 	p, m := w.lastReport(r, r.Primary), w.lastReport(r, r.Mirror).Report.Engine
 	switch {
 	case w.epochReleased(r) && (w.ReleasedEverything || r.Right == RightLeased):
-		return 0, certain
+		return 0, w.doubtAboutMirror(&r)
 	case r.Right == RightLeased && m.NeedsRelease:
 		return 0, certain // the mirror would not be promoted
 	case r.Right == RightLeased:
-		return m.LossBound, certain
+		return m.LossBound, w.doubtAboutMirror(&r)
 	case !p.Heard:
 		return 0, noPrimaryReport
 	case r.Policy.Strict:
 		return 0, lagNotReported // commits wait even for a new mirror that lacks earlier ones
 	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
-		return 0, certain
+		return 0, w.doubtAboutMirror(&r)
 	case p.Report.Engine.Commits == "held":
 		return 0, mayCommitAlone // a standalone primary releases commits without asking the witness
 	case p.Report.Engine.Lacks == 0:

@@ -3,6 +3,7 @@ package pair
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
 
@@ -228,7 +229,8 @@ type Answer struct {
 	// SiteCandidate is as returned by [SiteCandidate], for the primary only.
 	SiteCandidate HostID
 	// Task is the host's part in a reclone or an upgrade.
-	Task task.Order
+	Task  task.Order
+	Marks lineage.Marks
 }
 
 // Propose puts a command into the log. Token is not zero if an operator waits for the outcome.

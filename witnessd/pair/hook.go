@@ -68,7 +68,11 @@ func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Acti
 		h.noting, h.mark = true, hookMark{host: e.Host, start: e.Start, sequence: hook.Sequence}
 		h.usedUntil = later(h.usedUntil, now).Add(hookInterval)
 		w.hooks = &h
-		return propose(r, w, hook.toNote(e.Host), 0, nil)
+		note := hook.toNote(e.Host)
+		if note.Kind == FactCommitsSaved && !hook.OK {
+			note = note.withCorrection(&r)
+		}
+		return propose(r, w, note, 0, nil)
 	}
 	return w, nil
 }

@@ -19,6 +19,8 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 		body, bad = planSwitchover(r, w, wish, now)
 	case ForcedFailoverRequest:
 		body, bad = planForcedFailover(r, w, wish, now)
+	case AcceptOlderRequest:
+		body, bad = planOlderPrimary(r, w, wish, now)
 	case RemoveRequest:
 		body, bad = planRemoval(r, w, wish, now)
 	case RestartRequest:
@@ -390,9 +392,11 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Toll: tollSoFar(r, w, now)}
 	if r.Procedure != nil {
 		b.Procedure = r.Procedure.ID
-		b.Forced = r.Procedure.AcceptLoss && r.Right == RightSole && !(w.epochReleased(r) && w.ReleasedEverything)
+		b.Forced = r.Procedure.AcceptLoss && (!w.mirrorWasComplete(&r) || w.lastReport(r, r.Mirror).Report.LacksMark)
 	}
 	switch {
+	case w.epochReleased(r) && w.lastReport(r, r.Primary).Report.LacksMark:
+		b.Cause = fmt.Sprintf("%s is older than the pair and released epoch %d", r.Primary, r.Epoch)
 	case w.epochReleased(r) && r.Procedure != nil:
 		b.Cause = fmt.Sprintf("%s stopped and released epoch %d", r.Primary, r.Epoch)
 	case w.epochReleased(r):
@@ -416,7 +420,7 @@ func lastSeenText(s LastReport, now Instant) string {
 func reinstateReason(r Record, w Watch, now Instant) string {
 	s := w.lastReport(r, r.Primary)
 	if !w.epochReleased(r) || !w.Fresh(r, r.Primary, now) || s.Report.Epoch != r.Epoch ||
-		!s.Report.Engine.Promotable {
+		!s.Report.Engine.Promotable || s.Report.LacksMark {
 		return ""
 	}
 	switch {

@@ -73,6 +73,7 @@ const (
 	ReasonMirrorComplete   Reason = "MIRROR_CAN_TAKE_OVER"
 	ReasonNotSiteArmed     Reason = "NOT_SITE_ARMED"
 	ReasonStrict           Reason = "STRICT_WITHOUT_MIRROR"
+	ReasonOlder            Reason = "OLDER_THAN_PAIR"
 )
 
 // Refusal reports that a rule forbids a request. It is a normal result, not a malfunction.

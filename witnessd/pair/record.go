@@ -3,6 +3,8 @@ package pair
 import (
 	"fmt"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // Member is one host's half of a pair: its name and the details that its agent has announced.
@@ -117,6 +119,9 @@ type Record struct {
 	Upgraded Upgraded
 	// RecloneWithdrawn is the revision that withdrew an order to clone the mirror; 0 once the pair is armed again.
 	RecloneWithdrawn Revision
+
+	// Marks is how far the pair got, as last logged (rule R27). It also advances without a new revision.
+	Marks lineage.Marks
 }
 
 // Member returns the half of the pair on that host.

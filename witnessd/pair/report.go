@@ -40,6 +40,7 @@ type Engine struct {
 	// Timeline counts the promotions in the data's history, and Position is the end of the data on it; 0: unknown.
 	Timeline, Position uint64
 	History            *lineage.History // nil: unknown, or the agent or engine reports none
+	Stopped            bool             // the server is not running
 	Following          bool             // mirror: is replicating now
 	Promotable         bool
 	NotPromotable      string // the reason if Promotable is false
@@ -160,6 +161,9 @@ type Report struct {
 	// LacksMark is set if the copy is proved to lack a commit that was acknowledged (rule R27). That is normal for a
 	// standby that commits do not wait for. A primary, or the mirror of an armed pair, is then older than the pair.
 	LacksMark bool
+	// KeepsCommits is set on a standby that does not rejoin, because the primary lacks such a commit (rule R28).
+	KeepsCommits bool
+	Marks        lineage.Marks
 
 	Task                   task.Result
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures

@@ -77,6 +77,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		return w, nil
 	}
 	trackChallenge(r, &w, &e.Report)
+	w.trackMarks(&r, &e.Report)
 	latest := LastReport{
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
@@ -211,7 +212,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	if a, refused := refuseIncarnation(r, &w, e); refused {
 		return w, []Action{a}
 	}
-	a := Answer{Host: e.Host, Task: orderTask(&r, &w, e.Host)}
+	a := Answer{Host: e.Host, Task: orderTask(&r, &w, e.Host), Marks: w.Marks(&r)}
 	a.PartnerIncarnation, a.Challenge = incumbentOf(r, &w, r.PeerOf(e.Host), e.Receipt), w.challengeOf(r, e.Host).sent
 	if r.Policy.SiteLimit > 0 && e.Host == r.Primary {
 		a.SiteCandidate = SiteCandidate(r, w, e.Receipt)
@@ -298,7 +299,7 @@ func propose(r Record, w Watch, b Body, token uint64, acts []Action) (Watch, []A
 		return w, acts
 	}
 	w.Pending = Pending{Active: true, MovesEpoch: MovesEpoch(b), presumesOff: presumesOff(b)}
-	c := Command{Pair: r.ID, Revision: r.Revision, Term: w.Term, Body: b}
+	c := Command{Pair: r.ID, Revision: r.Revision, Term: w.Term, Body: b, Marks: w.marksFor(&r, b)}
 	return w, append(acts, Propose{Command: c, Token: token})
 }
 

@@ -148,6 +148,7 @@ func (q *checklist) checkMirror(r Record, w Watch, now Instant) {
 	q.require(s.Heard && s.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*s))
 	})
+	q.checkMark(&r, &w)
 	if p := r.Procedure; p != nil && p.Kind == KindForced && r.Right == RightSole && !w.epochReleased(r) {
 		q.require(s.Heard && !s.Report.HearsPartner, "mirror cannot reach the primary",
 			ReasonPrimaryHeard, func() string {

@@ -1,6 +1,10 @@
 package pair
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/lineage"
+)
 
 // LastReport is the latest report of a host that this leader has received in its own term.
 type LastReport struct {
@@ -87,6 +91,8 @@ type Watch struct {
 	// replicas is ordered like Record.Replicas. Each step works on its own copy, because a Watch is passed by value.
 	replicas       []replicaWatch
 	mirrorFollowed Instant // see SpareDue
+
+	marks lineage.Marks // as reported in this term
 }
 
 // NewWatch returns a pair's watch at the start of a term. It has no reports, and assumes that the previous leader

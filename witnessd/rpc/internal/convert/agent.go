@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/internal/task"
@@ -201,6 +202,9 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Task:                      toTaskResult(m.GetTask()),
 		CanReclone:                m.GetCanReclone(),
 		CanUpgrade:                m.GetCanUpgrade(),
+		Marks:                     lineagepb.ToMarks(m.GetMarks()),
+		LacksMark:                 m.GetLacksMark(),
+		KeepsCommits:              m.GetKeepsCommits(),
 		Shown:                     m,
 	}}, nil
 }
@@ -210,12 +214,12 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 func toEngine(m *witnessv1.EngineState) pair.Engine {
 	return pair.Engine{
 		SystemID: m.GetSystemId(), Timeline: m.GetTimeline(), Position: m.GetPosition(),
-		Following: m.GetFollowing(), Promotable: m.GetPromotable(),
+		Following: m.GetFollowing(), Promotable: m.GetPromotable(), History: lineagepb.ToHistory(m.GetHistory()),
 		NotPromotable: m.GetNotPromotable(), LossBound: max(0, m.GetLossBound().AsDuration()),
 		NeedsRelease: m.GetNeedsRelease(), ServeIn: max(0, m.GetServeIn().AsDuration()), Watched: m.GetWatched(),
 		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
 		LacksMore: m.GetLacksMore(), Warning: firstWarning(m, needsFix),
-		MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: m.GetReplicaLimit(),
+		MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: m.GetReplicaLimit(), Stopped: !m.GetRunning(),
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
@@ -312,7 +316,7 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	m.Hosts = fromAllHosts(&r)
 	m.SiteStandby, m.SiteArmed = string(cmp.Or(r.SiteStandby, p.SiteCandidate)), r.SiteStandby != ""
 	m.Lease = durationpb.New(p.Lease)
-	m.Released = uint64(p.Released)
+	m.Released, m.Marks = uint64(p.Released), lineagepb.FromMarks(p.Marks)
 	m.HooksRecorded, m.MirrorDrained = p.HooksRecorded, p.MirrorDrained
 	if p.Run != (arbiter.ProgramOrder{}) {
 		m.Run = &witnessv1.ProgramOrder{Campaign: p.Run.Campaign, Program: p.Run.Program}

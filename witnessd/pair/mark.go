@@ -1,0 +1,145 @@
+package pair
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// Rule R27: the witness remembers how far a pair got, and tells every host with each answer. It compares no positions
+// itself: the mirror's report is often older than the primary's mark, and waiting for the next would delay a failover.
+
+// AcceptOlderRequest lets a primary that is older than the pair open with the data that it has.
+type AcceptOlderRequest struct {
+	AcceptLoss bool
+	By         string
+	Reason     string
+}
+
+func (AcceptOlderRequest) isAdminRequest() {}
+
+// Marks returns the pair's marks, including those that are not in the log yet.
+func (w *Watch) Marks(r *Record) lineage.Marks {
+	m := r.Marks.Merge(w.marks)
+	m.Since = max(m.Since, 1)
+	return m
+}
+
+// trackMarks takes the marks of an admitted report. Only the log voids marks, so the host's Since is ignored.
+func (w *Watch) trackMarks(r *Record, rep *Report) {
+	if m := rep.Marks; rep.Epoch <= r.Epoch && m.Acknowledged.Epoch <= uint64(r.Epoch) {
+		m.Since = 0
+		w.marks = w.marks.Merge(m)
+	}
+}
+
+// MarksAreUrgent reports whether the marks should be logged now instead of in the next batch, because no host may be
+// left to repeat them to the next leader. logged is what the last batch contained.
+func (w *Watch) MarksAreUrgent(r *Record, logged lineage.Marks, now Instant) bool {
+	logged = logged.Merge(r.Marks)
+	latest := logged.Merge(w.marks)
+	if latest == logged || w.Pending.Active || r.Procedure != nil || w.Waiting() != PriorityNone {
+		return false // the next command carries them
+	}
+	relayed := w.Fresh(*r, r.Mirror, now) && w.lastReport(*r, r.Mirror).Report.HearsPartner
+	return latest.Timeline != logged.Timeline || !w.Fresh(*r, r.Primary, now) && !relayed
+}
+
+// marksFor returns the marks that a command carries. An epoch that begins with an accepted loss voids earlier marks.
+func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
+	m, next := w.Marks(r), uint64(r.Epoch+1)
+	primary := w.lastReport(*r, r.Primary)
+	switch b := body.(type) {
+	case Promote:
+		if b.Forced || w.lastReport(*r, b.To).Report.Engine.acceptsLoss() {
+			m.Since = next
+		}
+	case PromoteReplica:
+		m.Since = next
+	case Adopt: // the witness may have missed an accepted loss
+		m.Since = uint64(b.Epoch)
+	case Reinstate:
+		if primary.Report.LacksMark || primary.Report.Engine.acceptsLoss() { // see planOlderPrimary
+			m.Since = next
+		}
+	default:
+		return m
+	}
+	// A new primary begins its promotion without waiting for another answer, so its announcement may have been lost.
+	if m.Timeline.Number > 0 && primary.Report.Epoch < r.Epoch && r.Cost != nil && !r.Cost.Served {
+		m.Timeline.Number++
+	}
+	return m
+}
+
+// acceptsLoss reports whether an operator has overruled the marks on the host itself.
+func (e Engine) acceptsLoss() bool { return e.History != nil && e.History.LossAccepted }
+
+// mirrorWasComplete reports whether the mirror has confirmed every acknowledged commit.
+func (w *Watch) mirrorWasComplete(r *Record) bool {
+	return r.Right == RightLeased || w.epochReleased(*r) && w.ReleasedEverything
+}
+
+// checkMark refuses a mirror that is known to be older than the pair. Its engine checks again during the promotion.
+func (q *checklist) checkMark(r *Record, w *Watch) {
+	if !w.lastReport(*r, r.Mirror).Report.LacksMark || !w.mirrorWasComplete(r) {
+		return
+	}
+	p := r.Procedure
+	accepted := p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss
+	q.require(accepted, "mirror is not older than the pair", ReasonOlder, func() string {
+		return fmt.Sprintf("%s is older than the pair: it lacks acknowledged commits", r.Mirror)
+	})
+}
+
+// doubtAboutMirror returns why a mirror that should have every acknowledged commit is not proved to have them.
+func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
+	m := &w.lastReport(*r, r.Mirror).Report
+	switch {
+	case m.LacksMark || m.Engine.acceptsLoss():
+		return olderMirror
+	case m.Engine.History != nil && m.Engine.Stopped && !w.lastReport(*r, r.Primary).Heard:
+		return staleMark
+	}
+	return certain
+}
+
+// planOlderPrimary gives a new epoch to a primary that has stepped down because it is older than the pair.
+func planOlderPrimary(r Record, w Watch, req AcceptOlderRequest, now Instant) (Body, *Refusal) {
+	switch primary := &w.lastReport(r, r.Primary).Report; {
+	case r.Procedure != nil:
+		return nil, r.refuseBusy()
+	case !w.Fresh(r, r.Primary, now):
+		return nil, refuse(ReasonPrimarySilent, "bring its agent back", "%s", w.reportAgeText(r, r.Primary, now))
+	case !primary.LacksMark || !w.epochReleased(r):
+		return nil, refuse(ReasonAlreadyPrimary, "see witnessctl pair show "+r.Name,
+			"%s is already the primary of pair %s, and has not stepped down over older data", r.Primary, r.Name)
+	case !req.AcceptLoss:
+		return nil, refuse(ReasonLossNotAccepted, "add --accept-loss if you accept that",
+			"%s is older than the pair: it lacks acknowledged commits", r.Primary)
+	}
+	return Reinstate{Cause: fmt.Sprintf("%s accepted the loss of the acknowledged commits that it lacks: %s", req.By,
+		orNone(req.Reason))}, nil
+}
+
+// withCorrection extends the note about a rejoin that has saved commits which may have been acknowledged.
+func (n Note) withCorrection(r *Record) Note {
+	if c := r.Cost; c != nil && c.Procedure != "" && c.To != n.Host && c.Loss == 0 && !c.LossMore {
+		n.Cause += fmt.Sprintf(". Correction: the %v to %s may have lost acknowledged commits", c.Kind, c.To)
+		n.Toll = &Toll{LossMore: true}
+	}
+	return n
+}
+
+// correctCost withdraws "lost nothing" from the last change of primary. See [Record.Apply] before changing the wording.
+func (r *Record) correctCost() {
+	if r.Cost == nil {
+		return
+	}
+	cost := *r.Cost
+	cost.LossMore, r.Cost = true, &cost
+	if r.Last != nil && r.Last.Done && r.Last.Procedure.ID == cost.Procedure {
+		last := *r.Last
+		last.Detail, r.Last = "corrected after a rejoin: "+r.costText(), &last
+	}
+}

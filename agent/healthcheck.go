@@ -171,7 +171,8 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 		Following: st.Following, Writable: st.Writable, Promotable: st.Promotable && st.Data != engine.DataIncomplete,
 		Refused: engine.OneLine(st.Refused), Stalled: st.Stalled, LossBound: st.LossBound, NeedsRelease: st.NeedsRelease,
 		Watched: st.Watched, RefusesClients: st.RefusesClients, ReplicasWait: st.ReplicasWait, Shown: st.Shown,
-		UpgradePending: st.UpgradePending,
+		UpgradePending: st.UpgradePending, History: st.History, Confirmed: st.Mirror.Confirmed,
+		UsedTimeline: st.UsedTimeline,
 	}
 	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
 	e.CommitWait = st.Mirror.CommitWait

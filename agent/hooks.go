@@ -134,18 +134,19 @@ func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act en
 // divergedEvent marks, in the pair's history, that a rejoin has saved commits which the primary lacks.
 const divergedEvent = "diverged"
 
-// newDivergenceRecorder returns the [engine.Peer.OnDiverged] of a pair that has replicas, and nil for other pairs. The
-// operation's goroutine calls the result.
-func (h *hookNotifier) newDivergenceRecorder(file *hold.File) func(engine.Divergence) {
-	if file.Hosts == nil {
-		return nil
-	}
-	pair, epoch := file.Pair, uint64(file.Epoch)
+// newDivergenceRecorder returns a function that records in the pair's history what a rejoin has saved. A failed result
+// makes the witness withdraw "lost nothing". A replica that was merely ahead of the mirror is no reason for that.
+func (h *hookNotifier) newDivergenceRecorder(file *hold.File, replica bool) func(engine.Divergence) {
+	pair, epoch, hasReplicas := file.Pair, uint64(file.Epoch), file.Hosts != nil
 	return func(d engine.Divergence) {
+		if d.Unacknowledged && !hasReplicas {
+			return // most failovers leave a few commits that were still waiting
+		}
 		detail := describeDivergence(d)
 		h.log.Warn("this copy had diverged", "detail", detail)
 		h.runner.Record(hook.Result{
-			Event: divergedEvent, Epoch: epoch, Instance: h.instance, PairID: pair, Command: "rejoin", OK: true, Detail: detail,
+			Event: divergedEvent, Epoch: epoch, Instance: h.instance, PairID: pair, Command: "rejoin", Detail: detail,
+			OK: d.Unacknowledged || replica && d.CanceledWaits <= 0,
 		})
 	}
 }
@@ -159,6 +160,9 @@ func describeDivergence(d engine.Divergence) string {
 		commits, size = "an unknown number of commits", fmt.Sprintf("%d bytes", d.Bytes)
 	case d.Commits == 1:
 		commits = "1 commit"
+	}
+	if d.CanceledWaits > 0 {
+		size += fmt.Sprintf("; canceled commit waits: %d", d.CanceledWaits)
 	}
 	return engine.OneLine(fmt.Sprintf("saved %s that the primary lacks (%s) in %s", commits, size, d.SavedIn))
 }

@@ -85,6 +85,7 @@ func (i *instance) runOperation(op operation, clock func() hold.Instant) hold.En
 	if err != nil {
 		done.Err = engine.OneLine(err.Error())
 		done.Foreign = errors.Is(err, engine.ErrForeign)
+		done.Older, done.KeepsCommits = errors.Is(err, engine.ErrOlder), errors.Is(err, engine.ErrKeepsCommits)
 		done.Cut = errors.Is(err, engine.ErrFenced) || errors.Is(err, fence.ErrEnded)
 		i.log.DebugContext(op.ctx, "database operation failed", "op", op.op.String(), "error", done.Err)
 		return done
@@ -123,7 +124,8 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 	peer := engine.Peer{
 		Pair: pair, Mirror: mirror, Host: do.Peer.Host, Address: do.Peer.ServiceAddress, SystemID: do.Peer.SystemID,
 		Alone: do.Alone, KeepReleased: do.KeepReleased, Async: do.Async, Delay: do.Delay, Verify: do.Verify,
-		OnDiverged: i.hooks.newDivergenceRecorder(&i.state.File),
+		Mark: do.Mark, UsedTimeline: do.UsedTimeline, Keep: do.Keep[:], LossAccepted: do.LossAccepted,
+		OnDiverged: i.hooks.newDivergenceRecorder(&i.state.File, do.Async),
 		Lease:      max(i.state.File.Longest, i.state.File.Timing.Lease),
 		Password:   func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
 	}

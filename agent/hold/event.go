@@ -3,6 +3,7 @@ package hold
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
 
@@ -46,6 +47,7 @@ type WitnessResponse struct {
 	Strict bool    // commits are never released (rule R26)
 	Site   SiteOrder
 	Task   task.Order
+	Marks  lineage.Marks
 }
 
 // WitnessLease is only the lease of a WitnessResponse whose revision is still being saved; see [State.NextRevision].
@@ -99,13 +101,15 @@ type EngineExited struct {
 
 // EngineDone reports the result of an operation that a Do action started.
 type EngineDone struct {
-	Op         Op
-	ID         uint64      // as in Do
-	Engine     Observation // taken after the operation; without it the operation counts as failed
-	Err        string
-	Cut        bool // a fence interrupted the operation, which is no failure of the database
-	Foreign    bool // the engine refused to touch data of another database
-	Everything bool // OpHandOver: the mirror has every commit
+	Op           Op
+	ID           uint64      // as in Do
+	Engine       Observation // taken after the operation; without it the operation counts as failed
+	Err          string
+	Cut          bool // a fence interrupted the operation, which is no failure of the database
+	Foreign      bool // the engine refused to touch data of another database
+	Everything   bool // OpHandOver: the mirror has every commit
+	Older        bool // OpPromote: the data lacks Do.Mark
+	KeepsCommits bool // OpFollow: the engine refused to give up Do.Keep
 }
 
 // HandOverProgress reports that a handover is still preparing and has stopped nothing. A second event, with Over
@@ -178,6 +182,12 @@ type Do struct {
 	Verify bool
 	// Task is what an OpTask does.
 	Task task.Order
+
+	// The remaining fields are as in engine.Peer (rules R27, R28).
+	Mark         lineage.Point
+	UsedTimeline uint64
+	Keep         [3]lineage.Point
+	LossAccepted bool
 }
 
 // SendWitness sends a heartbeat to the witness immediately.

@@ -116,6 +116,7 @@ type State struct {
 	spareSeen       Instant
 	site            siteState
 	task            taskState
+	data            dataState
 }
 
 // Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
@@ -135,6 +136,7 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 		s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch
 	}
 	s.claim.established = mark.Epoch > 0
+	s.data = newDataState(file.Data)
 	s.site = newSiteState(self, file, mark, now)
 	if s.isOverridden() {
 		s.right = RightSole
@@ -367,7 +369,8 @@ type witnessTrigger struct {
 	promotable, following        bool
 	shuttingDown, asksSwitchover bool
 	mirrorOptional, targetLost   bool
-	duplicate                    bool
+	duplicate, lacksMark         bool
+	timeline                     uint64
 	request                      Request
 	complaint                    string
 	term                         uint64
@@ -385,6 +388,7 @@ func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
 		request: s.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,
 		targetLost: s.order == OrderHandOver && !s.partnerReachable(now),
+		lacksMark:  s.lacksMark(), timeline: s.data.timeline,
 	}
 }
 

@@ -23,6 +23,7 @@ func (s *State) driveEngine(now Instant, o *out) {
 	s.considerRestart(now, o)
 	s.updateFence(now, o)
 	s.failInterruptedReclone()
+	s.advanceMarks(now, o)
 	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
 	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
 	if s.order == OrderUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
@@ -70,6 +71,7 @@ func (s *State) startOp(op Op, o *out) {
 	if (op == OpFollow || op == OpTask) && (s.File.Hosts != nil || s.IsReplica()) {
 		do.Async, do.Delay, do.Verify = s.IsReplica(), s.File.delayOf(s.Self), s.File.Followed != s.File.Epoch
 	}
+	s.addMarks(&do)
 	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async
 	o.add(do)
 }
@@ -251,6 +253,7 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 	if e.Cut {
 		return
 	}
+	s.noteDataResult(&e, o)
 	if e.Op == OpTask {
 		s.finishTask(e.Err)
 	}

@@ -1,6 +1,10 @@
 package hold
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/lineage"
+)
 
 // Rule R18, break glass: while the witness is unreachable, an operator's confirmation that the partner is off
 // replaces the two missing votes. The host starts an epoch of its own, which the partner and the witness treat
@@ -86,6 +90,9 @@ func (s *State) beginOverride(now Instant, o *out) {
 		}
 	}
 	s.enterEpoch(s.File.Epoch+step, s.Self, s.File.Peer.Host, true, now, o)
+	if s.data.marks.Since > 0 { // the operator accepts this host's data
+		s.mergeMarks(lineage.Marks{Since: uint64(s.File.Epoch)}, s.File.Epoch, o)
+	}
 	s.stopped = false
 	o.note(true, "break glass: serving alone because an operator confirmed that %s is off; keep it off until the "+
 		"witness has recorded this", s.File.Peer.Host)

@@ -49,6 +49,7 @@ func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
 		return
 	}
 	s.applyPartnerMessage(e.Says, now, o)
+	s.advanceMarks(now, o) // the reply may open the primary
 	reply := s.buildReply()
 	reply.SiteLease = s.grantSiteLease(e, now)
 	if e.Says.AskLease {
@@ -97,7 +98,8 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 		s.peerFollows = now
 	}
 	from := s.File.Peer.Host
-	if s.learnEpoch(from, msg, now, o); from != s.File.Peer.Host {
+	s.learnEpoch(from, msg, now, o)
+	if s.mergeMarks(msg.Marks, msg.Epoch, o); from != s.File.Peer.Host {
 		return
 	}
 	s.notePrimaryPosition(msg)
@@ -160,7 +162,7 @@ func (s *State) buildPartnerMessage() PartnerMessage {
 		AskLease: s.wantsLease(), ReleaseAsked: s.releaseAsked(), Engine: s.reportedEngine(),
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.sentToPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
-		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(),
+		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(), Marks: s.data.marks,
 	}
 }
 

@@ -24,6 +24,7 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if e.Revision >= s.File.Revision {
 		s.applyRecord(e, now, o)
 	}
+	s.mergeMarks(e.Marks, e.Epoch, o)
 	s.haveRecord, s.witnessAnswered = true, true
 	if e.Released == s.File.Epoch && s.isPrimary() {
 		s.recoverLostRelease(o)
@@ -158,6 +159,7 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 		s.File.Site, s.site = SiteFile{Limit: s.File.Site.Limit}, siteState{promise: s.site.promise}
 	}
 	s.primaryPosition = 0
+	s.leaveEpochData(epoch, primary)
 	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
 	s.saveFile(o)
 	s.witnessLease, s.partnerLease = 0, 0

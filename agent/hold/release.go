@@ -29,6 +29,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 	if s.considerCrashRelease(now, o); s.release.begun {
 		return
 	}
+	s.checkOpenPrimary()
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
 	asked := s.orderEpoch == s.File.Epoch && now.Sub(s.orderAt) <= s.File.Timing.Lease &&
 		(s.order == OrderHandOver || s.order == OrderRelease || s.order == OrderWithhold)
@@ -40,6 +41,8 @@ func (s *State) considerRelease(now Instant, o *out) {
 		s.beginRelease(true, s.askedBecause(), o)
 	case s.shutdown.stopping:
 		// A database that is being stopped does not answer either.
+	case !s.data.refused.IsZero():
+		s.beginRelease(false, "this host is older than the pair", o)
 	case s.right != RightSole && s.promotionIsHopeless(now):
 		s.beginRelease(false, "the database cannot be started as primary", o)
 	case s.right != RightSole && (s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts):

@@ -102,6 +102,7 @@ func (s *State) learnFromThirdHost(from string, msg PartnerMessage, now Instant,
 			s.spareHost, s.spareSeen = from, now
 		}
 		s.learnEpoch(from, msg, now, o)
+		s.mergeMarks(msg.Marks, msg.Epoch, o)
 	}
 }
 

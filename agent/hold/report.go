@@ -1,8 +1,10 @@
 package hold
 
 import (
+	"cmp"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
 
@@ -56,6 +58,10 @@ type Report struct {
 	SitePromise time.Duration // replica: time left on the last site lease that it granted
 
 	Task task.Result
+
+	Marks        lineage.Marks
+	LacksMark    bool // this copy is proved to lack an acknowledged commit, and is not replicating
+	KeepsCommits bool // standby: it does not rejoin, because the primary lacks acknowledged commits that it has
 }
 
 // Report returns the report to send at now. Call it only after all actions of the last Step have been executed.
@@ -77,6 +83,7 @@ func (s State) Report(now Instant) Report {
 		HungFor: s.hung.silence, Task: s.task.result,
 		Hosts: s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
+		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.data.keepsCommits,
 		SiteRequest: s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}
 	if endless {
@@ -145,7 +152,7 @@ func (s *State) problemText() string {
 			return JoinWarnings([]Warning{w})
 		}
 	}
-	return s.complaint
+	return cmp.Or(s.olderText(), s.complaint)
 }
 
 // OtherRight reports whether the instance still has a right or a promise in this pair, so that no other pair may

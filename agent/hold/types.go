@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // Instant is a moment on this host's boot-time clock in nanoseconds. It is not a time.Time, so that no wall
@@ -163,6 +165,7 @@ type File struct {
 	Duplicate bool
 	// Recloned is the last procedure for which a clone was started.
 	Recloned string
+	Data     DataFile
 
 	// The remaining fields are zero for a pair without replicas.
 	Hosts *Roster
@@ -205,6 +208,11 @@ type Observation struct {
 	ReplicasWait bool
 	// UpgradePending is set while a major upgrade is neither committed nor reverted.
 	UpgradePending bool
+
+	// History, Confirmed and UsedTimeline are as the engine reports them (rule R27).
+	History      *lineage.History
+	Confirmed    lineage.Point
+	UsedTimeline uint64
 
 	Shown
 }
@@ -281,4 +289,6 @@ type PartnerMessage struct {
 	AskSiteLease string        // request: the host that is asked for a site lease (rule R23)
 	SiteLease    time.Duration // response: granted for Epoch
 	EngineAge    time.Duration // age of Engine when the message was sent; not used here
+
+	Marks lineage.Marks
 }

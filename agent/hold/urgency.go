@@ -50,6 +50,7 @@ func (r *Report) SameState(other *Report) bool { return r.comparedState() == oth
 // sent immediately anyway.
 type reportedState struct {
 	calm, hearsPartner, partnerUnknown, running, attached, refused bool
+	keepsCommits                                                   bool
 	partnerIncarnation, run, systemID                              string
 	challenge, timeline                                            uint64
 	role                                                           Role
@@ -64,6 +65,6 @@ func (r *Report) comparedState() reportedState {
 		running: e.Running, attached: e.MirrorAttached, refused: e.Refused != "",
 		partnerIncarnation: r.PartnerIncarnation, run: e.Run, systemID: e.SystemID,
 		challenge: r.Challenge, timeline: e.Timeline, role: e.Role, commits: e.Commits,
-		serveIn: e.ServeIn.Truncate(time.Second),
+		serveIn: e.ServeIn.Truncate(time.Second), keepsCommits: r.KeepsCommits,
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -78,6 +79,9 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		EpochMirror:               wire.ToUTF8(p.Mirror),
 		EpochHosts:                encodeRoster(p.Hosts),
 		Followed:                  uint64(p.Followed),
+		Marks:                     lineagepb.FromMarks(p.Marks),
+		LacksMark:                 p.LacksMark,
+		KeepsCommits:              p.KeepsCommits,
 		PrimaryPosition:           p.PrimaryPosition,
 		Lag:                       encodeLag(p.Lag),
 		StopsIfFrozen:             p.StopsIfFrozen,
@@ -239,6 +243,7 @@ func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
 	says.Restart, says.MirrorDrained = m.GetRestart(), m.GetMirrorDrained()
 	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
 	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
+	says.Marks = lineagepb.ToMarks(m.GetMarks())
 	return says, checkPairState(says)
 }
 

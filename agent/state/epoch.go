@@ -44,6 +44,7 @@ type epochContent struct {
 	Override           bool          `json:"override,omitempty"`
 	Duplicate          bool          `json:"duplicate,omitempty"`
 	Recloned           string        `json:"recloned,omitempty"`
+	Data               hold.DataFile `json:"data,omitzero"`
 	Hosts              *hold.Roster  `json:"hosts,omitempty"`
 	Followed           hold.Epoch    `json:"followed,omitempty"`
 	Site               hold.SiteFile `json:"site,omitzero"`

@@ -96,7 +96,7 @@ func (e *Engine) followPeer(ctx context.Context, peer engine.Peer, progress func
 		if err := e.awaitStreaming(ctx, p, progress); err != nil || peer.OnDiverged == nil {
 			return err
 		}
-		return e.reportSaved(ctx, p, peer.OnDiverged)
+		return e.reportSaved(ctx, p, peer)
 	})
 }
 

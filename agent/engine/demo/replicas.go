@@ -23,12 +23,15 @@ func followsPeer(up kv.Upstream, peer engine.Peer) bool {
 
 // reportSaved reports the commits that the last full copy has saved, once. demodb remembers them until then, because
 // a copy may outlast the Follow that began it.
-func (e *Engine) reportSaved(ctx context.Context, p *serverRun, report func(engine.Divergence)) error {
+func (e *Engine) reportSaved(ctx context.Context, p *serverRun, peer engine.Peer) error {
 	st, err := e.queryStatus(ctx, p)
 	if err != nil || st.Saved.Commits == 0 {
 		return err
 	}
 	s := st.Saved
-	report(engine.Divergence{Commits: s.Commits, Bytes: s.Bytes, Span: s.Span, SavedIn: s.Path})
+	peer.OnDiverged(engine.Divergence{
+		Commits: s.Commits, Bytes: s.Bytes, Span: s.Span, SavedIn: s.Path,
+		Unacknowledged: !peer.LossAccepted, // demodb's clients cannot cancel a wait
+	})
 	return e.sendOrder(ctx, kv.Order{Do: kv.ForgetSaved})
 }

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -41,6 +42,7 @@ func EngineState(e hold.Observation) *witnessv1.EngineState {
 		Retain:         e.Retain,
 		Async:          e.Async,
 		ReplicasWait:   e.ReplicasWait,
+		History:        lineagepb.FromHistory(e.History),
 	}
 }
 
@@ -76,6 +78,7 @@ func engineOf(m *witnessv1.EngineState) hold.Observation {
 		NeedsRelease:   m.GetNeedsRelease(),
 		Watched:        m.GetWatched(),
 		ReplicasWait:   m.GetReplicasWait(),
+		History:        lineagepb.ToHistory(m.GetHistory()),
 		Shown: hold.Shown{
 			ServerVersion: LimitText(m.GetServerVersion()),
 			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),

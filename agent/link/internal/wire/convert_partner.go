@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -41,6 +42,7 @@ func EncodePartnerPairs(list []hold.PartnerMessage) []*witnessv1.PartnerSays {
 			AskSiteLease:       ToUTF8(s.AskSiteLease),
 			SiteLease:          EncodeDuration(s.SiteLease),
 			EngineAge:          EncodeDuration(s.EngineAge),
+			Marks:              lineagepb.FromMarks(s.Marks),
 		}
 	}
 	return out
@@ -77,6 +79,7 @@ func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.PartnerMessage {
 			AskSiteLease:       m.GetAskSiteLease(),
 			SiteLease:          m.GetSiteLease().AsDuration(),
 			EngineAge:          m.GetEngineAge().AsDuration(),
+			Marks:              lineagepb.ToMarks(m.GetMarks()),
 		}
 	}
 	return out

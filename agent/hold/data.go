@@ -1,0 +1,227 @@
+package hold
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// Rules R27 and R28: a role says nothing about the data, because a host's disks may go back to an earlier state. The
+// primary therefore marks how far commits were acknowledged, and partner and witness remember that. This file chooses
+// the marks. The engine enforces them, because only it knows what a copy holds at the moment of a promotion or rejoin.
+
+// DataFile is the part of the epoch file that protects the data.
+type DataFile struct {
+	// Since is [lineage.Marks.Since].
+	Since uint64 `json:"since"`
+	// Received is a mark on the last branch that this standby has received from its current primary. That primary must
+	// have everything that this copy has of the branch.
+	Received lineage.Mark `json:"received,omitzero"`
+	// Former is the last mark of an earlier epoch that this host knew as a standby. It protects a former primary.
+	Former lineage.Mark `json:"former,omitzero"`
+	// LossAccepted is set from an accepted loss until this copy has joined the history that followed it.
+	LossAccepted bool `json:"loss_accepted,omitempty"`
+}
+
+// dataState is what this start knows of the pair's data.
+type dataState struct {
+	marks lineage.Marks
+	own   lineage.Mark // the last mark that this host made as the primary
+
+	// A mark can be newer than an observation, so awaited is compared only with one that began after awaitedAt.
+	awaited   lineage.Mark
+	awaitedAt Instant
+	missing   bool // the last such observation lacked it
+
+	attempted    lineage.Mark // the mark of the latest OpPromote
+	refused      lineage.Mark // a mark that keeps this host from being the primary
+	keepsCommits bool         // the engine has refused to rejoin
+	timeline     uint64       // the timeline that this host has announced for its next promotion; 0: none
+}
+
+func newDataState(f DataFile) dataState {
+	marks := lineage.Marks{Since: f.Since, Acknowledged: f.Former}
+	return dataState{marks: marks.Merge(lineage.Marks{Acknowledged: f.Received})}
+}
+
+// mergeMarks takes the marks of a message. A sender whose epoch this host has not entered may be overruled yet.
+func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
+	if sender > s.File.Epoch {
+		return
+	}
+	d, f := &s.data, &s.File.Data
+	if d.marks = d.marks.Merge(m); d.marks.Since > f.Since {
+		*f = DataFile{Since: d.marks.Since, LossAccepted: d.marks.Since > 1 && s.File.Primary != s.Self}
+		*d = dataState{marks: d.marks, timeline: d.timeline}
+		s.saveFile(o)
+	}
+	if !s.engine.Running && s.op == OpNone {
+		// A stopped copy receives nothing. Waiting for the next observation would let a rebooted mirror be promoted first.
+		d.awaited = d.marks.Acknowledged
+		d.compareAwaited(s.engine.History)
+	}
+}
+
+// leaveEpochData drops what held only for the epoch that ends. If another host was the primary, a standby may be ahead
+// of the pair with commits that were never acknowledged.
+func (s *State) leaveEpochData(epoch Epoch, primary string) {
+	if f := &s.File; primary != f.Primary || f.Hosts != nil && epoch > f.Epoch+1 {
+		f.Data.Received = lineage.Mark{}
+	}
+	s.data.timeline, s.data.keepsCommits = 0, false
+}
+
+// compareWithMarks checks a new observation against the marks.
+func (s *State) compareWithMarks(e *Observation, now Instant) {
+	d := &s.data
+	if e.History == nil || e.Role == RolePrimary {
+		d.missing = false
+		return
+	}
+	if e.History.Contains(d.refused.Point) || e.History.LossAccepted {
+		d.refused = lineage.Mark{}
+	}
+	if e.Began >= d.awaitedAt {
+		d.compareAwaited(e.History)
+		d.awaited, d.awaitedAt = d.marks.Acknowledged, now
+	}
+}
+
+func (d *dataState) compareAwaited(h *lineage.History) {
+	d.missing = h.Lacks(d.awaited.Point) && !h.LossAccepted
+}
+
+// advanceMarks adds what this host's own database shows.
+func (s *State) advanceMarks(now Instant, o *out) {
+	switch {
+	case s.data.marks.Since == 0 || s.mayBeCopy():
+		return
+	case s.File.Primary != s.Self:
+		s.saveFormerMark(o)
+		s.markReceived(o)
+	case s.isServing(now):
+		s.markAcknowledged()
+	}
+	s.announceTimeline()
+}
+
+// markAcknowledged makes the primary's mark. While a failover is possible, it covers only what the mirror has
+// confirmed. A mark that is made with a sole right is on the mirror before the pair arms again (rule R8).
+func (s *State) markAcknowledged() {
+	d, e := &s.data, &s.engine
+	point := e.Confirmed
+	if s.trustedSole() && e.Commits == CommitsAlone {
+		point = e.History.End()
+	}
+	if !point.SameBranch(e.History.End()) {
+		return // an earlier branch may be the partner's, whose end there includes unacknowledged commits
+	}
+	if known := d.marks.Acknowledged; known.SameBranch(point) {
+		point.Offset = max(point.Offset, known.Offset)
+	}
+	d.own = lineage.Mark{Epoch: uint64(s.File.Epoch), Revision: uint64(s.File.Revision), Point: point}
+	d.marks = d.marks.Merge(lineage.Marks{Acknowledged: d.own})
+}
+
+func (s *State) saveFormerMark(o *out) {
+	for _, m := range [...]lineage.Mark{s.data.marks.Acknowledged, s.data.own} {
+		if former := &s.File.Data.Former; former.Epoch < m.Epoch && m.Epoch < uint64(s.File.Epoch) {
+			*former = m
+			s.saveFile(o)
+		}
+	}
+}
+
+// markReceived records the branch that a standby receives. The mirror also extends the mark to its own end on that
+// branch, which has no lag. A replica must not, because it can be ahead of the mirror.
+func (s *State) markReceived(o *out) {
+	mark, received := &s.data.marks.Acknowledged, &s.File.Data.Received
+	end := s.engine.History.EndOf(mark.Point)
+	if mark.Epoch == uint64(s.File.Epoch) && !end.IsZero() && !end.SameBranch(received.Point) {
+		*received = *mark
+		s.saveFile(o)
+	}
+	if end.SameBranch(received.Point) && !s.IsReplica() {
+		mark.Offset = max(mark.Offset, end.Offset)
+	}
+}
+
+// announceTimeline reserves the next timeline as soon as a promotion lies ahead. The request whose answer permits the
+// promotion (rule R10) then carries it, so the next primary skips it even if this host is never heard again.
+func (s *State) announceTimeline() {
+	d, e := &s.data, &s.engine
+	if end := e.History.End(); !end.IsZero() && e.UsedTimeline > 0 {
+		d.marks = d.marks.Merge(lineage.Marks{Timeline: lineage.Timeline{Series: end.Series, Number: e.UsedTimeline}})
+	}
+	used := &d.marks.Timeline.Number
+	switch {
+	case *used == 0 || !s.engineObserved || s.op == OpPromote:
+	case e.Role == RolePrimary:
+		d.timeline = 0
+	case !s.isPrimary() || s.release.begun || s.vanished || s.crashWaitUntil != 0 || s.shutdown.begun:
+	case d.timeline != *used || e.UsedTimeline >= d.timeline:
+		*used++
+		d.timeline = *used
+	}
+}
+
+// addMarks adds to an operation what the engine must enforce.
+func (s *State) addMarks(do *Do) {
+	d := &s.data
+	switch do.Op {
+	case OpPromote:
+		d.attempted = d.marks.Acknowledged
+		do.Mark, do.UsedTimeline = d.attempted.Point, d.marks.Timeline.Number
+		if d.timeline > 0 {
+			do.UsedTimeline = d.timeline - 1
+		}
+	case OpFollow, OpTask:
+		do.Keep = [...]lineage.Point{d.marks.Acknowledged.Point, s.File.Data.Former.Point, s.File.Data.Received.WholeBranch()}
+		do.LossAccepted = s.File.Data.LossAccepted
+	default:
+	}
+}
+
+// noteDataResult records whether the engine has refused an operation over the marks.
+func (s *State) noteDataResult(e *EngineDone, o *out) {
+	d := &s.data
+	if d.keepsCommits = e.KeepsCommits; e.Older {
+		d.refused = d.attempted
+	}
+	if e.Op != OpFollow || e.Err != "" {
+		return
+	}
+	d.refused = lineage.Mark{}
+	if s.File.Data.LossAccepted && s.opEpoch == s.File.Epoch {
+		s.File.Data.LossAccepted = false
+		s.saveFile(o)
+	}
+}
+
+// lacksMark reports whether this copy is proved to lack an acknowledged commit, and is not catching up.
+func (s *State) lacksMark() bool {
+	return !s.data.refused.IsZero() || s.data.missing && !s.engine.Following
+}
+
+// checkOpenPrimary handles a mark that arrives after the primary has opened, as when the witness was unreachable. A
+// primary gains nothing of other branches, so the age of the observation does not matter. If it already commits alone,
+// stopping it would save nothing; the standbys then keep their commits (rule R28).
+func (s *State) checkOpenPrimary() {
+	e, mark := &s.engine, s.data.marks.Acknowledged
+	if e.Role != RolePrimary || e.Commits == CommitsAlone || e.History == nil || mark.SameBranch(e.History.End()) {
+		return
+	}
+	final := *e.History
+	if final.Exact = true; final.Lacks(mark.Point) && !final.LossAccepted {
+		s.data.refused = mark
+	}
+}
+
+// olderText explains why a host that is older than the pair stays closed, or returns "".
+func (s *State) olderText() string {
+	if !s.lacksMark() || s.File.Primary != s.Self {
+		return ""
+	}
+	return fmt.Sprintf("this host is older than the pair: it lacks acknowledged commits, as after the restore of a disk "+
+		"or snapshot, and stays closed; witnessctl pair show %s lists the choices", s.File.Name)
+}

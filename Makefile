@@ -206,7 +206,7 @@ model: ## model-check a pair under every sequence of a few faults (over 10 min o
 	go run ./test/model
 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min
-	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
+	go test ./test/protocol -run '^Test(RandomFaults|RandomReverts|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
 
 bench-scale: ## CPU, memory and latency with many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
 	go run ./test/scale -agents $(AGENTS)
@@ -219,7 +219,7 @@ fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
 
 nightly: tools ## the full versions of the suites that CI samples (hours)
 	go run ./test/model -more 1 -states 20000000
-	go test ./test/protocol -run '^Test(RandomFaults|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -timeout 5h -seeds 200000
+	go test ./test/protocol -run '^Test(RandomFaults|RandomReverts|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -timeout 5h -seeds 200000
 	go test ./witnessd/internal/cluster -timeout 1h -depth 3 -seeds 20000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m
 	go test ./test/fleet -run '^Test(RefusedSQLServerLogin|SQLServerLogDiskFails)$$' -refused-for 20s -fail-log-disk -timeout 30m

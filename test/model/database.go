@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // database models one copy of the data, with the operations of agent/engine. It stores only the writes that are
@@ -22,6 +23,7 @@ type database struct {
 	settled   int     // how many writes in log no client is waiting for
 	peer      side    // a primary's synchronous standby, or a standby's upstream
 	behind    bool    // it lacks writes that mergeWrites has dropped
+	reverted  bool    // it lacks commits from before the start state
 }
 
 func (d *database) kill() {
@@ -44,7 +46,7 @@ func (s *state) isReplicating(x side) bool { return s.isStreaming(x, s.hosts[x].
 func (s *state) isStreaming(from, to side) bool {
 	p, m := &s.hosts[from].db, &s.hosts[to].db
 	return p.running && p.primary && m.running && m.following && m.peer == from && s.connected(from, to) &&
-		isPrefix(m.log, p.log)
+		isPrefix(m.log, p.log) && m.reverted == p.reverted
 }
 
 // awaitsWrites reports whether a standby would receive something now.
@@ -67,7 +69,7 @@ func isPrefix(part, whole []uint8) bool {
 func (s *state) observeEngine(x side) hold.Observation {
 	d := &s.hosts[x].db
 	e := hold.Observation{Began: s.hostNow(), Running: d.running, Run: strconv.Itoa(d.run),
-		Timeline: 1, Position: s.positionOf(d), Promotable: d.data}
+		Timeline: 1, Position: s.positionOf(d), Promotable: d.data, History: s.historyOf(d)}
 	if d.data {
 		e.SystemID = "x"
 	} else {
@@ -84,6 +86,7 @@ func (s *state) observeEngine(x side) hold.Observation {
 		}
 		if s.isReplicating(x) {
 			e.MirrorAttached, e.MirrorFlushed = true, s.positionOf(&s.partner(x).db)
+			e.Confirmed = s.historyOf(&s.partner(x).db).End()
 		}
 	}
 	return e
@@ -144,7 +147,7 @@ func (s *state) isQuiescent(x side) bool {
 
 // checkOpened checks that a primary that has just opened has every acknowledged write (G2).
 func (s *state) checkOpened(h *host) {
-	if lost := s.missingWrites(h.side); lost != 0 {
+	if lost := s.missingWrites(h.side); lost != 0 || h.db.reverted {
 		s.violate("G2: %v opens without acknowledged writes", h.side)
 	}
 	s.logf("%v is open to clients", h.side)
@@ -260,6 +263,13 @@ func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) 
 		if p = &s.hosts[from].db; !s.connected(x, from) || !p.running || !p.primary {
 			return "partner's database cannot be reached", false
 		}
+		if lineage.WouldDiscard(s.historyOf(d), s.historyOf(p), do.Keep[:]...) {
+			return failedKeeps, false
+		}
+		if p.reverted && !d.reverted {
+			s.violate("R28: %v discards acknowledged writes", x)
+		}
+		d.reverted = p.reverted
 		if !d.running {
 			d.run++
 		}
@@ -272,6 +282,9 @@ func (s *state) executeOp(x side, do hold.Do) (failure string, everything bool) 
 	case hold.OpPromote:
 		if !d.data {
 			return "no usable data", false
+		}
+		if !d.primary && s.historyOf(d).Lacks(do.Mark) {
+			return failedOlder, false
 		}
 		if !d.running {
 			d.run++

@@ -81,7 +81,7 @@ func (e *encoder) putHost(h *host, ids *numbering) {
 	e.run, e.start = h.db.run, h.start
 	d := &h.db
 	for _, v := range []bool{h.alive, h.frozen, h.managed, h.known, h.endless, d.data, d.running, d.primary, d.following,
-		d.held, d.opened, d.draining, d.behind, h.answered} {
+		d.held, d.opened, d.draining, d.behind, d.reverted, h.answered} {
 		e.putBool(v)
 	}
 	e.putInstant(uint64(h.fence), oneLease)

@@ -291,6 +291,8 @@ func (s *state) actAsOperator() {
 				s.stepLeader(pair.AdminCall{Wish: pair.WaiveEpochFileRequest{Host: hostID(x), By: "op"}})
 			}
 		}
+	case s.needsForcedFailover():
+		s.submitRequest(forceLoss)
 	case s.record.Mode != pair.ModeAutomatic && s.record.Procedure == nil:
 		s.submitRequest(resume)
 	}

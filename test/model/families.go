@@ -58,5 +58,6 @@ func allFamilies() []*family {
 			starts: []string{"primary-overridden", "mirror-overridden"},
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, restart, reboot, crash, freeze,
 				restore}},
+		revertFamily(),
 	}, replicaFamilies()...)
 }

@@ -42,6 +42,7 @@ const (
 	forgets    // an agent restarts without its epoch file
 	crash      // a database dies
 	reboot     // a host dies
+	revert     // a host dies, and its disks go back to a snapshot
 	freeze     // an agent freezes
 	lag        // replication to the mirror stalls
 	osStart    // the operating system starts a dead database
@@ -88,6 +89,7 @@ var hostWords = map[verb]string{
 	bootUp: "agent of %v starts", stop: "AGENT OF %v DIES", restart: "AGENT OF %v RESTARTS",
 	forgets: "AGENT OF %v RESTARTS WITHOUT ITS EPOCH FILE", crash: "DATABASE OF %v DIES", reboot: "HOST %v DIES",
 	freeze: "AGENT OF %v FREEZES", osStart: "THE OPERATING SYSTEM STARTS THE DATABASE OF %v",
+	revert: "HOST %v DIES, AND ITS DISKS GO BACK TO A SNAPSHOT",
 	cloned: "A COPY OF HOST %v BOOTS", breakGlass: "OPERATOR: BREAK GLASS ON %v, THE PARTNER IS OFF AND STAYS OFF",
 }
 
@@ -156,7 +158,7 @@ func (f *family) appendMoves(s *state, out []move) []move {
 					out = append(out, move{cut, bits})
 				}
 			}
-		case stop, restart, forgets, crash, reboot, freeze, osStart, cloned, breakGlass:
+		case stop, restart, forgets, crash, reboot, revert, freeze, osStart, cloned, breakGlass:
 			for x := range s.count {
 				if s.isEnabled(v, x) && (x == third || !f.onlyReplica) {
 					out = append(out, move{v, uint8(x)})
@@ -251,6 +253,8 @@ func (s *state) isEnabled(v verb, x side) bool {
 		return h.db.running
 	case reboot:
 		return h.alive || h.db.running
+	case revert:
+		return !s.hosts[a].db.reverted && !s.hosts[b].db.reverted && s.record.Marks.Since == 1
 	case osStart:
 		return !h.db.running && h.db.data
 	case cloned:
@@ -387,6 +391,8 @@ func (s *state) applyMove(m move) bool {
 		s.crashDatabase(x)
 	case reboot:
 		s.loseHost(x)
+	case revert:
+		s.revertDisks(x)
 	case freeze:
 		s.mutableHost(x).frozen = true
 	case osStart:

@@ -105,7 +105,8 @@ var ignoredFields = map[string]bool{
 	// No pair is upgraded, recloned or failed back here.
 	"Procedure.Upgrade": true, "Record.Upgraded": true, "Report.Task": true, "State.task": true,
 	"witnessTrigger.task": true, responseType + ".Task": true, "Policy.Preference": true,
-	"State.opBegan": true, "State.backoff": true, // the length of a backoff; only its existence matters
+	"dataState.awaitedAt": true,                        // an observation takes no time here
+	"State.opBegan":       true, "State.backoff": true, // the length of a backoff; only its existence matters
 }
 
 // plans holds the field plan of each type in a state, in memory order.
@@ -167,6 +168,10 @@ func measureOf(t reflect.Type, name string) measure {
 	switch name {
 	case "TermHeard", "Term", "term":
 		return term
+	case "Epoch", "Since": // of marks
+		return epoch
+	case "Revision":
+		return revision
 	case "Challenge", "challenge":
 		return instant
 	case "Position", "MirrorFlushed", "baseline", "position", "PrimaryPosition", "primaryPosition":

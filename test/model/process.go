@@ -256,6 +256,7 @@ func (s *state) finishOp(i *item, d crashPoint) bool {
 		}
 		end = &hold.EngineDone{Op: i.do.Op, ID: i.do.ID}
 		end.Err, end.Everything = s.executeOp(i.host, i.do)
+		end.Older, end.KeepsCommits = end.Err == failedOlder, end.Err == failedKeeps
 		end.Engine = s.observeEngine(i.host)
 	}
 	if !current {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"strings"
+
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -11,6 +13,10 @@ func startState(name string) *state {
 		return s
 	}
 	s.runSteps(20)
+	name, hasSnapshots := strings.CutPrefix(name, snapshotPrefix)
+	if hasSnapshots {
+		s.takeSnapshots()
+	}
 	s.backup = s.record
 	switch name {
 	case "armed":

@@ -85,11 +85,12 @@ type state struct {
 	cuts  uint8
 	moves int // moves within this instant; too many indicate a livelock
 
-	faults int  // remaining fault budget
-	stall  bool // replication to the mirror is stalled
-	off    int8 // the host that an operator keeps off, -1: none
-	backup *pair.Record
-	clone  *clone // nil: none runs
+	faults    int  // remaining fault budget
+	stall     bool // replication to the mirror is stalled
+	off       int8 // the host that an operator keeps off, -1: none
+	backup    *pair.Record
+	clone     *clone        // nil: none runs
+	snapshots *[2]hold.File // nil: no histories are reported, and no disk goes back
 	// glassBroken is set while the host that is off is kept so for a break glass.
 	glassBroken bool
 

@@ -6,7 +6,7 @@ func allMutants() []mutant {
 	for _, part := range [][]mutant{
 		leaseMutants(), leaderMutants(), promotionMutants(), epochFileMutants(), armingMutants(), releaseMutants(),
 		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(), revertMutants(),
-		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), clusterMutants(),
+		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), markMutants(), clusterMutants(),
 	} {
 		all = append(all, part...)
 	}

@@ -36,6 +36,10 @@ type database struct {
 	bound  time.Duration
 	strict bool
 
+	branch        uint64 // the last that it began
+	usedElsewhere uint64 // hold.Do.UsedTimeline of its last promotion
+	opaque        bool   // its history is unknown while it is stopped
+
 	replication
 	maintenance
 }
@@ -74,6 +78,7 @@ func (d *database) observeState() hold.Observation {
 	} else {
 		e.NotPromotable = "no usable data"
 	}
+	d.observeData(&e)
 	if !d.running {
 		return e
 	}
@@ -119,8 +124,7 @@ func (d *database) cutOff() { d.done, d.opened = len(d.log), false }
 // write tries one write.
 func (d *database) write() {
 	if d.isOpen() && !d.draining && !d.hung {
-		d.h.w.wrote++
-		d.log = append(d.log, d.h.w.wrote)
+		d.appendWrite()
 	}
 	d.flush()
 }
@@ -193,9 +197,11 @@ func (d *database) opBlocked(op hold.Op, peer string) bool {
 func (d *database) beginOp(do hold.Do) {
 	d.beginTask(do.Task)
 	p := d.h.w.hosts[do.Peer.Host]
-	if do.Op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || !d.needsRebuild(do, p.db) {
+	if do.Op != hold.OpFollow || p == nil || !d.canReach(p) || d.isForeign(p.db) || !d.needsRebuild(do, p.db) ||
+		d.refusesRejoin(do, p.db) {
 		return
 	}
+	d.h.w.checkDiscard(d, p.db)
 	d.kill()
 	d.data = false
 }
@@ -226,11 +232,14 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 			return "partner's database cannot be reached", false, false
 		case d.isForeign(p.db):
 			return "data of another database", false, true
+		case d.refusesRejoin(do, p.db):
+			return failedKeeps, false, false
 		}
 		if !d.running {
 			d.run++
 		}
 		if d.needsRebuild(do, p.db) {
+			d.h.w.checkDiscard(d, p.db)
 			d.rebuildFrom(p.db)
 		}
 		d.running, d.primary, d.following, d.upstream, d.held = true, false, true, peer, true
@@ -240,6 +249,10 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 		if !d.data {
 			return "no usable data", false, false
 		}
+		if d.refusesPromotion(do) {
+			return failedOlder, false, false
+		}
+		d.usedElsewhere = do.UsedTimeline
 		if !d.running {
 			d.run++
 		}
@@ -268,6 +281,7 @@ func (d *database) promote(peer string) {
 	}
 	if !d.primary {
 		d.done, d.opened = len(d.log), false
+		d.beginBranch()
 		d.timeline = uint64(d.h.w.seq) * 7919 % 100_003
 	}
 	d.running, d.primary, d.following, d.held, d.peer, d.draining, d.alone = true, true, false, true, peer, false, false

@@ -42,6 +42,7 @@ type host struct {
 
 	op       hold.Do
 	opNumber int
+	opEpoch  hold.Epoch       // in which the last operation began
 	fail     map[hold.Op]int  // how many of the next operations of a kind fail
 	hang     map[hold.Op]bool // operations of these kinds hang
 	slow     float64          // how many times longer than usual operations take
@@ -239,7 +240,7 @@ func opDuration(op hold.Op) time.Duration {
 // startOp cancels the running operation and starts the next.
 func (h *host) startOp(do hold.Do) {
 	h.cancelOp()
-	h.op = do
+	h.op, h.opEpoch = do, h.file.Epoch
 	if do.Op == hold.OpNone {
 		return
 	}
@@ -280,6 +281,7 @@ func (h *host) finishOp(do hold.Do) hold.EngineDone {
 		return done
 	}
 	done.Err, done.Everything, done.Foreign = h.db.executeOp(do)
+	done.Older, done.KeepsCommits = done.Err == failedOlder, done.Err == failedKeeps
 	done.Engine = h.db.observeState()
 	if h.db.hung {
 		done.Err = "the database does not answer"

@@ -29,6 +29,8 @@ type leadership struct {
 	linger  time.Duration
 	ends    time.Duration // when it knows that it was deposed
 	orders  orders
+
+	nextMarks time.Duration // when all marks are logged next
 }
 
 // leader is what the leader of one term knows of one pair.
@@ -138,6 +140,7 @@ func (r *leadership) tick() {
 		for i, l := range r.leaders {
 			r.e.pairs[i].step(l, pair.Tick{})
 		}
+		r.logMarks()
 		if r.e.fleet != nil {
 			r.e.fleet.advanceCampaigns(r)
 		}

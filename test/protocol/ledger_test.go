@@ -21,6 +21,9 @@ type ledger struct {
 	lease         grant               // the longest that the witness has granted for the newest epoch
 	strictInForce bool                // see trackStrict
 	moves         map[string]int      // how often a replica became a member, by cause
+	branches      []branch
+	branchOf      []uint64 // for each write
+	reverted      bool     // a host's disks went back, so it may open before a mark reaches it
 }
 
 // grant is a lease with its expiry on the simulation's clock.
@@ -143,7 +146,7 @@ func (w *world) checkOpened(d *database) {
 	if d.bound > 0 && !d.strict {
 		w.acceptBoundedLoss(d)
 	}
-	if lost := w.missingWrites(d); len(lost) > 0 && !w.asIs {
+	if lost := w.missingWrites(d); len(lost) > 0 && !w.asIs && !w.reverted {
 		a := w.firstLost(lost)
 		w.violate("G2: %s opens without %d acknowledged writes, the first by %s at %v", d.h.name, len(lost), a.host, a.at)
 	}

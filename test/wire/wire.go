@@ -39,11 +39,12 @@ func Report(from Sender, r hold.Report) pair.Report {
 		EpochHosts: convertRoster(r.Hosts), Followed: pair.Epoch(r.Followed), PrimaryPosition: r.PrimaryPosition,
 		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
 		Task: r.Task, CanReclone: true, CanUpgrade: true,
+		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,
 			NotPromotable: r.Engine.NotPromotable, LossBound: r.Engine.LossBound, NeedsRelease: r.Engine.NeedsRelease,
-			MaxReplicas: r.Engine.MaxReplicas,
+			MaxReplicas: r.Engine.MaxReplicas, History: r.Engine.History.Newest(), Stopped: !r.Engine.Running,
 		},
 		Lag:    pair.ReplicaLag{Replayed: time.Millisecond}, // measured outside package hold
 		Member: from.Member,
@@ -63,7 +64,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		Peer:  convertMember(peer),
 		Lease: a.Lease, Refused: string(a.Refused), Released: hold.Epoch(released),
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
-		Hosts: buildRoster(&r), Strict: r.Policy.Strict, Task: a.Task,
+		Hosts: buildRoster(&r), Strict: r.Policy.Strict, Task: a.Task, Marks: a.Marks,
 		Site: hold.SiteOrder{Limit: r.Policy.SiteLimit, Standby: string(a.SiteCandidate), Armed: r.SiteStandby != "",
 			Withheld: r.SiteLeasesWithheld()},
 	}

@@ -1,0 +1,28 @@
+package main
+
+// markMutants returns bugs in how a pair remembers how far it got (R27), and in what a standby may give up (R28).
+func markMutants() []mutant {
+	const dataFile, markFile = "agent/hold/data.go", "witnessd/pair/mark.go"
+	primary, mirror := []command{scenario("TestRevertedPrimary")}, []command{scenario("TestRevertedMirror")}
+	timelines := []command{scenario("TestTimelinesAreUnique")}
+	return []mutant{
+		{"promoted-without-mark", "R27", "The witness has chosen this host, so its data is the right one.",
+			oneEdit(dataFile, "d.attempted = d.marks.Acknowledged", "d.attempted = lineage.Mark{}"), mirror},
+		{"unconfirmed-commits-marked", "R27", "The primary's own end is the best mark.",
+			oneEdit(dataFile, "if s.trustedSole() && e.Commits == CommitsAlone {", "if true {"), []command{sim()}},
+		{"mirror-end-is-no-mark", "R27", "The primary's marks are enough.",
+			oneEdit(dataFile, "end.SameBranch(received.Point) && !s.IsReplica() {", "false {"), primary},
+		{"mark-not-logged-on-silence", "R27", "The next batch will log it.",
+			oneEdit(markFile, "!w.Fresh(*r, r.Primary, now) && !relayed", "false && !relayed"), primary},
+		{"older-primary-reinstated", "R27", "A primary that has stepped down in a paused pair gets a new epoch.",
+			oneEdit(procedureFile, " || s.Report.LacksMark {", " {"), primary},
+		{"marks-outlive-accepted-loss", "R27", "A mark holds forever.",
+			oneEdit(markFile, "if b.Forced || w.lastReport", "if w.lastReport"), mirror},
+		{"timeline-not-announced", "R27", "The other hosts will see the timeline when they replicate.",
+			oneEdit(dataFile, "case d.timeline != *used || e.UsedTimeline >= d.timeline:", "case false:"), timelines},
+		{"silent-target-used-no-timeline", "R27", "A host that never reported its epoch was never promoted.",
+			oneEdit(markFile, "		m.Timeline.Number++\n", ""), timelines},
+		{"standby-gives-up-received-commits", "R28", "The primary is always right.",
+			oneEdit(dataFile, "s.File.Data.Received.WholeBranch()", "{}"), primary},
+	}
+}

@@ -1,0 +1,202 @@
+package protocol
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// TestRandomReverts adds to random schedules a host whose disks go back to a snapshot that is older than the lag of
+// the marks. No rejoin may discard an acknowledged write, and in the end only those that an operator gave up are lost.
+func TestRandomReverts(t *testing.T) {
+	failOnViolation(t, playAll(t, *seeds/4, func(seed uint64, traced bool) Outcome {
+		r := rand.New(rand.NewPCG(seed, 3))
+		s := newEmptySchedule(seed, traced)
+		s.about = plain
+		s.layOut(r)
+		s.randomizeTiming(r)
+		s.drawPlan(r)
+		a := s.anyPart(r).agent
+		for _, h := range a.parts {
+			h.db.opaque = r.IntN(2) == 0
+		}
+		var revert func()
+		for range 1 + r.IntN(2) {
+			s.plan = slices.Insert(s.plan, r.IntN(len(s.plan)), fault{
+				what: "revert " + a.name, wait: randomMillis(r, 0, 8000), do: func(*schedule) { revert(); a.boot() },
+			})
+		}
+		s.plan = slices.Insert(s.plan, 0, fault{
+			what: "snapshot " + a.name, wait: 25 * time.Second, do: func(*schedule) { revert = a.snapshotDisks() },
+		})
+		return s.runPlan(seed, nil)
+	}), func(Outcome) string { return "" })
+}
+
+// wantClosed checks that nobody acknowledges a write for a minute, and that the host reports why.
+func (w *world) wantClosed(t *testing.T, older string) {
+	t.Helper()
+	acked := len(w.acked)
+	if w.run(time.Minute); len(w.acked) > acked || !w.hosts[older].report().LacksMark {
+		t.Fatalf("%d writes were acknowledged; %s reports %+v", len(w.acked)-acked, older, w.hosts[older].report())
+	}
+}
+
+func (w *world) setMode(t *testing.T, mode pair.Mode) {
+	t.Helper()
+	w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: mode}})
+}
+
+// snapshotAfterBatch takes a snapshot just after the marks were logged, and lets clients write for two seconds.
+func (w *world) snapshotAfterBatch(host string) (revert func()) {
+	w.run(w.leader.nextMarks - w.now + 2*tick)
+	defer w.run(2 * time.Second)
+	return w.hosts[host].snapshotDisks()
+}
+
+func (w *world) revertPausedPrimary(t *testing.T) {
+	t.Helper()
+	w.setMode(t, pair.ModeManual)
+	w.snapshotAfterBatch("a")()
+	w.hosts["a"].boot()
+	w.wantClosed(t, "a")
+	if w.record.Epoch != 1 {
+		t.Errorf("the older primary was given epoch %d", w.record.Epoch)
+	}
+}
+
+// TestRevertedPrimary checks rules R27 and R28 for a primary whose disks go back.
+func TestRevertedPrimary(t *testing.T) {
+	runScenarios(t, []scenario{
+		{"paused: it stays closed until the mirror is promoted", func(t *testing.T, w *world) {
+			w.revertPausedPrimary(t)
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
+			w.run(5 * time.Second)
+			w.setMode(t, pair.ModeAutomatic)
+			if w.armedAgain(t); len(w.forgiven) > 0 {
+				t.Errorf("%d writes were lost", len(w.forgiven))
+			}
+		}},
+		{"paused: one request keeps the older data", func(t *testing.T, w *world) {
+			w.mustRefuse(t, pair.AcceptOlderRequest{AcceptLoss: true}, pair.ReasonAlreadyPrimary)
+			w.revertPausedPrimary(t)
+			w.mustRefuse(t, pair.AcceptOlderRequest{}, pair.ReasonLossNotAccepted)
+			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
+			w.mustSubmit(t, pair.AcceptOlderRequest{AcceptLoss: true, By: "op"})
+			w.setMode(t, pair.ModeAutomatic)
+			if w.armedAgain(t); w.record.Primary != "a" {
+				t.Errorf("primary %s", w.record.Primary)
+			}
+		}},
+		{"exposed: the mark is logged when it falls silent", func(t *testing.T, w *world) {
+			w.loseMirror(t)
+			w.snapshotAfterBatch("a")()
+			w.leader.nextMarks += time.Hour
+			w.run(4 * time.Second)
+			w.electLeader(0)
+			w.hosts["a"].boot()
+			w.wantClosed(t, "a")
+		}},
+		{"everything off: the mirror's own end is the mark", func(t *testing.T, w *world) {
+			w.snapshotAfterBatch("a")()
+			w.loseWitness()
+			w.hosts["b"].powerOff()
+			w.run(time.Second)
+			w.hosts["a"].boot()
+			w.hosts["b"].boot()
+			w.wantClosed(t, "a")
+			w.electLeader(0)
+			w.run(10 * time.Second)
+			w.armedAgain(t)
+		}},
+		{"it opens within the lag: the mirror keeps its commits", func(t *testing.T, w *world) {
+			w.snapshotAfterBatch("a")()
+			b := w.hosts["b"]
+			b.powerOff()
+			w.electLeader(time.Second)
+			w.run(time.Second)
+			w.hosts["a"].boot()
+			w.run(20 * time.Second)
+			had := len(b.db.log)
+			b.boot()
+			if w.run(time.Minute); !b.report().KeepsCommits || len(b.db.log) != had || !w.hosts["a"].db.isOpen() {
+				t.Fatalf("b has %d of its %d writes, and reports %+v", len(b.db.log), had, b.report())
+			}
+			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
+			w.mustSubmit(t, pair.RecloneRequest{Host: "b"})
+			w.armedAgain(t)
+			from := w.now
+			w.hosts["a"].crash()
+			w.run(2 * time.Second)
+			w.servedBy(t, "b", from, time.Second)
+		}},
+	})
+}
+
+// TestRevertedMirror checks rule R27 for the mirror of an armed pair that boots first, from older disks.
+func TestRevertedMirror(t *testing.T) {
+	revert := func(t *testing.T, w *world, wantEpoch pair.Epoch) {
+		t.Helper()
+		w.snapshotAfterBatch("b")()
+		w.hosts["a"].powerOff()
+		w.hosts["b"].boot()
+		if w.wantClosed(t, "b"); w.record.Epoch > wantEpoch {
+			t.Errorf("epoch %d, want %d", w.record.Epoch, wantEpoch)
+		}
+	}
+	runScenarios(t, []scenario{
+		{"its end is unknown before recovery: the promotion fails", func(t *testing.T, w *world) {
+			w.hosts["b"].db.opaque = true
+			revert(t, w, 2)
+			w.hosts["a"].boot()
+			w.run(15 * time.Second)
+			w.armedAgain(t)
+		}},
+		{"it is not promoted until the loss is accepted", func(t *testing.T, w *world) {
+			revert(t, w, 1)
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
+			if w.run(15 * time.Second); !w.record.Cost.Served || !w.record.Cost.LossMore {
+				t.Errorf("cost %+v", w.record.Cost)
+			}
+			w.hosts["a"].boot()
+			w.armedAgain(t)
+		}},
+	})
+}
+
+// TestTimelinesAreUnique cuts a host off as soon as its promotion begins, so that no other host sees its timeline.
+func TestTimelinesAreUnique(t *testing.T) {
+	cutAtPromotion := func(t *testing.T, w *world, host, other string) {
+		t.Helper()
+		for limit := w.now + time.Minute; w.hosts[host].op.Op != hold.OpPromote && w.now < limit; {
+			w.run(100 * time.Microsecond)
+		}
+		w.cut(host, "w")
+		w.run(time.Second)
+		w.electLeader(0)
+		w.heal(other, "w")
+		w.run(20 * time.Second)
+		if want := []branch{{"a", 2}, {host, 3}, {other, 4}}; !slices.Equal(w.branches, want) {
+			t.Errorf("timelines %v, want %v", w.branches, want)
+		}
+	}
+	runScenarios(t, []scenario{
+		{"a restart in place", func(t *testing.T, w *world) {
+			w.cut("a", "b")
+			w.cut("a", "w")
+			w.cut("b", "w")
+			w.run(5 * time.Second)
+			w.heal("a", "w")
+			cutAtPromotion(t, w, "a", "b")
+		}},
+		{"a failover", func(t *testing.T, w *world) {
+			w.cut("a", "b")
+			w.hosts["a"].crash()
+			cutAtPromotion(t, w, "b", "a")
+		}},
+	})
+}

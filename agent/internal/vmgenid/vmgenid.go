@@ -28,7 +28,8 @@ func Open() (io.ReadCloser, error) {
 	if runtime.GOOS != "linux" {
 		return nil, errors.ErrUnsupported
 	}
-	log, err := os.Open("/dev/kmsg")
+	// In a container the path may lead to a terminal or a pipe, on which the seek fails.
+	log, err := os.OpenFile("/dev/kmsg", os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
 	if err != nil {
 		return nil, err
 	}

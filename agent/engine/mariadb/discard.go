@@ -125,7 +125,8 @@ func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiti
 		Requested: f.reclone, NoUniqueCommits: u.incomplete == nil && u.clients().Commits == 0, Unacknowledged: waiting,
 	}
 	if !evidence.NoUniqueCommits {
-		own := server.tables.With(server.received).With(u.logged.Before).Merge(historyOf(u.logged)).Merge(historyOf(u.received))
+		own := server.tables.With(server.received).With(u.logged.Before)
+		own = own.Merge(historyOf(u.logged)).Merge(historyOf(u.received))
 		if err := f.queryPrimary(ctx); err != nil {
 			return discard.SaveAndWarn, err
 		}

@@ -4,7 +4,10 @@ package mariadb
 
 import (
 	"errors"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -125,4 +128,53 @@ func TestKilledWait(t *testing.T) {
 		t.Errorf("reported %+v", reported)
 	}
 	a.awaitWarning("diverged_data_kept", "1 in shop.t")
+}
+
+// TestEncryptedTail: a binlog that the agent cannot read is saved whole, and the rejoin needs no clone and no warning.
+func TestEncryptedTail(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	for _, h := range []*host{a, b} {
+		keys := h.cfg.DataDir + ".keys"
+		check(t, os.WriteFile(keys, []byte("1;"+strings.Repeat("ab", 32)+"\n"), 0o644))
+		h.addOption("plugin_load_add=file_key_management\nloose_file_key_management_filename=" + keys + "\nencrypt_binlog=ON")
+	}
+	a.becomePrimary(b)
+	a.mustRelease()
+	b.becomeMirror(a)
+	a.holdFor(b)
+	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20))")
+	b.mustExec("stop slave io_thread")
+	a.startWaitingCommit("insert into shop.t values (1, 'waits')")
+	mark := b.awaitExact().End()
+	a.crash()
+	check(t, b.promoteWith(a, mark))
+	steps := a.becomeMirror(b)
+	saved, err := filepath.Glob(a.cfg.DataDir + ".diverged-*/witness-bin.*")
+	check(t, err)
+	if notice, err := a.savedDirsNotice(); err != nil || notice != "" || len(saved) == 0 || strings.Contains(steps, "clone") {
+		t.Errorf("rejoined by %q, saved %v, warned %q: %v", steps, saved, notice, err)
+	}
+}
+
+// TestDelayedTail: a delayed replica saves what only its relay log has, and keeps its delay.
+func TestDelayedTail(t *testing.T) {
+	t.Parallel()
+	r, a, b, c := newTrio(t, time.Hour)
+	a.mustRelease()
+	b.mustExec("stop slave io_thread")
+	a.mustExec("insert into shop.t values (1, 'only on c')")
+	c.awaitPosition(a)
+	a.crash()
+	r.assignRoles(b, a)
+	b.becomePrimary(a)
+	b.mustRelease()
+	if cloned := r.rejoin(c); cloned || len(r.diverged) != 1 || r.diverged[0].Commits != 1 {
+		t.Fatalf("cloned %v, reported %+v", cloned, r.diverged)
+	}
+	c.awaitWarning("diverged_data_kept", "1 in shop.t")
+	output, err := exec.Command("sh", "-c", "cd "+r.diverged[0].SavedIn+"; cat summary.json; grep '^###' transactions.sql").Output()
+	if err != nil || !strings.Contains(string(output), "only on c") {
+		t.Errorf("the commands in the manual print %s: %v", output, err)
+	}
 }

@@ -103,7 +103,8 @@ func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
 	if err == nil && f.tail.Directory != "" && f.tail.Incomplete+s.Incomplete == "" &&
 		f.tail.From == s.From && f.tail.clients.Commits == s.clients.Commits {
 		err = os.RemoveAll(f.tail.Directory) // The replaced directory contains the same transactions.
-	} else if earlier.onlyCopy() && (!s.onlyCopy() || earlier.Acknowledged && earlier.clients.Commits > s.clients.Commits) {
+	} else if earlier.onlyCopy() &&
+		(!s.onlyCopy() || earlier.Acknowledged && earlier.clients.Commits > s.clients.Commits) {
 		f.saved = earlier
 	}
 	if err != nil {
@@ -193,6 +194,7 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	defer files.Close()
 	if err = errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true)); err == nil {
 		f.saved = s
+		f.notices.expire()
 	}
 	return err
 }

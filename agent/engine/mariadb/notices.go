@@ -63,6 +63,13 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 	return slices.Clone(n.found)
 }
 
+// expire makes the next poll start a round.
+func (n *notices) expire() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.checked = time.Time{}
+}
+
 func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {
 	add := func(code, text, remedy string) {
 		if text != "" {

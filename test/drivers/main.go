@@ -1,6 +1,9 @@
 // Drivers checks the connection strings in docs/guides/clients.md with the real drivers. It connects clients to a
 // pair, pulls the primary's cable and leaves it out, and measures when each client can write again. Run it as root
 // from the module's root: make drivers.
+//
+// With -partitions it instead cuts the primary off from mirror and witness, while the drivers cancel their commits
+// after 1 s, and checks that no acknowledged row is lost.
 package main
 
 import (
@@ -19,12 +22,23 @@ import (
 	"github.com/witnessd/witnessd/test/internal/manual"
 )
 
+type options struct {
+	engine, programs    string
+	partitions          int
+	withhold, gateFence bool
+}
+
 func main() {
-	engine := flag.String("engine", "postgres", "postgres or mariadb")
+	var o options
+	flag.StringVar(&o.engine, "engine", "postgres", "postgres or mariadb")
+	flag.StringVar(&o.programs, "programs", "", "directory with the programs to run, instead of building them")
+	flag.IntVar(&o.partitions, "partitions", 0, "test query timeouts in this many partitions, instead of a pulled cable")
+	flag.BoolVar(&o.withhold, "withhold", true, "fence.withhold_answers in the partitions; without it, rows must be lost")
+	flag.BoolVar(&o.gateFence, "gate-fence", false, "use fence level gate in the partitions (mariadb)")
 	slack := flag.Int("slack", 1, "multiplies the time within which clients must write again")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, *engine, time.Duration(*slack)*recoveryTimeout)
+	err := run(ctx, o, time.Duration(*slack)*recoveryTimeout)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAILED:", err)
@@ -32,23 +46,27 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, engine string, limit time.Duration) error {
+func run(ctx context.Context, o options, limit time.Duration) error {
+	engine := o.engine
 	sql, ok := dialects[engine]
 	if !ok {
 		return fmt.Errorf("engine %q is neither postgres nor mariadb", engine)
+	}
+	if o.gateFence && engine != "mariadb" {
+		return errors.New("-gate-fence needs -engine mariadb, whose clients use the gates")
 	}
 	page, err := manual.Read("docs/guides/clients.md")
 	if err != nil {
 		return err
 	}
 	f, err := fleet.Start(ctx, fleet.Options{
-		Engine: engine, Pairs: []string{"app"}, Namespaces: true, Gates: engine == "mariadb",
+		Engine: engine, Pairs: []string{"app"}, Namespaces: true, Gates: engine == "mariadb", Programs: o.programs,
 	})
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	ctx, stopClients := context.WithTimeout(ctx, 10*time.Minute)
+	ctx, stopClients := context.WithTimeout(ctx, time.Duration(10+o.partitions)*time.Minute)
 	defer stopClients()
 	if _, err := f.WaitArmed(ctx, 3*time.Minute); err != nil {
 		return err
@@ -63,6 +81,9 @@ func run(ctx context.Context, engine string, limit time.Duration) error {
 		if err := errors.Join(errUser, errDatabase); err != nil {
 			return err
 		}
+	}
+	if o.partitions > 0 {
+		return runPartitions(ctx, o, f, page)
 	}
 	plain, errPlain := f.NewClientMachine("plain")
 	tuned, errTuned := f.NewClientMachine("tuned")

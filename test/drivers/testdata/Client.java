@@ -10,6 +10,7 @@ public class Client {
     public static void main(String[] args) throws Exception {
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
         Connection connection = null;
+        int queryTimeout = 0;
         for (String line; (line = input.readLine()) != null; ) {
             try {
                 if (connection == null) {
@@ -20,7 +21,13 @@ public class Client {
                     System.out.println("ok");
                     continue;
                 }
+                if (line.equals("set query timeout")) {
+                    queryTimeout = 1;
+                    System.out.println("ok");
+                    continue;
+                }
                 Statement statement = connection.createStatement();
+                statement.setQueryTimeout(queryTimeout);
                 boolean hasRow = statement.execute(line) && statement.getResultSet().next();
                 System.out.println("ok " + (hasRow ? statement.getResultSet().getString(1) : ""));
             } catch (SQLException e) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -14,13 +15,21 @@ import (
 func main() {
 	ctx := context.Background()
 	var conn *pgx.Conn
+	queryTimeout := time.Hour
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		if input.Text() == "set query timeout" {
+			queryTimeout = time.Second
+			fmt.Println("ok")
+			continue
+		}
 		var err error
 		if conn == nil {
 			conn, err = connect(ctx)
 		}
 		if err == nil {
+			ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 			_, err = conn.Exec(ctx, input.Text())
+			cancel()
 		}
 		if err != nil {
 			conn = nil

@@ -32,24 +32,30 @@ type withholdingPair struct {
 
 // forEachHeartbeat runs a test with the heartbeats of the profiles, at several offsets from them.
 func forEachHeartbeat(t *testing.T, test func(p withholdingPair)) {
-	for _, heartbeat := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second} {
-		for _, offset := range []time.Duration{20 * time.Millisecond, 1490 * time.Millisecond} {
-			t.Run(heartbeat.String()+"+"+offset.String(), func(t *testing.T) {
-				inBubble(t, 1, func(_ *testing.T, w *world) {
-					w.set(func() {
-						w.pairs, w.policy.Heartbeat = []*witnessv1.PairAnswer{leasedAnswer()}, durationpb.New(heartbeat)
-						w.policy.Lease = durationpb.New(max(3*time.Second, 6*heartbeat))
-					})
-					p := withholdingPair{w, w.newFencedHost("db1"), w.newHost("db2")}
-					for _, h := range []*testHost{p.primary, p.mirror} {
-						h.start()
-						defer h.stop()
-					}
-					time.Sleep(10*time.Second + offset)
-					test(p)
+	const ms = time.Millisecond
+	for name, c := range map[string]struct{ heartbeat, reportInterval, offset time.Duration }{
+		"lan":            {100 * ms, 0, 20 * ms},
+		"default, early": {500 * ms, 0, 20 * ms},
+		"default, late":  {500 * ms, 0, 490 * ms},
+		"patient":        {2000 * ms, 0, 1020 * ms},
+		"large fleet":    {500 * ms, 15000 * ms, 20 * ms},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, func(_ *testing.T, w *world) {
+				w.set(func() {
+					w.pairs, w.policy.Heartbeat = []*witnessv1.PairAnswer{leasedAnswer()}, durationpb.New(c.heartbeat)
+					w.policy.Lease = durationpb.New(max(3*time.Second, 6*c.heartbeat))
+					w.reportInterval = durationpb.New(c.reportInterval)
 				})
+				p := withholdingPair{w, w.newFencedHost("db1"), w.newHost("db2")}
+				for _, h := range []*testHost{p.primary, p.mirror} {
+					h.start()
+					defer h.stop()
+				}
+				time.Sleep(10*time.Second + c.offset)
+				test(p)
 			})
-		}
+		})
 	}
 }
 
@@ -187,14 +193,20 @@ func TestWithholdsNothing(t *testing.T) {
 
 func TestWithholdingAddsNoIdleReports(t *testing.T) {
 	forEachHeartbeat(t, func(p withholdingPair) {
-		const period = 10 * time.Second
-		p.set(func() { p.nodes[0].heartbeats = nil })
-		time.Sleep(period)
-		p.set(func() {
-			got, want := len(p.nodes[0].heartbeats), 2*int(period/p.policy.GetHeartbeat().AsDuration())
-			if got > want+2 {
-				p.t.Errorf("two hosts sent %d reports, want %d", got, want)
-			}
-		})
+		countReports := func() (n int) {
+			time.Sleep(5 * time.Second)
+			p.set(func() { p.nodes[0].heartbeats = nil })
+			time.Sleep(15 * time.Second)
+			p.set(func() { n = len(p.nodes[0].heartbeats) })
+			return n
+		}
+		with := countReports()
+		p.primary.stop()
+		p.primary.customize = turnWithholdingOff
+		p.primary.start()
+		const jitter = 2 // one report of each host
+		if without := countReports(); with > without+jitter {
+			p.t.Errorf("%d reports with withholding, %d without", with, without)
+		}
 	})
 }

@@ -50,6 +50,7 @@ type world struct {
 	partner   func(host string) *witnessv1.Member
 	// By host: it gets no answers; it has left all pairs.
 	unanswered, departed map[string]bool
+	reportInterval       *durationpb.Duration // as in a large fleet; may be nil
 }
 
 func newWorld(t *testing.T, nodes int, house *identitytest.CA) *world {
@@ -187,7 +188,7 @@ func (n *fakeNode) buildAnswer(host string, hb *witnessv1.Heartbeat) *witnessv1.
 	if n.silent || n.w.unanswered[host] {
 		return nil
 	}
-	a := &witnessv1.Answer{Sequence: hb.GetSequence(), Term: n.term, Removed: n.removed}
+	a := &witnessv1.Answer{Sequence: hb.GetSequence(), Term: n.term, Removed: n.removed, ReportInterval: n.w.reportInterval}
 	for _, r := range n.w.pairs {
 		if n.w.departed[host] {
 			a.Removed = append(a.Removed, r.GetPair())

@@ -27,8 +27,8 @@ primary. The other becomes its mirror (synchronous standby). INSTANCE is an inst
 configuration. It defaults to "main", or to the host's only instance that is not in a pair.
 
 You can name a host before its agent is installed. The output shows what the witness knows about each host,
-so that you notice a misspelled name. With --wait, the command exits with code 3 if a host is still unknown
-after 15 s; the pair is kept.
+so that you notice a misspelled name. --wait waits for such a host too. If the time runs out, the exit code is 3
+and the pair is kept.
 
 Repeating the command with the same hosts is not an error.`,
 		Example: `  witnessctl pair create sales --host db1 --host db2 --profile patient
@@ -100,30 +100,12 @@ func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest,
 	if err := r.printInfo("%s", text(r.newView())); err != nil {
 		return err
 	}
-	began := clock.Now()
-	if wait > unknownHostTimeout {
-		if err := r.awaitKnownHosts(ctx, a.GetPair()); err != nil {
-			return err
-		}
-		wait = max(wait-clock.Since(began).Truncate(time.Second), time.Second)
+	if unknown := unknownHosts(a.GetPair()); len(unknown) > 0 {
+		// The witness cannot distinguish a host that is still booting from a misspelled name.
+		r.progress.PrintNote(fmt.Sprintf("waiting up to %s, but the witness knows nothing of %s yet: check the spelling, "+
+			"and that the agent runs", view.Duration(wait), strings.Join(unknown, " and ")))
 	}
 	return (&pairWaiter{run: r, armed: true}).wait(ctx, a.GetPair().GetId(), wait)
-}
-
-// unknownHostTimeout is how long --wait allows for an agent that is just starting with a certificate issued
-// offline. The witness cannot distinguish it from a misspelled name.
-const unknownHostTimeout = 15 * time.Second
-
-// awaitKnownHosts fails if the witness still knows nothing of a host after unknownHostTimeout.
-func (r *runner) awaitKnownHosts(ctx context.Context, p *witnessv1.Pair) error {
-	p, timedOut := r.pollPair(ctx, p, unknownHostTimeout, func(p *witnessv1.Pair) bool { return len(unknownHosts(p)) > 0 })
-	if !timedOut {
-		return nil
-	}
-	return &waitTimeoutError{what: "created, but not armed",
-		why: fmt.Sprintf("the witness knows nothing of %s; if the name is "+
-			"right, set up its agent and run witnessctl pair wait %s --armed", strings.Join(unknownHosts(p), " and "),
-			p.GetName())}
 }
 
 func unknownHosts(p *witnessv1.Pair) (names []string) {

@@ -65,7 +65,7 @@ Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configur
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
 	cmd.AddCommand(runCommand(), enrollCommand(), doctorCommand(), fenceCommand(), freeCommand(), configCommand(),
-		breakGlassCommand(), conformanceCommand(), versionCommand())
+		breakGlassCommand(), cleanupUpgradeCommand(), conformanceCommand(), versionCommand())
 	cmd.AddCommand(serviceCommands()...)
 	cmd.AddCommand(setup.Command(defaultConfig, startAgent), cluster.Command(defaultConfig))
 	// Give cobra's own commands summaries in the same style.

@@ -77,6 +77,9 @@ func postgresSpec(c *postgres.Config) Spec {
 		FreeFormerMirror: func(ctx context.Context, report func(string)) error {
 			return postgres.FreeFormerMirror(ctx, *c, report)
 		},
+		CleanUpUpgrade: func(ctx context.Context, dryRun, discardUnarchived bool) (string, error) {
+			return postgres.CleanUpUpgrade(ctx, *c, dryRun, discardUnarchived)
+		},
 		Setup: postgresSetup(c),
 	}
 }

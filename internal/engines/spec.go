@@ -51,6 +51,8 @@ type Spec struct {
 	NewExaminer func(exclusiveGate bool) (engine.Examiner, error)
 	// FreeFormerMirror turns a mirror that has left its pair into a standalone database.
 	FreeFormerMirror func(ctx context.Context, report func(string)) error
+	// CleanUpUpgrade deletes the data from before a major upgrade, and returns its directory, or "" if there is none.
+	CleanUpUpgrade func(ctx context.Context, dryRun, discardUnarchived bool) (string, error)
 	// Setup supports the generic flow of `witness-agent setup`.
 	Setup *Setup
 	// SQLServerMode selects the setup flow for SQL Server. It is 0 for other databases.

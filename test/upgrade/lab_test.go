@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/agentcmd"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
@@ -52,6 +53,19 @@ func startPair(t *testing.T, setup fleet.Setup, initdbArgs ...string) *pairLab {
 func (l *pairLab) readCommands(heading string) []string {
 	block := lab.Block(l.T, "postgresql-upgrade.md", heading, "sh")
 	return strings.Split(strings.ReplaceAll(block, "witnessctl ", ""), "\n")
+}
+
+// cleanUp runs the guide's command that deletes a host's old data.
+func (l *pairLab) cleanUp(h *fleet.Host) {
+	l.Helper()
+	args := append(strings.Fields(l.readCommands("Delete the old data")[0])[1:],
+		"--config", filepath.Join(l.Fleet.Dir(), h.Name, "witness-agent.yaml"))
+	l.Await("the old data is deleted", func() error { // The agent finishes the upgrade in the background.
+		cmd := agentcmd.Command()
+		cmd.SetArgs(args)
+		cmd.SetOut(l.Output())
+		return cmd.ExecuteContext(l.Context())
+	})
 }
 
 func (l *pairLab) query(h *fleet.Host, sql string) string {

@@ -57,6 +57,9 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 	l.awaitVersion("18")
 	l.awaitFiles(l.dir+"/space/PG_15_*", 0)
 	l.awaitFiles(l.a.Path(fleet.WALDir)+"/pg_wal*", 1)
+	l.cleanUp(l.b)
+	l.awaitFiles(l.dir+"/space*/PG_15_*", 0)
+	l.awaitFiles(wal, 0)
 	l.awaitFiles(data(l.a)+".update_extensions.sql", 1)
 	l.awaitResult(l.a, "select pg_read_file('log/server.log') ~ 'starting PostgreSQL 15'", "t")
 	for _, h := range l.Pair.Hosts {

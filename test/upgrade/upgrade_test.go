@@ -14,6 +14,8 @@ import (
 
 func TestDebianLayout(t *testing.T) {
 	l := upgradeDebianLayout(t)
+	l.cleanUp(l.b)
+	l.awaitFiles(l.b.Path(fleet.DataDir)+"/postgresql/17/main.before-upgrade", 0)
 	l.StopWriters(l.a, l.b)
 }
 

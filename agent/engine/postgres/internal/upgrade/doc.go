@@ -2,7 +2,7 @@
 // by saving its data and cloning the upgraded primary.
 //
 // It guarantees that:
-//   - The check changes nothing in the instance.
+//   - The check changes neither the data nor the configuration.
 //   - The record is on disk before the first change. Until it says "committed", the old version can be restored after
 //     a crash at any point.
 //   - The two clusters share their table files, so running either would damage the other. While both are valid,

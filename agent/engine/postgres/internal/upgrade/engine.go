@@ -148,7 +148,10 @@ func (e *Engine) CheckUpgrade(ctx context.Context, u engine.Upgrade) error {
 		if err != nil {
 			return err
 		}
-		if err = j.check(ctx, u.Primary); err != nil || u.DryRun || !u.Primary {
+		if err = j.check(ctx, u.Primary); err == nil && !u.DryRun {
+			err = j.recordDetached(ctx)
+		}
+		if err != nil || u.DryRun || !u.Primary {
 			return errors.Join(err, j.removeWorkDir(ctx))
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -68,12 +69,18 @@ func tablespaceDirs(dataDir string, version int) []string {
 	return glob(dataDir, fmt.Sprintf("pg_tblspc/*/PG_%d_*", version))
 }
 
+// walEntry matches the names that PostgreSQL creates in pg_wal.
+var walEntry = regexp.MustCompile(
+	`^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history|archive_status|summaries)$`)
+
 // removeCluster deletes a data directory with its tablespaces and its WAL. A linked WAL directory may contain the other
 // version's, so only WAL is deleted from it.
 func removeCluster(dataDir string, version int) error {
 	names := tablespaceDirs(dataDir, version)
-	for _, pattern := range []string{strings.Repeat("[0-9A-F]", 8) + "*", "archive_status", "summaries"} {
-		names = append(names, glob(dataDir, "pg_wal/"+pattern)...)
+	for _, name := range glob(dataDir, "pg_wal/*") {
+		if walEntry.MatchString(filepath.Base(name)) {
+			names = append(names, name)
+		}
 	}
 	if err := removeAll(names...); err != nil {
 		return err

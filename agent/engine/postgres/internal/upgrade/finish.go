@@ -74,7 +74,9 @@ func (e *Engine) observeUnfinished(ctx context.Context, s *snapshot, state *engi
 		Code: "upgrade_unfinished", Severity: engine.SeverityNotice,
 		Text: "planner statistics are being rebuilt after the upgrade, so queries may be slow", Remedy: "wait",
 	}
-	if err := e.finisher.start(ctx, func(ctx context.Context) error { return e.finish(ctx, s, primary) }); err != nil {
+	systemID := state.SystemID
+	attempt := func(ctx context.Context) error { return e.finish(ctx, s, primary, systemID) }
+	if err := e.finisher.start(ctx, attempt); err != nil {
 		warning.Severity, warning.Text = engine.SeverityWarning, "could not finish the upgrade: "+engine.OneLine(err.Error())
 		warning.Remedy = "fix the cause; the agent retries"
 	} else if !primary {
@@ -84,7 +86,7 @@ func (e *Engine) observeUnfinished(ctx context.Context, s *snapshot, state *engi
 }
 
 // finish moves the systemd drop-ins, rebuilds a primary's statistics and deletes what the upgrade has left.
-func (e *Engine) finish(ctx context.Context, s *snapshot, primary bool) error {
+func (e *Engine) finish(ctx context.Context, s *snapshot, primary bool, systemID string) error {
 	j := newJob(s.inst, s.committed)
 	err := e.OverrideUnits(ctx, true)
 	if primary {
@@ -97,7 +99,8 @@ func (e *Engine) finish(ctx context.Context, s *snapshot, primary bool) error {
 		if s.committed != j.UpgradeRecord {
 			return nil // An earlier attempt has just succeeded.
 		}
-		return runAll(j.asOwner(j.removeOldCluster), func() error { return j.saveRecord(instance.UpgradeFinished) })
+		return runAll(j.asOwner(j.removeOldCluster), j.asOwner(func() error { return j.recordSuccessor(systemID) }),
+			func() error { return j.saveRecord(instance.UpgradeFinished) })
 	})
 }
 
@@ -124,7 +127,7 @@ func (j *job) removeOldCluster() error {
 	switch {
 	case fsutil.Exists(filepath.Join(j.savedDir(), "global/pg_control")):
 	case j.Unarchived:
-		j.old.Log.Warn("the old version has unarchived WAL; archive it if needed, then delete the directory",
+		j.old.Log.Warn("the old version has unarchived WAL; archive it if needed, then run witness-agent cleanup-upgrade",
 			slog.String("dir", j.savedDir()))
 	default:
 		if err := removeCluster(j.savedDir(), j.From); err != nil {

@@ -52,7 +52,8 @@ func planPaths(configured instance.Config, old *instance.Instance, from, to int)
 		return nil, fmt.Errorf("%s is needed for the new version, but is not empty; move it away", j.DataDir)
 	}
 	if fsutil.Exists(j.savedDir()) {
-		return nil, fmt.Errorf("%s is left from an earlier upgrade; move or delete it", j.savedDir())
+		return nil, fmt.Errorf("%s is left from an earlier upgrade; delete it with witness-agent cleanup-upgrade, or "+
+			"move it away", j.savedDir())
 	}
 	return j, runAll(j.findBinaries, j.checkLayout)
 }

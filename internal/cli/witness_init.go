@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"path/filepath"
 	"strings"
 
@@ -21,7 +22,7 @@ func (r *runner) witnessCommand() *cobra.Command {
 
 func (r *runner) witnessInit() *cobra.Command {
 	var i install.Installer
-	copies := false
+	copies, inspected := false, false
 	cmd := &cobra.Command{
 		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
 		Long: `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
@@ -40,7 +41,10 @@ You become the first admin: your certificate and the nodes' addresses are writte
 files already exist.
 
 You can edit all generated files. Repeating the command adds missing files and keeps existing
-configurations.`,
+configurations.
+
+--copy first inspects all nodes. It writes nothing, here or there, if one cannot be inspected, or has another
+CA, another identity or a newer certificate. So repeat the command only with the same --dir.`,
 		Example: `  witnessctl witness init witness1 witness2 witness3 --copy --sudo
   witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
@@ -52,6 +56,9 @@ configurations.`,
 	cmd.Flags().BoolVar(&i.Tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
 	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh")
 	cmd.Flags().BoolVar(&i.Sudo, "sudo", false, "log in to the nodes as yourself and use sudo, instead of as root")
+	cmd.Flags().BoolVar(&inspected, "inspected", false, "for the Ansible role: check its reports about the machines, "+
+		"read from standard input")
+	cmd.MarkFlagsMutuallyExclusive("copy", "inspected")
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if i.Admin == "" {
 			i.Admin, _, _ = strings.Cut(r.globals.by, "@")
@@ -65,6 +72,9 @@ configurations.`,
 		if dir := r.configDir(); dir != "" {
 			i.UserConfig, i.UserTLS = filepath.Join(dir, configName), filepath.Join(dir, tlsName)
 		}
+		if err := r.checkTargets(ctx, &i, copies, inspected); err != nil {
+			return err
+		}
 		if err := i.WriteFiles(); err != nil {
 			return err
 		}
@@ -76,4 +86,19 @@ configurations.`,
 		return r.printValue(i.Result(), func(view.View) string { return i.Summary(copies) })
 	})
 	return cmd
+}
+
+// checkTargets fails unless the machines that are about to get the files may be written to.
+func (r *runner) checkTargets(ctx context.Context, i *install.Installer, copies, inspected bool) error {
+	if copies {
+		return i.InspectNodes(ctx, r.err)
+	}
+	if !inspected {
+		return nil
+	}
+	var reports map[string]string
+	if err := json.NewDecoder(r.in).Decode(&reports); err != nil {
+		return usage.Errorf("--inspected needs a JSON object with a report for each machine: %v", err)
+	}
+	return i.CheckReports(reports)
 }

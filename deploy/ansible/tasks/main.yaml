@@ -1,4 +1,11 @@
 ---
+# With "serial", this precedes the first batch and each batch that has a node.
+- name: Inspect all machines before changing any
+  ansible.builtin.include_tasks: inspect.yaml
+  when:
+    - ansible_play_hosts_all | intersect(groups[witnessd_nodes]) | length > 0
+    - ansible_play_batch | intersect(groups[witnessd_nodes] + ansible_play_hosts[:1]) | length > 0
+
 - name: Install the packages
   ansible.builtin.include_tasks: packages.yaml
 

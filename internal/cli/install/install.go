@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,7 +33,8 @@ type Installer struct {
 	// empty if the user has no home directory.
 	UserConfig, UserTLS string
 
-	nodes []node
+	nodes     []node
+	installed map[string]machine // by name; set by CheckReports
 
 	files []output.InitFile
 }
@@ -63,11 +63,6 @@ func (i *Installer) certSubdirs() []string {
 	return []string{nodeTLS}
 }
 
-// mayBeInstalled reports whether a node's configuration existed before this run.
-func (i *Installer) mayBeInstalled(n node) bool {
-	return !slices.Contains(i.files, output.InitFile{Path: filepath.Join(i.stagingDir(n), nodeConfig), Result: resultNew})
-}
-
 // WriteFiles generates the missing files. Call ParseNodes first.
 func (i *Installer) WriteFiles() error {
 	a, err := i.loadOrCreateCA()
@@ -79,7 +74,7 @@ func (i *Installer) WriteFiles() error {
 			return err
 		}
 	}
-	return i.writeAdmin()
+	return i.writeAdmin(a)
 }
 
 // loadOrCreateCA returns the CA in the directory, and creates one if there is none.
@@ -184,14 +179,11 @@ func (i *Installer) renderConfig(n node) (string, error) {
 
 // writeAdmin writes the first admin's certificate and witnessctl configuration, unless the user already has
 // others.
-func (i *Installer) writeAdmin() error {
+func (i *Installer) writeAdmin(a *authority.Authority) error {
 	who := identity.Identity{Kind: identity.User, Name: i.Admin, Role: identity.Admin}
 	folder := i.Dir.Path(filepath.Join("users", i.Admin))
 	if i.UserTLS != "" {
-		_, err := os.Stat(filepath.Join(i.UserTLS, certs.CertFile))
-		own, errOwn := textfile.ReadRaw(filepath.Join(folder, certs.CertFile))
-		there, errThere := textfile.ReadRaw(filepath.Join(i.UserTLS, certs.CertFile))
-		if errors.Is(err, fs.ErrNotExist) || errOwn == nil && errThere == nil && bytes.Equal(own, there) {
+		if i.mayWriteUserTLS(a, folder) {
 			folder = i.UserTLS
 		} else {
 			i.files = append(i.files, output.InitFile{Path: i.UserTLS, Result: resultKept})
@@ -207,6 +199,25 @@ func (i *Installer) writeAdmin() error {
 	text := "# The nodes of witness " + i.Witness + ", for witnessctl: see docs/witnessctl.md.\n" +
 		"endpoints: [" + strings.Join(endpoints, ", ") + "]\n"
 	return i.writeFile(certs.File{Path: i.UserConfig, Content: []byte(text), Mode: 0o644}, false)
+}
+
+// mayWriteUserTLS reports whether the user's certificate directory holds nothing but the identity in the directory
+// issued, and no CA that would be dropped.
+func (i *Installer) mayWriteUserTLS(a *authority.Authority, issued string) bool {
+	if raw, err := textfile.ReadRaw(filepath.Join(i.UserTLS, certs.CAFile)); !errors.Is(err, fs.ErrNotExist) {
+		theirs, invalid := identity.Certificates(raw)
+		ours, _ := identity.Certificates(a.CertPEM())
+		if err != nil || invalid != nil || !containsAll(ours, theirs) {
+			return false
+		}
+	}
+	for _, name := range []string{certs.CertFile, certs.KeyFile} { // A key belongs to the certificate beside it.
+		if theirs, err := textfile.ReadRaw(filepath.Join(i.UserTLS, name)); !errors.Is(err, fs.ErrNotExist) {
+			ours, missing := textfile.ReadRaw(filepath.Join(issued, name))
+			return err == nil && missing == nil && bytes.Equal(ours, theirs)
+		}
+	}
+	return true
 }
 
 // writeFile writes a file and its parent directories. A different existing file is replaced only with overwrite.

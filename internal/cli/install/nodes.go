@@ -25,24 +25,32 @@ const (
 )
 
 // startNode is the shell command that starts a node whose files are in place. It needs root.
-const startNode = "chown -R witnessd: " + nodeConfigDir + " && systemctl enable --now witnessd"
+const startNode = "chown -R witnessd: " + nodeConfigDir + " && sync -f " + nodeConfigDir +
+	" && systemctl enable --now witnessd"
 
-// CopyToNodes installs and starts one node after the other. An existing configuration is kept. ssh and sudo may
-// prompt for passwords.
+// CopyToNodes installs and starts one node after the other. Call InspectNodes first. An existing configuration is kept.
 func (i *Installer) CopyToNodes(ctx context.Context, stderr io.Writer) error {
-	remedy := "fix the error and repeat witness init"
-	if !i.Sudo {
-		remedy += ", with --sudo if root cannot log in"
-	}
 	for _, n := range i.nodes {
-		command := i.installCommand(n, i.mayBeInstalled(n))
-		cmd := exec.CommandContext(ctx, "sh", "-c", command)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, stderr, stderr
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("%w from this command; %s:\n%s", err, remedy, command)
+		command := i.installCommand(n, i.installed[n.name].has(nodeConfig))
+		if err := runShell(ctx, command, stderr, stderr); err != nil {
+			return fmt.Errorf("%w from this command; %s:\n%s", err, i.loginRemedy(), command)
 		}
 	}
 	return nil
+}
+
+// runShell runs a command with the terminal as its input, because ssh and sudo may prompt for passwords.
+func runShell(ctx context.Context, command string, stdout, stderr io.Writer) error {
+	cmd := exec.CommandContext(ctx, "sh", "-c", command)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, stdout, stderr
+	return cmd.Run()
+}
+
+func (i *Installer) loginRemedy() string {
+	if i.Sudo {
+		return "fix the error and repeat witness init"
+	}
+	return "fix the error and repeat witness init, with --sudo if root cannot log in"
 }
 
 // node is an initial member of the witness.
@@ -175,7 +183,8 @@ func (i *Installer) Summary(copied bool) string {
 	} else {
 		b.WriteString("Next, with the witnessd package installed on the nodes, run these commands (or use --copy):\n\n" +
 			strings.Join(i.Result().Next, "\n") + "\nwitnessctl status\n\nThe witness becomes available once all its nodes " +
-			"have started.\n")
+			"have started.\nUnlike --copy, these commands overwrite a node's certificates unchecked: use them only on " +
+			"new nodes.\n")
 	}
 	if !copied && !i.Sudo {
 		b.WriteString("If root cannot log in with ssh, repeat witness init with --sudo.\n")

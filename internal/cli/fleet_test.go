@@ -37,16 +37,22 @@ func TestHostDrain(t *testing.T) {
 		c.Say("WatchCampaign", &witnessv1.WatchCampaignResponse{Campaign: drainOf(done, begun)},
 			&witnessv1.WatchCampaignResponse{Campaign: end})
 		moved := &witnessv1.Pair{Name: "paira", Primary: "db8", Mirror: "db7",
-			Hosts: []*witnessv1.HostState{{Host: "db8", Report: &witnessv1.PairReport{MirrorOptional: true}}}}
+			Hosts:   []*witnessv1.HostState{{Host: "db8", Report: &witnessv1.PairReport{MirrorOptional: true, ReadsMirrorDrained: true}}},
+			Drained: []*witnessv1.HostDrain{{Host: "db7", CommitsReleasedUntil: nodetest.AsOf().GetAt()}}}
 		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})
 		lost := &witnessv1.ListPredictionsResponse{VotersLeft: 3, VotersNeeded: 2,
 			Pairs: []*witnessv1.Prediction{{Pair: "paira", Fate: witnessv1.Fate_FATE_SERVES}}}
 		c.Say("ListPredictions", lost)
-		c.expectGolden("host-drain", "host drain db7 site=north")
+		c.expectGolden("host-drain", "host drain db7 site=north --release-commits")
 		order := c.lastRequest("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
-		if got := order.GetWhere(); len(got) != 2 || got[0] != "host=db7" || got[1] != "site=north" {
-			t.Errorf("asked for %q", got)
+		if got := order.GetWhere(); len(got) != 2 || got[0] != "host=db7" || got[1] != "site=north" || !order.GetReleaseCommits() {
+			t.Errorf("asked for %v", order)
 		}
+
+		// A plain drain ends the release, although the primary has not reported that yet.
+		moved.Drained[0].CommitsReleasedUntil = nil
+		c.Say("ListPairs", &witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{moved}, AsOf: nodetest.AsOf()})
+		c.expectGolden("host-drain-synchronous", "host drain db7")
 
 		// A finished drain is safe only if the current prediction agrees.
 		lost.VotersLeft = 1

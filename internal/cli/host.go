@@ -58,9 +58,13 @@ The exit code is 0 only if a reboot is safe: no primary is left, "what-if" predi
 hosts stays up without them, and the witness would keep its quorum. Otherwise, or if that is unknown, it is 5.
 A corosync cluster with a node there must keep quorum too. A drain does not move that cluster's resources.
 
-A host stays drained until "host undrain": no switchover or restart moves a primary to it. Replication to its
-mirrors becomes asynchronous, so even powering it off delays no client. Those pairs cannot fail over until
-"host undrain", or for one hour. Then they arm again, and a failover may go to the drained host.
+A host stays drained until "host undrain": no switchover or restart moves a primary to it. Its pairs arm
+again, so a failover may. An orderly shutdown of the host does not stall commits, but a hard power-off
+stalls them for the mirror timeout.
+
+Before a hard power-off, or before you stop the agent and database yourself, add --release-commits.
+Replication to the host's mirrors then becomes asynchronous, and those pairs cannot fail over until
+"host undrain", a drain without that flag, or for one hour.
 
 A drained replica keeps replicating, but is not used as a spare. A strict pair's commits always wait for its
 mirror, so that host is safe only after "pair replace-mirror".
@@ -69,6 +73,7 @@ The drain runs in the witness. It continues if you interrupt this command or the
 use "fleet stop".`,
 		Example: `  witnessctl host drain db7 --dry-run
   witnessctl host drain db7 --reason "new kernel" && ssh db7 sudo reboot
+  witnessctl host drain db7 --release-commits   # before a hard power-off
   witnessctl host undrain db7`,
 		Args: atLeastOneArg("HOST or PLACE"), ValidArgsFunction: r.completeWhere,
 	}
@@ -84,6 +89,8 @@ use "fleet stop".`,
 		return r.checkReboot(ctx, c, o.order.GetWhere(), err)
 	})
 	o.defineFlags(cmd.Flags())
+	cmd.Flags().BoolVar(&o.order.ReleaseCommits, "release-commits", false,
+		"for a hard power-off: replicate asynchronously to the hosts, without failover, for up to one hour")
 	return cmd
 }
 

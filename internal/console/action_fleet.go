@@ -12,8 +12,8 @@ func hostActions() []action {
 	return []action{
 		campaignAction("drain", "Drain", "Drain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
 			"Its primaries switch over, a few at a time and without data loss; their clients are disconnected once. "+
-				"Commits then no longer wait for this host, so its pairs have no automatic failover until it is undrained, "+
-				"or for one hour. The drain succeeds only if every pair would stay up without this host."),
+				"Its pairs arm again, so shut it down in an orderly way: a hard power-off stalls commits for the mirror "+
+				"timeout. The drain succeeds only if every pair would stay up without this host."),
 		campaignAction("undrain", "Undrain", "Undrain it now", witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN,
 			"Primaries are allowed on this host again. Those that the drain moved switch back, a few at a time and without "+
 				"data loss."),

@@ -36,17 +36,27 @@ func plannedExposure(p *witnessv1.Pair) string {
 
 // drainCost describes how a successful drain affects the pairs whose mirrors are on the drained hosts.
 func drainCost(pairs []*witnessv1.Pair) (text string) {
-	var released, waiting []string
+	var released, waiting, synchronous []string
 	for _, p := range pairs {
-		if findHost(p, p.GetPrimary()).GetReport().GetMirrorOptional() {
+		releases := slices.ContainsFunc(p.GetDrained(), func(d *witnessv1.HostDrain) bool {
+			return d.GetHost() == p.GetMirror() && d.GetCommitsReleasedUntil() != nil
+		})
+		switch report := findHost(p, p.GetPrimary()).GetReport(); {
+		case releases && report.GetMirrorOptional():
 			released = append(released, p.GetName())
-		} else {
+		case !releases && report.GetReadsMirrorDrained():
+			synchronous = append(synchronous, p.GetName())
+		default:
 			waiting = append(waiting, p.GetName())
 		}
 	}
 	if len(released) > 0 {
 		text = fmt.Sprintf("; commits of %s no longer wait for it: no failover until you undrain it, or for one hour",
 			countPairs(len(released)))
+	}
+	if len(synchronous) > 0 {
+		text += fmt.Sprintf("; while it is down, %s cannot fail over; a hard power-off may stall commits for the mirror "+
+			"timeout, unless you drain with --release-commits", joinLimited(synchronous, maxListed))
 	}
 	if len(waiting) > 0 {
 		text += fmt.Sprintf("; while it is down, %s cannot fail over, and commits may wait for the mirror timeout",

@@ -114,7 +114,7 @@ func switchOffDrained(ctx context.Context, l *testbed) error {
 	if err != nil {
 		return err
 	}
-	if _, err := l.runScript(ctx, "witnessctl host drain "+mirror.name); err != nil {
+	if _, err := l.runScript(ctx, "witnessctl host drain --release-commits "+mirror.name); err != nil {
 		return err
 	}
 	if err := mirror.switchOff(ctx); err != nil {

@@ -15,5 +15,8 @@ func drainMutants() []mutant {
 		{"drain-trusts-an-earlier-report", "R1", "The primary reported just before the drain, so it is still running.",
 			oneEdit(safetyFile, "age > s.Now.Sub(since) {", "age > r.Policy.Lease {"),
 			[]command{scenario("TestDrainReleasesCommits")}},
+		{"every-drain-releases-commits", "R8", "A drained host may be switched off, so its pairs never arm.",
+			oneEdit("witnessd/campaign/commits.go", "c.Kind == Drain && !c.KeepSynchronous", "c.Kind == Drain"),
+			[]command{whole("TestDrainedPairArmsAgain")}},
 	}
 }

@@ -49,7 +49,8 @@ func (s *schedule) drainAndLose(a *agent, r *rand.Rand) bool {
 		s.run(randomMillis(r, 0, 5000) * time.Duration(r.IntN(2)))
 	}
 	host := pair.HostID(a.name)
-	s.fleet.startCampaign(campaign.Order{Kind: campaign.Drain, Hosts: []pair.HostID{host}, AtOnce: 2})
+	s.fleet.startCampaign(campaign.Order{Kind: campaign.Drain, Hosts: []pair.HostID{host}, AtOnce: 2,
+		KeepSynchronous: r.IntN(2) == 0})
 	// A drain that waits for a lost host takes minutes to give up, and does not report "safe" meanwhile.
 	for end := s.now + 20*time.Second; s.fleet.ended == 0 && s.now < end; {
 		s.run(10 * time.Millisecond)

@@ -31,6 +31,7 @@ func askRun(s *schedule, r *rand.Rand) fault {
 
 func (s *schedule) campaignFault(kind campaign.Kind, host string, r *rand.Rand) fault {
 	o := campaign.Order{Kind: kind, Hosts: []pair.HostID{pair.HostID(host)}, Program: "p", AtOnce: 1 + r.IntN(2)}
+	o.KeepSynchronous = o.AtOnce == 1 // both kinds of drain
 	return fault{what: fmt.Sprintf("%v of %s", kind, host), do: func(s *schedule) { s.fleet.startCampaign(o) }}
 }
 

@@ -35,7 +35,7 @@ func TestDrain(t *testing.T) {
 		leader.start()
 		var gaps []time.Duration
 		for name, p := range w.listPairs() {
-			if p.GetPrimary() == "full" || p.GetEpoch() != 2 || p.GetRight() != witnessv1.Right_RIGHT_SOLE {
+			if p.GetPrimary() == "full" || p.GetEpoch() != 2 || p.GetRight() != witnessv1.Right_RIGHT_LEASED {
 				t.Errorf("%s: primary %s, epoch %d, %v", name, p.GetPrimary(), p.GetEpoch(), p.GetRight())
 			}
 		}

@@ -51,11 +51,31 @@ func TestShutdownOfMirror(t *testing.T) {
 func TestDrainedMirrorIsSwitchedOff(t *testing.T) {
 	testScenario(t, func(p *scenarioRun) {
 		where := []string{"host=" + p.b.name}
-		id := p.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: where})
+		id := p.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN, Where: where,
+			ReleaseCommits: true})
 		p.waitUntil("the drain is done", 5*time.Second, func() bool { return p.getCampaign(id).GetOutcome().GetDone() })
 		p.b.losePower()
 		p.wantGap(200 * time.Millisecond)
 		p.b.boot()
 		p.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_UNDRAIN, Where: where})
+	})
+}
+
+func TestDrainedPairArmsAgain(t *testing.T) {
+	testScenario(t, func(p *scenarioRun) {
+		id := p.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
+			Where: []string{"host=" + p.a.name}})
+		p.waitUntil("the drain is done", 20*time.Second, func() bool { return p.getCampaign(id).GetOutcome().GetDone() })
+		p.a.losePower()
+		time.Sleep(10 * time.Second)
+		p.a.boot()
+		p.waitUntil("the pair is armed while the host is drained", 30*time.Second, func() bool {
+			for _, got := range p.listPairs() {
+				if got.GetFailoverReady() && len(got.GetDrained()) == 1 {
+					return true
+				}
+			}
+			return false
+		})
 	})
 }

@@ -100,6 +100,8 @@ type Campaign struct {
 	Program string        // for Run: the script's name in the agents' configurations
 	To      string        // for Switchover, SiteSwitch and SiteFailover: the selector of the target hosts
 	SiteOff string        // for SiteFailover: the KEY=VALUE site that the operator has confirmed to be off
+	// KeepSynchronous is set for a Drain whose pairs arm again. Any other drain releases commits; see ReleasesCommits.
+	KeepSynchronous bool
 	// AtOnce limits how many pairs the campaign may leave without a ready mirror at the same time.
 	AtOnce  int
 	By      string

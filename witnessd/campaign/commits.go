@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// CommitReleaseTimeout is for how long after a successful drain commits do not wait for the mirrors on its hosts. Those
+// CommitReleaseTimeout is for how long an asynchronous drain keeps commits released after it has succeeded. Its
 // pairs cannot fail over meanwhile, and a drain that lasts for days, or is forgotten, must not keep them so. Afterwards
 // a host that is switched off hard stalls commits for the mirror timeout; an orderly shutdown still does not.
 const CommitReleaseTimeout = time.Hour
@@ -17,10 +17,12 @@ const CommitReleaseTimeout = time.Hour
 // instance because it was set back, would keep the pairs exposed for that much longer, so they arm again.
 const maxClockSkew = 5 * time.Minute
 
-// CommitsReleasedUntil returns when pairs arm again after a successful drain, in wall-clock milliseconds; 0 for any
-// other campaign. No guarantee rests on that clock: the primary exposes and arms by rule R8 as always.
+func (c Campaign) isAsynchronousDrain() bool { return c.Kind == Drain && !c.KeepSynchronous }
+
+// CommitsReleasedUntil returns when pairs arm again after a successful drain that has released commits, in wall-clock
+// milliseconds; 0 for any other campaign. No guarantee rests on that clock: the primary exposes and arms by rule R8.
 func (c Campaign) CommitsReleasedUntil() int64 {
-	if c.Kind != Drain || c.UnderWay() || !c.Outcome.Done {
+	if !c.isAsynchronousDrain() || c.UnderWay() || !c.Outcome.Done {
 		return 0
 	}
 	return c.Outcome.Ended + CommitReleaseTimeout.Milliseconds()
@@ -29,7 +31,7 @@ func (c Campaign) CommitsReleasedUntil() int64 {
 // ReleasesCommits reports whether commits should not wait for the mirrors on the campaign's hosts at a wall-clock time.
 // A drain that has failed did not allow anybody to switch a host off, so it costs no protection.
 func (c Campaign) ReleasesCommits(wall int64) bool {
-	if c.Kind == Drain && c.UnderWay() {
+	if c.isAsynchronousDrain() && c.UnderWay() {
 		return true
 	}
 	until := c.CommitsReleasedUntil()

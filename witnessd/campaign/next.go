@@ -190,7 +190,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, 
 	}
 	switch {
 	case c.Kind == Drain:
-		if risks = listRisks(c.Hosts...); len(risks) == 0 {
+		if risks = listRisks(c.Hosts...); len(risks) == 0 && !c.KeepSynchronous {
 			risks = c.waitingCommits(s)
 		}
 	case host != "":
@@ -284,7 +284,7 @@ func armedOrPaused(r pair.Record) bool { return r.Armed() || r.Mode != pair.Mode
 // hasRecovered reports whether the campaign can stop waiting for a pair that it has touched. A drained host is
 // about to go away, so its failed readiness checks must not block the drain.
 func (c Campaign) hasRecovered(p Pair, now pair.Instant) bool {
-	if c.Kind == Drain { // only a strict pair or an older agent arms now
+	if c.Kind == Drain { // if it releases commits, only a strict pair or an older agent arms now
 		return armedOrPaused(p.Record) || pair.SettledForDrain(p.Record, p.Watch, now)
 	}
 	return checkProtected(p, now) == nil

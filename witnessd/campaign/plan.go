@@ -18,8 +18,9 @@ type Order struct {
 	Program string        // Run
 	AtOnce  int
 	Stay    bool // Undrain: do not move primaries back
-	// To and SiteOff are as in Campaign.
-	To, SiteOff string
+	// To, SiteOff and KeepSynchronous are as in Campaign.
+	To, SiteOff     string
+	KeepSynchronous bool
 }
 
 // Plan builds the campaign for an order. records holds all pairs, and earlier holds all retained campaigns.
@@ -27,6 +28,7 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 	c := Campaign{Kind: o.Kind, Hosts: o.Hosts, Place: o.Place, Program: o.Program, AtOnce: o.AtOnce}
 	switch o.Kind {
 	case Drain:
+		c.KeepSynchronous = o.KeepSynchronous
 		for _, r := range records {
 			if slices.Contains(o.Hosts, r.Primary) {
 				c.Steps = append(c.Steps, Step{Pair: r.ID, Host: r.Primary, State: Waiting})

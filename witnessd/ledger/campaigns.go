@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	logv1 "github.com/witnessd/witnessd/proto/gen/witnesslog/v1"
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -181,11 +182,18 @@ func (s *state) loadCampaign(m *logv1.Campaign) error {
 	return nil
 }
 
+// synchronousDrain is stored as the program of a drain with KeepSynchronous. Nodes of earlier releases preserve that
+// field, whereas a new one would change what a drain does until the last node is upgraded.
+const synchronousDrain = "(synchronous)"
+
 func fromCampaign(c campaign.Campaign) *logv1.Campaign {
 	m := &logv1.Campaign{
 		Id: c.ID, Kind: fromEnum[logv1.CampaignKind](c.Kind, logv1.CampaignKind_name), Place: c.Place, Program: c.Program,
 		AtOnce: uint64(c.AtOnce), By: c.By, Reason: c.Reason, StartedMs: c.Started, Steps: fromCampaignSteps(c.Steps),
 		Outcome: fromCampaignOutcome(c.Outcome), To: c.To, SiteOff: c.SiteOff, AtMs: c.At,
+	}
+	if c.KeepSynchronous {
+		m.Program += synchronousDrain
 	}
 	for _, h := range c.Hosts {
 		m.Hosts = append(m.Hosts, &logv1.CampaignHost{Host: string(h)})
@@ -200,6 +208,7 @@ func (d *decoder) decodeCampaign(m *logv1.Campaign) campaign.Campaign {
 		Started: m.GetStartedMs(), Steps: d.decodeCampaignSteps(m.GetSteps()), To: m.GetTo(), SiteOff: m.GetSiteOff(),
 		At: m.GetAtMs(),
 	}
+	c.Program, c.KeepSynchronous = strings.CutSuffix(c.Program, synchronousDrain) // No valid name ends so.
 	for _, h := range m.GetHosts() {
 		c.Hosts = append(c.Hosts, pair.HostID(h.GetHost()))
 	}

@@ -108,3 +108,15 @@ func (n *node) writeSchedules() {
 		Steps: []campaign.Step{{Pair: "id-wages", Host: "alpha", State: campaign.Waiting}},
 	}))
 }
+
+// TestDrainKeepsItsMode checks that only a drain stored as earlier releases did releases commits.
+func TestDrainKeepsItsMode(t *testing.T) {
+	for _, synchronous := range []bool{false, true} {
+		n := newNode(t)
+		n.startCampaign("drain-1", campaign.Campaign{Kind: campaign.Drain, KeepSynchronous: synchronous})
+		n.applyEntry(EncodeEndCampaign("drain-1", campaign.Outcome{Done: true, Ended: 1}, nil))
+		if c := n.campaign("drain-1"); c.ReleasesCommits(2) == synchronous || c.Program != "" {
+			t.Errorf("stored with KeepSynchronous %t, read as %+v", synchronous, c)
+		}
+	}
+}

@@ -31,6 +31,8 @@ type Request struct {
 	Stay    bool
 	To      string // selects the targets of a site switch or failover
 	SiteOff string // the lost site of a site failover, with or without "site="
+	// ReleaseCommits makes replication to the mirrors on a drain's hosts asynchronous.
+	ReleaseCommits bool
 }
 
 // Plan returns the campaign that a request would start, given the leader's view of all pairs.
@@ -129,7 +131,7 @@ func withDrained(all []arbiter.PairSnapshot, earlier []campaign.Campaign) []arbi
 func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pair.Refusal) {
 	o := campaign.Order{
 		Kind: req.Kind, Program: req.Program, AtOnce: cmp.Or(req.AtOnce, DefaultAtOnce),
-		Place: campaign.PlaceOf(req.Where), Stay: req.Stay,
+		Place: campaign.PlaceOf(req.Where), Stay: req.Stay, KeepSynchronous: !req.ReleaseCommits,
 	}
 	switch {
 	case o.Kind < campaign.Drain || o.Kind > campaign.Switchover:

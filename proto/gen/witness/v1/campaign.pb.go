@@ -184,9 +184,12 @@ type CampaignOrder struct {
 	AcceptLoss bool `protobuf:"varint,8,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	// Site failover: the site whose hosts the operator confirms to be off, as north or site=north. Starting one needs
 	// both confirmations and the admin role; a dry run does not.
-	SiteOff       string `protobuf:"bytes,9,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SiteOff string `protobuf:"bytes,9,opt,name=site_off,json=siteOff,proto3" json:"site_off,omitempty"`
+	// Drain: replicate asynchronously to the mirrors on the hosts until the undrain, or for one hour, so that a hard
+	// power-off delays no commit. Those pairs cannot fail over meanwhile. Otherwise they arm again.
+	ReleaseCommits bool `protobuf:"varint,10,opt,name=release_commits,json=releaseCommits,proto3" json:"release_commits,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CampaignOrder) Reset() {
@@ -280,6 +283,13 @@ func (x *CampaignOrder) GetSiteOff() string {
 		return x.SiteOff
 	}
 	return ""
+}
+
+func (x *CampaignOrder) GetReleaseCommits() bool {
+	if x != nil {
+		return x.ReleaseCommits
+	}
+	return false
 }
 
 // Campaign is a rolling operation that the witness runs on many pairs, a few at a time. It survives leader changes and
@@ -689,7 +699,7 @@ type HostDrain struct {
 	// Since when, by the leader's wall clock.
 	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
 	// Until this time, commits do not wait for the mirrors on the host; then their pairs are armed again. Absent while
-	// the drain is in progress, and if it failed.
+	// the drain is in progress, if it failed, and without CampaignOrder.release_commits.
 	CommitsReleasedUntil *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=commits_released_until,json=commitsReleasedUntil,proto3" json:"commits_released_until,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1341,7 +1351,7 @@ var File_witness_v1_campaign_proto protoreflect.FileDescriptor
 const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\n" +
 	"\x19witness/v1/campaign.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfc\x01\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa5\x02\n" +
 	"\rCampaignOrder\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
 	"\x05where\x18\x02 \x03(\tR\x05where\x12\x14\n" +
@@ -1352,7 +1362,9 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\x02to\x18\a \x01(\tR\x02to\x12\x1f\n" +
 	"\vaccept_loss\x18\b \x01(\bR\n" +
 	"acceptLoss\x12\x19\n" +
-	"\bsite_off\x18\t \x01(\tR\asiteOff\"\xa4\x03\n" +
+	"\bsite_off\x18\t \x01(\tR\asiteOff\x12'\n" +
+	"\x0frelease_commits\x18\n" +
+	" \x01(\bR\x0ereleaseCommits\"\xa4\x03\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +

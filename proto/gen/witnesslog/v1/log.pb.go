@@ -4685,7 +4685,7 @@ type Campaign struct {
 	Hosts []*CampaignHost `protobuf:"bytes,3,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// The topology label (KEY=VALUE) that selected the hosts; empty: the operator named the hosts.
 	Place string `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
-	// The script to run, by its name in the agents' configurations.
+	// The script to run, by its name in the agents' configurations. Drain: "(synchronous)" if it releases no commits.
 	Program string `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
 	// Maximum number of pairs that the campaign leaves without a mirror at a time.
 	AtOnce uint64 `protobuf:"varint,6,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`

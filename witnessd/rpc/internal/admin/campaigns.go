@@ -214,6 +214,7 @@ func (s *Service) planCampaign(
 	c, bad := planner.Plan(s.Ledger, planner.Request{
 		Kind: kind, Where: m.GetWhere(), Pairs: m.GetPairs(), Program: m.GetProgram(),
 		AtOnce: int(m.GetAtOnce()), Stay: m.GetStay(), To: m.GetTo(), SiteOff: m.GetSiteOff(),
+		ReleaseCommits: m.GetReleaseCommits(),
 	}, all)
 	if bad != nil {
 		return c, nil, s.Refuse(bad, "")

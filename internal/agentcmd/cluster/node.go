@@ -159,7 +159,7 @@ func exists(path string) bool {
 
 // lock excludes other commands, and the agent's own attempts, until the file is closed.
 func (n *node) lock(ctx context.Context) (held *os.File, err error) {
-	if err := os.MkdirAll(n.config.StateDir, 0o700); err != nil {
+	if err := safefile.MkdirAll(n.config.StateDir); err != nil {
 		return nil, err
 	}
 	err = waitUntil(ctx, 2*stepTimeout, func() (err error) {

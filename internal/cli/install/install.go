@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/deploy"
 	"github.com/witnessd/witnessd/internal/cli/certs"
 	"github.com/witnessd/witnessd/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
@@ -237,7 +238,7 @@ func (i *Installer) writeFile(f certs.File, overwrite bool) error {
 	if result != resultNew {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
+	if err := safefile.MkdirAll(filepath.Dir(f.Path)); err != nil {
 		return fmt.Errorf("create a directory: %w", err)
 	}
 	return certs.ReplaceFiles(f)

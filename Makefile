@@ -22,7 +22,7 @@ ROWS     ?= short
 # The schemas of the last release, as `buf build --exclude-source-info -o` writes them: a clone need not have its commit.
 AGAINST  ?= proto/released.binpb.gz
 # The commits of the releases that the working tree must be able to replace.
-RELEASES ?= a9c8f81 99bc989
+RELEASES ?= a9c8f81 99bc989 a78fe27b
 SEEDS    ?= 20000
 # The matrix resumes from this file. Its name is a hash of the source, so that a page never mixes in results of older code.
 RESULTS  ?= bin/failure-matrix-$(shell git ls-files '*.go' go.mod | xargs cat | cksum | cut -d' ' -f1).json

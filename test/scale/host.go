@@ -4,12 +4,14 @@ import (
 	"context"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -253,6 +255,7 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 	r.Engine = hold.Observation{Running: true, Run: "1", SystemID: "7", Timeline: 1, Position: 1}
 	if s.Epoch > 0 {
 		r.Engine.Position = uint64(now.UnixMilli()) // clients write
+		addHistory(&r.Report, s)
 	}
 	if !h.isPrimary(i) {
 		// A mirror grants leases to a reachable primary. Its promise to a lost primary must expire, and after a
@@ -287,6 +290,15 @@ func (h *host) buildReport(n int, now time.Time, partner partnerView) link.PairR
 		r.Request, r.RequestCause = hold.RequestExpose, "its mirror is unreachable"
 	}
 	return r
+}
+
+// addHistory adds the longest history that an agent reports, and a mark at its end.
+func addHistory(r *hold.Report, last *hold.WitnessResponse) {
+	end := lineage.Point{Series: 7 << 60, Branch: uint64(last.Epoch) << 32, Offset: r.Engine.Position}
+	r.Engine.History = &lineage.History{Ends: slices.Repeat([]lineage.Point{end}, lineage.MaxReported), Exact: true}
+	if r.Marks = last.Marks; r.Marks.Since > 0 {
+		r.Marks.Acknowledged = lineage.Mark{Epoch: uint64(last.Epoch), Revision: uint64(last.Revision), Point: end}
+	}
 }
 
 func (h *host) handleAnswer(a link.Answer) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 var add = flag.String("add", "", "write golden epoch files of this release into testdata/NAME, which must not be there yet")
@@ -45,7 +46,14 @@ func goldenFiles() map[string]hold.File {
 	replicas.Site = hold.SiteFile{Limit: 30 * time.Second, Withheld: true, Standby: "db3", Asked: 1<<40 + 40}
 	recloned := primary
 	recloned.Recloned = "2f0c1a52-1.38"
+	marked := primary
+	marked.Data = hold.DataFile{
+		Since: 3, LossAccepted: true,
+		Received: lineage.Mark{Epoch: 7, Revision: 41, Point: lineage.Point{Series: 7301, Branch: 5, Offset: 900}},
+		Former:   lineage.Mark{Epoch: 6, Revision: 37, Point: lineage.Point{Series: 7301, Branch: 4, Offset: 800}},
+	}
 	return map[string]hold.File{
+		"marked.epoch":   marked,
 		"recloned.epoch": recloned,
 		"replicas.epoch": replicas,
 		"primary.epoch":  primary, "released.epoch": released, "behind.epoch": behind,

@@ -135,6 +135,9 @@ func (a *agent) snapshotDisks() (revert func()) {
 			h, db := a.parts[i], &databases[i]
 			h.file, h.known, h.w.reverted = was.file, was.known, true
 			h.db.log, h.db.data, h.db.branch, h.db.done = slices.Clip(db.log), db.data, db.branch, len(db.log)
+			h.w.acceptLoss(slices.DeleteFunc(h.w.missingWrites(h.db), func(id int) bool { // no copy has them any more
+				return slices.ContainsFunc(h.w.parts, func(other *host) bool { return other.db.hasWrite(id) })
+			}))
 		}
 		a.e.logf("the disks of %s go back to a snapshot", a.name)
 	}

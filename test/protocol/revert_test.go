@@ -11,7 +11,7 @@ import (
 )
 
 // TestRandomReverts adds to random schedules a host whose disks go back to a snapshot that is older than the lag of
-// the marks. No rejoin may discard an acknowledged write, and in the end only those that an operator gave up are lost.
+// the marks. Nothing automatic may discard an acknowledged write that any copy still has.
 func TestRandomReverts(t *testing.T) {
 	failOnViolation(t, playAll(t, *seeds/4, func(seed uint64, traced bool) Outcome {
 		r := rand.New(rand.NewPCG(seed, 3))

@@ -168,7 +168,8 @@ func TestReports(t *testing.T) {
 	// These are the session's and the heartbeat's.
 	got.Said.Host, got.Said.Start, got.Said.Sequence, got.Said.TermHeard = "a", "1", 1, 1
 	got.Said.Incarnation, got.Said.Address, got.Said.Interval = "i", "192.0.2.1", time.Second
-	got.Said.Drained = true // the leader's
+	got.Said.Drained = true                            // the leader's
+	got.Said.Engine.Stopped = !got.Said.Engine.Stopped // the opposite of its field
 	if names := zeroFields(reflect.ValueOf(got), "Report"); len(names) > 0 {
 		t.Errorf("%v are not converted", names)
 	}
@@ -224,6 +225,9 @@ func fillMessage(m protoreflect.Message) {
 		case f.Message() != nil:
 			v = m.NewField(f)
 			fillMessage(v.Message())
+		case f.IsList() && f.Kind() == protoreflect.Uint64Kind:
+			v = m.NewField(f)
+			v.List().Append(protoreflect.ValueOfUint64(5))
 		case f.IsList():
 			v = m.NewField(f)
 			v.List().Append(protoreflect.ValueOfString("a-word"))

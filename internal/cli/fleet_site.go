@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -37,6 +38,9 @@ func (r *runner) fleetFailover() *cobra.Command {
 		Long: `Promote a replica of each pair whose primary is on the given hosts, in all pairs at once. Of the replicas
 that match --to, the one that has the most is promoted. Commits that it lacks are lost; --dry-run shows the
 least that each pair would lose. If the site is up, use "fleet switchover", which loses nothing.
+
+If --to names a place, a pair is not promoted while another reachable copy is known to have more. Decide for
+that pair with "pair failover --dry-run".
 
 --site-off confirms that all hosts of that site are powered off or isolated from their clients. A wrong
 confirmation causes split brain: two primaries. A pair whose primary or mirror still reports from that site
@@ -75,6 +79,17 @@ func (r *runner) moveSite(ctx context.Context, o *campaignOptions, args []string
 		return usage.Errorf("specify the target, such as --to site=south")
 	}
 	o.order.Where, o.order.To = placeSelectors(args), placeSelectors([]string{o.order.GetTo()})[0]
+	if o.order.GetAcceptLoss() && !o.dry && strings.HasPrefix(o.order.GetTo(), "host=") {
+		// A named host is promoted even if another copy has more, and the plan says so.
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainCampaign,
+			&witnessv1.ExplainCampaignRequest{Order: o.order})
+		if err != nil {
+			return err
+		}
+		if err := r.printInfo("%s", r.newView().Plan(a.GetCampaign())); err != nil {
+			return err
+		}
+	}
 	_, err := r.runCampaign(ctx, o)
 	return err
 }

@@ -24,10 +24,15 @@ respond:
     accept writes. Confirm that it is powered off or isolated from its clients, at the prompt or with
     --host-off HOST, unless the witness has a fencing command that succeeds.
 
---to promotes a replica instead, when the mirror is lost too. Start with --dry-run, which prints the least
-that would be lost, any replica that has more, and the command to run; it exits with 3 if that would be
-refused. The promotion always needs --accept-loss, and a confirmation for both the primary and the mirror if
-they are unreachable. They rejoin as standbys, and the event COMMITS_SAVED then gives the exact loss.
+Start with --dry-run. It lists each copy and what it lacks, the least that would be lost, and the command to
+run; it exits with 3 if that would be refused. Without --to, the mirror is not promoted while another reachable
+copy is known to have more. With --to, the named host is promoted even then.
+
+A replica always needs --accept-loss, and a confirmation for both the primary and the mirror if they are
+unreachable. They rejoin as standbys, and the event COMMITS_SAVED then gives the exact loss.
+
+If the primary is older than the pair, as after a point-in-time restore, --to PRIMARY with --accept-loss opens
+it with the data that it has.
 
 A wrong confirmation causes split brain: two primaries. There is no prompt if stdin is not a terminal.`
 
@@ -39,7 +44,7 @@ func (r *runner) pairFailover() *cobra.Command {
 		Use: "failover NAME --force --epoch N", Short: "force a failover, at the risk of data loss",
 		Long: failoverHelp,
 		Example: `  witnessctl pair failover sales --force --epoch 7 --accept-loss --host-off db1 --reason "db1 burnt down"
-  witnessctl pair failover sales --to db3 --dry-run
+  witnessctl pair failover sales --dry-run
   witnessctl pair failover sales --to db3 --force --epoch 7 --accept-loss --host-off db1 --host-off db2`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -66,7 +71,7 @@ func (r *runner) pairFailover() *cobra.Command {
 	flags.StringArrayVar(&q.HostsOff, "host-off", nil,
 		"confirm that this `host` is powered off or isolated (repeatable with --to)")
 	flags.StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
-	flags.BoolVar(&dry, "dry-run", false, "show what promoting the replica would lose, and change nothing")
+	flags.BoolVar(&dry, "dry-run", false, "compare the copies and show the loss, but change nothing")
 	reasonFlag(flags, &q.Reason)
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
@@ -90,7 +95,7 @@ func (r *runner) startFailover(
 	}
 	toMirror := &witnessv1.ForceFailoverRequest{
 		Pair: q.GetPair(), ExpectedEpoch: q.GetExpectedEpoch(), ExpectedRevision: q.GetExpectedRevision(),
-		AcceptLoss: q.GetAcceptLoss(), By: q.GetBy(), Reason: q.GetReason(),
+		AcceptLoss: q.GetAcceptLoss(), By: q.GetBy(), Reason: q.GetReason(), Target: q.GetTarget(),
 	}
 	if off := q.GetHostsOff(); len(off) > 0 {
 		toMirror.HostOff = off[len(off)-1] // as with any flag that takes one value
@@ -104,7 +109,7 @@ func (r *runner) forceFailover(
 	ctx context.Context, p *witnessv1.Pair, q *witnessv1.ForceFailoverRequest, e *expectedState,
 ) (startedProcedure, error) {
 	if q.GetAcceptLoss() {
-		if err := r.printInfo("%s\n", view.Loss(p)); err != nil {
+		if err := r.printInfo("%s%s\n", r.newView().Copies(p), view.Loss(p)); err != nil {
 			return startedProcedure{}, err
 		}
 	}

@@ -46,7 +46,7 @@ func TestPromoteReplica(t *testing.T) {
 		c.expectGolden("promote-dry-run", "pair failover sales --to db3 --dry-run")
 		_, command, _ := strings.Cut(strings.TrimSpace(c.out.String()), "    witnessctl ")
 		c.expect(command+" --dry-run", exitDone, "this was a dry run")
-		c.expect("pair failover sales --force --epoch 7 --dry-run", exitUsage, "needs --to")
+		c.expect("pair failover sales --force --epoch 7 --dry-run", exitDone, "if db2 became the primary")
 		c.expect("pair failover sales --to db3 --epoch 7", exitUsage, "needs --force")
 		c.expectCalls("PromoteReplica", 0)
 		c.expectGolden("promote", command)

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
-	"github.com/witnessd/witnessd/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -19,12 +18,8 @@ func (r *runner) explainPromotion(
 		&witnessv1.ExplainPromotionRequest{Pair: pair, Target: target})
 }
 
-// dryRunPromotion prints what the promotion of a replica would lose, and the command that starts it.
+// dryRunPromotion prints what a forced promotion would lose, and the command that starts it.
 func (r *runner) dryRunPromotion(ctx context.Context, pair, target string) error {
-	if target == "" {
-		return &usage.Error{Text: "--dry-run needs --to REPLICA",
-			Remedy: "for what a failover to the mirror would lose, see witnessctl pair explain " + pair}
-	}
 	a, err := r.explainPromotion(ctx, pair, target)
 	if err != nil {
 		return err

@@ -16,15 +16,12 @@ func PromotesReplica(k witnessv1.ProcedureKind) bool {
 		k == witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER
 }
 
-// Promotion shows what the forced promotion of a replica would do and lose.
+// Promotion shows what a forced promotion would do and lose.
 func (v View) Promotion(a *witnessv1.ExplainPromotionResponse, target string) string {
 	p := a.GetPair()
 	var rows factList
 	rows.addCell("data loss", table.Cell{Text: expectedLoss(a, target), Style: table.Bad})
-	if a.GetFurther() != "" {
-		rows.addCell("better choice", table.Cell{Style: table.Warn,
-			Text: fmt.Sprintf("%[1]s has commits that %[2]s lacks: consider --to %[1]s", a.GetFurther(), target)})
-	}
+	rows.addCell("better choice", table.Cell{Text: betterChoice(p, target, a.GetFurther()), Style: table.Warn})
 	mirror := table.Cell{Text: a.GetMirror()}
 	if !findHost(p, a.GetMirror()).GetFresh() {
 		effect := "there is no automatic failover"
@@ -37,13 +34,15 @@ func (v View) Promotion(a *witnessv1.ExplainPromotionResponse, target string) st
 	if hosts := a.GetUnreachable(); len(hosts) > 0 {
 		rows.addText("must be off", strings.Join(hosts, " and ")+"; a host that still reaches clients causes split brain")
 	}
-	return v.renderParagraph("if "+target+" became the primary of "+p.GetName()+" now:", "", table.Plain) +
+	return v.Copies(p) + v.renderParagraph("if "+target+" became the primary of "+p.GetName()+" now:", "", table.Plain) +
 		v.renderFacts(rows)
 }
 
-// PromotionPlan shows the dry run of a promotion, with the command that starts it or the reason against it.
-func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, target string) string {
+// PromotionPlan shows the dry run of a promotion, with the command that starts it or the reason against it. named is
+// the host that the operator has chosen; empty: the mirror, as long as no copy has more.
+func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string) string {
 	p := a.GetPair()
+	target := cmp.Or(named, p.GetMirror())
 	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, StateOf(p)) + "\n" + v.Promotion(a, target) +
 		v.Beforehand(p, target) + "\n"
 	if b := a.GetBlocked(); b != nil {
@@ -51,11 +50,13 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, target string
 		if Serves(p) && FindReplica(p, target).GetUsable() {
 			text += "to move the primary without loss:\n" +
 				commandLine("witnessctl pair switchover "+p.GetName()+" --to "+target)
+		} else if best := bestStandby(p); best != "" && (best != target && !Serves(p) || b.GetReason() == "BETTER_COPY") {
+			text += "the best standby that can be promoted is " + table.Clean(best) + ":\n" +
+				commandLine("witnessctl pair failover "+p.GetName()+" --to "+best+" --dry-run")
 		}
 		return text
 	}
-	command := fmt.Sprintf("witnessctl pair failover %s --to %s --force --epoch %d --accept-loss", p.GetName(), target,
-		p.GetEpoch())
+	command := forceCommand(p, named)
 	return text + v.renderParagraph("this was a dry run; to promote "+target+":", "", table.Plain) +
 		commandLine(strings.Join(append([]string{command}, a.GetUnreachable()...), " --host-off "))
 }
@@ -64,6 +65,14 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, target string
 // zero never means that nothing is lost.
 func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 	p := a.GetPair()
+	switch c := findCopy(p, target); {
+	case c.GetComplete() && a.GetLossLimit() == nil && !findHost(p, target).GetReport().GetEngine().GetNeedsRelease():
+		return "none"
+	case c.GetDiverged() == p.GetPrimary():
+		return "everything that " + p.GetPrimary() + " has committed since the two diverged"
+	case target == p.GetPrimary():
+		return "the acknowledged commits that " + target + " lacks"
+	}
 	text := leastLoss(primaryEngine(p), a.GetLoss().AsDuration(), a.GetLog())
 	if text == "" {
 		text = "unknown: " + target + " may lack what "

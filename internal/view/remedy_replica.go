@@ -50,9 +50,12 @@ func lostSiteRemedy(p *witnessv1.Pair) string {
 	if primary.GetFresh() || findHost(p, p.GetMirror()).GetFresh() || p.GetProcedure() != nil {
 		return ""
 	}
-	best := furthestReplica(p)
+	best := bestStandby(p)
+	if len(p.GetCopies()) == 0 && len(p.GetReplicas()) > 0 {
+		best = "REPLICA" // a node of an earlier release sends no ranking
+	}
 	switch {
-	case best == nil, hostReachingPrimary(p) != "":
+	case best == "", hostReachingPrimary(p) != "":
 		return ""
 	case p.GetSiteFailoverReady():
 		return fmt.Sprintf("wait: %s takes over automatically about %v after its last contact with %s",
@@ -62,18 +65,18 @@ func lostSiteRemedy(p *witnessv1.Pair) string {
 		dryRunAdvice(p, best))
 }
 
-// betterReplicaRemedy names a replica that is a better choice for a forced failover than the mirror, or returns "".
+// betterReplicaRemedy leads to a dry run unless the mirror is the best copy for a forced failover; else it is "".
 func betterReplicaRemedy(p *witnessv1.Pair) string {
-	best, mirror := furthestReplica(p), findHost(p, p.GetMirror())
-	if best == nil || mirror.GetReport().GetEngine().GetPromotable() && compareProgress(best, mirror) <= 0 {
+	best := bestStandby(p)
+	if c := findCopy(p, best); c == nil || best == p.GetMirror() && c.GetBehind() == "" && c.GetUncertain() == "" {
 		return ""
 	}
 	return fmt.Sprintf("bring %s back; or, if it is off, %s", p.GetPrimary(), dryRunAdvice(p, best))
 }
 
-func dryRunAdvice(p *witnessv1.Pair, replica *witnessv1.HostState) string {
+func dryRunAdvice(p *witnessv1.Pair, host string) string {
 	return fmt.Sprintf("see what promoting %[1]s would lose: witnessctl pair failover %[2]s --to %[1]s --dry-run",
-		replica.GetHost(), p.GetName())
+		host, p.GetName())
 }
 
 // hostReachingPrimary returns a host that reaches the primary's agent, or "".
@@ -84,25 +87,4 @@ func hostReachingPrimary(p *witnessv1.Pair) string {
 		}
 	}
 	return ""
-}
-
-// furthestReplica returns the promotable replica that has the most commits, or nil. It is only a suggestion for a dry
-// run, in which the witness compares the replicas itself.
-func furthestReplica(p *witnessv1.Pair) (best *witnessv1.HostState) {
-	for _, c := range p.GetReplicas() {
-		h := c.GetHost()
-		if !h.GetFresh() || isDelayed(c) || !h.GetReport().GetEngine().GetPromotable() || h.GetReport().GetFollowed() == 0 {
-			continue
-		}
-		if order := compareProgress(h, best); order > 0 || order == 0 && !isSpare(FindReplica(p, best.GetHost())) {
-			best = h
-		}
-	}
-	return best
-}
-
-// compareProgress orders copies by the epoch in which they last replicated, and then by position.
-func compareProgress(a, b *witnessv1.HostState) int {
-	return cmp.Or(cmp.Compare(a.GetReport().GetFollowed(), b.GetReport().GetFollowed()),
-		cmp.Compare(a.GetReport().GetEngine().GetPosition(), b.GetReport().GetEngine().GetPosition()))
 }

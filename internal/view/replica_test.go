@@ -120,14 +120,16 @@ func TestReplicaRemedies(t *testing.T) {
 			"commits cross sites: witnessctl pair replace-mirror sales --host db3"},
 		{"leader lost with the site", withReplicas(nodetest.SiteLost, nodetest.NeverHeard), "--to db4 --dry-run"},
 		{"site-armed", withReplicas(nodetest.SiteArmed, nodetest.SiteLost), "wait: db3 takes over automatically"},
-		{"further in an older epoch", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { reportOf(p, "db4").Followed-- }),
-			"--to db3 --dry-run"},
+		{"older witness", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { p.Copies = nil }), "--to REPLICA --dry-run"},
 		{"primary is alive", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { reportOf(p, "db3").HearsPartner = true }),
 			"db3 still reaches it"},
-		{"replica ahead of the mirror", withReplicas(nodetest.Exposed, primaryLost), "--to db3 --dry-run"},
-		{"mirror as far as any", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {
-			p.Hosts[1].Report.Engine.Position = reportOf(p, "db3").GetEngine().GetPosition()
-		}), "failover sales --force"},
+		{"replica ranked first", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {
+			p.Copies = append([]*witnessv1.CopyState{{Host: "db3", Promotable: true}}, p.GetCopies()...)
+		}), "--to db3 --dry-run"},
+		{"mirror's end unknown", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {
+			p.Copies[0].Uncertain = "db3"
+		}), "--to db2 --dry-run"},
+		{"mirror ranked first, whatever its position", withReplicas(nodetest.Exposed, primaryLost), "failover sales --force"},
 	} {
 		if got := view.FailoverRemedy(tt.pair); !strings.Contains(got, tt.want) {
 			t.Errorf("%s: got %q, want %q in it", tt.name, got, tt.want)

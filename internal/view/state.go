@@ -359,7 +359,7 @@ func (s State) Style() table.Style {
 // Loss describes what a forced failover may lose.
 func Loss(p *witnessv1.Pair) string {
 	h := findHost(p, p.GetPrimary())
-	if p.GetRight() == witnessv1.Right_RIGHT_LEASED {
+	if c := findCopy(p, p.GetMirror()); p.GetRight() == witnessv1.Right_RIGHT_LEASED && (c == nil || c.GetComplete()) {
 		return p.GetMirror() + " has every acknowledged commit: replication is synchronous"
 	}
 	text := fmt.Sprintf("commits of %s that %s lacks may be lost: ", p.GetPrimary(), p.GetMirror())
@@ -368,8 +368,10 @@ func Loss(p *witnessv1.Pair) string {
 			return text + "the amount is unknown, because " + overdueText(h, name)
 		}
 	}
-	e, m := h.GetReport().GetEngine(), findHost(p, p.GetMirror()).GetReport().GetEngine()
-	behind := max(e.GetPosition(), m.GetPosition()) - m.GetPosition()
-	return text + fmt.Sprintf("%s when %s last reported %s ago, plus any later commits",
-		formatSize(p, behind), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
+	if lacks := findCopy(p, p.GetMirror()).GetUnreplicated(); lacks > 0 {
+		return text + fmt.Sprintf("%s when %s last reported %s ago, plus any later commits",
+			formatSize(p, lacks), p.GetPrimary(), Duration(h.GetAge().AsDuration()))
+	}
+	return text + fmt.Sprintf("the amount is unknown; %s last reported %s ago", p.GetPrimary(),
+		Duration(h.GetAge().AsDuration()))
 }

@@ -27,6 +27,8 @@ func rpoText(p *witnessv1.Pair) string {
 	text := "unknown"
 	switch {
 	case e == nil:
+	case e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" && Critical(p) != "":
+		text = "cannot be estimated while there is a critical warning"
 	case e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "":
 		text = "zero: no acknowledged commit would be lost"
 	default:

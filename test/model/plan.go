@@ -93,7 +93,8 @@ var ignoredFields = map[string]bool{
 	"Report.HungFor": true, "Watch.hungFor": true, // likewise
 	"Report.Address": true, "Watch.duplicates": true, "Watch.refusedAt": true,
 	"replicaWatch.duplicate": true, "replicaWatch.refusedAt": true,
-	"Report.Urgent": true, // no host announces a long interval here
+	lastReportType + ".replicatedAt": true, // for display
+	"Report.Urgent":                  true, // no host announces a long interval here
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,

@@ -308,7 +308,7 @@ func (s *schedule) actAsOperator(w *world) {
 	switch {
 	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
 	case w.record.Right == pair.RightSole && (!w.primary().db.data || w.reverted && w.primary().report().LacksMark):
-		s.submitRequest(w, pair.ForcedFailoverRequest{By: "operator", AcceptLoss: true})
+		s.submitRequest(w, pair.ForcedFailoverRequest{By: "operator", AcceptLoss: true, Target: w.record.Mirror})
 	case w.record.Mode != pair.ModeAutomatic:
 		s.submitRequest(w, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeAutomatic}})
 	}

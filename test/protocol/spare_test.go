@@ -98,8 +98,8 @@ func TestSpare(t *testing.T) {
 			w.run(2 * time.Second)
 			w.powerOffHosts("a")
 			w.wantNoWrites(t, 20*time.Second)
-			w.mustRefuse(t, pair.ForcedFailoverRequest{HostOff: "a"}, pair.ReasonLossNotAccepted)
-			w.mustSubmit(t, pair.ForcedFailoverRequest{HostOff: "a", AcceptLoss: true})
+			w.mustRefuse(t, pair.ForcedFailoverRequest{Target: "c", HostOff: "a"}, pair.ReasonLossNotAccepted)
+			w.mustSubmit(t, pair.ForcedFailoverRequest{Target: "c", HostOff: "a", AcceptLoss: true})
 			w.waitFor(t, 10*time.Second, "c serves", w.hosts["c"].db.isOpen)
 			if cost := w.record.Cost; cost.Log == 0 || cost.Log > uint64(len(w.forgiven)) {
 				t.Errorf("stated %+v; %d writes are lost", cost.Toll, len(w.forgiven))

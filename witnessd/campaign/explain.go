@@ -54,6 +54,8 @@ func (c Campaign) Remedy(step Step, r pair.Record) string {
 		return ""
 	case step.Reason == pair.ReasonExposed && r.Epoch == step.Epoch:
 		return forceMirrorCommand(r)
+	case step.Reason == pair.ReasonBetterCopy:
+		return fmt.Sprintf("compare the copies: witnessctl pair failover %s --dry-run", r.Name)
 	case step.Reason == pair.ReasonPrimaryHeard, step.Reason == pair.ReasonStaleEpoch:
 		return "check that the site is off, and repeat the command"
 	}

@@ -3,6 +3,7 @@ package campaign
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -115,7 +116,7 @@ func (c Campaign) planPromotion(p Pair, now pair.Instant) (pair.PromoteReplicaRe
 	eligible := func(x pair.Replica) bool { return c.isTarget(r, x.Host) }
 	request := pair.PromoteReplicaRequest{
 		Target: pair.FurthestReplica(r, p.Watch, now, eligible), AcceptLoss: true, HostsOff: c.hostsOff(r),
-		Campaign: c.ID, By: c.By, Reason: c.requestReason(),
+		Campaign: c.ID, By: c.By, Reason: c.requestReason(), RequireBest: !strings.HasPrefix(c.To, "host="),
 	}
 	if request.Target == "" {
 		request.Target = chooseReplica(p, now, eligible) // to explain why it cannot be promoted
@@ -138,16 +139,19 @@ func (c Campaign) planPromotion(p Pair, now pair.Instant) (pair.PromoteReplicaRe
 // checkSurvivingMirror refuses to promote a replica in place of a mirror outside the lost site that has more.
 func (c Campaign) checkSurvivingMirror(p Pair, target pair.HostID, now pair.Instant) *pair.Refusal {
 	r := p.Record
-	mirror, _, _ := p.Watch.SeenOf(r, r.Mirror, now)
-	replica, _, _ := p.Watch.SeenOf(r, target, now)
+	ranking := pair.RankCopies(r, p.Watch, now)
+	mirror := ranking.Find(r.Mirror)
 	switch {
-	case c.isSiteOff(r, r.Mirror) || !p.Watch.Fresh(r, r.Mirror, now) || !mirror.Engine.Promotable:
-	case r.Armed():
+	case c.isSiteOff(r, r.Mirror) || !mirror.Promotable:
+	case r.Armed() && mirror.Complete:
 		return &pair.Refusal{Reason: pair.ReasonMirrorComplete,
 			Detail: fmt.Sprintf("its mirror %s can take over by itself, without loss", r.Mirror)}
-	case pair.CompareProgress(&mirror, &replica) > 0:
+	case !ranking.Find(target).Promotable, ranking.Find(target).Behind == r.Mirror:
 		return &pair.Refusal{Reason: pair.ReasonExposed, Do: forceMirrorCommand(r),
 			Detail: fmt.Sprintf("its mirror %s has survived, and has more than any replica there", r.Mirror)}
+	case !mirror.Exact && mirror.Behind == "":
+		return &pair.Refusal{Reason: pair.ReasonBetterCopy,
+			Detail: fmt.Sprintf("its mirror %s has survived, and may have more than %s", r.Mirror, target)}
 	}
 	return nil
 }
@@ -185,7 +189,7 @@ func (c Campaign) previewPromotion(p Pair, step Step, now pair.Instant) (Step, *
 	if r.Policy.Strict && c.isSiteOff(r, plan.Mirror) {
 		step.Detail = strictAloneText
 	} else if plan.Further != "" {
-		step.Detail = fmt.Sprintf("%s has more, but does not match %s", plan.Further, c.To)
+		step.Detail = fmt.Sprintf("%s has commits that %s lacks", plan.Further, step.Host)
 	}
 	return step, bad
 }

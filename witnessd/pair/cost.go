@@ -44,8 +44,8 @@ func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	}
 	t.Loss, t.LossMore = lost, open != certain
 	p, m := w.lastReport(r, r.Primary).Report.Engine, w.lastReport(r, r.Mirror).Report.Engine
-	if (lost > 0 || t.LossMore) && p.SystemID == m.SystemID && p.Timeline == m.Timeline && p.Position > m.Position {
-		t.Log = p.Position - m.Position
+	if (lost > 0 || t.LossMore) && p.SystemID == m.SystemID && p.Timeline == m.Timeline {
+		t.Log = m.measureLoss(p.knownEnd())
 	}
 	return t
 }

@@ -1,6 +1,9 @@
 package pair
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Pulse holds the fields of a report that change between heartbeats of a healthy host.
 type Pulse struct {
@@ -44,6 +47,7 @@ func (w *Watch) Repeat(a Repeated) bool {
 		return false
 	}
 	s.At, s.Report.Sequence = a.Receipt, a.Sequence
+	s.trackReplication(s.replicatedAt)
 	s.due = nextReportDue(&s.Report, a.Receipt)
 	s.Report.Promise, s.Report.Engine.Position, s.Report.Shown = a.Promise, a.Position, a.Shown
 	return true
@@ -184,3 +188,10 @@ const AskAdopt = QuestionAdopt
 //
 // Deprecated: use [QuestionDrill].
 const AskDrill = QuestionDrill
+
+// CompareProgress orders copies by the epoch that they last followed, and then by position.
+//
+// Deprecated: Use [RankCopies]. A stopped server's position is only a lower bound.
+func CompareProgress(a, b *Report) int {
+	return cmp.Or(cmp.Compare(a.Followed, b.Followed), cmp.Compare(a.Engine.Position, b.Engine.Position))
+}

@@ -35,6 +35,9 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	}
 	lost, open := estimateLossAt(r, w, now)
 	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
+	if lost == 0 && open == certain {
+		e.Loss.Open = w.mirrorDoubt(r, now)
+	}
 	return e
 }
 

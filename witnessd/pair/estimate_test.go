@@ -44,7 +44,7 @@ func TestEstimate(t *testing.T) {
 		}, none - 500*ms, 0, [2]string{}},
 		{"the mirror cannot be promoted", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
-		}, 0, 0, [2]string{"no failover: b cannot be promoted: it is a clone", ""}},
+		}, 0, 0, [2]string{"no failover: b cannot be promoted: it is a clone", "b cannot be promoted"}},
 		{"exposed", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(time.Minute) },
 			0, time.Minute, [2]string{"may lack acknowledged commits", ""}},
 		{"exposed, and the agent knows only a part of it", func(l *leader) {

@@ -102,6 +102,8 @@ type ForcedFailoverRequest struct {
 	Limits     []string // see Procedure
 	By         string
 	Reason     string
+	// Target is the mirror, if the operator has named it. It is then promoted even if another copy has more (rule R29).
+	Target HostID
 }
 
 // RemoveRequest asks for the removal of the pair (rule R16).
@@ -170,6 +172,8 @@ type PromoteReplicaRequest struct {
 	Campaign   string
 	By         string
 	Reason     string
+	// RequireBest is set if a campaign has chosen the target. No other copy may then be known to have more (rule R29).
+	RequireBest bool
 }
 
 // RecloneRequest replaces the data of the mirror or a replica.

@@ -87,11 +87,15 @@ func nextSpare(r Record, w Watch, now Instant, lost map[HostID]bool) HostID {
 // SpareDue returns when the mirror will have stopped replicating for the policy's time, as far as this leader has
 // seen in this epoch.
 func (w *Watch) SpareDue(r Record) Instant {
+	if w.mirrorOff {
+		return w.Since
+	}
 	return later(w.Since, w.mirrorFollowed).Add(r.Policy.SpareTimeout())
 }
 
 // trackMirror records until when the mirror is known to replicate.
 func trackMirror(r *Record, w *Watch, e *ReportReceived) {
+	w.mirrorOff = w.mirrorOff && e.Report.Host != r.Mirror
 	if r.Replicas != nil && e.Report.Host == r.Mirror && e.Report.Engine.Following {
 		w.mirrorFollowed = e.Receipt.Add(e.Report.Interval)
 	}
@@ -103,7 +107,8 @@ func updateSpareTimer(r *Record, w *Watch, e *Applied, now Instant) {
 	switch _, exposed := e.Body.(Expose); {
 	case r.Replicas == nil:
 	case r.Epoch != e.Before.Epoch || e.Before.Replicas == nil:
-		w.mirrorFollowed = now
+		promotion, _ := e.Body.(Promote)
+		w.mirrorFollowed, w.mirrorOff = now, promotion.Forced && !w.Fresh(*r, r.Mirror, now)
 	case exposed && e.Before.Right == RightLeased:
 		w.mirrorFollowed = min(now, later(w.mirrorFollowed, now.Add(-r.Policy.MirrorTimeout)))
 	}
@@ -118,6 +123,9 @@ func planSpare(r Record, w Watch, now Instant) (Body, bool) {
 	h := NextSpare(r, w, now)
 	if h == "" || !mayExchange(r, w, h, now) {
 		return nil, false
+	}
+	if w.mirrorOff {
+		return ExchangeMirror{Host: h, Cause: fmt.Sprintf("%s has been off since the forced failover", r.Mirror)}, true
 	}
 	return ExchangeMirror{Host: h, Cause: fmt.Sprintf("%s has not replicated for %v", r.Mirror, r.Policy.SpareTimeout())},
 		true

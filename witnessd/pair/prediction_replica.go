@@ -49,7 +49,7 @@ func predictWithReplicas(r Record, w Watch, now Instant, l Lost, p Prediction) P
 	}
 	alone := l.Hosts[r.Mirror] || p.Fate == FateMoves || w.lastReport(r, r.Primary).Report.CommitsWait
 	if p.To != "" {
-		alone = l.Hosts[PlanReplicaPromotion(r, w, p.To, now).Mirror]
+		alone = l.Hosts[chooseNewMirror(r, &w, p.To, l.Hosts, now)]
 	}
 	if !alone {
 		return p

@@ -54,6 +54,7 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 	if isNoOp(r, body) {
 		return w, []Action{Reply{Token: e.Token}}
 	}
+	w.trackNamedTarget(e.Wish)
 	return propose(r, w, body, e.Token, nil)
 }
 
@@ -137,6 +138,7 @@ func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body
 func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instant) (Body, *Refusal) {
 	mirror := w.lastReport(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
+	lesser := checkBestCopy(r, &w, r.Mirror, now)
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
@@ -148,6 +150,11 @@ func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instan
 	case req.HostOff != "" && req.HostOff != r.Primary:
 		return nil, refuse(ReasonBadSpec, "type the name of the host that is off",
 			"%s is not the primary of pair %s (%s is)", req.HostOff, r.Name, r.Primary)
+	case req.Target != "" && req.Target != r.Mirror:
+		return nil, refuse(ReasonBadSpec, "see witnessctl pair show "+r.Name, "%q is not the mirror of pair %s", req.Target,
+			r.Name)
+	case lesser != nil && req.Target == "" && (req.AcceptLoss || silent):
+		return nil, lesser
 	case r.Right == RightSole && !req.AcceptLoss && silent:
 		return nil, refuse(ReasonLossNotAccepted, "add --accept-loss if you accept that",
 			"the mirror of pair %s may lack acknowledged commits", r.Name)
@@ -242,6 +249,11 @@ func trackProcedureStep(r Record, w Watch, now Instant) Watch {
 func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 	p := *r.Procedure
 	late := now.Sub(w.step.Since) >= p.Timeout
+	if w.requiresBestCopy(&r) {
+		if bad := checkBestCopy(r, &w, p.Target, now); bad != nil {
+			return proposeEnd(r, w, false, bad.Reason, bad.Detail)
+		}
+	}
 	switch {
 	case r.SiteLeasesWithheld():
 		return advanceSiteFailover(r, w, now, late)
@@ -404,6 +416,9 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	default:
 		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last seen %s", r.Primary,
 			round(now.Sub(w.LeaseUntil)), lastSeenText(*w.lastReport(r, r.Primary), now))
+	}
+	if b.Forced {
+		b.Cause += passedOverText(r, &w, r.Mirror, now)
 	}
 	return b
 }

@@ -11,10 +11,10 @@ import (
 // Rule R21: an operator promotes a replica. That is rule R14 for both members: the mirror may have been the primary a
 // moment ago and not know that it was replaced.
 
-// ReplicaPromotion describes what the promotion of a replica would do now.
+// ReplicaPromotion describes what a forced promotion would do now.
 type ReplicaPromotion struct {
 	Mirror HostID // the new mirror
-	// Further is a promotable replica that has more than the target; empty: none.
+	// Further is the best copy that is known to have more than the target; empty: none.
 	Further HostID
 	// Unreachable lists the members that an operator must confirm to be off, or the fencing command must cut off.
 	Unreachable []HostID
@@ -25,21 +25,11 @@ type ReplicaPromotion struct {
 
 // PlanReplicaPromotion describes the promotion of a replica, whether or not it is allowed.
 func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) ReplicaPromotion {
-	plan := ReplicaPromotion{Mirror: r.Primary, Toll: replicaToll(r, &w, target, now)}
+	plan := ReplicaPromotion{Mirror: chooseNewMirror(r, &w, target, nil, now), Toll: replicaToll(r, &w, target, now)}
 	if r.SiteStandby == target {
 		plan.LossLimit = r.Policy.SiteLimit
 	}
-	own := &w.lastReport(r, target).Report
-	for _, c := range slices.Backward(r.Replicas.All()) {
-		if c.Spare && c.Host != target && c.Place.Site() == r.SiteOf(target) && w.Fresh(r, c.Host, now) &&
-			w.lastReport(r, c.Host).Report.Followed == own.Followed {
-			plan.Mirror = c.Host
-		}
-	}
-	best := FurthestReplica(r, w, now, func(Replica) bool { return true })
-	if best != "" && CompareProgress(&w.lastReport(r, best).Report, own) > 0 {
-		plan.Further = best
-	}
+	plan.Further = RankCopies(r, w, now).Find(target).Behind
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
 		if !w.Fresh(r, h, now) && !(h == r.Primary && w.epochReleased(r)) {
 			plan.Unreachable = append(plan.Unreachable, h)
@@ -49,21 +39,11 @@ func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) Replica
 }
 
 // FurthestReplica returns the promotable replica that has the most among those that eligible accepts, or "".
-func FurthestReplica(r Record, w Watch, now Instant, eligible func(Replica) bool) (best HostID) {
-	furthest := &Report{}
-	for _, c := range r.Replicas.All() {
-		q := checklist{brief: true}
-		q.checkPromotableReplica(r, &w, c.Host, now)
-		if rep := &w.lastReport(r, c.Host).Report; !q.failed && eligible(c) && CompareProgress(rep, furthest) > 0 {
-			best, furthest = c.Host, rep
-		}
-	}
-	return best
-}
-
-// CompareProgress orders copies by the epoch that they last followed, and then by position.
-func CompareProgress(a, b *Report) int {
-	return cmp.Or(cmp.Compare(a.Followed, b.Followed), cmp.Compare(a.Engine.Position, b.Engine.Position))
+func FurthestReplica(r Record, w Watch, now Instant, eligible func(Replica) bool) HostID {
+	return RankCopies(r, w, now).Best(func(h HostID) bool {
+		c, isReplica := r.Replicas.Find(h)
+		return isReplica && eligible(c)
+	})
 }
 
 // replicaToll returns a lower bound of the loss, from the primary's last known position. Replicas report that too,
@@ -73,18 +53,18 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
 		if rep := &s.Report; rep.Epoch == r.Epoch && rep.Followed == r.Epoch {
-			end = max(end, rep.Engine.Position, rep.PrimaryPosition)
+			end = max(end, rep.Engine.knownEnd(), rep.PrimaryPosition)
 			if rep.Lag.Contact > 0 {
 				served = later(served, s.At.Add(-rep.Lag.Contact))
 			}
 		}
 	}
 	t := Toll{Outage: max(0, now.Sub(cmp.Or(served, w.Since))), OutageMore: served == 0, LossMore: true}
-	if s := w.lastReport(r, target); end > s.Report.Engine.Position {
-		t.Log = end - s.Report.Engine.Position
-		if s.Report.Lag.Missing > 0 && served != 0 {
-			t.Loss = max(0, served.Sub(s.At.Add(-s.Report.Lag.Missing)))
-		}
+	s := w.lastReport(r, target)
+	t.Log = s.Report.Engine.measureLoss(end)
+	// The agent derives the lag from Position, which may be far before the end of a stopped server's data.
+	if e := &s.Report.Engine; t.Log > 0 && e.Position >= e.knownEnd() && s.Report.Lag.Missing > 0 && served != 0 {
+		t.Loss = max(0, served.Sub(s.At.Add(-s.Report.Lag.Missing)))
 	}
 	return t
 }
@@ -105,6 +85,7 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 		return nil, r.refuseNoReplica(req.Target)
 	}
 	switch primary, serves := servingReport(r, &w, now); {
+	case w.keepsCommits(r, &w.lastReport(r, req.Target).Report, now): // no switchover can reach it
 	case serves && primary.CommitsWait:
 		return nil, refuse(ReasonPrimaryHeard, fmt.Sprintf("witnessctl pair replace-mirror %s --host %s loses nothing",
 			r.Name, req.Target), "%s is running, and its commits wait for a mirror", r.Primary)
@@ -115,6 +96,9 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 	var q checklist
 	q.checkReplicaTakeover(r, &w, req.Target, now)
 	if bad := q.verdict.Refusal(); bad != nil {
+		return nil, bad
+	}
+	if bad := checkBestCopy(r, &w, req.Target, now); bad != nil && req.RequireBest {
 		return nil, bad
 	}
 	p := Procedure{
@@ -159,8 +143,7 @@ func joinHosts(hosts []HostID, separator string) string {
 
 // checkReplicaTakeover adds the preconditions of a forced promotion that waiting would not change.
 func (q *checklist) checkReplicaTakeover(r Record, w *Watch, target HostID, now Instant) {
-	complete := r.Right == RightLeased || w.epochReleased(r) && w.ReleasedEverything
-	better := complete && w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Promotable
+	better := w.isMirrorComplete(r, now)
 	q.require(!better, "mirror cannot take over without loss", ReasonMirrorComplete, func() string {
 		return fmt.Sprintf("%s %s take over without loss", r.Mirror, either(better, "can", "cannot"))
 	})
@@ -203,6 +186,9 @@ func advanceForcedReplica(r Record, w Watch, now Instant, late bool) (Watch, []A
 	if !w.knowsRecord(r, p.Target) {
 		awaited = p.Target
 	}
+	if awaited == "" && w.requiresBestCopy(&r) {
+		awaited = w.awaitedCopy(r, now)
+	}
 	var q checklist
 	q.checkReplicaTakeover(r, &w, p.Target, now)
 	switch bad := q.verdict.Refusal(); {
@@ -213,6 +199,7 @@ func advanceForcedReplica(r Record, w Watch, now Instant, late bool) (Watch, []A
 		if len(p.Off) > 0 {
 			cause = "confirmed to be off: " + joinHosts(p.Off, ", ")
 		}
+		cause += passedOverText(r, &w, p.Target, now)
 		plan := PlanReplicaPromotion(r, w, p.Target, now)
 		return propose(r, w, PromoteReplica{To: p.Target, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
 	case late:

@@ -71,6 +71,7 @@ const (
 	ReasonReplicaBehind    Reason = "REPLICA_BEHIND"
 	ReasonNoSpare          Reason = "NO_SPARE"
 	ReasonMirrorComplete   Reason = "MIRROR_CAN_TAKE_OVER"
+	ReasonBetterCopy       Reason = "BETTER_COPY"
 	ReasonNotSiteArmed     Reason = "NOT_SITE_ARMED"
 	ReasonStrict           Reason = "STRICT_WITHOUT_MIRROR"
 	ReasonOlder            Reason = "OLDER_THAN_PAIR"

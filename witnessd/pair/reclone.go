@@ -10,12 +10,14 @@ import (
 // caught up, so the pair must not be armed meanwhile (rule R8). A replica needs only the clone.
 
 func planReclone(r Record, w Watch, req RecloneRequest, now Instant) (Body, *Refusal) {
+	// Such a standby acknowledges nothing, so the pair loses no protection while it is cloned.
+	detached := w.keepsCommits(r, &w.lastReport(r, req.Host).Report, now)
 	switch {
 	case !r.hasHost(req.Host):
 		return nil, refuse(ReasonBadSpec, "see witnessctl pair show "+r.Name, "%q is not a host of pair %s", req.Host, r.Name)
 	case req.Host == r.Primary:
 		return nil, refuse(ReasonBadSpec, "switch over first", "%s is the primary of pair %s", req.Host, r.Name)
-	case req.Host == r.Mirror && r.Policy.Strict:
+	case req.Host == r.Mirror && r.Policy.Strict && !(detached && r.Right == RightSole):
 		return nil, refuse(ReasonStrict, "make a replica the mirror first, or turn --strict off with witnessctl pair set",
 			"pair %s is strict, so commits would wait until %s is cloned", r.Name, req.Host)
 	case req.Host == r.SiteStandby:
@@ -29,7 +31,7 @@ func planReclone(r Record, w Watch, req RecloneRequest, now Instant) (Body, *Ref
 		ID: r.procedureID(), Kind: KindReclone, Step: StepClone, Epoch: r.Epoch, Target: req.Host,
 		Timeout: r.Policy.PromoteTimeout, By: req.By, Reason: req.Reason,
 	}
-	if req.Host == r.Mirror {
+	if req.Host == r.Mirror && !r.Policy.Strict {
 		p.Step = StepExpose
 	}
 	return StartProcedure{Procedure: p}, nil

@@ -81,6 +81,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	latest := LastReport{
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
+	latest.trackReplication(seen.replicatedAt)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest
 		return announceReplica(r, w, &e.Report)

@@ -51,6 +51,9 @@ func (q *checklist) checkFailover(r Record, w Watch, now Instant) {
 	q.checkLossBound(r, w)
 	q.checkLeaseExpired(r, w, now)
 	q.checkMirror(r, w, now)
+	if operator && w.requiresBestCopy(&r) {
+		q.checkRanking(r, w, now)
+	}
 }
 
 // checkLossBound covers engines that cannot hold commits until the right is sole (SQL Server mirroring), and so

@@ -16,6 +16,15 @@ type LastReport struct {
 	// Both are zero unless the host has announced a long report interval.
 	due      Instant // when its next report is expected
 	nudgedAt Instant // when that report was last requested
+
+	replicatedAt Instant // of the last report in which the host replicated; for display only
+}
+
+// trackReplication sets replicatedAt from the report, or else from its previous value.
+func (s *LastReport) trackReplication(previous Instant) {
+	if s.replicatedAt = previous; s.Report.Engine.Following && s.Report.HearsPartner {
+		s.replicatedAt = s.At
+	}
 }
 
 // Pending marks a proposed command whose outcome is unknown. Only one command is pending at a time: each is
@@ -76,6 +85,9 @@ type Watch struct {
 	drill drillClock
 	// fence is the outcome of the fencing command of a procedure's StepFence.
 	fence fenceProgress
+	// targetNamed is set if the operator has named the target of the forced promotion (rule R29). A new leader does not
+	// know that, and so ends the promotion of a lesser copy: the operator can repeat it, but could not undo it.
+	targetNamed bool
 
 	// agreed is set while both epoch files hold the record's revision. agreedSince is when that began (R12).
 	agreed      bool
@@ -91,6 +103,8 @@ type Watch struct {
 	// replicas is ordered like Record.Replicas. Each step works on its own copy, because a Watch is passed by value.
 	replicas       []replicaWatch
 	mirrorFollowed Instant // see SpareDue
+	// mirrorOff is set from a forced failover until the old primary reports again. A spare replaces it without a wait.
+	mirrorOff bool
 
 	marks lineage.Marks // as reported in this term
 }

@@ -132,6 +132,7 @@ func Exposed(p *witnessv1.Pair) {
 	r.ServesFor = durationpb.New(-1)
 	r.Engine.Commits, r.Engine.MirrorFlushed = "alone", r.GetEngine().GetPosition()-12<<20
 	p.GetHosts()[1].GetReport().Engine.Position -= 12 << 20
+	p.Copies = []*witnessv1.CopyState{{Host: "db2", Promotable: true, Exact: true, Unreplicated: 12 << 20}, {Host: "db1"}}
 	p.GetHosts()[1].GetReport().Promise = nil
 }
 

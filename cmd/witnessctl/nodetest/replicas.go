@@ -76,6 +76,12 @@ func SiteLost(p *witnessv1.Pair) {
 		Silent(host, 20*time.Second)(p)
 	}
 	p.GetReplicas()[0].GetHost().GetReport().Engine.Position -= 48 << 10
+	ago := durationpb.New(21 * time.Second)
+	p.Copies = []*witnessv1.CopyState{
+		{Host: "db4", Promotable: true, Exact: true, ReplicatedAgo: ago},
+		{Host: "db3", Promotable: true, Exact: true, Behind: "db4", Lacks: 48 << 10, ReplicatedAgo: ago},
+		{Host: "db1"}, {Host: "db2", ReplicatedAgo: ago},
+	}
 	p.Estimate = nil
 	Blocked("MIRROR_SILENT", "db2 has not reported for 20s (limit 3s)")(p)
 }

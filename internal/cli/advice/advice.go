@@ -135,6 +135,8 @@ func pairAdvice(reason, pair string) string {
 		return "wait until it has caught up: witnessctl replica list " + pair
 	case "REPLICAS_NOT_SUPPORTED":
 		return "see the requirements in docs/guides/replicas.md"
+	case "BETTER_COPY":
+		return "compare the copies with witnessctl pair failover " + pair + " --dry-run, and name one with --to"
 	case "MIRROR_CAN_TAKE_OVER":
 		return "let the mirror take over instead; " + explain
 	case "STRICT_WITHOUT_MIRROR":

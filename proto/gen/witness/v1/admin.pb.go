@@ -267,6 +267,9 @@ type Pair struct {
 	SpareIn *durationpb.Duration `protobuf:"bytes,39,opt,name=spare_in,json=spareIn,proto3" json:"spare_in,omitempty"`
 	// The pair is strict, and its primary reports that commits wait for a mirror.
 	CommitsWait bool `protobuf:"varint,40,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
+	// All copies, the best first. Set by ExplainPromotion, and while the pair is not ready to fail over or a standby
+	// refuses to rejoin. Empty in a stale response and from nodes of earlier releases.
+	Copies []*CopyState `protobuf:"bytes,50,rep,name=copies,proto3" json:"copies,omitempty"`
 	// The switchover or restart that is scheduled for the pair, without its steps. Only GetPair and ExplainPair set it.
 	Scheduled     *Campaign `protobuf:"bytes,80,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -576,11 +579,154 @@ func (x *Pair) GetCommitsWait() bool {
 	return false
 }
 
+func (x *Pair) GetCopies() []*CopyState {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
 func (x *Pair) GetScheduled() *Campaign {
 	if x != nil {
 		return x.Scheduled
 	}
 	return nil
+}
+
+// CopyState compares one host's data with that of the other reachable hosts. An unreachable host is not compared.
+type CopyState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// It is a standby that a forced promotion could use now.
+	Promotable bool `protobuf:"varint,2,opt,name=promotable,proto3" json:"promotable,omitempty"`
+	// It is a mirror that has every acknowledged commit, within EngineState.loss_bound.
+	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The end of its data is known, and is not just a lower bound.
+	Exact bool `protobuf:"varint,4,opt,name=exact,proto3" json:"exact,omitempty"`
+	// It still replicates from a running primary.
+	Receiving bool `protobuf:"varint,5,opt,name=receiving,proto3" json:"receiving,omitempty"`
+	// The best copy that is known to have more; empty: none.
+	Behind string `protobuf:"bytes,6,opt,name=behind,proto3" json:"behind,omitempty"`
+	// A copy that ranks no higher, but has commits that this one lacks; empty: none.
+	Diverged string `protobuf:"bytes,7,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// The least that behind or diverged has beyond this copy, in the units of EngineState.position; zero: unknown.
+	Lacks uint64 `protobuf:"varint,8,opt,name=lacks,proto3" json:"lacks,omitempty"`
+	// A copy that may have more, because the two cannot be compared; empty: none.
+	Uncertain string `protobuf:"bytes,9,opt,name=uncertain,proto3" json:"uncertain,omitempty"`
+	// How long ago the leader last saw it replicate; absent: it never did.
+	ReplicatedAgo *durationpb.Duration `protobuf:"bytes,10,opt,name=replicated_ago,json=replicatedAgo,proto3" json:"replicated_ago,omitempty"`
+	// The least that it lacks of the primary's last known position, reachable or not; zero: nothing, or unknown.
+	Unreplicated  uint64 `protobuf:"varint,11,opt,name=unreplicated,proto3" json:"unreplicated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyState) Reset() {
+	*x = CopyState{}
+	mi := &file_witness_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyState) ProtoMessage() {}
+
+func (x *CopyState) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyState.ProtoReflect.Descriptor instead.
+func (*CopyState) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CopyState) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *CopyState) GetPromotable() bool {
+	if x != nil {
+		return x.Promotable
+	}
+	return false
+}
+
+func (x *CopyState) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *CopyState) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
+func (x *CopyState) GetReceiving() bool {
+	if x != nil {
+		return x.Receiving
+	}
+	return false
+}
+
+func (x *CopyState) GetBehind() string {
+	if x != nil {
+		return x.Behind
+	}
+	return ""
+}
+
+func (x *CopyState) GetDiverged() string {
+	if x != nil {
+		return x.Diverged
+	}
+	return ""
+}
+
+func (x *CopyState) GetLacks() uint64 {
+	if x != nil {
+		return x.Lacks
+	}
+	return 0
+}
+
+func (x *CopyState) GetUncertain() string {
+	if x != nil {
+		return x.Uncertain
+	}
+	return ""
+}
+
+func (x *CopyState) GetReplicatedAgo() *durationpb.Duration {
+	if x != nil {
+		return x.ReplicatedAgo
+	}
+	return nil
+}
+
+func (x *CopyState) GetUnreplicated() uint64 {
+	if x != nil {
+		return x.Unreplicated
+	}
+	return 0
 }
 
 // Estimate is the expected impact of losing the primary's host now. policy.rto and policy.rpo are the targets.
@@ -600,7 +746,7 @@ type Estimate struct {
 
 func (x *Estimate) Reset() {
 	*x = Estimate{}
-	mi := &file_witness_v1_admin_proto_msgTypes[2]
+	mi := &file_witness_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +758,7 @@ func (x *Estimate) String() string {
 func (*Estimate) ProtoMessage() {}
 
 func (x *Estimate) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[2]
+	mi := &file_witness_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +771,7 @@ func (x *Estimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Estimate.ProtoReflect.Descriptor instead.
 func (*Estimate) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Estimate) GetOutage() *durationpb.Duration {
@@ -685,7 +831,7 @@ type Cost struct {
 
 func (x *Cost) Reset() {
 	*x = Cost{}
-	mi := &file_witness_v1_admin_proto_msgTypes[3]
+	mi := &file_witness_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +843,7 @@ func (x *Cost) String() string {
 func (*Cost) ProtoMessage() {}
 
 func (x *Cost) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[3]
+	mi := &file_witness_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +856,7 @@ func (x *Cost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cost.ProtoReflect.Descriptor instead.
 func (*Cost) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Cost) GetProcedure() string {
@@ -798,7 +944,7 @@ type SetLabelsRequest struct {
 
 func (x *SetLabelsRequest) Reset() {
 	*x = SetLabelsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[4]
+	mi := &file_witness_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +956,7 @@ func (x *SetLabelsRequest) String() string {
 func (*SetLabelsRequest) ProtoMessage() {}
 
 func (x *SetLabelsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[4]
+	mi := &file_witness_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +969,7 @@ func (x *SetLabelsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLabelsRequest.ProtoReflect.Descriptor instead.
 func (*SetLabelsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetLabelsRequest) GetPair() string {
@@ -858,7 +1004,7 @@ type SetLabelsResponse struct {
 
 func (x *SetLabelsResponse) Reset() {
 	*x = SetLabelsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[5]
+	mi := &file_witness_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +1016,7 @@ func (x *SetLabelsResponse) String() string {
 func (*SetLabelsResponse) ProtoMessage() {}
 
 func (x *SetLabelsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[5]
+	mi := &file_witness_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +1029,7 @@ func (x *SetLabelsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLabelsResponse.ProtoReflect.Descriptor instead.
 func (*SetLabelsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetLabelsResponse) GetPair() *Pair {
@@ -906,7 +1052,7 @@ type PauseNote struct {
 
 func (x *PauseNote) Reset() {
 	*x = PauseNote{}
-	mi := &file_witness_v1_admin_proto_msgTypes[6]
+	mi := &file_witness_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1064,7 @@ func (x *PauseNote) String() string {
 func (*PauseNote) ProtoMessage() {}
 
 func (x *PauseNote) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[6]
+	mi := &file_witness_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1077,7 @@ func (x *PauseNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseNote.ProtoReflect.Descriptor instead.
 func (*PauseNote) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PauseNote) GetBy() string {
@@ -974,7 +1120,7 @@ type HostState struct {
 
 func (x *HostState) Reset() {
 	*x = HostState{}
-	mi := &file_witness_v1_admin_proto_msgTypes[7]
+	mi := &file_witness_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1132,7 @@ func (x *HostState) String() string {
 func (*HostState) ProtoMessage() {}
 
 func (x *HostState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[7]
+	mi := &file_witness_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1145,7 @@ func (x *HostState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostState.ProtoReflect.Descriptor instead.
 func (*HostState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HostState) GetHost() string {
@@ -1071,7 +1217,7 @@ type DuplicateHost struct {
 
 func (x *DuplicateHost) Reset() {
 	*x = DuplicateHost{}
-	mi := &file_witness_v1_admin_proto_msgTypes[8]
+	mi := &file_witness_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1229,7 @@ func (x *DuplicateHost) String() string {
 func (*DuplicateHost) ProtoMessage() {}
 
 func (x *DuplicateHost) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[8]
+	mi := &file_witness_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1242,7 @@ func (x *DuplicateHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DuplicateHost.ProtoReflect.Descriptor instead.
 func (*DuplicateHost) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DuplicateHost) GetAddress() string {
@@ -1136,7 +1282,7 @@ type Arrival struct {
 
 func (x *Arrival) Reset() {
 	*x = Arrival{}
-	mi := &file_witness_v1_admin_proto_msgTypes[9]
+	mi := &file_witness_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1294,7 @@ func (x *Arrival) String() string {
 func (*Arrival) ProtoMessage() {}
 
 func (x *Arrival) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[9]
+	mi := &file_witness_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1307,7 @@ func (x *Arrival) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arrival.ProtoReflect.Descriptor instead.
 func (*Arrival) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Arrival) GetReason() string {
@@ -1229,7 +1375,7 @@ type CreatePairRequest struct {
 
 func (x *CreatePairRequest) Reset() {
 	*x = CreatePairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[10]
+	mi := &file_witness_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1387,7 @@ func (x *CreatePairRequest) String() string {
 func (*CreatePairRequest) ProtoMessage() {}
 
 func (x *CreatePairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[10]
+	mi := &file_witness_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1400,7 @@ func (x *CreatePairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePairRequest.ProtoReflect.Descriptor instead.
 func (*CreatePairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreatePairRequest) GetName() string {
@@ -1312,7 +1458,7 @@ type CreatePairResponse struct {
 
 func (x *CreatePairResponse) Reset() {
 	*x = CreatePairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[11]
+	mi := &file_witness_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1470,7 @@ func (x *CreatePairResponse) String() string {
 func (*CreatePairResponse) ProtoMessage() {}
 
 func (x *CreatePairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[11]
+	mi := &file_witness_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1483,7 @@ func (x *CreatePairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePairResponse.ProtoReflect.Descriptor instead.
 func (*CreatePairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreatePairResponse) GetPair() *Pair {
@@ -1369,7 +1515,7 @@ type GetPairRequest struct {
 
 func (x *GetPairRequest) Reset() {
 	*x = GetPairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[12]
+	mi := &file_witness_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1527,7 @@ func (x *GetPairRequest) String() string {
 func (*GetPairRequest) ProtoMessage() {}
 
 func (x *GetPairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[12]
+	mi := &file_witness_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1540,7 @@ func (x *GetPairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPairRequest.ProtoReflect.Descriptor instead.
 func (*GetPairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetPairRequest) GetPair() string {
@@ -1431,7 +1577,7 @@ type GetPairResponse struct {
 
 func (x *GetPairResponse) Reset() {
 	*x = GetPairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[13]
+	mi := &file_witness_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1589,7 @@ func (x *GetPairResponse) String() string {
 func (*GetPairResponse) ProtoMessage() {}
 
 func (x *GetPairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[13]
+	mi := &file_witness_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1602,7 @@ func (x *GetPairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPairResponse.ProtoReflect.Descriptor instead.
 func (*GetPairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetPairResponse) GetPair() *Pair {
@@ -1484,7 +1630,7 @@ type ListPairsRequest struct {
 
 func (x *ListPairsRequest) Reset() {
 	*x = ListPairsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[14]
+	mi := &file_witness_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1642,7 @@ func (x *ListPairsRequest) String() string {
 func (*ListPairsRequest) ProtoMessage() {}
 
 func (x *ListPairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[14]
+	mi := &file_witness_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1655,7 @@ func (x *ListPairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPairsRequest.ProtoReflect.Descriptor instead.
 func (*ListPairsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListPairsRequest) GetStale() bool {
@@ -1532,7 +1678,7 @@ type ListPairsResponse struct {
 
 func (x *ListPairsResponse) Reset() {
 	*x = ListPairsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[15]
+	mi := &file_witness_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1544,7 +1690,7 @@ func (x *ListPairsResponse) String() string {
 func (*ListPairsResponse) ProtoMessage() {}
 
 func (x *ListPairsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[15]
+	mi := &file_witness_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1557,7 +1703,7 @@ func (x *ListPairsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPairsResponse.ProtoReflect.Descriptor instead.
 func (*ListPairsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListPairsResponse) GetPairs() []*Pair {
@@ -1585,7 +1731,7 @@ type WatchPairsRequest struct {
 
 func (x *WatchPairsRequest) Reset() {
 	*x = WatchPairsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[16]
+	mi := &file_witness_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1743,7 @@ func (x *WatchPairsRequest) String() string {
 func (*WatchPairsRequest) ProtoMessage() {}
 
 func (x *WatchPairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[16]
+	mi := &file_witness_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1756,7 @@ func (x *WatchPairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPairsRequest.ProtoReflect.Descriptor instead.
 func (*WatchPairsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchPairsRequest) GetPair() string {
@@ -1639,7 +1785,7 @@ type WatchPairsResponse struct {
 
 func (x *WatchPairsResponse) Reset() {
 	*x = WatchPairsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[17]
+	mi := &file_witness_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1797,7 @@ func (x *WatchPairsResponse) String() string {
 func (*WatchPairsResponse) ProtoMessage() {}
 
 func (x *WatchPairsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[17]
+	mi := &file_witness_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1810,7 @@ func (x *WatchPairsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPairsResponse.ProtoReflect.Descriptor instead.
 func (*WatchPairsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WatchPairsResponse) GetReset_() bool {
@@ -1713,7 +1859,7 @@ type ExplainPairRequest struct {
 
 func (x *ExplainPairRequest) Reset() {
 	*x = ExplainPairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[18]
+	mi := &file_witness_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1871,7 @@ func (x *ExplainPairRequest) String() string {
 func (*ExplainPairRequest) ProtoMessage() {}
 
 func (x *ExplainPairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[18]
+	mi := &file_witness_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1884,7 @@ func (x *ExplainPairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPairRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainPairRequest) GetPair() string {
@@ -1761,7 +1907,7 @@ type ExplainPairResponse struct {
 
 func (x *ExplainPairResponse) Reset() {
 	*x = ExplainPairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[19]
+	mi := &file_witness_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +1919,7 @@ func (x *ExplainPairResponse) String() string {
 func (*ExplainPairResponse) ProtoMessage() {}
 
 func (x *ExplainPairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[19]
+	mi := &file_witness_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +1932,7 @@ func (x *ExplainPairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPairResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainPairResponse) GetPair() *Pair {
@@ -1822,7 +1968,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_witness_v1_admin_proto_msgTypes[20]
+	mi := &file_witness_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1980,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[20]
+	mi := &file_witness_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1993,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Verdict) GetQuestion() string {
@@ -1904,7 +2050,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_witness_v1_admin_proto_msgTypes[21]
+	mi := &file_witness_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2062,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[21]
+	mi := &file_witness_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2075,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Precondition) GetName() string {
@@ -1979,7 +2125,7 @@ type ListPredictionsRequest struct {
 
 func (x *ListPredictionsRequest) Reset() {
 	*x = ListPredictionsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[22]
+	mi := &file_witness_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2137,7 @@ func (x *ListPredictionsRequest) String() string {
 func (*ListPredictionsRequest) ProtoMessage() {}
 
 func (x *ListPredictionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[22]
+	mi := &file_witness_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2150,7 @@ func (x *ListPredictionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPredictionsRequest.ProtoReflect.Descriptor instead.
 func (*ListPredictionsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListPredictionsRequest) GetLost() []string {
@@ -2037,7 +2183,7 @@ type ListPredictionsResponse struct {
 
 func (x *ListPredictionsResponse) Reset() {
 	*x = ListPredictionsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[23]
+	mi := &file_witness_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2195,7 @@ func (x *ListPredictionsResponse) String() string {
 func (*ListPredictionsResponse) ProtoMessage() {}
 
 func (x *ListPredictionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[23]
+	mi := &file_witness_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2208,7 @@ func (x *ListPredictionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPredictionsResponse.ProtoReflect.Descriptor instead.
 func (*ListPredictionsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListPredictionsResponse) GetHosts() []string {
@@ -2135,7 +2281,7 @@ type Prediction struct {
 
 func (x *Prediction) Reset() {
 	*x = Prediction{}
-	mi := &file_witness_v1_admin_proto_msgTypes[24]
+	mi := &file_witness_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2293,7 @@ func (x *Prediction) String() string {
 func (*Prediction) ProtoMessage() {}
 
 func (x *Prediction) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[24]
+	mi := &file_witness_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2306,7 @@ func (x *Prediction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prediction.ProtoReflect.Descriptor instead.
 func (*Prediction) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Prediction) GetPair() string {
@@ -2228,7 +2374,7 @@ type SwitchoverRequest struct {
 
 func (x *SwitchoverRequest) Reset() {
 	*x = SwitchoverRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[25]
+	mi := &file_witness_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2240,7 +2386,7 @@ func (x *SwitchoverRequest) String() string {
 func (*SwitchoverRequest) ProtoMessage() {}
 
 func (x *SwitchoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[25]
+	mi := &file_witness_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2253,7 +2399,7 @@ func (x *SwitchoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchoverRequest.ProtoReflect.Descriptor instead.
 func (*SwitchoverRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SwitchoverRequest) GetPair() string {
@@ -2318,7 +2464,7 @@ type SwitchoverResponse struct {
 
 func (x *SwitchoverResponse) Reset() {
 	*x = SwitchoverResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[26]
+	mi := &file_witness_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2476,7 @@ func (x *SwitchoverResponse) String() string {
 func (*SwitchoverResponse) ProtoMessage() {}
 
 func (x *SwitchoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[26]
+	mi := &file_witness_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2489,7 @@ func (x *SwitchoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchoverResponse.ProtoReflect.Descriptor instead.
 func (*SwitchoverResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SwitchoverResponse) GetProcedure() string {
@@ -2376,14 +2522,16 @@ type ForceFailoverRequest struct {
 	// The requester, recorded in the history.
 	By string `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`
 	// The reason, recorded in the history.
-	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The mirror's host, to promote it even if another copy has more; empty: that is refused with BETTER_COPY.
+	Target        string `protobuf:"bytes,8,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForceFailoverRequest) Reset() {
 	*x = ForceFailoverRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[27]
+	mi := &file_witness_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2543,7 @@ func (x *ForceFailoverRequest) String() string {
 func (*ForceFailoverRequest) ProtoMessage() {}
 
 func (x *ForceFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[27]
+	mi := &file_witness_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2556,7 @@ func (x *ForceFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceFailoverRequest.ProtoReflect.Descriptor instead.
 func (*ForceFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ForceFailoverRequest) GetPair() string {
@@ -2460,6 +2608,13 @@ func (x *ForceFailoverRequest) GetReason() string {
 	return ""
 }
 
+func (x *ForceFailoverRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
 // ForceFailoverResponse confirms that the operation is in progress.
 type ForceFailoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2473,7 +2628,7 @@ type ForceFailoverResponse struct {
 
 func (x *ForceFailoverResponse) Reset() {
 	*x = ForceFailoverResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[28]
+	mi := &file_witness_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +2640,7 @@ func (x *ForceFailoverResponse) String() string {
 func (*ForceFailoverResponse) ProtoMessage() {}
 
 func (x *ForceFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[28]
+	mi := &file_witness_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +2653,7 @@ func (x *ForceFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceFailoverResponse.ProtoReflect.Descriptor instead.
 func (*ForceFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ForceFailoverResponse) GetProcedure() string {
@@ -2536,7 +2691,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[29]
+	mi := &file_witness_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2703,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[29]
+	mi := &file_witness_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2716,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PauseRequest) GetPair() string {
@@ -2617,7 +2772,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[30]
+	mi := &file_witness_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2784,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[30]
+	mi := &file_witness_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2797,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PauseResponse) GetPair() *Pair {
@@ -2671,7 +2826,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[31]
+	mi := &file_witness_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2838,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[31]
+	mi := &file_witness_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2851,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ResumeRequest) GetPair() string {
@@ -2745,7 +2900,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[32]
+	mi := &file_witness_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2912,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[32]
+	mi := &file_witness_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2925,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ResumeResponse) GetPair() *Pair {
@@ -2799,7 +2954,7 @@ type SetPolicyRequest struct {
 
 func (x *SetPolicyRequest) Reset() {
 	*x = SetPolicyRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[33]
+	mi := &file_witness_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2966,7 @@ func (x *SetPolicyRequest) String() string {
 func (*SetPolicyRequest) ProtoMessage() {}
 
 func (x *SetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[33]
+	mi := &file_witness_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2979,7 @@ func (x *SetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*SetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetPolicyRequest) GetPair() string {
@@ -2873,7 +3028,7 @@ type SetPolicyResponse struct {
 
 func (x *SetPolicyResponse) Reset() {
 	*x = SetPolicyResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[34]
+	mi := &file_witness_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +3040,7 @@ func (x *SetPolicyResponse) String() string {
 func (*SetPolicyResponse) ProtoMessage() {}
 
 func (x *SetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[34]
+	mi := &file_witness_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +3053,7 @@ func (x *SetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*SetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetPolicyResponse) GetPair() *Pair {
@@ -2931,7 +3086,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[35]
+	mi := &file_witness_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3098,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[35]
+	mi := &file_witness_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3111,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ConfigureRequest) GetPair() string {
@@ -3019,7 +3174,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[36]
+	mi := &file_witness_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3031,7 +3186,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[36]
+	mi := &file_witness_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3199,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ConfigureResponse) GetPair() *Pair {
@@ -3080,7 +3235,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[37]
+	mi := &file_witness_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3247,7 @@ func (x *RestartRequest) String() string {
 func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[37]
+	mi := &file_witness_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3260,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RestartRequest) GetPair() string {
@@ -3177,7 +3332,7 @@ type RestartResponse struct {
 
 func (x *RestartResponse) Reset() {
 	*x = RestartResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[38]
+	mi := &file_witness_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3344,7 @@ func (x *RestartResponse) String() string {
 func (*RestartResponse) ProtoMessage() {}
 
 func (x *RestartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[38]
+	mi := &file_witness_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3357,7 @@ func (x *RestartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
 func (*RestartResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RestartResponse) GetPair() *Pair {
@@ -3238,7 +3393,7 @@ type ReplaceMirrorRequest struct {
 
 func (x *ReplaceMirrorRequest) Reset() {
 	*x = ReplaceMirrorRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[39]
+	mi := &file_witness_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3405,7 @@ func (x *ReplaceMirrorRequest) String() string {
 func (*ReplaceMirrorRequest) ProtoMessage() {}
 
 func (x *ReplaceMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[39]
+	mi := &file_witness_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3418,7 @@ func (x *ReplaceMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMirrorRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplaceMirrorRequest) GetPair() string {
@@ -3314,7 +3469,7 @@ type ReplaceMirrorResponse struct {
 
 func (x *ReplaceMirrorResponse) Reset() {
 	*x = ReplaceMirrorResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[40]
+	mi := &file_witness_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3481,7 @@ func (x *ReplaceMirrorResponse) String() string {
 func (*ReplaceMirrorResponse) ProtoMessage() {}
 
 func (x *ReplaceMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[40]
+	mi := &file_witness_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3494,7 @@ func (x *ReplaceMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMirrorResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReplaceMirrorResponse) GetPair() *Pair {
@@ -3377,7 +3532,7 @@ type RemovePairRequest struct {
 
 func (x *RemovePairRequest) Reset() {
 	*x = RemovePairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[41]
+	mi := &file_witness_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3389,7 +3544,7 @@ func (x *RemovePairRequest) String() string {
 func (*RemovePairRequest) ProtoMessage() {}
 
 func (x *RemovePairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[41]
+	mi := &file_witness_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3402,7 +3557,7 @@ func (x *RemovePairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePairRequest.ProtoReflect.Descriptor instead.
 func (*RemovePairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RemovePairRequest) GetPair() string {
@@ -3460,7 +3615,7 @@ type RemovePairResponse struct {
 
 func (x *RemovePairResponse) Reset() {
 	*x = RemovePairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[42]
+	mi := &file_witness_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3627,7 @@ func (x *RemovePairResponse) String() string {
 func (*RemovePairResponse) ProtoMessage() {}
 
 func (x *RemovePairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[42]
+	mi := &file_witness_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3640,7 @@ func (x *RemovePairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePairResponse.ProtoReflect.Descriptor instead.
 func (*RemovePairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RemovePairResponse) GetProcedure() string {
@@ -3519,7 +3674,7 @@ type AdoptPairRequest struct {
 
 func (x *AdoptPairRequest) Reset() {
 	*x = AdoptPairRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[43]
+	mi := &file_witness_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +3686,7 @@ func (x *AdoptPairRequest) String() string {
 func (*AdoptPairRequest) ProtoMessage() {}
 
 func (x *AdoptPairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[43]
+	mi := &file_witness_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +3699,7 @@ func (x *AdoptPairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptPairRequest.ProtoReflect.Descriptor instead.
 func (*AdoptPairRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AdoptPairRequest) GetPair() string {
@@ -3586,7 +3741,7 @@ type AdoptPairResponse struct {
 
 func (x *AdoptPairResponse) Reset() {
 	*x = AdoptPairResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[44]
+	mi := &file_witness_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3753,7 @@ func (x *AdoptPairResponse) String() string {
 func (*AdoptPairResponse) ProtoMessage() {}
 
 func (x *AdoptPairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[44]
+	mi := &file_witness_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3766,7 @@ func (x *AdoptPairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptPairResponse.ProtoReflect.Descriptor instead.
 func (*AdoptPairResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AdoptPairResponse) GetPair() *Pair {
@@ -3634,7 +3789,7 @@ type ExplainDrillRequest struct {
 
 func (x *ExplainDrillRequest) Reset() {
 	*x = ExplainDrillRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[45]
+	mi := &file_witness_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3801,7 @@ func (x *ExplainDrillRequest) String() string {
 func (*ExplainDrillRequest) ProtoMessage() {}
 
 func (x *ExplainDrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[45]
+	mi := &file_witness_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3814,7 @@ func (x *ExplainDrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainDrillRequest.ProtoReflect.Descriptor instead.
 func (*ExplainDrillRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ExplainDrillRequest) GetPair() string {
@@ -3695,7 +3850,7 @@ type ExplainDrillResponse struct {
 
 func (x *ExplainDrillResponse) Reset() {
 	*x = ExplainDrillResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[46]
+	mi := &file_witness_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3707,7 +3862,7 @@ func (x *ExplainDrillResponse) String() string {
 func (*ExplainDrillResponse) ProtoMessage() {}
 
 func (x *ExplainDrillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[46]
+	mi := &file_witness_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3720,7 +3875,7 @@ func (x *ExplainDrillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainDrillResponse.ProtoReflect.Descriptor instead.
 func (*ExplainDrillResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExplainDrillResponse) GetPair() *Pair {
@@ -3779,7 +3934,7 @@ type StartDrillRequest struct {
 
 func (x *StartDrillRequest) Reset() {
 	*x = StartDrillRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[47]
+	mi := &file_witness_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3791,7 +3946,7 @@ func (x *StartDrillRequest) String() string {
 func (*StartDrillRequest) ProtoMessage() {}
 
 func (x *StartDrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[47]
+	mi := &file_witness_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3804,7 +3959,7 @@ func (x *StartDrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDrillRequest.ProtoReflect.Descriptor instead.
 func (*StartDrillRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StartDrillRequest) GetPair() string {
@@ -3862,7 +4017,7 @@ type StartDrillResponse struct {
 
 func (x *StartDrillResponse) Reset() {
 	*x = StartDrillResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[48]
+	mi := &file_witness_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3874,7 +4029,7 @@ func (x *StartDrillResponse) String() string {
 func (*StartDrillResponse) ProtoMessage() {}
 
 func (x *StartDrillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[48]
+	mi := &file_witness_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3887,7 +4042,7 @@ func (x *StartDrillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartDrillResponse.ProtoReflect.Descriptor instead.
 func (*StartDrillResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StartDrillResponse) GetDrill() string {
@@ -3919,7 +4074,7 @@ type StopDrillRequest struct {
 
 func (x *StopDrillRequest) Reset() {
 	*x = StopDrillRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[49]
+	mi := &file_witness_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3931,7 +4086,7 @@ func (x *StopDrillRequest) String() string {
 func (*StopDrillRequest) ProtoMessage() {}
 
 func (x *StopDrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[49]
+	mi := &file_witness_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3944,7 +4099,7 @@ func (x *StopDrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopDrillRequest.ProtoReflect.Descriptor instead.
 func (*StopDrillRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StopDrillRequest) GetPair() string {
@@ -3979,7 +4134,7 @@ type StopDrillResponse struct {
 
 func (x *StopDrillResponse) Reset() {
 	*x = StopDrillResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[50]
+	mi := &file_witness_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3991,7 +4146,7 @@ func (x *StopDrillResponse) String() string {
 func (*StopDrillResponse) ProtoMessage() {}
 
 func (x *StopDrillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[50]
+	mi := &file_witness_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4004,7 +4159,7 @@ func (x *StopDrillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopDrillResponse.ProtoReflect.Descriptor instead.
 func (*StopDrillResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StopDrillResponse) GetPair() *Pair {
@@ -4025,7 +4180,7 @@ type GetProcedureRequest struct {
 
 func (x *GetProcedureRequest) Reset() {
 	*x = GetProcedureRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[51]
+	mi := &file_witness_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4037,7 +4192,7 @@ func (x *GetProcedureRequest) String() string {
 func (*GetProcedureRequest) ProtoMessage() {}
 
 func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[51]
+	mi := &file_witness_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4050,7 +4205,7 @@ func (x *GetProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureRequest.ProtoReflect.Descriptor instead.
 func (*GetProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetProcedureRequest) GetProcedure() string {
@@ -4071,7 +4226,7 @@ type GetProcedureResponse struct {
 
 func (x *GetProcedureResponse) Reset() {
 	*x = GetProcedureResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[52]
+	mi := &file_witness_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4083,7 +4238,7 @@ func (x *GetProcedureResponse) String() string {
 func (*GetProcedureResponse) ProtoMessage() {}
 
 func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[52]
+	mi := &file_witness_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4096,7 +4251,7 @@ func (x *GetProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProcedureResponse.ProtoReflect.Descriptor instead.
 func (*GetProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetProcedureResponse) GetState() *ProcedureState {
@@ -4117,7 +4272,7 @@ type WatchProcedureRequest struct {
 
 func (x *WatchProcedureRequest) Reset() {
 	*x = WatchProcedureRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[53]
+	mi := &file_witness_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4129,7 +4284,7 @@ func (x *WatchProcedureRequest) String() string {
 func (*WatchProcedureRequest) ProtoMessage() {}
 
 func (x *WatchProcedureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[53]
+	mi := &file_witness_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4142,7 +4297,7 @@ func (x *WatchProcedureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchProcedureRequest.ProtoReflect.Descriptor instead.
 func (*WatchProcedureRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *WatchProcedureRequest) GetProcedure() string {
@@ -4163,7 +4318,7 @@ type WatchProcedureResponse struct {
 
 func (x *WatchProcedureResponse) Reset() {
 	*x = WatchProcedureResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[54]
+	mi := &file_witness_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4330,7 @@ func (x *WatchProcedureResponse) String() string {
 func (*WatchProcedureResponse) ProtoMessage() {}
 
 func (x *WatchProcedureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[54]
+	mi := &file_witness_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4343,7 @@ func (x *WatchProcedureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchProcedureResponse.ProtoReflect.Descriptor instead.
 func (*WatchProcedureResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *WatchProcedureResponse) GetState() *ProcedureState {
@@ -4219,7 +4374,7 @@ type ProcedureState struct {
 
 func (x *ProcedureState) Reset() {
 	*x = ProcedureState{}
-	mi := &file_witness_v1_admin_proto_msgTypes[55]
+	mi := &file_witness_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4386,7 @@ func (x *ProcedureState) String() string {
 func (*ProcedureState) ProtoMessage() {}
 
 func (x *ProcedureState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[55]
+	mi := &file_witness_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4399,7 @@ func (x *ProcedureState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcedureState.ProtoReflect.Descriptor instead.
 func (*ProcedureState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ProcedureState) GetPair() string {
@@ -4335,7 +4490,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_witness_v1_admin_proto_msgTypes[56]
+	mi := &file_witness_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4502,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[56]
+	mi := &file_witness_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4515,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Event) GetSequence() uint64 {
@@ -4505,7 +4660,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[57]
+	mi := &file_witness_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4672,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[57]
+	mi := &file_witness_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4685,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListEventsRequest) GetPair() string {
@@ -4592,7 +4747,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[58]
+	mi := &file_witness_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4604,7 +4759,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[58]
+	mi := &file_witness_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4617,7 +4772,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -4661,7 +4816,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[59]
+	mi := &file_witness_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4828,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[59]
+	mi := &file_witness_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4841,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WatchEventsRequest) GetPair() string {
@@ -4718,7 +4873,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[60]
+	mi := &file_witness_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +4885,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[60]
+	mi := &file_witness_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +4898,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchEventsResponse) GetEvents() []*Event {
@@ -4790,7 +4945,7 @@ type ReplicaState struct {
 
 func (x *ReplicaState) Reset() {
 	*x = ReplicaState{}
-	mi := &file_witness_v1_admin_proto_msgTypes[61]
+	mi := &file_witness_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4802,7 +4957,7 @@ func (x *ReplicaState) String() string {
 func (*ReplicaState) ProtoMessage() {}
 
 func (x *ReplicaState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[61]
+	mi := &file_witness_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4815,7 +4970,7 @@ func (x *ReplicaState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaState.ProtoReflect.Descriptor instead.
 func (*ReplicaState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReplicaState) GetReplica() *Replica {
@@ -4884,7 +5039,7 @@ type SetReplicaRequest struct {
 
 func (x *SetReplicaRequest) Reset() {
 	*x = SetReplicaRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[62]
+	mi := &file_witness_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5051,7 @@ func (x *SetReplicaRequest) String() string {
 func (*SetReplicaRequest) ProtoMessage() {}
 
 func (x *SetReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[62]
+	mi := &file_witness_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5064,7 @@ func (x *SetReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReplicaRequest.ProtoReflect.Descriptor instead.
 func (*SetReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetReplicaRequest) GetPair() string {
@@ -4951,7 +5106,7 @@ type SetReplicaResponse struct {
 
 func (x *SetReplicaResponse) Reset() {
 	*x = SetReplicaResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[63]
+	mi := &file_witness_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4963,7 +5118,7 @@ func (x *SetReplicaResponse) String() string {
 func (*SetReplicaResponse) ProtoMessage() {}
 
 func (x *SetReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[63]
+	mi := &file_witness_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4976,7 +5131,7 @@ func (x *SetReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReplicaResponse.ProtoReflect.Descriptor instead.
 func (*SetReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetReplicaResponse) GetPair() *Pair {
@@ -5003,7 +5158,7 @@ type RemoveReplicaRequest struct {
 
 func (x *RemoveReplicaRequest) Reset() {
 	*x = RemoveReplicaRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[64]
+	mi := &file_witness_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5170,7 @@ func (x *RemoveReplicaRequest) String() string {
 func (*RemoveReplicaRequest) ProtoMessage() {}
 
 func (x *RemoveReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[64]
+	mi := &file_witness_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5183,7 @@ func (x *RemoveReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplicaRequest.ProtoReflect.Descriptor instead.
 func (*RemoveReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RemoveReplicaRequest) GetPair() string {
@@ -5070,7 +5225,7 @@ type RemoveReplicaResponse struct {
 
 func (x *RemoveReplicaResponse) Reset() {
 	*x = RemoveReplicaResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[65]
+	mi := &file_witness_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5237,7 @@ func (x *RemoveReplicaResponse) String() string {
 func (*RemoveReplicaResponse) ProtoMessage() {}
 
 func (x *RemoveReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[65]
+	mi := &file_witness_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5250,7 @@ func (x *RemoveReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplicaResponse.ProtoReflect.Descriptor instead.
 func (*RemoveReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RemoveReplicaResponse) GetPair() *Pair {
@@ -5110,7 +5265,7 @@ type ExplainPromotionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's name or id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The replica's host.
+	// Any host of the pair; empty: the mirror, as in a ForceFailoverRequest without a target.
 	Target        string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5118,7 +5273,7 @@ type ExplainPromotionRequest struct {
 
 func (x *ExplainPromotionRequest) Reset() {
 	*x = ExplainPromotionRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[66]
+	mi := &file_witness_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5130,7 +5285,7 @@ func (x *ExplainPromotionRequest) String() string {
 func (*ExplainPromotionRequest) ProtoMessage() {}
 
 func (x *ExplainPromotionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[66]
+	mi := &file_witness_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5143,7 +5298,7 @@ func (x *ExplainPromotionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPromotionRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPromotionRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ExplainPromotionRequest) GetPair() string {
@@ -5167,7 +5322,7 @@ type ExplainPromotionResponse struct {
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// The new mirror.
 	Mirror string `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	// A replica that has more than the target; empty: none.
+	// The best copy that is known to have more than the target; empty: none.
 	Further string `protobuf:"bytes,3,opt,name=further,proto3" json:"further,omitempty"`
 	// The hosts that must be confirmed to be off, unless a fencing command cuts them off.
 	Unreachable []string `protobuf:"bytes,4,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
@@ -5185,7 +5340,7 @@ type ExplainPromotionResponse struct {
 
 func (x *ExplainPromotionResponse) Reset() {
 	*x = ExplainPromotionResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[67]
+	mi := &file_witness_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5197,7 +5352,7 @@ func (x *ExplainPromotionResponse) String() string {
 func (*ExplainPromotionResponse) ProtoMessage() {}
 
 func (x *ExplainPromotionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[67]
+	mi := &file_witness_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5210,7 +5365,7 @@ func (x *ExplainPromotionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPromotionResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPromotionResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExplainPromotionResponse) GetPair() *Pair {
@@ -5274,7 +5429,7 @@ type PromoteReplicaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's name or id.
 	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
-	// The replica's host.
+	// The replica's host. Naming a primary that is older than the pair keeps its data, and starts no procedure.
 	Target string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// The pair's current epoch; required.
 	ExpectedEpoch uint64 `protobuf:"varint,3,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
@@ -5294,7 +5449,7 @@ type PromoteReplicaRequest struct {
 
 func (x *PromoteReplicaRequest) Reset() {
 	*x = PromoteReplicaRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[68]
+	mi := &file_witness_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5306,7 +5461,7 @@ func (x *PromoteReplicaRequest) String() string {
 func (*PromoteReplicaRequest) ProtoMessage() {}
 
 func (x *PromoteReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[68]
+	mi := &file_witness_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5319,7 +5474,7 @@ func (x *PromoteReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReplicaRequest.ProtoReflect.Descriptor instead.
 func (*PromoteReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PromoteReplicaRequest) GetPair() string {
@@ -5391,7 +5546,7 @@ type PromoteReplicaResponse struct {
 
 func (x *PromoteReplicaResponse) Reset() {
 	*x = PromoteReplicaResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[69]
+	mi := &file_witness_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5558,7 @@ func (x *PromoteReplicaResponse) String() string {
 func (*PromoteReplicaResponse) ProtoMessage() {}
 
 func (x *PromoteReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[69]
+	mi := &file_witness_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5571,7 @@ func (x *PromoteReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReplicaResponse.ProtoReflect.Descriptor instead.
 func (*PromoteReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PromoteReplicaResponse) GetProcedure() string {
@@ -5450,7 +5605,7 @@ type AddClusterNodeRequest struct {
 
 func (x *AddClusterNodeRequest) Reset() {
 	*x = AddClusterNodeRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[70]
+	mi := &file_witness_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5617,7 @@ func (x *AddClusterNodeRequest) String() string {
 func (*AddClusterNodeRequest) ProtoMessage() {}
 
 func (x *AddClusterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[70]
+	mi := &file_witness_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5630,7 @@ func (x *AddClusterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClusterNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddClusterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AddClusterNodeRequest) GetCluster() string {
@@ -5517,7 +5672,7 @@ type AddClusterNodeResponse struct {
 
 func (x *AddClusterNodeResponse) Reset() {
 	*x = AddClusterNodeResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[71]
+	mi := &file_witness_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5529,7 +5684,7 @@ func (x *AddClusterNodeResponse) String() string {
 func (*AddClusterNodeResponse) ProtoMessage() {}
 
 func (x *AddClusterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[71]
+	mi := &file_witness_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5542,7 +5697,7 @@ func (x *AddClusterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClusterNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddClusterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AddClusterNodeResponse) GetCluster() *Cluster {
@@ -5565,7 +5720,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[72]
+	mi := &file_witness_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5577,7 +5732,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[72]
+	mi := &file_witness_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5590,7 +5745,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetClusterRequest) GetCluster() string {
@@ -5622,7 +5777,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[73]
+	mi := &file_witness_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5634,7 +5789,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[73]
+	mi := &file_witness_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5647,7 +5802,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -5684,7 +5839,7 @@ type ClusterLoss struct {
 
 func (x *ClusterLoss) Reset() {
 	*x = ClusterLoss{}
-	mi := &file_witness_v1_admin_proto_msgTypes[74]
+	mi := &file_witness_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5696,7 +5851,7 @@ func (x *ClusterLoss) String() string {
 func (*ClusterLoss) ProtoMessage() {}
 
 func (x *ClusterLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[74]
+	mi := &file_witness_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5709,7 +5864,7 @@ func (x *ClusterLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterLoss.ProtoReflect.Descriptor instead.
 func (*ClusterLoss) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterLoss) GetHost() string {
@@ -5737,7 +5892,7 @@ type ListClustersRequest struct {
 
 func (x *ListClustersRequest) Reset() {
 	*x = ListClustersRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[75]
+	mi := &file_witness_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5749,7 +5904,7 @@ func (x *ListClustersRequest) String() string {
 func (*ListClustersRequest) ProtoMessage() {}
 
 func (x *ListClustersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[75]
+	mi := &file_witness_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5762,7 +5917,7 @@ func (x *ListClustersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClustersRequest.ProtoReflect.Descriptor instead.
 func (*ListClustersRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListClustersRequest) GetStale() bool {
@@ -5785,7 +5940,7 @@ type ListClustersResponse struct {
 
 func (x *ListClustersResponse) Reset() {
 	*x = ListClustersResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[76]
+	mi := &file_witness_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5797,7 +5952,7 @@ func (x *ListClustersResponse) String() string {
 func (*ListClustersResponse) ProtoMessage() {}
 
 func (x *ListClustersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[76]
+	mi := &file_witness_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5810,7 +5965,7 @@ func (x *ListClustersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClustersResponse.ProtoReflect.Descriptor instead.
 func (*ListClustersResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListClustersResponse) GetClusters() []*Cluster {
@@ -5848,7 +6003,7 @@ type SetClusterRequest struct {
 
 func (x *SetClusterRequest) Reset() {
 	*x = SetClusterRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[77]
+	mi := &file_witness_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +6015,7 @@ func (x *SetClusterRequest) String() string {
 func (*SetClusterRequest) ProtoMessage() {}
 
 func (x *SetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[77]
+	mi := &file_witness_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +6028,7 @@ func (x *SetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClusterRequest.ProtoReflect.Descriptor instead.
 func (*SetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SetClusterRequest) GetCluster() string {
@@ -5929,7 +6084,7 @@ type SetClusterResponse struct {
 
 func (x *SetClusterResponse) Reset() {
 	*x = SetClusterResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[78]
+	mi := &file_witness_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5941,7 +6096,7 @@ func (x *SetClusterResponse) String() string {
 func (*SetClusterResponse) ProtoMessage() {}
 
 func (x *SetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[78]
+	mi := &file_witness_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5954,7 +6109,7 @@ func (x *SetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClusterResponse.ProtoReflect.Descriptor instead.
 func (*SetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SetClusterResponse) GetCluster() *Cluster {
@@ -5983,7 +6138,7 @@ type ForceClusterRequest struct {
 
 func (x *ForceClusterRequest) Reset() {
 	*x = ForceClusterRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[79]
+	mi := &file_witness_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6150,7 @@ func (x *ForceClusterRequest) String() string {
 func (*ForceClusterRequest) ProtoMessage() {}
 
 func (x *ForceClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[79]
+	mi := &file_witness_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6163,7 @@ func (x *ForceClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceClusterRequest.ProtoReflect.Descriptor instead.
 func (*ForceClusterRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ForceClusterRequest) GetCluster() string {
@@ -6057,7 +6212,7 @@ type ForceClusterResponse struct {
 
 func (x *ForceClusterResponse) Reset() {
 	*x = ForceClusterResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[80]
+	mi := &file_witness_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6224,7 @@ func (x *ForceClusterResponse) String() string {
 func (*ForceClusterResponse) ProtoMessage() {}
 
 func (x *ForceClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[80]
+	mi := &file_witness_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6237,7 @@ func (x *ForceClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceClusterResponse.ProtoReflect.Descriptor instead.
 func (*ForceClusterResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ForceClusterResponse) GetCluster() *Cluster {
@@ -6109,7 +6264,7 @@ type RemoveClusterRequest struct {
 
 func (x *RemoveClusterRequest) Reset() {
 	*x = RemoveClusterRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[81]
+	mi := &file_witness_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6121,7 +6276,7 @@ func (x *RemoveClusterRequest) String() string {
 func (*RemoveClusterRequest) ProtoMessage() {}
 
 func (x *RemoveClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[81]
+	mi := &file_witness_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6134,7 +6289,7 @@ func (x *RemoveClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClusterRequest.ProtoReflect.Descriptor instead.
 func (*RemoveClusterRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RemoveClusterRequest) GetCluster() string {
@@ -6176,7 +6331,7 @@ type RemoveClusterResponse struct {
 
 func (x *RemoveClusterResponse) Reset() {
 	*x = RemoveClusterResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[82]
+	mi := &file_witness_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6188,7 +6343,7 @@ func (x *RemoveClusterResponse) String() string {
 func (*RemoveClusterResponse) ProtoMessage() {}
 
 func (x *RemoveClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[82]
+	mi := &file_witness_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6201,7 +6356,7 @@ func (x *RemoveClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClusterResponse.ProtoReflect.Descriptor instead.
 func (*RemoveClusterResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RemoveClusterResponse) GetCluster() *Cluster {
@@ -6230,7 +6385,7 @@ type RecloneRequest struct {
 
 func (x *RecloneRequest) Reset() {
 	*x = RecloneRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[83]
+	mi := &file_witness_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6242,7 +6397,7 @@ func (x *RecloneRequest) String() string {
 func (*RecloneRequest) ProtoMessage() {}
 
 func (x *RecloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[83]
+	mi := &file_witness_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6255,7 +6410,7 @@ func (x *RecloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecloneRequest.ProtoReflect.Descriptor instead.
 func (*RecloneRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RecloneRequest) GetPair() string {
@@ -6306,7 +6461,7 @@ type RecloneResponse struct {
 
 func (x *RecloneResponse) Reset() {
 	*x = RecloneResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[84]
+	mi := &file_witness_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6318,7 +6473,7 @@ func (x *RecloneResponse) String() string {
 func (*RecloneResponse) ProtoMessage() {}
 
 func (x *RecloneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[84]
+	mi := &file_witness_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6331,7 +6486,7 @@ func (x *RecloneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecloneResponse.ProtoReflect.Descriptor instead.
 func (*RecloneResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RecloneResponse) GetPair() *Pair {
@@ -6371,7 +6526,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[85]
+	mi := &file_witness_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6383,7 +6538,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[85]
+	mi := &file_witness_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6396,7 +6551,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *UpgradeRequest) GetPair() string {
@@ -6461,7 +6616,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[86]
+	mi := &file_witness_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6473,7 +6628,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[86]
+	mi := &file_witness_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6486,7 +6641,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *UpgradeResponse) GetPair() *Pair {
@@ -6524,7 +6679,7 @@ type DecideUpgradeRequest struct {
 
 func (x *DecideUpgradeRequest) Reset() {
 	*x = DecideUpgradeRequest{}
-	mi := &file_witness_v1_admin_proto_msgTypes[87]
+	mi := &file_witness_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6536,7 +6691,7 @@ func (x *DecideUpgradeRequest) String() string {
 func (*DecideUpgradeRequest) ProtoMessage() {}
 
 func (x *DecideUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[87]
+	mi := &file_witness_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6549,7 +6704,7 @@ func (x *DecideUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*DecideUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DecideUpgradeRequest) GetPair() string {
@@ -6605,7 +6760,7 @@ type DecideUpgradeResponse struct {
 
 func (x *DecideUpgradeResponse) Reset() {
 	*x = DecideUpgradeResponse{}
-	mi := &file_witness_v1_admin_proto_msgTypes[88]
+	mi := &file_witness_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6617,7 +6772,7 @@ func (x *DecideUpgradeResponse) String() string {
 func (*DecideUpgradeResponse) ProtoMessage() {}
 
 func (x *DecideUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_admin_proto_msgTypes[88]
+	mi := &file_witness_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6630,7 +6785,7 @@ func (x *DecideUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*DecideUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DecideUpgradeResponse) GetPair() *Pair {
@@ -6653,7 +6808,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05stale\x18\x05 \x01(\bR\x05stale\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12*\n" +
-	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xd9\r\n" +
+	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x88\x0e\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12'\n" +
@@ -6698,10 +6853,26 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"next_spare\x18& \x01(\tR\tnextSpare\x124\n" +
 	"\bspare_in\x18' \x01(\v2\x19.google.protobuf.DurationR\aspareIn\x12!\n" +
-	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\x127\n" +
+	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\x12-\n" +
+	"\x06copies\x182 \x03(\v2\x15.witness.v1.CopyStateR\x06copies\x127\n" +
 	"\tscheduled\x18P \x01(\v2\x14.witness.v1.CampaignH\x00R\tscheduled\x88\x01\x01B\f\n" +
 	"\n" +
-	"_scheduled\"\xaa\x01\n" +
+	"_scheduled\"\xdd\x02\n" +
+	"\tCopyState\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1e\n" +
+	"\n" +
+	"promotable\x18\x02 \x01(\bR\n" +
+	"promotable\x12\x1a\n" +
+	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12\x14\n" +
+	"\x05exact\x18\x04 \x01(\bR\x05exact\x12\x1c\n" +
+	"\treceiving\x18\x05 \x01(\bR\treceiving\x12\x16\n" +
+	"\x06behind\x18\x06 \x01(\tR\x06behind\x12\x1a\n" +
+	"\bdiverged\x18\a \x01(\tR\bdiverged\x12\x14\n" +
+	"\x05lacks\x18\b \x01(\x04R\x05lacks\x12\x1c\n" +
+	"\tuncertain\x18\t \x01(\tR\tuncertain\x12@\n" +
+	"\x0ereplicated_ago\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\rreplicatedAgo\x12\"\n" +
+	"\funreplicated\x18\v \x01(\x04R\funreplicated\"\xaa\x01\n" +
 	"\bEstimate\x121\n" +
 	"\x06outage\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06outage\x12\x1f\n" +
 	"\voutage_open\x18\x02 \x01(\tR\n" +
@@ -6825,7 +6996,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x0faccept_warnings\x18\a \x01(\bR\x0eacceptWarnings\"X\n" +
 	"\x12SwitchoverResponse\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12$\n" +
-	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xe2\x01\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xfa\x01\n" +
 	"\x14ForceFailoverRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12%\n" +
 	"\x0eexpected_epoch\x18\x02 \x01(\x04R\rexpectedEpoch\x12+\n" +
@@ -6834,7 +7005,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"acceptLoss\x12\x19\n" +
 	"\bhost_off\x18\x05 \x01(\tR\ahostOff\x12\x0e\n" +
 	"\x02by\x18\x06 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reason\"[\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\x12\x16\n" +
+	"\x06target\x18\b \x01(\tR\x06target\"[\n" +
 	"\x15ForceFailoverResponse\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12$\n" +
 	"\x04pair\x18\x02 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xc4\x01\n" +
@@ -7196,339 +7368,342 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_witness_v1_admin_proto_goTypes = []any{
 	(Fate)(0),                        // 0: witness.v1.Fate
 	(*AsOf)(nil),                     // 1: witness.v1.AsOf
 	(*Pair)(nil),                     // 2: witness.v1.Pair
-	(*Estimate)(nil),                 // 3: witness.v1.Estimate
-	(*Cost)(nil),                     // 4: witness.v1.Cost
-	(*SetLabelsRequest)(nil),         // 5: witness.v1.SetLabelsRequest
-	(*SetLabelsResponse)(nil),        // 6: witness.v1.SetLabelsResponse
-	(*PauseNote)(nil),                // 7: witness.v1.PauseNote
-	(*HostState)(nil),                // 8: witness.v1.HostState
-	(*DuplicateHost)(nil),            // 9: witness.v1.DuplicateHost
-	(*Arrival)(nil),                  // 10: witness.v1.Arrival
-	(*CreatePairRequest)(nil),        // 11: witness.v1.CreatePairRequest
-	(*CreatePairResponse)(nil),       // 12: witness.v1.CreatePairResponse
-	(*GetPairRequest)(nil),           // 13: witness.v1.GetPairRequest
-	(*GetPairResponse)(nil),          // 14: witness.v1.GetPairResponse
-	(*ListPairsRequest)(nil),         // 15: witness.v1.ListPairsRequest
-	(*ListPairsResponse)(nil),        // 16: witness.v1.ListPairsResponse
-	(*WatchPairsRequest)(nil),        // 17: witness.v1.WatchPairsRequest
-	(*WatchPairsResponse)(nil),       // 18: witness.v1.WatchPairsResponse
-	(*ExplainPairRequest)(nil),       // 19: witness.v1.ExplainPairRequest
-	(*ExplainPairResponse)(nil),      // 20: witness.v1.ExplainPairResponse
-	(*Verdict)(nil),                  // 21: witness.v1.Verdict
-	(*Precondition)(nil),             // 22: witness.v1.Precondition
-	(*ListPredictionsRequest)(nil),   // 23: witness.v1.ListPredictionsRequest
-	(*ListPredictionsResponse)(nil),  // 24: witness.v1.ListPredictionsResponse
-	(*Prediction)(nil),               // 25: witness.v1.Prediction
-	(*SwitchoverRequest)(nil),        // 26: witness.v1.SwitchoverRequest
-	(*SwitchoverResponse)(nil),       // 27: witness.v1.SwitchoverResponse
-	(*ForceFailoverRequest)(nil),     // 28: witness.v1.ForceFailoverRequest
-	(*ForceFailoverResponse)(nil),    // 29: witness.v1.ForceFailoverResponse
-	(*PauseRequest)(nil),             // 30: witness.v1.PauseRequest
-	(*PauseResponse)(nil),            // 31: witness.v1.PauseResponse
-	(*ResumeRequest)(nil),            // 32: witness.v1.ResumeRequest
-	(*ResumeResponse)(nil),           // 33: witness.v1.ResumeResponse
-	(*SetPolicyRequest)(nil),         // 34: witness.v1.SetPolicyRequest
-	(*SetPolicyResponse)(nil),        // 35: witness.v1.SetPolicyResponse
-	(*ConfigureRequest)(nil),         // 36: witness.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),        // 37: witness.v1.ConfigureResponse
-	(*RestartRequest)(nil),           // 38: witness.v1.RestartRequest
-	(*RestartResponse)(nil),          // 39: witness.v1.RestartResponse
-	(*ReplaceMirrorRequest)(nil),     // 40: witness.v1.ReplaceMirrorRequest
-	(*ReplaceMirrorResponse)(nil),    // 41: witness.v1.ReplaceMirrorResponse
-	(*RemovePairRequest)(nil),        // 42: witness.v1.RemovePairRequest
-	(*RemovePairResponse)(nil),       // 43: witness.v1.RemovePairResponse
-	(*AdoptPairRequest)(nil),         // 44: witness.v1.AdoptPairRequest
-	(*AdoptPairResponse)(nil),        // 45: witness.v1.AdoptPairResponse
-	(*ExplainDrillRequest)(nil),      // 46: witness.v1.ExplainDrillRequest
-	(*ExplainDrillResponse)(nil),     // 47: witness.v1.ExplainDrillResponse
-	(*StartDrillRequest)(nil),        // 48: witness.v1.StartDrillRequest
-	(*StartDrillResponse)(nil),       // 49: witness.v1.StartDrillResponse
-	(*StopDrillRequest)(nil),         // 50: witness.v1.StopDrillRequest
-	(*StopDrillResponse)(nil),        // 51: witness.v1.StopDrillResponse
-	(*GetProcedureRequest)(nil),      // 52: witness.v1.GetProcedureRequest
-	(*GetProcedureResponse)(nil),     // 53: witness.v1.GetProcedureResponse
-	(*WatchProcedureRequest)(nil),    // 54: witness.v1.WatchProcedureRequest
-	(*WatchProcedureResponse)(nil),   // 55: witness.v1.WatchProcedureResponse
-	(*ProcedureState)(nil),           // 56: witness.v1.ProcedureState
-	(*Event)(nil),                    // 57: witness.v1.Event
-	(*ListEventsRequest)(nil),        // 58: witness.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),       // 59: witness.v1.ListEventsResponse
-	(*WatchEventsRequest)(nil),       // 60: witness.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),      // 61: witness.v1.WatchEventsResponse
-	(*ReplicaState)(nil),             // 62: witness.v1.ReplicaState
-	(*SetReplicaRequest)(nil),        // 63: witness.v1.SetReplicaRequest
-	(*SetReplicaResponse)(nil),       // 64: witness.v1.SetReplicaResponse
-	(*RemoveReplicaRequest)(nil),     // 65: witness.v1.RemoveReplicaRequest
-	(*RemoveReplicaResponse)(nil),    // 66: witness.v1.RemoveReplicaResponse
-	(*ExplainPromotionRequest)(nil),  // 67: witness.v1.ExplainPromotionRequest
-	(*ExplainPromotionResponse)(nil), // 68: witness.v1.ExplainPromotionResponse
-	(*PromoteReplicaRequest)(nil),    // 69: witness.v1.PromoteReplicaRequest
-	(*PromoteReplicaResponse)(nil),   // 70: witness.v1.PromoteReplicaResponse
-	(*AddClusterNodeRequest)(nil),    // 71: witness.v1.AddClusterNodeRequest
-	(*AddClusterNodeResponse)(nil),   // 72: witness.v1.AddClusterNodeResponse
-	(*GetClusterRequest)(nil),        // 73: witness.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),       // 74: witness.v1.GetClusterResponse
-	(*ClusterLoss)(nil),              // 75: witness.v1.ClusterLoss
-	(*ListClustersRequest)(nil),      // 76: witness.v1.ListClustersRequest
-	(*ListClustersResponse)(nil),     // 77: witness.v1.ListClustersResponse
-	(*SetClusterRequest)(nil),        // 78: witness.v1.SetClusterRequest
-	(*SetClusterResponse)(nil),       // 79: witness.v1.SetClusterResponse
-	(*ForceClusterRequest)(nil),      // 80: witness.v1.ForceClusterRequest
-	(*ForceClusterResponse)(nil),     // 81: witness.v1.ForceClusterResponse
-	(*RemoveClusterRequest)(nil),     // 82: witness.v1.RemoveClusterRequest
-	(*RemoveClusterResponse)(nil),    // 83: witness.v1.RemoveClusterResponse
-	(*RecloneRequest)(nil),           // 84: witness.v1.RecloneRequest
-	(*RecloneResponse)(nil),          // 85: witness.v1.RecloneResponse
-	(*UpgradeRequest)(nil),           // 86: witness.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 87: witness.v1.UpgradeResponse
-	(*DecideUpgradeRequest)(nil),     // 88: witness.v1.DecideUpgradeRequest
-	(*DecideUpgradeResponse)(nil),    // 89: witness.v1.DecideUpgradeResponse
-	(*durationpb.Duration)(nil),      // 90: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 91: google.protobuf.Timestamp
-	(Stage)(0),                       // 92: witness.v1.Stage
-	(*Member)(nil),                   // 93: witness.v1.Member
-	(Right)(0),                       // 94: witness.v1.Right
-	(Mode)(0),                        // 95: witness.v1.Mode
-	(*Policy)(nil),                   // 96: witness.v1.Policy
-	(*Procedure)(nil),                // 97: witness.v1.Procedure
-	(*Outcome)(nil),                  // 98: witness.v1.Outcome
-	(*Shared)(nil),                   // 99: witness.v1.Shared
-	(*HostDrain)(nil),                // 100: witness.v1.HostDrain
-	(*Drill)(nil),                    // 101: witness.v1.Drill
-	(*Campaign)(nil),                 // 102: witness.v1.Campaign
-	(ProcedureKind)(0),               // 103: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 104: witness.v1.PairReport
-	(*Hello)(nil),                    // 105: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 106: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 107: witness.v1.Setting
-	(DrillDegree)(0),                 // 108: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 109: witness.v1.Replica
-	(*Cluster)(nil),                  // 110: witness.v1.Cluster
-	(Handover)(0),                    // 111: witness.v1.Handover
-	(*ExplainCampaignRequest)(nil),   // 112: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 113: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 114: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 115: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 116: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 117: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 118: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 119: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 120: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 121: witness.v1.WatchCampaignResponse
+	(*CopyState)(nil),                // 3: witness.v1.CopyState
+	(*Estimate)(nil),                 // 4: witness.v1.Estimate
+	(*Cost)(nil),                     // 5: witness.v1.Cost
+	(*SetLabelsRequest)(nil),         // 6: witness.v1.SetLabelsRequest
+	(*SetLabelsResponse)(nil),        // 7: witness.v1.SetLabelsResponse
+	(*PauseNote)(nil),                // 8: witness.v1.PauseNote
+	(*HostState)(nil),                // 9: witness.v1.HostState
+	(*DuplicateHost)(nil),            // 10: witness.v1.DuplicateHost
+	(*Arrival)(nil),                  // 11: witness.v1.Arrival
+	(*CreatePairRequest)(nil),        // 12: witness.v1.CreatePairRequest
+	(*CreatePairResponse)(nil),       // 13: witness.v1.CreatePairResponse
+	(*GetPairRequest)(nil),           // 14: witness.v1.GetPairRequest
+	(*GetPairResponse)(nil),          // 15: witness.v1.GetPairResponse
+	(*ListPairsRequest)(nil),         // 16: witness.v1.ListPairsRequest
+	(*ListPairsResponse)(nil),        // 17: witness.v1.ListPairsResponse
+	(*WatchPairsRequest)(nil),        // 18: witness.v1.WatchPairsRequest
+	(*WatchPairsResponse)(nil),       // 19: witness.v1.WatchPairsResponse
+	(*ExplainPairRequest)(nil),       // 20: witness.v1.ExplainPairRequest
+	(*ExplainPairResponse)(nil),      // 21: witness.v1.ExplainPairResponse
+	(*Verdict)(nil),                  // 22: witness.v1.Verdict
+	(*Precondition)(nil),             // 23: witness.v1.Precondition
+	(*ListPredictionsRequest)(nil),   // 24: witness.v1.ListPredictionsRequest
+	(*ListPredictionsResponse)(nil),  // 25: witness.v1.ListPredictionsResponse
+	(*Prediction)(nil),               // 26: witness.v1.Prediction
+	(*SwitchoverRequest)(nil),        // 27: witness.v1.SwitchoverRequest
+	(*SwitchoverResponse)(nil),       // 28: witness.v1.SwitchoverResponse
+	(*ForceFailoverRequest)(nil),     // 29: witness.v1.ForceFailoverRequest
+	(*ForceFailoverResponse)(nil),    // 30: witness.v1.ForceFailoverResponse
+	(*PauseRequest)(nil),             // 31: witness.v1.PauseRequest
+	(*PauseResponse)(nil),            // 32: witness.v1.PauseResponse
+	(*ResumeRequest)(nil),            // 33: witness.v1.ResumeRequest
+	(*ResumeResponse)(nil),           // 34: witness.v1.ResumeResponse
+	(*SetPolicyRequest)(nil),         // 35: witness.v1.SetPolicyRequest
+	(*SetPolicyResponse)(nil),        // 36: witness.v1.SetPolicyResponse
+	(*ConfigureRequest)(nil),         // 37: witness.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),        // 38: witness.v1.ConfigureResponse
+	(*RestartRequest)(nil),           // 39: witness.v1.RestartRequest
+	(*RestartResponse)(nil),          // 40: witness.v1.RestartResponse
+	(*ReplaceMirrorRequest)(nil),     // 41: witness.v1.ReplaceMirrorRequest
+	(*ReplaceMirrorResponse)(nil),    // 42: witness.v1.ReplaceMirrorResponse
+	(*RemovePairRequest)(nil),        // 43: witness.v1.RemovePairRequest
+	(*RemovePairResponse)(nil),       // 44: witness.v1.RemovePairResponse
+	(*AdoptPairRequest)(nil),         // 45: witness.v1.AdoptPairRequest
+	(*AdoptPairResponse)(nil),        // 46: witness.v1.AdoptPairResponse
+	(*ExplainDrillRequest)(nil),      // 47: witness.v1.ExplainDrillRequest
+	(*ExplainDrillResponse)(nil),     // 48: witness.v1.ExplainDrillResponse
+	(*StartDrillRequest)(nil),        // 49: witness.v1.StartDrillRequest
+	(*StartDrillResponse)(nil),       // 50: witness.v1.StartDrillResponse
+	(*StopDrillRequest)(nil),         // 51: witness.v1.StopDrillRequest
+	(*StopDrillResponse)(nil),        // 52: witness.v1.StopDrillResponse
+	(*GetProcedureRequest)(nil),      // 53: witness.v1.GetProcedureRequest
+	(*GetProcedureResponse)(nil),     // 54: witness.v1.GetProcedureResponse
+	(*WatchProcedureRequest)(nil),    // 55: witness.v1.WatchProcedureRequest
+	(*WatchProcedureResponse)(nil),   // 56: witness.v1.WatchProcedureResponse
+	(*ProcedureState)(nil),           // 57: witness.v1.ProcedureState
+	(*Event)(nil),                    // 58: witness.v1.Event
+	(*ListEventsRequest)(nil),        // 59: witness.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),       // 60: witness.v1.ListEventsResponse
+	(*WatchEventsRequest)(nil),       // 61: witness.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),      // 62: witness.v1.WatchEventsResponse
+	(*ReplicaState)(nil),             // 63: witness.v1.ReplicaState
+	(*SetReplicaRequest)(nil),        // 64: witness.v1.SetReplicaRequest
+	(*SetReplicaResponse)(nil),       // 65: witness.v1.SetReplicaResponse
+	(*RemoveReplicaRequest)(nil),     // 66: witness.v1.RemoveReplicaRequest
+	(*RemoveReplicaResponse)(nil),    // 67: witness.v1.RemoveReplicaResponse
+	(*ExplainPromotionRequest)(nil),  // 68: witness.v1.ExplainPromotionRequest
+	(*ExplainPromotionResponse)(nil), // 69: witness.v1.ExplainPromotionResponse
+	(*PromoteReplicaRequest)(nil),    // 70: witness.v1.PromoteReplicaRequest
+	(*PromoteReplicaResponse)(nil),   // 71: witness.v1.PromoteReplicaResponse
+	(*AddClusterNodeRequest)(nil),    // 72: witness.v1.AddClusterNodeRequest
+	(*AddClusterNodeResponse)(nil),   // 73: witness.v1.AddClusterNodeResponse
+	(*GetClusterRequest)(nil),        // 74: witness.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),       // 75: witness.v1.GetClusterResponse
+	(*ClusterLoss)(nil),              // 76: witness.v1.ClusterLoss
+	(*ListClustersRequest)(nil),      // 77: witness.v1.ListClustersRequest
+	(*ListClustersResponse)(nil),     // 78: witness.v1.ListClustersResponse
+	(*SetClusterRequest)(nil),        // 79: witness.v1.SetClusterRequest
+	(*SetClusterResponse)(nil),       // 80: witness.v1.SetClusterResponse
+	(*ForceClusterRequest)(nil),      // 81: witness.v1.ForceClusterRequest
+	(*ForceClusterResponse)(nil),     // 82: witness.v1.ForceClusterResponse
+	(*RemoveClusterRequest)(nil),     // 83: witness.v1.RemoveClusterRequest
+	(*RemoveClusterResponse)(nil),    // 84: witness.v1.RemoveClusterResponse
+	(*RecloneRequest)(nil),           // 85: witness.v1.RecloneRequest
+	(*RecloneResponse)(nil),          // 86: witness.v1.RecloneResponse
+	(*UpgradeRequest)(nil),           // 87: witness.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 88: witness.v1.UpgradeResponse
+	(*DecideUpgradeRequest)(nil),     // 89: witness.v1.DecideUpgradeRequest
+	(*DecideUpgradeResponse)(nil),    // 90: witness.v1.DecideUpgradeResponse
+	(*durationpb.Duration)(nil),      // 91: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 92: google.protobuf.Timestamp
+	(Stage)(0),                       // 93: witness.v1.Stage
+	(*Member)(nil),                   // 94: witness.v1.Member
+	(Right)(0),                       // 95: witness.v1.Right
+	(Mode)(0),                        // 96: witness.v1.Mode
+	(*Policy)(nil),                   // 97: witness.v1.Policy
+	(*Procedure)(nil),                // 98: witness.v1.Procedure
+	(*Outcome)(nil),                  // 99: witness.v1.Outcome
+	(*Shared)(nil),                   // 100: witness.v1.Shared
+	(*HostDrain)(nil),                // 101: witness.v1.HostDrain
+	(*Drill)(nil),                    // 102: witness.v1.Drill
+	(*Campaign)(nil),                 // 103: witness.v1.Campaign
+	(ProcedureKind)(0),               // 104: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 105: witness.v1.PairReport
+	(*Hello)(nil),                    // 106: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 107: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 108: witness.v1.Setting
+	(DrillDegree)(0),                 // 109: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 110: witness.v1.Replica
+	(*Cluster)(nil),                  // 111: witness.v1.Cluster
+	(Handover)(0),                    // 112: witness.v1.Handover
+	(*ExplainCampaignRequest)(nil),   // 113: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 114: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 115: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 116: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 117: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 118: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 119: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 120: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 121: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 122: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	90,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	91,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	92,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	93,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	94,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	95,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
-	7,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	96,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	90,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	97,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	98,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	91,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	91,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
-	8,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
-	22,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	90,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	91,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	92,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	93,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	94,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	95,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	96,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	8,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
+	97,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	91,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	98,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	99,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	92,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	92,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	9,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
+	23,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
+	91,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	99,  // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
-	3,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
-	4,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	100, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	101, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	91,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
-	25,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
-	62,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
-	22,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
-	90,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
-	102, // 27: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
-	90,  // 28: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	90,  // 29: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	103, // 30: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	91,  // 31: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	90,  // 32: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	90,  // 33: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
-	2,   // 34: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	90,  // 35: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	104, // 36: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	105, // 37: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	10,  // 38: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	9,   // 39: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	91,  // 40: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	91,  // 41: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	93,  // 42: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	95,  // 43: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	96,  // 44: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 45: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 46: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	106, // 47: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 48: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 49: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 50: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 51: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 52: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	21,  // 53: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	22,  // 54: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	25,  // 55: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 56: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	25,  // 57: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
-	0,   // 58: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	90,  // 59: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 60: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 61: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	95,  // 62: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 63: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 64: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	96,  // 65: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 66: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	107, // 67: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 68: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 69: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	93,  // 70: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 71: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 72: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 73: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	108, // 74: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 75: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	21,  // 76: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	90,  // 77: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	90,  // 78: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	90,  // 79: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	108, // 80: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 81: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 82: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	56,  // 83: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	56,  // 84: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	97,  // 85: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	98,  // 86: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 87: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	91,  // 88: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	57,  // 89: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 90: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	57,  // 91: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	109, // 92: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
-	8,   // 93: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	90,  // 94: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
-	22,  // 95: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	109, // 96: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
-	2,   // 97: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 98: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 99: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	90,  // 100: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	90,  // 101: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
-	22,  // 102: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
-	2,   // 103: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	110, // 104: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	110, // 105: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	75,  // 106: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
-	1,   // 107: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
-	25,  // 108: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	110, // 109: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
-	1,   // 110: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	111, // 111: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	110, // 112: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	110, // 113: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	110, // 114: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
-	2,   // 115: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
-	2,   // 116: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
-	2,   // 117: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
-	11,  // 118: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	13,  // 119: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	15,  // 120: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	17,  // 121: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	19,  // 122: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	23,  // 123: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	26,  // 124: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	28,  // 125: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	30,  // 126: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	32,  // 127: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	34,  // 128: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	36,  // 129: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	38,  // 130: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	84,  // 131: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
-	86,  // 132: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
-	88,  // 133: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
-	40,  // 134: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	63,  // 135: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	65,  // 136: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	67,  // 137: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	69,  // 138: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	42,  // 139: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	5,   // 140: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	44,  // 141: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	52,  // 142: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	54,  // 143: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	112, // 144: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	113, // 145: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	114, // 146: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	115, // 147: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	116, // 148: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	46,  // 149: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	48,  // 150: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	50,  // 151: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	71,  // 152: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	73,  // 153: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	76,  // 154: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	78,  // 155: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	80,  // 156: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	82,  // 157: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	58,  // 158: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	60,  // 159: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	12,  // 160: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	14,  // 161: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	16,  // 162: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	18,  // 163: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	20,  // 164: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	24,  // 165: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	27,  // 166: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	29,  // 167: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	31,  // 168: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	33,  // 169: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	35,  // 170: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	37,  // 171: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	39,  // 172: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	85,  // 173: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
-	87,  // 174: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
-	89,  // 175: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
-	41,  // 176: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	64,  // 177: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	66,  // 178: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	68,  // 179: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	70,  // 180: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	43,  // 181: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	6,   // 182: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	45,  // 183: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	53,  // 184: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	55,  // 185: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	117, // 186: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	118, // 187: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	119, // 188: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	120, // 189: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	121, // 190: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	47,  // 191: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	49,  // 192: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	51,  // 193: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	72,  // 194: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	74,  // 195: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	77,  // 196: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	79,  // 197: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	81,  // 198: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	83,  // 199: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	59,  // 200: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	61,  // 201: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	160, // [160:202] is the sub-list for method output_type
-	118, // [118:160] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	100, // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	4,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
+	5,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
+	101, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	102, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	92,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	26,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
+	63,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
+	23,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
+	91,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
+	3,   // 27: witness.v1.Pair.copies:type_name -> witness.v1.CopyState
+	103, // 28: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	91,  // 29: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
+	91,  // 30: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	91,  // 31: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	104, // 32: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	92,  // 33: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	91,  // 34: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	91,  // 35: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	2,   // 36: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
+	91,  // 37: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	105, // 38: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	106, // 39: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	11,  // 40: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	10,  // 41: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
+	92,  // 42: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	92,  // 43: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	94,  // 44: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	96,  // 45: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	97,  // 46: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 47: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 48: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	107, // 49: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 50: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 51: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 52: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 53: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 54: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	22,  // 55: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	23,  // 56: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	26,  // 57: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 58: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	26,  // 59: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
+	0,   // 60: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	91,  // 61: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 62: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 63: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	96,  // 64: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 65: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 66: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	97,  // 67: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 68: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	108, // 69: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 70: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 71: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	94,  // 72: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 73: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 74: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 75: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	109, // 76: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 77: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	22,  // 78: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	91,  // 79: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	91,  // 80: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	91,  // 81: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	109, // 82: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 83: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 84: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	57,  // 85: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	57,  // 86: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	98,  // 87: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	99,  // 88: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 89: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	92,  // 90: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	58,  // 91: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 92: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	58,  // 93: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	110, // 94: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	9,   // 95: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
+	91,  // 96: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	23,  // 97: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
+	110, // 98: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	2,   // 99: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 100: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 101: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
+	91,  // 102: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	91,  // 103: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	23,  // 104: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
+	2,   // 105: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
+	111, // 106: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	111, // 107: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	76,  // 108: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
+	1,   // 109: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
+	26,  // 110: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
+	111, // 111: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	1,   // 112: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
+	112, // 113: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	111, // 114: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	111, // 115: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	111, // 116: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	2,   // 117: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
+	2,   // 118: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
+	2,   // 119: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
+	12,  // 120: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	14,  // 121: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	16,  // 122: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	18,  // 123: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	20,  // 124: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	24,  // 125: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	27,  // 126: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	29,  // 127: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	31,  // 128: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	33,  // 129: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	35,  // 130: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	37,  // 131: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	39,  // 132: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	85,  // 133: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	87,  // 134: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	89,  // 135: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	41,  // 136: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	64,  // 137: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	66,  // 138: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	68,  // 139: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	70,  // 140: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	43,  // 141: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	6,   // 142: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	45,  // 143: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	53,  // 144: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	55,  // 145: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	113, // 146: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	114, // 147: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	115, // 148: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	116, // 149: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	117, // 150: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	47,  // 151: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	49,  // 152: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	51,  // 153: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	72,  // 154: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	74,  // 155: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	77,  // 156: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	79,  // 157: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	81,  // 158: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	83,  // 159: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	59,  // 160: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	61,  // 161: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	13,  // 162: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	15,  // 163: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	17,  // 164: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	19,  // 165: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	21,  // 166: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	25,  // 167: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	28,  // 168: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	30,  // 169: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	32,  // 170: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	34,  // 171: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	36,  // 172: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	38,  // 173: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	40,  // 174: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	86,  // 175: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	88,  // 176: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	90,  // 177: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	42,  // 178: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	65,  // 179: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	67,  // 180: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	69,  // 181: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	71,  // 182: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	44,  // 183: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	7,   // 184: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	46,  // 185: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	54,  // 186: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	56,  // 187: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	118, // 188: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	119, // 189: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	120, // 190: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	121, // 191: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	122, // 192: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	48,  // 193: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	50,  // 194: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	52,  // 195: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	73,  // 196: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	75,  // 197: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	78,  // 198: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	80,  // 199: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	82,  // 200: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	84,  // 201: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	60,  // 202: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	62,  // 203: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	162, // [162:204] is the sub-list for method output_type
+	120, // [120:162] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -7543,16 +7718,16 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
 	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
-	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
-	file_witness_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
-	file_witness_v1_admin_proto_msgTypes[61].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[58].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[60].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   89,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

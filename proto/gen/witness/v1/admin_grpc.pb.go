@@ -118,7 +118,7 @@ type AdminServiceClient interface {
 	SetReplica(ctx context.Context, in *SetReplicaRequest, opts ...grpc.CallOption) (*SetReplicaResponse, error)
 	// RemoveReplica removes a replica. Its agent stops the database and keeps the data.
 	RemoveReplica(ctx context.Context, in *RemoveReplicaRequest, opts ...grpc.CallOption) (*RemoveReplicaResponse, error)
-	// ExplainPromotion describes what PromoteReplica would do and lose. Nothing is changed.
+	// ExplainPromotion describes what ForceFailover or PromoteReplica would do and lose. Nothing is changed.
 	ExplainPromotion(ctx context.Context, in *ExplainPromotionRequest, opts ...grpc.CallOption) (*ExplainPromotionResponse, error)
 	// PromoteReplica makes a replica the primary by force. Commits may be lost.
 	PromoteReplica(ctx context.Context, in *PromoteReplicaRequest, opts ...grpc.CallOption) (*PromoteReplicaResponse, error)
@@ -688,7 +688,7 @@ type AdminServiceServer interface {
 	SetReplica(context.Context, *SetReplicaRequest) (*SetReplicaResponse, error)
 	// RemoveReplica removes a replica. Its agent stops the database and keeps the data.
 	RemoveReplica(context.Context, *RemoveReplicaRequest) (*RemoveReplicaResponse, error)
-	// ExplainPromotion describes what PromoteReplica would do and lose. Nothing is changed.
+	// ExplainPromotion describes what ForceFailover or PromoteReplica would do and lose. Nothing is changed.
 	ExplainPromotion(context.Context, *ExplainPromotionRequest) (*ExplainPromotionResponse, error)
 	// PromoteReplica makes a replica the primary by force. Commits may be lost.
 	PromoteReplica(context.Context, *PromoteReplicaRequest) (*PromoteReplicaResponse, error)

@@ -490,6 +490,8 @@ const (
 	Reason_REASON_NO_SPARE Reason = 98
 	// A replica is not promoted while the mirror could take over without loss.
 	Reason_REASON_MIRROR_CAN_TAKE_OVER Reason = 99
+	// A forced promotion names no host, and another reachable copy has commits that its target lacks.
+	Reason_REASON_BETTER_COPY Reason = 121
 	// The pair has no site standby.
 	Reason_REASON_NOT_SITE_ARMED Reason = 100
 	// The pair is strict, so commits wait until it has a mirror.
@@ -620,6 +622,7 @@ var (
 		97:  "REASON_REPLICA_BEHIND",
 		98:  "REASON_NO_SPARE",
 		99:  "REASON_MIRROR_CAN_TAKE_OVER",
+		121: "REASON_BETTER_COPY",
 		100: "REASON_NOT_SITE_ARMED",
 		101: "REASON_STRICT_WITHOUT_MIRROR",
 		102: "REASON_UNKNOWN_CLUSTER",
@@ -735,6 +738,7 @@ var (
 		"REASON_REPLICA_BEHIND":               97,
 		"REASON_NO_SPARE":                     98,
 		"REASON_MIRROR_CAN_TAKE_OVER":         99,
+		"REASON_BETTER_COPY":                  121,
 		"REASON_NOT_SITE_ARMED":               100,
 		"REASON_STRICT_WITHOUT_MIRROR":        101,
 		"REASON_UNKNOWN_CLUSTER":              102,
@@ -839,7 +843,7 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x1aEVENT_KIND_CLUSTER_NO_VOTE\x103\x12\x1d\n" +
 	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
-	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\x8a\x18\n" +
+	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\xa2\x18\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -942,7 +946,8 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x1dREASON_REPLICAS_NOT_SUPPORTED\x10`\x12\x19\n" +
 	"\x15REASON_REPLICA_BEHIND\x10a\x12\x13\n" +
 	"\x0fREASON_NO_SPARE\x10b\x12\x1f\n" +
-	"\x1bREASON_MIRROR_CAN_TAKE_OVER\x10c\x12\x19\n" +
+	"\x1bREASON_MIRROR_CAN_TAKE_OVER\x10c\x12\x16\n" +
+	"\x12REASON_BETTER_COPY\x10y\x12\x19\n" +
 	"\x15REASON_NOT_SITE_ARMED\x10d\x12 \n" +
 	"\x1cREASON_STRICT_WITHOUT_MIRROR\x10e\x12\x1a\n" +
 	"\x16REASON_UNKNOWN_CLUSTER\x10f\x12\x1d\n" +

@@ -251,7 +251,7 @@ func (s *Service) ForceFailover(
 		return nil, s.Refuse(bad, req.GetPair())
 	}
 	m, procedure, err := s.submitChange(ctx, req, pair.Record{}, pair.ForcedFailoverRequest{
-		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()),
+		AcceptLoss: req.GetAcceptLoss(), HostOff: pair.HostID(req.GetHostOff()), Target: pair.HostID(req.GetTarget()),
 		By: req.GetBy(), Reason: req.GetReason(),
 	})
 	if err != nil {

@@ -47,7 +47,7 @@ func (s *Service) RemoveReplica(
 	return &witnessv1.RemoveReplicaResponse{Pair: m}, nil
 }
 
-// ExplainPromotion is the dry run of PromoteReplica.
+// ExplainPromotion is the dry run of ForceFailover and PromoteReplica.
 func (s *Service) ExplainPromotion(
 	ctx context.Context, req *witnessv1.ExplainPromotionRequest,
 ) (*witnessv1.ExplainPromotionResponse, error) {
@@ -56,14 +56,13 @@ func (s *Service) ExplainPromotion(
 		return nil, err
 	}
 	r, target := live.Record, pair.HostID(req.GetTarget())
-	if !r.IsReplica(target) {
+	if _, exists := r.Host(target); !exists && target != "" {
 		return nil, s.Refuse(&pair.Refusal{Reason: pair.ReasonBadSpec, Do: "see witnessctl pair show " + r.Name,
-			Detail: fmt.Sprintf("%q is not a replica of pair %s", target, r.Name)}, r.Name)
+			Detail: fmt.Sprintf("%q is not a host of pair %s", target, r.Name)}, r.Name)
 	}
-	plan := pair.PlanReplicaPromotion(r, live.Watch, target, live.Now)
-	confirmed := pair.PromoteReplicaRequest{Target: target, AcceptLoss: true, HostsOff: plan.Unreachable}
-	m := convert.FromPromotion(plan, pair.CheckReplicaPromotion(r, live.Watch, confirmed, live.Now))
+	m := convert.FromPromotion(pair.PlanForcedPromotion(r, live.Watch, target, live.Now))
 	m.Pair = s.pairMessage(live, s.asOf(false))
+	m.Pair.Copies = convert.FromCopies(live)
 	return m, nil
 }
 

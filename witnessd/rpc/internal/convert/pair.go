@@ -222,6 +222,7 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	if l.Record.Stage == pair.StageReady {
 		m.Estimate = fromEstimate(pair.EstimateOf(l.Record, l.Watch, l.Now, blocked))
 		addProtection(m, l)
+		addCopies(m, l)
 	} else {
 		m.LeaseLeft = nil
 	}

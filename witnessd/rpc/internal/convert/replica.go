@@ -135,7 +135,7 @@ func firstBlocker(v pair.Verdict) *witnessv1.Precondition {
 	return nil
 }
 
-// FromPromotion converts the plan for the promotion of a replica. blocked is nil if the promotion is allowed.
+// FromPromotion converts the plan for a forced promotion. blocked is nil if the promotion is allowed.
 func FromPromotion(plan pair.ReplicaPromotion, blocked *pair.Refusal) *witnessv1.ExplainPromotionResponse {
 	m := &witnessv1.ExplainPromotionResponse{
 		Mirror: string(plan.Mirror), Further: string(plan.Further), Unreachable: FromHostIDs(plan.Unreachable),

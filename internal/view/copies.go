@@ -1,0 +1,131 @@
+package view
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// findCopy returns a host's entry in the witness's ranking, or nil. The screens never compare copies themselves.
+func findCopy(p *witnessv1.Pair, host string) *witnessv1.CopyState {
+	for _, c := range p.GetCopies() {
+		if c.GetHost() == host {
+			return c
+		}
+	}
+	return nil
+}
+
+// bestStandby returns the standby that the witness ranks highest among those that it could promote, or "".
+func bestStandby(p *witnessv1.Pair) string {
+	for _, c := range p.GetCopies() {
+		if c.GetPromotable() {
+			return c.GetHost()
+		}
+	}
+	return ""
+}
+
+// Copies shows what each copy lacks, the best first. It returns "" if the witness has sent no ranking.
+func (v View) Copies(p *witnessv1.Pair) string {
+	if len(p.GetCopies()) == 0 {
+		return ""
+	}
+	var rows factList
+	for _, c := range p.GetCopies() {
+		role := "replica"
+		switch c.GetHost() {
+		case p.GetPrimary():
+			role = "primary"
+		case p.GetMirror():
+			role = "mirror"
+		}
+		cell := copyContent(p, c)
+		cell.Text = joinClauses(cell.Text, lastReplication(p, c), promotionObstacle(p, c))
+		rows.addCell(c.GetHost()+" ("+role+")", cell)
+	}
+	return "copies, the best first:\n" + v.renderFacts(rows)
+}
+
+func copyContent(p *witnessv1.Pair, c *witnessv1.CopyState) table.Cell {
+	text, style := "has everything that any reachable copy is known to have", table.Plain
+	switch h := findHost(p, c.GetHost()); {
+	case !h.GetFresh():
+		text, style = "unknown: "+overdueText(h, c.GetHost()), table.Warn
+	case c.GetComplete() && h.GetReport().GetEngine().GetLossBound().AsDuration() == 0:
+		text = "has every acknowledged commit"
+	case c.GetComplete():
+		text = "is synchronous, but its engine may have acknowledged the last commits without it"
+	case c.GetBehind() != "":
+		text, style = "lacks "+missingCommits(p, c)+" that "+c.GetBehind()+" has", table.Bad
+	case c.GetDiverged() != "":
+		text, style = "has diverged, and lacks "+missingCommits(p, c)+" that "+c.GetDiverged()+" has", table.Warn
+	case c.GetReceiving():
+		text = "is still replicating"
+	case c.GetHost() == p.GetPrimary() && Serves(p):
+		text = "accepts writes"
+	case c.GetUncertain() != "" && !c.GetExact():
+		text, style = "unknown: it does not report where its data ends, so "+c.GetUncertain()+" may have more", table.Warn
+	case c.GetUncertain() != "":
+		text, style = "unknown whether "+c.GetUncertain()+" has more", table.Warn
+	}
+	return table.Cell{Text: text, Style: style}
+}
+
+func missingCommits(p *witnessv1.Pair, c *witnessv1.CopyState) string {
+	if c.GetLacks() == 0 {
+		return "commits"
+	}
+	return "commits (" + formatSize(p, c.GetLacks()) + ")"
+}
+
+// lastReplication dates a standby's data, which is often all that is known of the loss.
+func lastReplication(p *witnessv1.Pair, c *witnessv1.CopyState) (text string) {
+	if c.GetHost() == p.GetPrimary() || c.GetComplete() || c.GetReceiving() {
+		return ""
+	}
+	if c.GetReplicatedAgo() != nil {
+		text = " " + Duration(c.GetReplicatedAgo().AsDuration()) + " ago"
+	}
+	if followed := findHost(p, c.GetHost()).GetReport().GetFollowed(); followed > 0 && followed < p.GetEpoch() {
+		text += fmt.Sprintf(" in epoch %d", followed)
+	}
+	if text == "" {
+		return ""
+	}
+	return "last replicated" + text
+}
+
+func promotionObstacle(p *witnessv1.Pair, c *witnessv1.CopyState) string {
+	h := findHost(p, c.GetHost())
+	switch why := h.GetReport().GetEngine().GetNotPromotable(); {
+	case c.GetPromotable() || !h.GetFresh() || c.GetHost() == p.GetPrimary():
+		return ""
+	case isDelayed(FindReplica(p, c.GetHost())):
+		return "cannot be promoted while it is delayed"
+	case why != "":
+		return "cannot be promoted: " + why
+	}
+	return "cannot be promoted"
+}
+
+// betterChoice says what a better copy has beyond the target, or returns "".
+func betterChoice(p *witnessv1.Pair, target, better string) string {
+	if better == "" {
+		return ""
+	}
+	text := fmt.Sprintf("%s has %s that %s lacks", better, missingCommits(p, findCopy(p, target)), target)
+	if c := findCopy(p, better); c == nil || c.GetPromotable() {
+		text += ": consider --to " + better
+	}
+	return text
+}
+
+// forceCommand returns the command that promotes a host by force; an empty target omits --to.
+func forceCommand(p *witnessv1.Pair, target string) string {
+	if target != "" {
+		target = " --to " + target
+	}
+	return fmt.Sprintf("witnessctl pair failover %s%s --force --epoch %d --accept-loss", p.GetName(), target, p.GetEpoch())
+}

@@ -1,0 +1,24 @@
+package main
+
+const (
+	rankFile          = "witnessd/pair/rank.go"
+	promotionPlanFile = "witnessd/pair/promotion_plan.go"
+)
+
+// rankingMutants returns bugs in the ranking of copies (R29).
+func rankingMutants() []mutant {
+	return []mutant{
+		{"forced-past-a-better-copy", "R29", "An operator who accepts a loss accepts any loss.",
+			oneEdit(promotionPlanFile, `if c.Behind == "" {`, "if true {"),
+			[]command{scenario("TestRanking")}},
+		{"copies-ranked-only-at-the-start", "R29", "No host returns while a forced failover runs.",
+			oneEdit(promotionPlanFile, "p.AcceptLoss && !w.targetNamed", "false"),
+			[]command{scenario("TestRanking")}},
+		{"dead-host-as-new-mirror", "R29", "The old primary will be back soon.",
+			oneEdit(promotionPlanFile, "c.Host == target || !c.Reachable", "!isReplica || c.Host == target || !c.Reachable"),
+			[]command{scenario("TestRanking")}},
+		{"lower-bound-taken-as-exact", "R29", "A stopped server's data ends at its last checkpoint.",
+			oneEdit(rankFile, ` && (e.Run != "" || e.Following)`, ""),
+			[]command{scenario("TestRanking")}},
+	}
+}

@@ -58,7 +58,16 @@ func (r *runner) pairFailover() *cobra.Command {
 		case q.GetExpectedEpoch() == 0:
 			return usage.Errorf("a forced failover needs --epoch with the current epoch: see witnessctl pair show %s", args[0])
 		}
-		b, err := r.startFailover(ctx, args[0], q, &e)
+		a, err := r.getPair(ctx, args[0], false)
+		if err != nil {
+			return err
+		}
+		p := a.GetPair()
+		q.Pair, q.By, q.ExpectedRevision = p.GetId(), r.globals.by, uint64(e.revision)
+		if q.GetTarget() == p.GetPrimary() {
+			return r.acceptOlderPrimary(ctx, p, q, &e, noWait)
+		}
+		b, err := r.startFailover(ctx, p, q, &e)
 		if err != nil {
 			return err
 		}
@@ -76,20 +85,14 @@ func (r *runner) pairFailover() *cobra.Command {
 	noWaitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	registerCompletion(cmd, "host-off", r.completeHost)
-	registerCompletion(cmd, "to", r.completeReplica)
+	registerCompletion(cmd, "to", r.completeHost)
 	return cmd
 }
 
 // startFailover promotes the request's target, which is the mirror unless it names another host.
 func (r *runner) startFailover(
-	ctx context.Context, name string, q *witnessv1.PromoteReplicaRequest, e *expectedState,
+	ctx context.Context, p *witnessv1.Pair, q *witnessv1.PromoteReplicaRequest, e *expectedState,
 ) (startedProcedure, error) {
-	a, err := r.getPair(ctx, name, false)
-	if err != nil {
-		return startedProcedure{}, err
-	}
-	p := a.GetPair()
-	q.Pair, q.By, q.ExpectedRevision = p.GetId(), r.globals.by, uint64(e.revision)
 	if q.GetTarget() != "" && q.GetTarget() != p.GetMirror() {
 		return r.promoteReplica(ctx, q, e)
 	}
@@ -120,4 +123,22 @@ func (r *runner) forceFailover(
 			return a.GetProcedure(), a, err
 		})
 	})
+}
+
+// acceptOlderPrimary lets a primary that is older than the pair open with its data. It must not call ForceFailover: a
+// node of an earlier release would ignore the target there, and promote the mirror.
+func (r *runner) acceptOlderPrimary(
+	ctx context.Context, p *witnessv1.Pair, q *witnessv1.PromoteReplicaRequest, e *expectedState, noWait bool,
+) error {
+	if err := r.printInfo("%s", r.newView().Copies(p)); err != nil {
+		return err
+	}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.PromoteReplica, q, e.retryReasons()...)
+	switch {
+	case err != nil:
+		return err
+	case noWait:
+		return r.printChangedPair(a)
+	}
+	return (&pairWaiter{run: r, serving: true}).wait(ctx, p.GetName(), defaultWaitTimeout)
 }

@@ -22,7 +22,8 @@ type pairData struct {
 	ReplicaTable table.Table
 	Connect      string
 	Why          string
-	Do           string   // how to restore automatic failover
+	Do           string // how to restore automatic failover
+	Options      []view.Option
 	Drill        string   // the running drill
 	Blockers     []string // details of the failed preconditions
 	Remarks      []view.Remark
@@ -143,6 +144,7 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 // addReports adds what only current host reports can tell.
 func (d *pairData) addReports(p *witnessv1.Pair) {
 	d.Writer, d.Replication, d.Do = view.Writer(p), view.Replication(p), view.FailoverRemedy(p)
+	d.Options = view.Options(p)
 	d.Remarks, d.Fences, d.Databases = view.Remarks(p), view.FenceWarnings(p), view.DatabasesOf(p, view.Choice{})
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], isEmptyRow)

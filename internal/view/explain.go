@@ -14,6 +14,9 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	var b strings.Builder
 	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n")
 	b.WriteString(v.renderTitle(p, s) + "\n" + v.renderWarnings(p, Remark.Critical))
+	if _, older := olderState(p); older {
+		b.WriteString(v.renderParagraph(s.Note, "", table.Bad) + v.renderOptions(p))
+	}
 	if len(e.GetVerdicts()) > 0 {
 		b.WriteString(v.renderVerdict(p) + "\n" + v.renderTargets(p))
 	}

@@ -10,7 +10,9 @@ import (
 func FailoverRemedy(p *witnessv1.Pair) string {
 	name, m := p.GetName(), findHost(p, p.GetMirror())
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
-	switch {
+	switch _, older := olderState(p); {
+	case older:
+		return olderRemedy(p)
 	case CommitsWait(p) && p.GetProcedure() == nil:
 		return waitingRemedy(p)
 	case p.GetFailoverReady(), p.GetAsOf().GetStale(), p.GetStage() != witnessv1.Stage_STAGE_READY:

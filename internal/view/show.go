@@ -25,7 +25,7 @@ func (v View) Show(p *witnessv1.Pair) string {
 	if len(p.GetHosts()) > 0 {
 		b.WriteString(v.renderHosts(p) + "\n")
 	}
-	b.WriteString(v.renderReplicas(p))
+	b.WriteString(v.renderOptions(p) + v.renderReplicas(p))
 	if text := v.Remedies(p); text != "" {
 		b.WriteString(text + "\n")
 	}

@@ -103,14 +103,17 @@ func watchedState(p *witnessv1.Pair) (State, bool) {
 	return State{"watched", Fine, ""}, true
 }
 
-// outageState returns a state and true unless the recorded primary is the only host that accepts writes. A running
-// procedure explains a missing primary, but not a second one.
+// outageState returns a state and true unless the recorded primary is the only host that accepts writes, and no host is
+// older than the pair. A running procedure explains a missing primary, but not a second one.
 func outageState(p *witnessv1.Pair) (State, bool) {
 	primary := findHost(p, p.GetPrimary())
 	for _, h := range AllHosts(p) {
 		if h != primary && primary.GetReport().GetServing() && standbyAcceptsWrites(p, h) {
 			return State{"TWO PRIMARIES", Split, h.GetHost() + " also reports that it accepts writes"}, true
 		}
+	}
+	if s, older := olderState(p); older {
+		return s, true
 	}
 	switch {
 	case CommitsWait(p):

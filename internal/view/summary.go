@@ -29,7 +29,7 @@ func (v View) Summary(p *witnessv1.Pair) string {
 		text += table.Behind(len(p.GetName()+"  "+s.Word), ": "+s.Note, v.Screen.Width)
 	}
 	text += "\n" + v.renderFacts(v.summaryFacts(p, s)) + v.renderConnectionString(ConnectionString(p)) + "\n"
-	text += v.renderReplicas(p)
+	text += v.renderOptions(p) + v.renderReplicas(p)
 	if warnings := v.renderTopWarnings(p); warnings != "" {
 		text += warnings + "\n"
 	}

@@ -161,7 +161,7 @@ type ExchangeRequest struct {
 }
 
 // PromoteReplicaRequest forces the promotion of a replica (rule R21). Its fields are as in ForcedFailoverRequest, but
-// concern both members.
+// concern both members. With the primary as its target, it is an AcceptOlderRequest.
 type PromoteReplicaRequest struct {
 	Target     HostID
 	AcceptLoss bool

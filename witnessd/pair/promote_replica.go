@@ -81,6 +81,8 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
 		return nil, r.refuseBusy()
+	case req.Target == r.Primary:
+		return planOlderPrimary(r, w, AcceptOlderRequest{AcceptLoss: req.AcceptLoss, By: req.By, Reason: req.Reason}, now)
 	case !r.IsReplica(req.Target):
 		return nil, r.refuseNoReplica(req.Target)
 	}

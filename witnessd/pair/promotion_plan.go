@@ -15,6 +15,10 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 		return plan, CheckReplicaPromotion(r, w, confirmed, now)
 	}
 	ranking := RankCopies(r, w, now)
+	if target == r.Primary {
+		return ReplicaPromotion{Mirror: r.Mirror, Further: ranking.Find(target).Behind},
+			CheckReplicaPromotion(r, w, PromoteReplicaRequest{Target: target, AcceptLoss: true}, now)
+	}
 	plan := ReplicaPromotion{Mirror: r.Primary, Further: ranking.Find(r.Mirror).Behind, Toll: *tollSoFar(r, w, now)}
 	if !plan.Toll.LossMore {
 		plan.LossLimit, plan.Toll.Loss = plan.Toll.Loss, 0

@@ -228,3 +228,17 @@ func TestChoicesForKeptCommits(t *testing.T) {
 		}
 	}
 }
+
+func TestNamingAnOlderPrimaryKeepsItsData(t *testing.T) {
+	l := formedLeader(t)
+	req := pair.PromoteReplicaRequest{Target: "a", AcceptLoss: true}
+	wantRefusal(t, l.submitRequest(req), pair.ReasonAlreadyPrimary)
+	l.sendReport("a", holding(1, 50), func(r *pair.Report) { r.Serving, r.LacksMark, r.Released = false, true, 1 })
+	l.reportCutOff("b", holding(1, 90))
+	if plan, bad := pair.PlanForcedPromotion(l.r, l.w, "a", l.now); bad != nil || plan.Further != "b" {
+		t.Errorf("the dry run gives %+v, %v; want b as the better copy", plan, bad)
+	}
+	wantRefusal(t, l.submitRequest(pair.PromoteReplicaRequest{Target: "a"}), pair.ReasonLossNotAccepted)
+	l.mustSubmit(req)
+	l.wantEpoch("a", 2)
+}

@@ -136,6 +136,17 @@ func Exposed(p *witnessv1.Pair) {
 	p.GetHosts()[1].GetReport().Promise = nil
 }
 
+// OlderPrimary keeps db1 closed, because it lacks acknowledged commits that db2 has.
+func OlderPrimary(p *witnessv1.Pair) {
+	Exposed(p)
+	r, m := p.GetHosts()[0].GetReport(), p.GetHosts()[1].GetReport().GetEngine()
+	r.Serving, r.LacksMark, r.Engine.Running, m.Following = false, true, false, false
+	r.Engine.Position, p.Estimate = m.GetPosition()-48<<10, nil
+	p.Copies = []*witnessv1.CopyState{
+		{Host: "db2", Promotable: true, Exact: true}, {Host: "db1", Exact: true, Behind: "db2", Lacks: 48 << 10},
+	}
+}
+
 // Paused turns automatic failover off.
 func Paused(p *witnessv1.Pair) {
 	Exposed(p)

@@ -139,7 +139,7 @@ func pairAdvice(reason, pair string) string {
 		return "compare the copies with witnessctl pair failover " + pair + " --dry-run, and name one with --to"
 	case "MIRROR_CAN_TAKE_OVER":
 		return "let the mirror take over instead; " + explain
-	case "STRICT_WITHOUT_MIRROR":
+	case "STRICT_WITHOUT_MIRROR", "OLDER_THAN_PAIR":
 		return "see witnessctl pair show " + pair
 	case "CRITICAL_WARNING":
 		return "fix the cause, or add --accept-warnings"

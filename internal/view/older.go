@@ -1,0 +1,122 @@
+package view
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// Option is one way out of a state that needs an operator's decision.
+type Option struct {
+	Text    string
+	Command string // empty if witnessctl has no part in it
+}
+
+// isOlder reports whether a host lacks acknowledged commits that its role requires. Any standby but the mirror of an
+// armed pair may lag.
+func isOlder(p *witnessv1.Pair, name string) bool {
+	h := findHost(p, name)
+	return h.GetFresh() && h.GetReport().GetLacksMark() && h.GetReport().GetEpoch() == p.GetEpoch() &&
+		(name == p.GetPrimary() || name == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED)
+}
+
+// findKeepers returns the standbys that refuse to rejoin an older primary, the best first.
+func findKeepers(p *witnessv1.Pair) (hosts []string) {
+	for _, c := range p.GetCopies() {
+		if h := findHost(p, c.GetHost()); h.GetFresh() && h.GetReport().GetKeepsCommits() {
+			hosts = append(hosts, c.GetHost())
+		}
+	}
+	return hosts
+}
+
+// olderState returns the state of a pair in which a host's data went back in time, and whether p is such a pair.
+func olderState(p *witnessv1.Pair) (State, bool) {
+	const older = " is older than the pair: it lacks acknowledged commits, as after the restore of a disk or snapshot"
+	primary, mirror := p.GetPrimary(), p.GetMirror()
+	s, clients := State{Word: "no primary serving", Level: Outage}, "; clients cannot write"
+	switch {
+	case Serves(p):
+		s, clients = State{Word: "at risk", Level: Problem}, "; clients write to "+primary
+	case !findHost(p, primary).GetFresh():
+		s.Word = "primary unreachable"
+	}
+	if hostReachingPrimary(p) != "" && !findHost(p, primary).GetFresh() {
+		clients = "; clients may still write to " + primary
+	}
+	switch keepers := findKeepers(p); {
+	case p.GetProcedure() != nil:
+		return State{}, false
+	case len(keepers) > 0:
+		if Serves(p) {
+			clients += " and do not see those commits"
+		}
+		s.Note = primary + older + "; " + keepers[0] + " has them and does not rejoin" + clients
+	case isOlder(p, primary):
+		s.Note = primary + older + clients
+	case isOlder(p, mirror):
+		s.Note = mirror + older + ", and is not promoted automatically" + clients
+	}
+	return s, s.Note != ""
+}
+
+// olderRemedy is FailoverRemedy for a pair in olderState.
+func olderRemedy(p *witnessv1.Pair) string {
+	switch {
+	case len(Options(p)) > 0:
+		return "decide which data to keep; witnessctl pair failover " + p.GetName() + " --dry-run compares the copies"
+	case p.GetFailoverReady():
+		return "wait: " + p.GetMirror() + " takes over automatically"
+	}
+	return "wait until " + p.GetMirror() + " has caught up with " + p.GetPrimary()
+}
+
+// Options lists the operator's choices while a host is older than the pair; none if the pair recovers by itself.
+func Options(p *witnessv1.Pair) []Option {
+	if _, older := olderState(p); !older {
+		return nil
+	}
+	primary, best := p.GetPrimary(), bestStandby(p)
+	if keepers := findKeepers(p); len(keepers) > 0 {
+		options := []Option{{fmt.Sprintf("go back to the data of %s, and give up what %s has committed since", keepers[0],
+			primary), forceCommand(p, keepers[0])}}
+		for _, h := range keepers {
+			options = append(options, Option{fmt.Sprintf("keep the data of %s, and give up the commits on %s", primary, h),
+				"witnessctl pair reclone " + p.GetName() + " " + h})
+		}
+		return options
+	}
+	if Serves(p) || p.GetFailoverReady() || !isOlder(p, primary) && hostReachingPrimary(p) != "" {
+		return nil
+	}
+	options := []Option{{Text: "bring " + primary + " back with its current disks, which loses nothing"}}
+	if !findHost(p, p.GetMirror()).GetFresh() {
+		options = append(options, Option{Text: "start " + p.GetMirror() + " and its agent: it may have the commits"})
+	}
+	if best != "" {
+		text := "promote " + best + ", the best standby, and give up whatever it lacks"
+		options = append(options,
+			Option{joinClauses(text, betterChoice(p, best, findCopy(p, best).GetBehind())), forceCommand(p, best)})
+	}
+	if isOlder(p, primary) {
+		options = append(options,
+			Option{"keep the older data of " + primary + ", as after an intended restore", forceCommand(p, primary)})
+	}
+	return options
+}
+
+// renderOptions puts each command on a line of its own, so that it can be copied.
+func (v View) renderOptions(p *witnessv1.Pair) (text string) {
+	for _, o := range Options(p) {
+		if o.Command == "" {
+			text += v.renderParagraph("- "+o.Text, "  ", table.Plain)
+		} else {
+			text += v.renderParagraph("- "+o.Text+":", "  ", table.Plain) + commandLine(o.Command)
+		}
+	}
+	if text == "" {
+		return ""
+	}
+	return v.Copies(p) + "choices:\n" + text + "\n"
+}

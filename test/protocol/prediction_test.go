@@ -101,6 +101,9 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 		want = string(r.Primary)
 	case pair.FateMoves:
 		want = string(cmp.Or(predicted.To, r.Mirror))
+		if c, _ := r.Replicas.Find(w.record.Primary); predicted.To != "" && c.Spare {
+			want = string(c.Host) // which spare has the most is known only after the loss
+		}
 	case pair.FateDown:
 		if predicted.Reason == pair.ReasonStrict && w.record.Members != r.Members {
 			return // a spare has ended the wait, as the prediction says

@@ -165,7 +165,7 @@ func TestSiteLease(t *testing.T) {
 			w.servedBy(t, "a", w.now-time.Second, stall)
 		}},
 		{"standby answers but receives nothing: the loss stays within the limit", func(t *testing.T, w *world) {
-			w.hosts["s"].db.stalled = time.Hour
+			w.hosts["s"].db.stalled, w.hosts["t"].db.stalled = time.Hour, time.Hour
 			w.cutBetween(north, "w")
 			w.run(8 * time.Second)
 			w.wantSiteFailover(t)

@@ -39,7 +39,7 @@ type Prediction struct {
 	Outage time.Duration // FateMoves: the expected write downtime
 	Reason Reason        // FateDown, FateUnknown: why
 	Detail string        // explanation for display; empty if the pair is unaffected
-	To     HostID        // FateMoves: the replica that takes over; empty: the mirror does
+	To     HostID        // FateMoves: the site standby, unless a spare then has more; empty: the mirror takes over
 }
 
 // electionTime is how long the witness may be without a leader when it loses one (docs/reference/timing.md).

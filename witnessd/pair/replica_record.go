@@ -220,9 +220,9 @@ func (r *Record) exchangeMirror(b ExchangeMirror, at int64) (Fact, *Refusal) {
 // promoteReplica is rule R21. The right becomes sole, because the new mirror may lack commits.
 func (r *Record) promoteReplica(b PromoteReplica, at int64) (Fact, *Refusal) {
 	switch {
-	case !r.promotesReplica() || r.Procedure.Target != b.To:
+	case !r.promotesReplica() || r.Procedure.Target != b.To && !r.mayReplaceSiteTarget(b.To):
 		return Fact{}, refuse(ReasonNoProcedure, "", "no promotion of %s is under way for pair %s", b.To, r.Name)
-	case r.Procedure.Kind == KindSiteFailover && r.SiteStandby != b.To:
+	case r.Procedure.Kind == KindSiteFailover && r.SiteStandby != r.Procedure.Target:
 		return Fact{}, refuse(ReasonNotSiteArmed, "", "%s is not the site standby of pair %s", b.To, r.Name)
 	case !r.IsReplica(b.To):
 		return Fact{}, r.refuseNoReplica(b.To)
@@ -230,7 +230,7 @@ func (r *Record) promoteReplica(b PromoteReplica, at int64) (Fact, *Refusal) {
 		return Fact{}, refuse(ReasonBadSpec, "", "%s cannot be the mirror of pair %s", b.Mirror, r.Name)
 	}
 	p := *r.Procedure
-	p.Step, p.Timeout = StepPromote, r.Policy.PromoteTimeout
+	p.Target, p.Step, p.Timeout = b.To, StepPromote, r.Policy.PromoteTimeout
 	r.assignRoles(b.To, b.Mirror)
 	r.Procedure, r.Right, r.Cost = &p, RightSole, b.Toll.startCost(p, at)
 	r.Epoch++

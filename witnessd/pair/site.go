@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -176,9 +177,17 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 	p := r.Procedure
 	confirmed := w.knowsRecord(r, p.Target)
 	if confirmed && r.SiteStandby == p.Target && maySiteFailOver(r, &w, now) {
-		plan := PlanReplicaPromotion(r, w, p.Target, now)
-		plan.Toll.Loss, plan.Toll.LossMore = plan.LossLimit, false
-		return propose(r, w, PromoteReplica{To: p.Target, Mirror: plan.Mirror, Cause: p.Reason, Toll: &plan.Toll}, 0, nil)
+		to := chooseSiteTarget(r, &w, now)
+		if to != p.Target && !w.knowsRecord(r, to) {
+			if !late {
+				return w, nil
+			}
+			to = p.Target
+		}
+		plan := PlanReplicaPromotion(r, w, to, now)
+		plan.Toll.Loss, plan.Toll.LossMore = r.Policy.SiteLimit, false
+		cause := p.Reason + passedOverText(r, &w, to, now)
+		return propose(r, w, PromoteReplica{To: to, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
 	}
 	switch {
 	case w.Fresh(r, r.Primary, now), w.Fresh(r, r.Mirror, now),
@@ -188,4 +197,21 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s was not ready within %v", p.Target, p.Timeout))
 	}
 	return w, nil
+}
+
+// chooseSiteTarget returns the site standby, or a spare that has more of the same epoch (rule R29). The limit on the
+// loss holds for that spare too.
+func chooseSiteTarget(r Record, w *Watch, now Instant) HostID {
+	standby := describeCopy(r, w, r.SiteStandby, now)
+	return cmp.Or(RankCopies(r, *w, now).Best(func(h HostID) bool {
+		c := describeCopy(r, w, h, now)
+		return r.mayReplaceSiteTarget(h) && c.report.Followed == r.Epoch && c.outranks(standby)
+	}), r.SiteStandby)
+}
+
+// mayReplaceSiteTarget reports whether the running site failover may promote a host in place of the site standby. A
+// node of an earlier release would refuse that command. Marks are logged only once no such node is left.
+func (r *Record) mayReplaceSiteTarget(h HostID) bool {
+	c, _ := r.Replicas.Find(h)
+	return r.SiteLeasesWithheld() && c.Spare && r.Marks.Since > 0
 }

@@ -163,6 +163,10 @@ func failSiteOver(r *run, primary *fleet.Host, fault func()) {
 	began := time.Now()
 	site.SetIsolated(true)
 	fault()
+	moved := r.awaitPair("a spare is promoted", func(p *witnessv1.Pair) bool { return p.GetPrimary() != primary.Name })
+	if h := r.Host(moved.GetPrimary()); h != nil {
+		standby = h // the other spare takes over if it has more
+	}
 	r.addFigure("until the other site accepts writes", r.awaitCommit(standby, began).Sub(began), siteLimit+promotionLimit)
 	r.sleep(time.Second) // the old primary must stay closed without being told
 }

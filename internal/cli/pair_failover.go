@@ -64,7 +64,7 @@ func (r *runner) pairFailover() *cobra.Command {
 		}
 		p := a.GetPair()
 		q.Pair, q.By, q.ExpectedRevision = p.GetId(), r.globals.by, uint64(e.revision)
-		if q.GetTarget() == p.GetPrimary() {
+		if q.GetTarget() == p.GetPrimary() && q.GetExpectedEpoch() == p.GetEpoch() {
 			return r.acceptOlderPrimary(ctx, p, q, &e, noWait)
 		}
 		b, err := r.startFailover(ctx, p, q, &e)

@@ -25,6 +25,7 @@ func (c *harness) scriptPromotion() {
 		Loss: durationpb.New(1200 * time.Millisecond), Log: 48 << 10,
 	})
 	c.setPair(nodetest.Pair("sales", nodetest.At("db3", "db4", 0), func(p *witnessv1.Pair) {
+		p.Epoch = 8
 		p.Cost = &witnessv1.Cost{Procedure: procedureID, Kind: forcedReplica, To: "db3", Served: true, LossMore: true,
 			Outage: durationpb.New(22 * time.Second), Loss: durationpb.New(1300 * time.Millisecond), Log: 50 << 10}
 	}))

@@ -17,8 +17,11 @@ func rankingMutants() []mutant {
 		{"dead-host-as-new-mirror", "R29", "The old primary will be back soon.",
 			oneEdit(promotionPlanFile, "c.Host == target || !c.Reachable", "!isReplica || c.Host == target || !c.Reachable"),
 			[]command{scenario("TestRanking")}},
+		{"site-standby-beside-a-better-spare", "R29", "No spare is ahead of the site standby.",
+			oneEdit(witnessSiteFile, "to := chooseSiteTarget(r, &w, now)", "to := p.Target"),
+			[]command{scenario("TestRanking")}},
 		{"lower-bound-taken-as-exact", "R29", "A stopped server's data ends at its last checkpoint.",
-			oneEdit(rankFile, ` && (e.Run != "" || e.Following)`, ""),
+			oneEdit(rankFile, ` && !e.Stopped`, ""),
 			[]command{scenario("TestRanking")}},
 	}
 }

@@ -33,7 +33,7 @@ func TestForcedFailover(t *testing.T) {
 			w.cut("a", "b")
 			w.run(10 * time.Second)
 			from := w.now
-			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, Target: "b", By: "op"})
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 2*time.Second)
 			if l := w.record.Last; l == nil || !l.Done || w.record.Primary != "b" {

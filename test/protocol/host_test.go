@@ -315,9 +315,6 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 		from.TermHeard = h.state.TermHeard
 	}
 	report := wire.Report(from, r)
-	if r.Engine.Running {
-		report.Engine.Run = r.Engine.Run
-	}
 	report.Address = h.address
 	if o := h.state.Task(); (o.Kind == task.Check || o.Kind == task.Prepare) && !h.db.checkHangs {
 		report.Task = task.Result{Order: o, Err: h.db.taskFailures[task.Check]}

@@ -37,14 +37,24 @@ func TestRanking(t *testing.T) {
 			w.wantRoles(t, "a", "b")
 			w.wantRecovery(t)
 		}},
-		{"an older agent reports the checkpoint of a stopped mirror: no replica is preferred", func(t *testing.T, w *world) {
+		{"an older agent reports the checkpoint of a stopped mirror: what it lacks is unknown", func(t *testing.T, w *world) {
 			w.leaveStaleMirror(t, "a")
 			watch := w.leader.watch
 			e := &watch.Seen[1].Report.Engine
-			e.History, e.Run, e.Position = nil, "", 1
-			if first := pair.RankCopies(w.record, watch, w.witnessNow())[0]; first.Host != "b" || first.Uncertain == "" {
-				t.Errorf("the first copy is %+v", first)
+			e.History, e.Stopped, e.Position = nil, true, 1
+			if c := pair.RankCopies(w.record, watch, w.witnessNow()).Find("b"); c.Behind != "" || c.Uncertain == "" {
+				t.Errorf("the mirror is ranked as %+v", c)
 			}
+		}},
+	})
+	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"site failover: a spare that has more than the site standby takes over", func(t *testing.T, w *world) {
+			w.hosts["s"].db.stalled = w.now + 2*time.Second
+			w.run(time.Second)
+			w.loseNorth()
+			w.run(siteLimit)
+			w.wantRoles(t, "t", "s")
+			w.wantRecovery(t)
 		}},
 	})
 }

@@ -88,6 +88,10 @@ func operatorSteps() []step {
 			func(a args) pair.AdminRequest {
 				return pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: pair.HostID(a["HOST"]), By: dba}
 			}),
+		operator("force accept-loss to HOST", "a forced failover to the mirror, even if another copy has more",
+			func(a args) pair.AdminRequest {
+				return pair.ForcedFailoverRequest{AcceptLoss: true, Target: pair.HostID(a["HOST"]), By: dba}
+			}),
 		operator("pause", "no automatic decisions", mode(pair.ModeManual)),
 		operator("observe", "no automatic decisions, but say what would have been done", mode(pair.ModeObserve)),
 		operator("resume", "automatic again", mode(pair.ModeAutomatic)),

@@ -138,7 +138,7 @@ func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body
 func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instant) (Body, *Refusal) {
 	mirror := w.lastReport(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
-	lesser := checkBestCopy(r, &w, r.Mirror, now)
+	lesser := checkBestCopy(r, w, r.Mirror, req.HostOff, now)
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
@@ -250,7 +250,7 @@ func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 	p := *r.Procedure
 	late := now.Sub(w.step.Since) >= p.Timeout
 	if w.requiresBestCopy(&r) {
-		if bad := checkBestCopy(r, &w, p.Target, now); bad != nil {
+		if bad := checkBestCopy(r, w, p.Target, p.HostOff, now); bad != nil {
 			return proposeEnd(r, w, false, bad.Reason, bad.Detail)
 		}
 	}

@@ -100,7 +100,7 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 	if bad := q.verdict.Refusal(); bad != nil {
 		return nil, bad
 	}
-	if bad := checkBestCopy(r, &w, req.Target, now); bad != nil && req.RequireBest {
+	if bad := checkBestCopy(r, w, req.Target, "", now); bad != nil && req.RequireBest {
 		return nil, bad
 	}
 	p := Procedure{

@@ -30,7 +30,7 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 			plan.Mirror = spare // see Watch.mirrorOff
 		}
 	}
-	_, bad := planForcedFailover(r, w, ForcedFailoverRequest{Target: target, AcceptLoss: true, HostOff: r.Primary}, now)
+	_, bad := planForcedFailover(r, w, ForcedFailoverRequest{Target: target, AcceptLoss: true, CanFence: true}, now)
 	switch s := w.lastReport(r, r.Mirror); {
 	case bad != nil:
 	case !w.Fresh(r, r.Mirror, now):
@@ -58,9 +58,13 @@ func chooseNewMirror(r Record, w *Watch, target HostID, lost map[HostID]bool, no
 	}).Host
 }
 
-// checkBestCopy refuses the promotion of a copy that is known to have less than another (rule R29).
-func checkBestCopy(r Record, w *Watch, target HostID, now Instant) *Refusal {
-	c := RankCopies(r, *w, now).Find(target)
+// checkBestCopy refuses the promotion of a copy that is known to have less than another (rule R29). off is the host
+// that the operator has confirmed to be off, if any. Its last report stays fresh for a lease, but its copy is gone.
+func checkBestCopy(r Record, w Watch, target, off HostID, now Instant) *Refusal {
+	if off == r.Primary && !w.epochReleased(r) {
+		w.Seen[r.memberIndex(off)].Heard = false
+	}
+	c := RankCopies(r, w, now).Find(target)
 	if c.Behind == "" {
 		return nil
 	}
@@ -71,7 +75,7 @@ func checkBestCopy(r Record, w *Watch, target HostID, now Instant) *Refusal {
 
 // passedOverText returns a clause for the history if a promotion gives up what another copy has, or else "".
 func passedOverText(r Record, w *Watch, target HostID, now Instant) string {
-	if bad := checkBestCopy(r, w, target, now); bad != nil {
+	if bad := checkBestCopy(r, *w, target, "", now); bad != nil {
 		return "; " + bad.Detail
 	}
 	return ""
@@ -117,7 +121,7 @@ func (q *checklist) checkRanking(r Record, w Watch, now Instant) {
 	if w.isMirrorComplete(r, now) {
 		return
 	}
-	awaited, bad := w.awaitedCopy(r, now), checkBestCopy(r, &w, r.Mirror, now)
+	awaited, bad := w.awaitedCopy(r, now), checkBestCopy(r, w, r.Mirror, r.Procedure.HostOff, now)
 	q.require(awaited == "" && bad == nil, "no copy has more than the mirror", ReasonBetterCopy, func() string {
 		switch {
 		case bad != nil:

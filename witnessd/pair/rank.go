@@ -120,8 +120,7 @@ func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
 // isMirrorComplete reports whether the mirror can take over with every acknowledged commit. Whatever another copy has
 // beyond it was then never acknowledged.
 func (w *Watch) isMirrorComplete(r Record, now Instant) bool {
-	return (r.Right == RightLeased || w.epochReleased(r) && w.ReleasedEverything) && w.Fresh(r, r.Mirror, now) &&
-		w.mirrorDoubt(r, now) == ""
+	return w.mirrorWasComplete(&r) && w.Fresh(r, r.Mirror, now) && w.mirrorDoubt(r, now) == ""
 }
 
 // mirrorDoubt returns why even a synchronous mirror may lack acknowledged commits, or "".
@@ -247,7 +246,7 @@ func (e *Engine) hasExactEnd() bool {
 	if !e.History.End().IsZero() {
 		return e.History.Exact
 	}
-	return e.Position > 0 && (e.Run != "" || e.Following)
+	return e.Position > 0 && !e.Stopped
 }
 
 // measureLoss returns the least that the copy lacks of the data up to end; 0: nothing, or unknown.

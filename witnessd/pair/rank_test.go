@@ -23,7 +23,7 @@ func holding(ends ...uint64) func(*pair.Report) {
 }
 
 func orMore(r *pair.Report)         { r.Engine.History.Exact = false }
-func stoppedAt10(r *pair.Report)    { r.Engine.Run, r.Engine.Position = "", 10 }
+func stoppedAt10(r *pair.Report)    { r.Engine.Stopped, r.Engine.Position = true, 10 }
 func runningAt10(r *pair.Report)    { r.Engine.Position = 10 }
 func inLaterEpoch(r *pair.Report)   { r.Followed++ }
 func keepingCommits(r *pair.Report) { r.KeepsCommits = true }
@@ -144,6 +144,7 @@ func TestRankedPromotion(t *testing.T) {
 			wantEnded(l)
 		},
 		"a running primary has more": func(l *leader) {
+			force := pair.ForcedFailoverRequest{AcceptLoss: true}
 			l.sendReport("a", withReplicaFields, holding(1, 100))
 			l.runWithoutPrimary(1, 50, 50)
 			wantRefusal(l.t, l.submitRequest(force), pair.ReasonBetterCopy)

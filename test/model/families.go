@@ -6,9 +6,10 @@ import "slices"
 // also explores combinations of faults, and `make nightly` allows one more fault.
 func quickSubset() map[string][]string {
 	return map[string][]string{
-		"all":    {"armed", "forming", "exposed", "promoted", "witness-cut", "shortened", "paused", "restored"},
-		"spares": {"spare"},
-		"sites":  {"site-armed"},
+		"all":     {"armed", "forming", "exposed", "promoted", "witness-cut", "shortened", "paused", "restored"},
+		"spares":  {"spare"},
+		"sites":   {"site-armed"},
+		"reverts": {"snapshot-armed"},
 	}
 }
 

@@ -30,6 +30,7 @@ const (
 	scenarioSuite = "scenarios"
 	wholeSuite    = "whole"
 	clusterSuite  = "cluster"
+	agentSuite    = "agent"
 )
 
 const randomFaults = "^TestRandom(Site)?Faults$" // the tests that the sim suite runs
@@ -56,6 +57,8 @@ func allSuites() []suite {
 		{number: 4, name: wholeSuite, pkg: "./test/whole", test: true, timeout: 6 * time.Minute,
 			quick: short, deep: [][]string{whole}},
 		{number: 5, name: clusterSuite, pkg: "./witnessd/internal/cluster", test: true, timeout: 6 * time.Minute,
+			quick: unit, deep: [][]string{unit}},
+		{number: 6, name: agentSuite, pkg: "./agent", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
 	}
 }

@@ -8,6 +8,7 @@ func allMutants() []mutant {
 		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(), revertMutants(),
 		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), markMutants(), clusterMutants(),
 		rankingMutants(),
+		withholdingMutants(),
 	} {
 		all = append(all, part...)
 	}

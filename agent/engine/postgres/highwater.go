@@ -19,6 +19,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
@@ -58,8 +59,9 @@ type highWaterState struct {
 	target catchUpTarget
 
 	// lossAccepted is set when an operator deletes the file while it blocks a promotion. It lasts until the copy streams
-	// again, or until it has been seen as a primary.
+	// again, or until it has run as a primary and exited.
 	lossAccepted atomic.Bool
+	primary      *postmaster.Run // used only by the current observation
 
 	file sync.Mutex // held while the file is changed
 }
@@ -111,6 +113,14 @@ func (e *Engine) loadHighWaterLocked() {
 		e.log.Warn("the mirror's high-water mark is unknown", slog.String("file", e.cfg.StateFile), slog.Any("error", err))
 	}
 	m.loaded, m.written = true, m.mark
+}
+
+// expireAcceptance ends an accepted loss with the primary that it has allowed. r is the current server, or nil.
+func (m *highWaterState) expireAcceptance(r *postmaster.Run) {
+	if m.primary != nil && m.primary != r {
+		m.primary = nil
+		m.lossAccepted.Store(false)
+	}
 }
 
 // highWaterLSN returns the mark's LSN, or 0.

@@ -203,6 +203,11 @@ func TestOlderDiskAccepted(t *testing.T) {
 	peer := a.asPeer()
 	peer.Mark = a.awaitExactEnd().History.End()
 	check(t, b.Promote(timeoutContext(t, eventTimeout), peer))
+	b.observeState()
+	lasts := b.awaitExactEnd().History.LossAccepted
+	if b.crashServer(); !lasts || b.awaitExactEnd().History.LossAccepted {
+		t.Error("the loss must be accepted for as long as that primary runs, and no longer")
+	}
 }
 
 // TestCrashedMirrorPromotable checks that a mirror killed under load is promotable after replay, even if its last

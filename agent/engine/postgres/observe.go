@@ -75,6 +75,7 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 	if err != nil {
 		return engine.State{}, err
 	}
+	e.highWater.expireAcceptance(r)
 	if !e.unpaired.Load() {
 		e.first.Do(func() { e.finishHandOver(ctx, r) })
 	}
@@ -204,7 +205,7 @@ func (e *Engine) observePrimary(
 	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
 ) error {
 	e.reportHistory(e.walEnd.ObserveServer(ctx, wal), state)
-	e.highWater.lossAccepted.Store(false)
+	e.highWater.primary = r
 	state.Mirror.Attached = row.Bool(6)
 	state.Mirror.CommitWait = time.Duration(max(0, pgconf.WholeNumber(row.Text(18)))) * time.Microsecond
 	if row[7] == nil {

@@ -73,7 +73,7 @@ func FillSkipped(ctx context.Context, in *instance.Instance, ask sqlconn.QueryFu
 // Queue corrects what a server's archiver sends after a promotion that had a rival, such as a former primary that was
 // restarted just before the failover:
 //
-//   - Both servers archive a .partial file of the same name. The archiver would retry the rejected one forever, although
+//   - Both servers archive a .partial file of the same name. The archiver retries the rejected one forever, although
 //     the new timeline's first segment has the same WAL.
 //   - A restore finds the latest timeline by trying consecutive IDs, so the archive needs a history file for each. Any
 //     content will do for an earlier timeline, because the latest file lists all its ancestors.

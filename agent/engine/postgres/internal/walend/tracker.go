@@ -80,6 +80,9 @@ func (t *Tracker) ObserveServer(ctx context.Context, s Sample) End {
 	}
 	if h := s.readHistory(end.History); h != nil {
 		at, exact := s.Replayed, s.Flushed != 0 && s.Flushed <= s.Replayed
+		if at == 0 {
+			at = h[len(h)-1].Begin // A primary has all WAL from before its promotion.
+		}
 		if s.Writing && s.Flushed > at {
 			boundary := s.Dir.Boundary(ctx, h, s.Flushed)
 			at, exact = max(at, boundary), boundary != 0

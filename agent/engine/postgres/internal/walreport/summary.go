@@ -90,7 +90,7 @@ type Discarded struct {
 	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
 	// Unacknowledged means that the commits were still waiting for the mirror, so no client was told of them.
 	Unacknowledged bool `json:"unacknowledged"`
-	// CanceledWaits counts the waits for the mirror that were canceled, and CanceledUnknown explains why it may be too low.
+	// CanceledWaits counts the waits for the mirror that were canceled. CanceledUnknown is why it may be too low.
 	CanceledWaits   int64  `json:"canceled_waits,omitempty"`
 	CanceledUnknown string `json:"canceled_unknown,omitempty"`
 }

@@ -38,7 +38,7 @@ FUZZTIME ?= 3s
 
 .DEFAULT_GOAL := help
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
-	sites drivers compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
+	sites drivers timeouts compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
 	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas matrix-clusters \
 	test-virtual test-realtime test-servers repositories backups upgrades logical patroni
 
@@ -185,6 +185,14 @@ drivers: ## the connection strings of docs/guides/clients.md, with the real driv
 	go run ./test/drivers -engine postgres -slack $(SLACK)
 	go run ./test/drivers -engine mariadb -slack $(SLACK)
 
+timeouts: ## query timeouts of real drivers in 20 partitions for each engine, and the loss without withholding (root; about 15 min)
+	deploy/ci/install-postgres && deploy/ci/install-mariadb && deploy/ci/install-tools --drivers
+	go run ./test/drivers -engine postgres -partitions 2 -withhold=false
+	go run ./test/drivers -engine postgres -partitions 20
+	go run ./test/drivers -engine mariadb -partitions 4 -withhold=false
+	go run ./test/drivers -engine mariadb -partitions 20
+	go run ./test/drivers -engine mariadb -partitions 4 -gate-fence
+
 backups: tools ## clones, archives and restores with pgBackRest and Barman, under writes (root)
 	deploy/ci/install-tools --backups
 	go test -tags long -count=1 -timeout 30m ./test/backups
@@ -225,7 +233,7 @@ nightly: tools ## the full versions of the suites that CI samples (hours)
 	go test ./test/fleet -run '^Test(RefusedSQLServerLogin|SQLServerLogDiskFails)$$' -refused-for 20s -fail-log-disk -timeout 30m
 	go test ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$$' -all-checks -timeout 30m
 	$(MAKE) --no-print-directory browser
-	$(MAKE) --no-print-directory drivers compat SLACK=2
+	$(MAKE) --no-print-directory drivers timeouts compat SLACK=2
 	$(MAKE) --no-print-directory backups upgrades logical patroni
 	go run ./test/mutants -all
 	go run ./test/fuzz -each 2m

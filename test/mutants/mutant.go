@@ -25,7 +25,7 @@ type edit struct{ file, old, new string }
 
 // The numbers of the last rules, R for pairs and C for corosync clusters.
 const (
-	lastRule        = 26
+	lastRule        = 31
 	lastClusterRule = 6
 )
 

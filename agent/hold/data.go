@@ -19,6 +19,8 @@ type DataFile struct {
 	Received lineage.Mark `json:"received,omitzero"`
 	// Former is the last mark of an earlier epoch that this host knew as a standby. It protects a former primary.
 	Former lineage.Mark `json:"former,omitzero"`
+	// Keeps is set from a refused rejoin until an operator decides. The marks above then outlast any change of primary.
+	Keeps bool `json:"keeps,omitempty"`
 	// LossAccepted is set from an accepted loss until this copy has joined the history that followed it.
 	LossAccepted bool `json:"loss_accepted,omitempty"`
 }
@@ -33,10 +35,9 @@ type dataState struct {
 	awaitedAt Instant
 	missing   bool // the last such observation lacked it
 
-	attempted    lineage.Mark // the mark of the latest OpPromote
-	refused      lineage.Mark // a mark that keeps this host from being the primary
-	keepsCommits bool         // the engine has refused to rejoin
-	timeline     uint64       // the timeline that this host has announced for its next promotion; 0: none
+	attempted lineage.Mark // the mark of the latest OpPromote
+	refused   lineage.Mark // a mark that keeps this host from being the primary
+	timeline  uint64       // the timeline that this host has announced for its next promotion; 0: none
 }
 
 func newDataState(f DataFile) dataState {
@@ -65,10 +66,12 @@ func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
 // leaveEpochData drops what held only for the epoch that ends. If another host was the primary, a standby may be ahead
 // of the pair with commits that were never acknowledged.
 func (s *State) leaveEpochData(epoch Epoch, primary string) {
-	if f := &s.File; primary != f.Primary || f.Hosts != nil && epoch > f.Epoch+1 {
+	f := &s.File
+	f.Data.Keeps = f.Data.Keeps && primary != s.Self
+	if !f.Data.Keeps && (primary != f.Primary || f.Hosts != nil && epoch > f.Epoch+1) {
 		f.Data.Received = lineage.Mark{}
 	}
-	s.data.timeline, s.data.keepsCommits = 0, false
+	s.data.timeline = 0
 }
 
 // compareWithMarks checks a new observation against the marks.
@@ -96,6 +99,7 @@ func (s *State) advanceMarks(now Instant, o *out) {
 	switch {
 	case s.data.marks.Since == 0 || s.mayBeCopy():
 		return
+	case s.File.Data.Keeps:
 	case s.File.Primary != s.Self:
 		s.saveFormerMark(o)
 		s.markReceived(o)
@@ -184,16 +188,21 @@ func (s *State) addMarks(do *Do) {
 
 // noteDataResult records whether the engine has refused an operation over the marks.
 func (s *State) noteDataResult(e *EngineDone, o *out) {
-	d := &s.data
-	if d.keepsCommits = e.KeepsCommits; e.Older {
+	d, f := &s.data, s.File.Data
+	current := s.opEpoch == s.File.Epoch // otherwise the operation's marks may be void
+	switch {
+	case e.Older:
 		d.refused = d.attempted
+	case e.KeepsCommits && current:
+		f.Keeps = true
+	case e.Op == OpFollow && e.Err == "":
+		if f.Keeps {
+			f.Keeps, f.Received = false, lineage.Mark{}
+		}
+		d.refused, f.LossAccepted = lineage.Mark{}, f.LossAccepted && !current
 	}
-	if e.Op != OpFollow || e.Err != "" {
-		return
-	}
-	d.refused = lineage.Mark{}
-	if s.File.Data.LossAccepted && s.opEpoch == s.File.Epoch {
-		s.File.Data.LossAccepted = false
+	if f != s.File.Data {
+		s.File.Data = f
 		s.saveFile(o)
 	}
 }

@@ -83,7 +83,7 @@ func (s State) Report(now Instant) Report {
 		HungFor: s.hung.silence, Task: s.task.result,
 		Hosts: s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
-		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.data.keepsCommits,
+		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
 		SiteRequest: s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}
 	if endless {

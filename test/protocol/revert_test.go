@@ -88,9 +88,16 @@ func TestRevertedPrimary(t *testing.T) {
 			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
 			w.mustSubmit(t, pair.AcceptOlderRequest{AcceptLoss: true, By: "op"})
 			w.setMode(t, pair.ModeAutomatic)
-			if w.armedAgain(t); w.record.Primary != "a" {
-				t.Errorf("primary %s", w.record.Primary)
+			if w.armedAgain(t); w.record.Primary != "a" || !w.record.Cost.LossMore {
+				t.Errorf("primary %s, cost %+v", w.record.Primary, w.record.Cost)
 			}
+		}},
+		{"the witness is restored too: it adopts the mirror's mark", func(t *testing.T, w *world) {
+			backup := w.record
+			w.snapshotAfterBatch("a")()
+			w.restore(backup, 0)
+			w.hosts["a"].boot()
+			w.wantClosed(t, "a")
 		}},
 		{"exposed: the mark is logged when it falls silent", func(t *testing.T, w *world) {
 			w.loseMirror(t)
@@ -126,6 +133,13 @@ func TestRevertedPrimary(t *testing.T) {
 			if w.run(time.Minute); !b.report().KeepsCommits || len(b.db.log) != had || !w.hosts["a"].db.isOpen() {
 				t.Fatalf("b has %d of its %d writes, and reports %+v", len(b.db.log), had, b.report())
 			}
+			w.cut("a", "b")
+			b.powerOff()
+			b.boot()
+			if w.run(20 * time.Second); !b.report().KeepsCommits {
+				t.Error("after a reboot, b has forgotten that it keeps commits")
+			}
+			w.heal("a", "b")
 			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
 			w.mustSubmit(t, pair.RecloneRequest{Host: "b"})
 			w.armedAgain(t)
@@ -155,6 +169,15 @@ func TestRevertedMirror(t *testing.T) {
 			w.hosts["a"].boot()
 			w.run(15 * time.Second)
 			w.armedAgain(t)
+		}},
+		{"the failed promotion goes on after all: the loss is stated", func(t *testing.T, w *world) {
+			w.hosts["b"].db.opaque = true
+			revert(t, w, 2)
+			w.acceptLoss(w.missingWrites(w.hosts["b"].db))
+			w.mustSubmit(t, pair.AcceptOlderRequest{AcceptLoss: true, By: "op"})
+			if w.run(5 * time.Second); !w.record.Cost.Served || !w.record.Cost.LossMore {
+				t.Errorf("cost %+v", w.record.Cost)
+			}
 		}},
 		{"it is not promoted until the loss is accepted", func(t *testing.T, w *world) {
 			revert(t, w, 1)

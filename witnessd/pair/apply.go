@@ -34,7 +34,7 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 		return r, nil, refusal
 	}
 	next.dropSiteStandby(&r)
-	next.Marks = r.Marks.Merge(c.Marks)
+	next.applyMarks(c)
 	if _, note := c.Body.(Note); !note {
 		next.Revision++
 		next.Changed = max(r.Changed, c.At)

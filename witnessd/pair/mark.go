@@ -56,8 +56,8 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 		}
 	case PromoteReplica:
 		m.Since = next
-	case Adopt: // the witness may have missed an accepted loss
-		m.Since = uint64(b.Epoch)
+	case Adopt:
+		return m.Merge(w.adoptMarks(b))
 	case Reinstate:
 		if primary.Report.LacksMark || primary.Report.Engine.acceptsLoss() { // see planOlderPrimary
 			m.Since = next
@@ -70,6 +70,30 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 		m.Timeline.Number++
 	}
 	return m
+}
+
+// adoptMarks returns the hosts' marks for a witness that has missed epochs. It voids them after a break glass, and
+// unless every host can tell whether one of those epochs began with an accepted loss.
+func (w *Watch) adoptMarks(b Adopt) (m lineage.Marks) {
+	for i := range w.hostCount() {
+		reported := w.reportAt(i).Report.Marks
+		if b.Override || reported.Since == 0 || max(reported.Since, reported.Acknowledged.Epoch) > uint64(b.Epoch) {
+			reported = lineage.Marks{Since: uint64(b.Epoch), Timeline: reported.Timeline}
+		}
+		m = m.Merge(reported)
+	}
+	return m
+}
+
+// beganWithLoss reports whether the current epoch began with an accepted loss.
+func (r *Record) beganWithLoss() bool { return r.Epoch > 1 && r.Marks.Since == uint64(r.Epoch) }
+
+// applyMarks merges a command's marks. If a promotion that found older data goes on after all, it has lost commits.
+func (r *Record) applyMarks(c Command) {
+	r.Marks = r.Marks.Merge(c.Marks)
+	if _, ok := c.Body.(Reinstate); ok && r.beganWithLoss() && r.Cost != nil && !r.Cost.Served {
+		r.correctCost()
+	}
 }
 
 // acceptsLoss reports whether an operator has overruled the marks on the host itself.
@@ -124,7 +148,11 @@ func planOlderPrimary(r Record, w Watch, req AcceptOlderRequest, now Instant) (B
 
 // withCorrection extends the note about a rejoin that has saved commits which may have been acknowledged.
 func (n Note) withCorrection(r *Record) Note {
-	if c := r.Cost; c != nil && c.Procedure != "" && c.To != n.Host && c.Loss == 0 && !c.LossMore {
+	switch c := r.Cost; {
+	case c == nil || c.Loss > 0 || c.LossMore:
+	case c.Procedure == "" || c.To == n.Host: // the record no longer has the cost of that failover
+		n.Cause += ". Correction: they may have been acknowledged, even if an earlier event reported no loss"
+	default:
 		n.Cause += fmt.Sprintf(". Correction: the %v to %s may have lost acknowledged commits", c.Kind, c.To)
 		n.Toll = &Toll{LossMore: true}
 	}

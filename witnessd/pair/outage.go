@@ -24,9 +24,10 @@ type outageWatch struct {
 	// agent does not report service until it has checked a database that kept running.
 	cause string
 	// expected means that the gap precedes the first service of a new primary, and is no outage of its own.
-	expected bool
-	reported bool // FactPrimaryDown was proposed
-	ended    Note // the note that awaits recording, if any
+	expected     bool
+	lossAccepted bool // the gap ends with a primary that is older than the pair
+	reported     bool // FactPrimaryDown was proposed
+	ended        Note // the note that awaits recording, if any
 
 	waitingSince Instant // since when the commits of a strict pair wait for a mirror; 0: they do not
 }
@@ -129,7 +130,7 @@ func (o *outageWatch) closingNote(r Record, now Instant) Note {
 	if o.cause == "" || o.expected || promoting {
 		return o.ended
 	}
-	t := &Toll{Outage: now.Sub(o.since), OutageMore: o.more}
+	t := &Toll{Outage: now.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
 	return Note{Kind: FactOutage, Host: r.Primary, Toll: t,
 		Cause: fmt.Sprintf("%s serves again, without a failover: %s; %s", r.Primary, t.outageText(), o.cause)}
 }
@@ -143,6 +144,8 @@ func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 		if a, ok := b.(Adopt); ok && a.Override {
 			w.outage.ended = Note{} // recorded after the break glass, it would become the last cost
 		}
+	case Reinstate:
+		w.outage.lossAccepted = w.outage.lossAccepted || r.beganWithLoss()
 	case Note:
 		if b.Kind != FactOutage {
 			break

@@ -54,6 +54,8 @@ func TestPowerCuts(t *testing.T) {
 			{"all-off-primary-reverted", "disk", "postgres", (*powerLab).revertPrimaryWhileAllOff},
 			{"mirror-reverted-boots-first", "disk", "", (*powerLab).bootRevertedMirrorFirst},
 			{"both-off-after-attach", "disk", "mariadb", (*powerLab).cutBothAfterAttach},
+			{"drained-host-reverted", "", "", (*powerLab).revertDrainedHost},
+			{"replaced-nodes-return", "", "", (*powerLab).bootReplacedNodes},
 			{"honest-cuts", "", "", (*powerLab).cutInTurn},
 		} {
 			if *allPowerCuts || s.quickWith == engine {
@@ -93,6 +95,39 @@ func (l *powerLab) bootRevertedMirrorFirst() {
 	l.must(CutPower(l.hosts, nil), reverted.Revert(), reverted.Start())
 	l.expectOlder(reverted)
 	l.must(l.primary.Start())
+}
+
+// revertDrainedHost follows docs/guides/virtual-machines.md.
+func (l *powerLab) revertDrainedHost() {
+	h := l.primary
+	l.ctl("host", "drain", h.Name)
+	l.must(h.Snapshot())
+	l.writeFor(markDelay)
+	l.must(CutPower([]*Host{h}, nil), h.Revert())
+	l.expectAllRows()
+	l.must(h.Start())
+	l.awaitArmed()
+	l.ctl("host", "undrain", h.Name)
+}
+
+// bootReplacedNodes restores the witness on one node. The other two then return, and elect a leader of their own.
+func (l *powerLab) bootReplacedNodes() {
+	all, backup := l.Nodes, filepath.Join(l.dir, "backup")
+	l.t.Cleanup(func() { l.Nodes = all })
+	l.Nodes = all[:1]
+	l.ctl("snapshot", backup)
+	l.must(CutPower(nil, all), all[0].Restore(backup), all[0].Start())
+	l.awaitArmed()
+	l.must(all[1].Start(), all[2].Start())
+	from := time.Now()
+	for _, h := range l.hosts {
+		h.RestartAgent()
+		l.require(eventually(func() bool {
+			_, left := h.LogTime(from, "OLDER_GENERATION")
+			return left
+		}), h.Name+" has not left the replaced nodes")
+	}
+	l.writeFor(markDelay)
 }
 
 // cutBothAfterAttach strikes before the kernel has written back the mirror's new files, and while the mirror has not

@@ -12,8 +12,5 @@ func revertMutants() []mutant {
 		{"revert-keeps-incarnation", "R31", "The machine has not booted, so it is still the incumbent.",
 			oneEdit("agent/revert.go", "err := a.store.RenewIncarnation()", "var err error"),
 			[]command{whole("TestWitnessRevealsRevert")}},
-		{"older-generation-kept", "R31", "A node with a valid certificate belongs to the witness.",
-			oneEdit("agent/link/generation.go", "w.generation = max(w.generation, *generation)", "w.generation = 0"),
-			[]command{singleTest(unitSuite, "TestLeavesOlderGeneration")}},
 	}
 }

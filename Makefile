@@ -40,7 +40,7 @@ FUZZTIME ?= 3s
 .PHONY: help generate generate-check breaking go-api lint format test build release systemd alerts faults matrix matrix-mariadb sweep sweep-sample demo \
 	sites drivers timeouts compat model sim mutants fuzz browser nightly check windows wine tools bench-scale lint-containers \
 	sqlserver-conformance sqlserver-systemd demo-sites matrix-replicas matrix-clusters \
-	test-virtual test-realtime test-servers repositories backups upgrades logical patroni
+	test-virtual test-realtime test-servers repositories backups upgrades logical patroni power-cuts ansible
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -193,6 +193,13 @@ timeouts: ## query timeouts of real drivers in 20 partitions for each engine, an
 	go run ./test/drivers -engine mariadb -partitions 20
 	go run ./test/drivers -engine mariadb -partitions 4 -gate-fence
 
+power-cuts: tools ## power cuts that drop unsynced pages, and hosts that boot from snapshots, on both engines (root; about 5 min)
+	go test -count=1 -timeout 30m ./test/fleet -run '^TestPowerCuts$$' -all-power-cuts
+
+ansible: ## the Ansible role on local targets: reruns, and a second checkout (root)
+	deploy/ci/install-tools --ansible
+	go test -tags long -count=1 -timeout 30m ./test/ansible
+
 backups: tools ## clones, archives and restores with pgBackRest and Barman, under writes (root)
 	deploy/ci/install-tools --backups
 	go test -tags long -count=1 -timeout 30m ./test/backups
@@ -234,7 +241,7 @@ nightly: tools ## the full versions of the suites that CI samples (hours)
 	go test ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$$' -all-checks -timeout 30m
 	$(MAKE) --no-print-directory browser
 	$(MAKE) --no-print-directory drivers timeouts compat SLACK=2
-	$(MAKE) --no-print-directory backups upgrades logical patroni
+	$(MAKE) --no-print-directory backups upgrades logical patroni power-cuts ansible
 	go run ./test/mutants -all
 	go run ./test/fuzz -each 2m
 	go test ./test/whole -hours 6 -pairs 1000 -timeout 1h

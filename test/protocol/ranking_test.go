@@ -58,3 +58,43 @@ func TestRanking(t *testing.T) {
 		}},
 	})
 }
+
+// openOlderPrimary lets a open with older disks while the other hosts are off, and then boots one of them.
+func (w *world) openOlderPrimary(t *testing.T, keeper string) {
+	t.Helper()
+	w.snapshotAfterBatch("a")()
+	w.powerOffHosts("b", "c", "s", "t")
+	w.electLeader(time.Second)
+	w.run(time.Second)
+	w.bootHosts("a")
+	w.run(20 * time.Second)
+	w.bootHosts(keeper)
+	w.waitFor(t, time.Minute, keeper+" keeps its commits", func() bool { return w.hosts[keeper].report().KeepsCommits })
+	w.run(2 * time.Second)
+}
+
+// TestChoicesForKeptCommits runs both ways out for a standby that does not rejoin an older primary.
+func TestChoicesForKeptCommits(t *testing.T) {
+	runSiteScenarios(t, pair.Protection{}, []scenario{
+		{"forced failover to the mirror", func(t *testing.T, w *world) {
+			w.openOlderPrimary(t, "b")
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true})
+			w.run(10 * time.Second)
+			w.servedBy(t, "b", w.now-time.Second, stall)
+		}},
+		{"forced failover to a replica", func(t *testing.T, w *world) {
+			w.openOlderPrimary(t, "c")
+			w.mustSubmit(t, promotionRequest("c", "b"))
+			w.run(10 * time.Second)
+			w.servedBy(t, "c", w.now-time.Second, stall)
+		}},
+		{"reclone, even in a strict pair", func(t *testing.T, w *world) {
+			w.openOlderPrimary(t, "b")
+			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
+			w.mustSubmit(t, w.protectionRequest(pair.Protection{Strict: true}))
+			w.run(time.Second)
+			w.mustSubmit(t, pair.RecloneRequest{Host: "b"})
+			w.waitFor(t, time.Minute, "the pair is armed", func() bool { return w.record.Armed() })
+		}},
+	})
+}

@@ -46,7 +46,8 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 func chooseNewMirror(r Record, w *Watch, target HostID, lost map[HostID]bool, now Instant) HostID {
 	living := slices.DeleteFunc(RankCopies(r, *w, now), func(c Copy) bool {
 		replica, isReplica := r.Replicas.Find(c.Host)
-		return c.Host == target || !c.Reachable || lost[c.Host] || isReplica && (!replica.Spare || replica.ServiceAddress == "")
+		return c.Host == target || !c.Reachable || lost[c.Host] ||
+			isReplica && (!replica.Spare || replica.ServiceAddress == "")
 	})
 	if len(living) == 0 {
 		return r.Primary

@@ -141,10 +141,11 @@ func TestEveryFieldIsConverted(t *testing.T) {
 			"HostState.duplicate", "Pair.scheduled",
 			"Prediction.host", "Prediction.outage",
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
-			"Pair.replicas", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
+			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
 			"DrillOrder.silence", "Replica.delay", "ClusterAnswer.partner_report"}},
 		"replica": {fromReplica(newFilled[pair.Replica](r)), nil},
+		"copy":    {fromCopy(newFilled[pair.Copy](r)), nil},
 		"verdict": {FromVerdict(verdict), nil},
 		"event":   {FromEvent(newFilled[ledger.Event](r)), nil},
 		"hello":   {FromAgent(newFilled[arbiter.Agent](r)), []string{"Hello.reads_same"}},

@@ -11,13 +11,17 @@ import (
 // FromCopies returns the ranking of a pair's copies.
 func FromCopies(l arbiter.PairSnapshot) (copies []*witnessv1.CopyState) {
 	for _, c := range pair.RankCopies(l.Record, l.Watch, l.Now) {
-		copies = append(copies, &witnessv1.CopyState{
-			Host: string(c.Host), Promotable: c.Promotable, Complete: c.Complete, Exact: c.Exact, Receiving: c.Receiving,
-			Behind: string(c.Behind), Diverged: string(c.Diverged), Lacks: c.Lacks, Uncertain: string(c.Uncertain),
-			ReplicatedAgo: optionalDuration(c.ReplicatedAgo), Unreplicated: c.Unreplicated,
-		})
+		copies = append(copies, fromCopy(c))
 	}
 	return copies
+}
+
+func fromCopy(c pair.Copy) *witnessv1.CopyState {
+	return &witnessv1.CopyState{
+		Host: string(c.Host), Promotable: c.Promotable, Complete: c.Complete, Exact: c.Exact, Receiving: c.Receiving,
+		Behind: string(c.Behind), Diverged: string(c.Diverged), Lacks: c.Lacks, Uncertain: string(c.Uncertain),
+		ReplicatedAgo: optionalDuration(c.ReplicatedAgo), Unreplicated: c.Unreplicated,
+	}
 }
 
 // addCopies adds the ranking to a pair that may need a forced promotion. Listings of healthy pairs are spared its cost.

@@ -110,6 +110,9 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 			}
 		}
 	}
+	if f.lost == nil {
+		f.compareFiles(ctx, up.History)
+	}
 	up.Close(ctx)
 	f.cloneHistory().Forget()
 	return f.clonePrimary(ctx, "an operator requested it")

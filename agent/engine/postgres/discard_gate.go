@@ -31,7 +31,7 @@ func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary
 
 // checkDiscard returns ErrKeepsCommits if the data directory must stay as it is. It precedes every rewind and clone.
 func (f *follower) checkDiscard(ctx context.Context) error {
-	lost := cmp.Or(f.lost, f.unstartable)
+	lost := cmp.Or(f.lost, f.lostInFiles)
 	if lost == nil || f.isRestoring() {
 		return nil // A clone saves a directory that could not be compared, and warns of it.
 	}
@@ -49,8 +49,8 @@ func (f *follower) checkDiscard(ctx context.Context) error {
 	return nil
 }
 
-// compareUnstartable compares the WAL files of a server that does not start with the primary's history.
-func (f *follower) compareUnstartable(ctx context.Context, primary pgwal.History) {
+// compareFiles compares the WAL files of a server that cannot be asked with the primary's history.
+func (f *follower) compareFiles(ctx context.Context, primary pgwal.History) {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	if err != nil || f.inst.CheckUsable() != nil {
 		return
@@ -61,16 +61,16 @@ func (f *follower) compareUnstartable(ctx context.Context, primary pgwal.History
 		f.log.WarnContext(ctx, "could not compare the local WAL with the primary's", slog.Any("error", err))
 		return
 	}
-	f.unstartable = &walreport.Divergence{Own: own, Relation: pgwal.Relate(own, primary), SegmentSize: c.SegmentSize}
+	f.lostInFiles = &walreport.Divergence{Own: own, Relation: pgwal.Relate(own, primary), SegmentSize: c.SegmentSize}
 }
 
 // checkTruncation allows a stopped standby's WAL to be cut at the end of its replay if no complete record follows.
-func (f *follower) checkTruncation(ctx context.Context, replayed pgwal.Point) error {
-	own, err := f.walDir(f.lost.SegmentSize).FindEnd(ctx, replayed)
+func (f *follower) checkTruncation(replayed pgwal.Point) error {
+	follows, err := f.walDir(f.lost.SegmentSize).HasRecord(f.lost.Own, replayed.At)
 	if err != nil {
 		return err
 	}
-	verdict, err := discard.Decide(f.peer, discard.Evidence{NoUniqueCommits: own.End().At == replayed.At})
+	verdict, err := discard.Decide(f.peer, discard.Evidence{NoUniqueCommits: !follows})
 	if err == nil && verdict != discard.Delete {
 		return errors.New("more WAL has arrived since the comparison with the primary")
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,6 +50,34 @@ func TestKeepsCommits(t *testing.T) {
 		t.Fatalf("reported %+v, want one acknowledged commit", reported)
 	}
 	b.awaitWarning("saved_data", reported[0].SavedIn)
+}
+
+// TestRestartInsideRecord restarts a primary that has sent half a record. Its mirror has no commit to keep or report.
+func TestRestartInsideRecord(t *testing.T) {
+	startLongTest(t)
+	a, b := newPair(t)
+	// The record overflows wal_buffers, so its first segments are flushed. The rest waits for the WAL writer.
+	pid := a.queryValue("select pid from pg_stat_activity where backend_type = 'walwriter'")
+	check(t, syscall.Kill(parseNumber(t, pid), syscall.SIGSTOP))
+	a.mustExec("select pg_logical_emit_message(false, 'fill', repeat('x', 3 << 20))")
+	flushed := uint64(a.queryLSN("select pg_current_wal_flush_lsn()"))
+	b.awaitState("all flushed WAL", func(s engine.State) bool { return s.Position.Offset == flushed })
+	a.crashServer()
+	peer := b.asPeer()
+	if peer.Mark = b.awaitExactEnd().History.End(); peer.Mark.Offset >= flushed {
+		t.Fatalf("the history ends at %X, inside the record", peer.Mark.Offset)
+	}
+	check(t, a.Promote(timeoutContext(t, eventTimeout), peer))
+	upstream := a.asPeer()
+	upstream.Keep = []lineage.Point{peer.Mark.WholeBranch()}
+	upstream.OnDiverged = func(d engine.Divergence) { t.Errorf("reported %+v", d) }
+	check(t, b.Follow(timeoutContext(t, eventTimeout), upstream, nil))
+	a.mustExec("insert into t values (1)")
+	if b.awaitRows("1"); len(b.savedDirs()) > 0 {
+		t.Errorf("saved %v", b.savedDirs())
+	}
+	b.crashServer()
+	check(t, b.Reclone(timeoutContext(t, eventTimeout), upstream, nil))
 }
 
 // TestCanceledWait follows a canceled wait from the warning on the primary to the saved WAL.

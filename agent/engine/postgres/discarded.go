@@ -63,8 +63,10 @@ func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 	if f.lost == nil {
 		f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
 			slog.String("directory", dir))
-		f.saved = walreport.Summary{Discarded: walreport.Discarded{Directory: dir}, Uncounted: true}
-		f.reportDivergence()
+		if f.lostInFiles == nil || f.lostInFiles.Diverged {
+			f.saved = walreport.Summary{Discarded: walreport.Discarded{Directory: dir}, Uncounted: true}
+			f.reportDivergence()
+		}
 		return
 	}
 	s := f.newSummary(*f.lost)
@@ -97,7 +99,9 @@ func (f *follower) judgeTail(
 	dump := walreport.NewDump()
 	for _, part := range what.Spans() {
 		err := f.inst.StreamTool(ctx, dump.Line, "pg_waldump", walreport.DumpArgs(wal, part, what.SegmentSize)...)
-		if err != nil && (ctx.Err() != nil || !strings.Contains(err.Error(), "error in WAL record")) {
+		// pg_waldump also fails at a last record that is incomplete, which holds no commit.
+		if err != nil && (ctx.Err() != nil || !strings.Contains(err.Error(), "error in WAL record") ||
+			!(pgwal.Dir{Path: wal, SegmentSize: what.SegmentSize}).IsIntact(ctx, what.Own, part)) {
 			s.Uncounted = true
 			s.MarkIncomplete("could not read all transactions of timeline %d: %v", part.Timeline, err)
 		}

@@ -54,8 +54,8 @@ type follower struct {
 	end pgwal.Point
 	// lost is the diverged WAL, or nil before the histories are compared.
 	lost *walreport.Divergence
-	// unstartable stands in for lost if the server does not start. It cannot prove that a directory is expendable.
-	unstartable *walreport.Divergence
+	// lostInFiles stands in for lost if the server cannot be asked. It cannot prove that a directory is expendable.
+	lostInFiles *walreport.Divergence
 	// saved describes the diverged WAL once it is saved.
 	saved walreport.Summary
 	// archive supplies the WAL that this host or the primary has removed. fetchedFrom is where the last catch-up began.
@@ -167,7 +167,7 @@ func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data 
 	if data != engine.DataEmpty {
 		if why := f.corruptionReason(ctx); why != "" {
 			up.Close(ctx)
-			f.compareUnstartable(ctx, up.History)
+			f.compareFiles(ctx, up.History)
 			return f.replaceCorrupt(ctx, why)
 		}
 	}
@@ -293,6 +293,10 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	}
 	if err := f.awaitLocalReplay(ctx, r); err != nil {
 		return err
+	}
+	if !f.hasReplicas() && f.waitsAtSwitchPoint(ctx, r, up.History) {
+		f.peer.Verify = true // The steps for replicas remove a partial record.
+		return f.rejoin(ctx, up)
 	}
 	own, segmentSize, err := f.localHistory(ctx, r)
 	if err != nil {

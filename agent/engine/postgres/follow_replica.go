@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -57,14 +58,16 @@ func (f *follower) setApplyDelay(ctx context.Context) error {
 // primary's (rule R19). So must that of a standby that has seen a later timeline, because it seems to stream for a
 // moment each time that it asks for its own.
 func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, error) {
-	if !f.peer.Verify {
-		rows, err := f.actionConn.Query(ctx, r, "select received_tli + 1 from pg_stat_wal_receiver")
-		if err != nil || len(rows) == 0 {
-			return false, err
-		}
-		if !fsutil.Exists(f.inst.Path("pg_wal/" + pgwal.HistoryName(uint32(pgconf.WholeNumber(rows[0].Text(0)))))) {
-			return true, nil
-		}
+	rows, err := f.actionConn.Query(ctx, r, "select received_tli from pg_stat_wal_receiver")
+	if err != nil || len(rows) == 0 {
+		return false, err
+	}
+	timeline := uint32(pgconf.WholeNumber(rows[0].Text(0)))
+	if h, err := f.readHistory(pgwal.Point{Timeline: timeline}); err == nil && f.waitsAtSwitchPoint(ctx, r, h) {
+		return false, nil
+	}
+	if !f.peer.Verify && !fsutil.Exists(f.inst.Path("pg_wal/"+pgwal.HistoryName(timeline+1))) {
+		return true, nil
 	}
 	own, segmentSize, err := f.localHistory(ctx, r) // Before the primary's, which must not be older.
 	if err != nil {
@@ -83,6 +86,14 @@ func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, 
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// waitsAtSwitchPoint reports whether replay stands where a timeline begins, although WAL beyond it has arrived. That is
+// how a standby waits for the rest of a record that its primary has lost in a crash.
+func (f *follower) waitsAtSwitchPoint(ctx context.Context, r *postmaster.Run, h pgwal.History) bool {
+	const sql = "select at from pg_last_wal_replay_lsn() at where at < pg_last_wal_receive_lsn()"
+	rows, _ := f.actionConn.Query(ctx, r, sql) // The caller's next query reports an error.
+	return len(rows) > 0 && slices.ContainsFunc(h, func(s pgwal.Span) bool { return s.Begin.String() == rows[0].Text(0) })
 }
 
 // detach stops the WAL receiver. A former primary that is still alive could otherwise send more WAL after the
@@ -178,7 +189,7 @@ func (f *follower) dropAbandonedWAL(
 	if err != nil || c.Least().At > s.Replayed.At {
 		return nil, cmp.Or(err, errors.New("WAL replay went on after the comparison with the primary"))
 	}
-	if err := f.checkTruncation(ctx, s.Replayed); err != nil {
+	if err := f.checkTruncation(s.Replayed); err != nil {
 		return nil, err
 	}
 	if err := s.Remove(abandoned); err != nil {

@@ -84,6 +84,13 @@ func TestStoppedHistory(t *testing.T) {
 	if length := end - begin; length < 30000 || length > 30200 {
 		t.Errorf("the last boundary before a record of 30 kB that ends at %v is %v", end, begin)
 	}
+	a.crashServer()
+	part := pgwal.Span{Begin: begin, End: end}
+	intact := dir.IsIntact(t.Context(), h, part)
+	check(t, os.Truncate(filepath.Join(dir.Path, pgwal.SegmentName(h.End().Timeline, begin, 1<<20)), 0))
+	if !intact || dir.IsIntact(t.Context(), h, part) {
+		t.Errorf("intact before the damage: %v, want true, and false afterwards", intact)
+	}
 }
 
 // TestHistoryOfDelayedReplica checks that WAL counts although it has not been replayed, in every state of the server.

@@ -174,7 +174,10 @@ func (c *Counter) readLocked(path string) (found Tally) {
 	log := &c.state.Log
 	path = cmp.Or(path, log.Path)
 	var err error
-	if found.Count, err = log.read(); err == nil && path != log.Path {
+	if found.Count, err = log.read(); errors.Is(err, errTruncated) && c.state.Boot != c.Boot {
+		err = nil // A power cut takes the end of the log with it, but the saved count stands for that part.
+	}
+	if err == nil && path != log.Path {
 		err = errors.New("the server log was rotated")
 	}
 	if err != nil {
@@ -202,11 +205,8 @@ func (c *Counter) finishLocked() {
 		return
 	}
 	found := c.readLocked(collectorLog(c.DataDir))
-	if r.Boot != c.Boot {
-		found.Unknown = "" // A power cut takes the end of the log with it, but the saved count stands for that part.
-		if r.NeedsLog && !r.Log.Stopping {
-			found.Unknown = "the host went down before the end of the server log was read"
-		}
+	if r.Boot != c.Boot && r.NeedsLog && !r.Log.Stopping {
+		found.Unknown = "the host went down before the end of the server log was read"
 	}
 	r.Recent, r.Finished = r.Recent.plus(found), true
 }

@@ -32,6 +32,7 @@ func TestCounter(t *testing.T) {
 		"close restart confirmed boot":    0,
 		"cancel truncate":                 unknown,
 		"rotate":                          unknown,
+		"rotate boot":                     unknown,
 		"rotate stuck":                    unknown,
 		"rotate confirmed confirmed":      0,
 		"suppress confirmed confirmed":    unknown,

@@ -29,6 +29,8 @@ const (
 	shutdownMessage   = "received fast shutdown request"
 )
 
+var errTruncated = errors.New("the server log was truncated or replaced")
+
 // fingerprintSize is how many bytes before a cursor identify its file.
 const fingerprintSize = 128
 
@@ -57,6 +59,9 @@ func findLog(dataDir string, pid int) string {
 	stderr, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/2", pid))
 	return cmp.Or(collectorLog(dataDir), stderr)
 }
+
+// CheckLog returns an error if a running server's log cannot be read.
+func CheckLog(dataDir string, pid int) error { return new(cursor).seekEnd(findLog(dataDir, pid)) }
 
 // openLog opens a log and returns its size.
 func openLog(path string) (*os.File, int64, error) {
@@ -98,7 +103,7 @@ func (c *cursor) read() (count int64, err error) {
 	}
 	defer f.Close()
 	if fingerprint(f, c.Offset) != c.Fingerprint {
-		return 0, fmt.Errorf("%s was truncated or replaced", c.Path)
+		return 0, errTruncated
 	}
 	if size == c.Offset {
 		return 0, nil

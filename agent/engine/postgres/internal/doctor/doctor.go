@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/canceled"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
@@ -77,6 +78,7 @@ func (x *examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 	switch {
 	case x.run != nil:
 		x.checkServer(ctx, partner.Address)
+		x.checkServerLog(ctx)
 		x.checkHosts(ctx, partner)
 	case data == engine.DataPresent:
 		x.checkStopped(ctx)
@@ -87,6 +89,19 @@ func (x *examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 		x.checkPartner(ctx, partner.Address, data)
 	}
 	return x.Findings
+}
+
+// checkServerLog warns if canceled commit waits could not be counted.
+func (x *examiner) checkServerLog(ctx context.Context) {
+	why, err := canceled.FindSuppression(ctx, x.query, x.run.PID)
+	if err = errors.Join(err, canceled.CheckLog(x.Cfg.DataDir, x.run.PID)); why == "" && err != nil {
+		why = firstLine(err)
+	}
+	if why != "" {
+		x.Weak("server log", "log warnings in English to a file: lc_messages = 'C', log_min_messages = warning, "+
+			"log_destination = stderr", "%s, so canceled commit waits cannot be counted, and a failover under load "+
+			"reports its discarded commits as possibly acknowledged", why)
+	}
 }
 
 // connectServer finds the running server, if there is one, and connects to it.

@@ -61,6 +61,15 @@ func (d Dir) LastTimeline(from Point) (uint32, error) {
 	return from.Timeline, nil
 }
 
+// HasRecord reports whether a complete record follows a record boundary.
+func (d Dir) HasRecord(h History, at LSN) (bool, error) {
+	err := d.checkRecord(h, at)
+	if errors.Is(err, errEndOfWAL) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 func (d Dir) checkRecord(h History, at LSN) error {
 	r := reader{Dir: d, history: h}
 	defer r.close()

@@ -215,3 +215,11 @@ func (d Dir) Boundary(ctx context.Context, h History, at LSN) LSN {
 	}
 	return 0
 }
+
+// IsIntact reports whether all complete records in a part of a history are valid.
+func (d Dir) IsIntact(ctx context.Context, h History, part Span) bool {
+	r := reader{Dir: d, history: h}
+	defer r.close()
+	end, err := r.scan(ctx, part.Begin, part.End)
+	return err == nil && (end == part.End || end != 0 && end == d.Boundary(ctx, h, part.End))
+}

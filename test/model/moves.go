@@ -401,10 +401,8 @@ func (s *state) applyMove(m move) bool {
 		return s.cloneIncumbent(x)
 	case breakGlass:
 		s.breakGlass(x)
-	case vote, election:
-		s.electLeader(false)
-	case outlived:
-		s.electLeader(true)
+	case vote, election, outlived:
+		s.electLeader(m.what == outlived)
 	case noQuorum:
 		s.leader, s.stale = nil, nil
 	default:

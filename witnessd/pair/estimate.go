@@ -125,7 +125,7 @@ const (
 	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
 	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
 	olderMirror                   // the mirror lacks the mark
-	staleMark                     // the mirror may have booted from an older disk, and only the lagging mark in the log is left
+	staleMark                     // the mirror may have booted, and only the log's lagging mark is left
 )
 
 func (d uncertainty) text(r Record) string {

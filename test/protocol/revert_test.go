@@ -82,11 +82,11 @@ func TestRevertedPrimary(t *testing.T) {
 			}
 		}},
 		{"paused: one request keeps the older data", func(t *testing.T, w *world) {
-			w.mustRefuse(t, pair.AcceptOlderRequest{AcceptLoss: true}, pair.ReasonAlreadyPrimary)
+			w.mustRefuse(t, pair.PromoteReplicaRequest{Target: w.record.Primary, AcceptLoss: true}, pair.ReasonAlreadyPrimary)
 			w.revertPausedPrimary(t)
-			w.mustRefuse(t, pair.AcceptOlderRequest{}, pair.ReasonLossNotAccepted)
+			w.mustRefuse(t, pair.PromoteReplicaRequest{Target: w.record.Primary}, pair.ReasonLossNotAccepted)
 			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
-			w.mustSubmit(t, pair.AcceptOlderRequest{AcceptLoss: true, By: "op"})
+			w.mustSubmit(t, pair.PromoteReplicaRequest{Target: w.record.Primary, AcceptLoss: true, By: "op"})
 			w.setMode(t, pair.ModeAutomatic)
 			if w.armedAgain(t); w.record.Primary != "a" || !w.record.Cost.LossMore {
 				t.Errorf("primary %s, cost %+v", w.record.Primary, w.record.Cost)
@@ -174,7 +174,7 @@ func TestRevertedMirror(t *testing.T) {
 			w.hosts["b"].db.opaque = true
 			revert(t, w, 2)
 			w.acceptLoss(w.missingWrites(w.hosts["b"].db))
-			w.mustSubmit(t, pair.AcceptOlderRequest{AcceptLoss: true, By: "op"})
+			w.mustSubmit(t, pair.PromoteReplicaRequest{Target: w.record.Primary, AcceptLoss: true, By: "op"})
 			if w.run(5 * time.Second); !w.record.Cost.Served || !w.record.Cost.LossMore {
 				t.Errorf("cost %+v", w.record.Cost)
 			}

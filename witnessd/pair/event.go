@@ -161,7 +161,7 @@ type ExchangeRequest struct {
 }
 
 // PromoteReplicaRequest forces the promotion of a replica (rule R21). Its fields are as in ForcedFailoverRequest, but
-// concern both members. With the primary as its target, it is an AcceptOlderRequest.
+// concern both members. With the primary as its target, it lets a primary that is older than the pair open.
 type PromoteReplicaRequest struct {
 	Target     HostID
 	AcceptLoss bool

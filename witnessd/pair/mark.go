@@ -9,15 +9,6 @@ import (
 // Rule R27: the witness remembers how far a pair got, and tells every host with each answer. It compares no positions
 // itself: the mirror's report is often older than the primary's mark, and waiting for the next would delay a failover.
 
-// AcceptOlderRequest lets a primary that is older than the pair open with the data that it has.
-type AcceptOlderRequest struct {
-	AcceptLoss bool
-	By         string
-	Reason     string
-}
-
-func (AcceptOlderRequest) isAdminRequest() {}
-
 // Marks returns the pair's marks, including those that are not in the log yet.
 func (w *Watch) Marks(r *Record) lineage.Marks {
 	m := r.Marks.Merge(w.marks)
@@ -129,10 +120,8 @@ func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
 }
 
 // planOlderPrimary gives a new epoch to a primary that has stepped down because it is older than the pair.
-func planOlderPrimary(r Record, w Watch, req AcceptOlderRequest, now Instant) (Body, *Refusal) {
+func planOlderPrimary(r Record, w Watch, req PromoteReplicaRequest, now Instant) (Body, *Refusal) {
 	switch primary := &w.lastReport(r, r.Primary).Report; {
-	case r.Procedure != nil:
-		return nil, r.refuseBusy()
 	case !w.Fresh(r, r.Primary, now):
 		return nil, refuse(ReasonPrimarySilent, "bring its agent back", "%s", w.reportAgeText(r, r.Primary, now))
 	case !primary.LacksMark || !w.epochReleased(r):

@@ -19,8 +19,6 @@ func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Acti
 		body, bad = planSwitchover(r, w, wish, now)
 	case ForcedFailoverRequest:
 		body, bad = planForcedFailover(r, w, wish, now)
-	case AcceptOlderRequest:
-		body, bad = planOlderPrimary(r, w, wish, now)
 	case RemoveRequest:
 		body, bad = planRemoval(r, w, wish, now)
 	case RestartRequest:

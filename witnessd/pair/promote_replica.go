@@ -82,7 +82,7 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 	case r.Procedure != nil:
 		return nil, r.refuseBusy()
 	case req.Target == r.Primary:
-		return planOlderPrimary(r, w, AcceptOlderRequest{AcceptLoss: req.AcceptLoss, By: req.By, Reason: req.Reason}, now)
+		return planOlderPrimary(r, w, req, now)
 	case !r.IsReplica(req.Target):
 		return nil, r.refuseNoReplica(req.Target)
 	}

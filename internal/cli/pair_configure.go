@@ -106,7 +106,7 @@ func (r *runner) configurePair(
 	stop()
 	refused := p.GetShared().GetRevision() != asked
 	if !refused && !noWait {
-		p, _ = r.pollPair(ctx, p, replicaConfigureTimeout, isReplicaConfiguring)
+		p = r.pollPair(ctx, p, replicaConfigureTimeout, isReplicaConfiguring)
 	}
 	err = r.printResponse(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string {
 		if refused {

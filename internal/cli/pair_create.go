@@ -122,7 +122,7 @@ const arrivalTimeout = 2 * time.Second
 
 // awaitFirstReports waits for the connected agents to report whether they have the instance.
 func (r *runner) awaitFirstReports(ctx context.Context, p *witnessv1.Pair) *witnessv1.Pair {
-	p, _ = r.pollPair(ctx, p, arrivalTimeout, view.Arriving)
+	p = r.pollPair(ctx, p, arrivalTimeout, view.Arriving)
 	return p
 }
 
@@ -130,19 +130,19 @@ func (r *runner) awaitFirstReports(ctx context.Context, p *witnessv1.Pair) *witn
 // without an error, because the change itself has been accepted.
 func (r *runner) pollPair(
 	ctx context.Context, p *witnessv1.Pair, timeout time.Duration, pending func(*witnessv1.Pair) bool,
-) (last *witnessv1.Pair, timedOut bool) {
+) *witnessv1.Pair {
 	const interval = 200 * time.Millisecond
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for pending(p) {
 		if clock.Sleep(bounded, interval) != nil {
-			return p, ctx.Err() == nil
+			return p
 		}
 		now, err := r.getPair(bounded, p.GetId(), false)
 		if err != nil {
-			return p, ctx.Err() == nil && bounded.Err() != nil
+			return p
 		}
 		p = now.GetPair()
 	}
-	return p, false
+	return p
 }

@@ -67,7 +67,7 @@ clone. A pair that is strict or has replicas accepts only a replica: use "witnes
 			return err
 		}
 		// Until the primary has reported in the new epoch, the pair would be shown as down.
-		b.Pair, _ = r.pollPair(ctx, b.GetPair(), arrivalTimeout, func(now *witnessv1.Pair) bool {
+		b.Pair = r.pollPair(ctx, b.GetPair(), arrivalTimeout, func(now *witnessv1.Pair) bool {
 			return view.Arriving(now) || view.Serves(p) && !view.Serves(now)
 		})
 		if err := r.printChangedPair(b); err != nil || sameMember(p, q.GetMember()) {

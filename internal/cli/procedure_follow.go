@@ -127,12 +127,12 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 	p := now.GetPair()
 	if q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE && w.outcome.GetDone() {
 		// Until the primary has reported in the new epoch, its report describes the old mirror.
-		p, _ = w.run.pollPair(ctx, p, arrivalTimeout, func(p *witnessv1.Pair) bool { return !view.Serves(p) })
+		p = w.run.pollPair(ctx, p, arrivalTimeout, func(p *witnessv1.Pair) bool { return !view.Serves(p) })
 	}
 	if k := q.GetKind(); w.outcome.GetDone() &&
 		(k == witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE || k == witnessv1.ProcedureKind_PROCEDURE_KIND_UPGRADE) {
 		// A new clone is not ready, and blocks a switchover, until it has been checked.
-		p, _ = w.run.pollPair(ctx, p, arrivalTimeout, hasPendingChecks)
+		p = w.run.pollPair(ctx, p, arrivalTimeout, hasPendingChecks)
 	}
 	return w.run.printInfo("now %s\n%s", view.LineAfterProcedure(p, w.outcome),
 		w.run.newView().PromotionResult(p, q.GetId()))

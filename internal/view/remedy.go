@@ -73,9 +73,8 @@ func lostPrimaryRemedy(p *witnessv1.Pair) string {
 	case betterReplicaRemedy(p) != "":
 		return betterReplicaRemedy(p)
 	}
-	return fmt.Sprintf("bring %s back; or, if it is off and the commits that %s lacks may be lost: witnessctl pair "+
-		"failover %s --force --epoch %d --accept-loss --host-off %s", primary, p.GetMirror(), p.GetName(), p.GetEpoch(),
-		primary)
+	return fmt.Sprintf("bring %s back; or, if it is off and the commits that %s lacks may be lost: %s --host-off %s",
+		primary, p.GetMirror(), forceCommand(p, ""), primary)
 }
 
 // checkRemedy is the remedy of the failed readiness check that the witness names: the mirror's first.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -204,17 +205,48 @@ func (f *rejoin) swapDataDir(ctx context.Context) error {
 	if empty, err := instance.IsEmptyDir(f.cfg.DataDir); err != nil {
 		return err
 	} else if !empty {
-		aside := f.siblingDirs().AsideName()
-		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
-		if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
+		if err := f.saveDataDir(ctx); err != nil {
 			return err
 		}
-		f.summarizeReplaced(ctx, aside)
 	}
 	if err := copies.Rename(f.cfg.DataDir+instance.ClonedSuffix, f.cfg.DataDir); err != nil {
 		return err
 	}
 	return f.pruneSavedDirs()
+}
+
+// saveDataDir moves the data directory away, together with the transactions that only its logs have.
+func (f *rejoin) saveDataDir(ctx context.Context) error {
+	interim, err := f.exportExternalLogs(ctx)
+	if err != nil {
+		return err
+	}
+	aside := f.siblingDirs().AsideName()
+	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
+	if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
+		return err
+	}
+	if exported := f.summarizeReplaced(ctx, aside); exported && interim != "" {
+		return os.RemoveAll(interim)
+	}
+	return nil
+}
+
+// exportExternalLogs saves the unique transactions if a log is outside the data directory, and returns where, or "".
+// Once the directory has moved, the clone resets such a log, also after a crash or a failed export (rule R28).
+func (f *rejoin) exportExternalLogs(ctx context.Context) (string, error) {
+	was := f.withLogPaths(f.cfg.DataDir)
+	isExternal := func(log string) bool { return log != "" && !fsutil.IsWithin(f.cfg.DataDir, log) }
+	if !isExternal(was.Binlog) && !isExternal(was.Relay) {
+		return "", nil
+	}
+	u := f.findUnique(was, f.replaced)
+	s := f.summarize(u, was, discard.SaveAndWarn)
+	if !s.onlyCopy() {
+		return "", nil
+	}
+	err := f.exportToNewDir(ctx, u, &s)
+	return s.Directory, err
 }
 
 // finishSwap completes a swap that a crash interrupted after the old data directory was moved away.

@@ -163,13 +163,15 @@ func (f *rejoin) repeatRefusal(ctx context.Context) error {
 
 // permitTruncation saves the transactions of a stopped former primary that the new primary lacks.
 func (f *rejoin) permitTruncation(ctx context.Context) error {
+	f.killed.stall.watching.Lock() // watchStall may still be recording the server's exit.
 	was := f.inst.ReadMeta()
+	f.killed.stall.watching.Unlock()
 	if was.Binlog == "" {
 		return nil
 	}
 	var u unique
 	u.logged, u.incomplete = f.findLogged(was, serverState{})
-	waiting := !was.Alone && was.CanceledWaits == 0 && !f.mayFollowReplica(was)
+	waiting := !was.Alone && !was.Stuck && was.CanceledWaits == 0 && !f.mayFollowReplica(was)
 	verdict, err := f.decide(ctx, u, serverState{}, waiting)
 	if err == nil {
 		f.tail, err = f.saveUnique(ctx, u, verdict)
@@ -179,16 +181,35 @@ func (f *rejoin) permitTruncation(ctx context.Context) error {
 
 // checkTruncation withdraws the claim that the saved transactions were waiting if one has survived the truncation.
 // InnoDB had committed it, so a wait had ended without the mirror, and others may have too.
+// The metadata keeps the check pending, because a rejoin may be interrupted while the server starts.
 func (f *rejoin) checkTruncation(ctx context.Context) error {
-	if !f.tail.unacknowledged() {
+	first := f.inst.ReadMeta().Tail
+	if first == "" {
 		return nil
 	}
-	server, err := f.queryServerState(ctx)
-	if err != nil || f.up.tables().HasAll(server.tables.End()) {
+	server, errServer := f.queryServerState(ctx)
+	all, errList := f.listSavedDirs()
+	if err := cmp.Or(errServer, errList); err != nil {
 		return err
 	}
-	f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
-	return f.recordDiscarded(ctx, f.tail)
+	// Each attempt may have saved a directory. The first has all the transactions, so it is the one to report.
+	for _, k := range slices.Backward(all) {
+		if k.path < first || !k.known || k.ClientTransactions == nil {
+			continue
+		}
+		if k.path != f.tail.Directory {
+			f.tail = k.summary
+			f.tail.Directory, f.tail.clients.Commits = k.path, *k.ClientTransactions
+			f.saved = f.tail
+		}
+		if f.tail.unacknowledged() && !f.up.tables().HasAll(server.tables.End()) {
+			f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
+			if err := f.recordDiscarded(ctx, f.tail); err != nil {
+				return err
+			}
+		}
+	}
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Tail = "" })
 }
 
 // permitRelayReset stops replication, and saves the unapplied transactions that the primary could not send again.
@@ -206,7 +227,8 @@ func (f *rejoin) permitRelayReset(ctx context.Context) error {
 	var u unique
 	u.received, err = f.findReceived(f.inst.ReadMeta(), server, server.tables)
 	// An unreadable relay log does not matter if the primary is still in the term in which it sent that log.
-	if server.tables.End()[0].Server != f.up.position[0].Server {
+	if server.tables.End()[0].Server != f.up.position[0].Server &&
+		(!errors.Is(err, binlog.ErrEncrypted) || !f.isRelayWithin(ctx, u.received.Files, server)) {
 		u.incomplete = err
 	}
 	verdict, err := f.decide(ctx, u, server, false)
@@ -214,6 +236,16 @@ func (f *rejoin) permitRelayReset(ctx context.Context) error {
 		_, err = f.saveUnique(ctx, u, verdict)
 	}
 	return err
+}
+
+// isRelayWithin reports whether every transaction in the relay log is proved to be in the tables or on the primary.
+// It asks the server, which can decrypt the files.
+func (f *rejoin) isRelayWithin(ctx context.Context, files []string, server serverState) bool {
+	known := f.up.tables().Merge(server.tables)
+	return !slices.ContainsFunc(files, func(name string) bool {
+		received, err := f.adminConn.RelayHistory(ctx, filepath.Base(name))
+		return err != nil || !maps.Equal(known.Merge(received), known)
+	})
 }
 
 // permitClone fails if the data directory must stay. summarizeReplaced later describes what it holds.

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/lineage"
@@ -123,6 +126,19 @@ func TestKilledWait(t *testing.T) {
 		t.Fatalf("truncation of a point to keep: %v", err)
 	}
 	peer.Keep, peer.OnDiverged = nil, func(d engine.Divergence) { reported = d }
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func(crashed *process.Run) { // Interrupt the truncating start.
+		for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+			if r := a.lastRun(); r != nil && r != crashed {
+				cancel()
+			}
+		}
+	}(a.lastRun())
+	if err := a.Follow(ctx, peer, nil); err == nil || reported.Unacknowledged {
+		t.Fatalf("the interrupted rejoin has reported %+v: %v", reported, err)
+	}
+	a.awaitState("the server has started", func(s engine.State) bool { return !s.Running || s.Role == engine.RoleMirror })
 	a.followWith(b, peer)
 	if reported.Commits != 1 || reported.Unacknowledged || reported.CanceledWaits == 0 || !fsutil.Exists(reported.SavedIn) {
 		t.Errorf("reported %+v", reported)
@@ -155,6 +171,32 @@ func TestEncryptedTail(t *testing.T) {
 	if notice, err := a.savedDirsNotice(); err != nil || notice != "" || len(saved) == 0 || strings.Contains(steps, "clone") {
 		t.Errorf("rejoined by %q, saved %v, warned %q: %v", steps, saved, notice, err)
 	}
+	if a.savedSizeNotice(t.Context(), savedSizeLimit) != "" || a.savedSizeNotice(t.Context(), 1) == "" {
+		t.Error("the notice does not depend on the size")
+	}
+
+	// A restarted standby meets a new term. Only its server can read the relay log.
+	b.holdFor(a)
+	a.mustExec("stop slave sql_thread")
+	b.mustExec("for i in 1..300 do insert into shop.t values (i, 'received'); end for")
+	b.crash()
+	a.crash()
+	_, err = a.ensureRunning(t.Context(), false)
+	check(t, err)
+	b.becomePrimary(a)
+	f := &rejoin{Engine: a.Engine, peer: b.asPeer()}
+	check(t, f.readUpstream(t.Context()))
+	for from := range f.up.history {
+		f.up.history[from] -= min(5, f.up.history[from])
+	}
+	relay, err := binlog.Files(a.inst.ReadMeta().Relay)
+	if err != nil || f.isRelayWithin(t.Context(), relay, serverState{}) {
+		t.Errorf("the last transactions in %v were overlooked: %v", relay, err)
+	}
+	a.becomeMirror(b)
+	if notice, err := a.savedDirsNotice(); err != nil || notice != "" {
+		t.Errorf("warned %q: %v", notice, err)
+	}
 }
 
 // TestDelayedTail: a delayed replica saves what only its relay log has, and keeps its delay.
@@ -176,5 +218,58 @@ func TestDelayedTail(t *testing.T) {
 	output, err := exec.Command("sh", "-c", "cd "+r.diverged[0].SavedIn+"; cat summary.json; grep '^###' transactions.sql").Output()
 	if err != nil || !strings.Contains(string(output), "only on c") {
 		t.Errorf("the commands in the manual print %s: %v", output, err)
+	}
+}
+
+// TestStuckCommits: stuck commits count as unacknowledged only if the agent has watched them until the server's exit.
+func TestStuckCommits(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	for _, watched := range []bool{true, false} {
+		b.mustExec("stop slave io_thread")
+		a.startWaitingCommit("insert into shop.t values (1, 'stuck')")
+		a.awaitState("records the stall", func(engine.State) bool { return a.inst.ReadMeta().Stuck })
+		if !watched {
+			check(t, a.Close())
+			a.openEngine()
+		}
+		a.crash()
+		b.becomePrimary(a)
+		b.mustRelease()
+		var reported engine.Divergence
+		peer := b.asPeer()
+		peer.OnDiverged = func(d engine.Divergence) { reported = d }
+		a.followWith(b, peer)
+		if reported.Commits != 1 || reported.Unacknowledged != watched {
+			t.Fatalf("watched %v: reported %+v", watched, reported)
+		}
+		b.holdFor(a)
+		b.awaitState("the mirror has confirmed", func(engine.State) bool { return !b.inst.ReadMeta().Alone })
+		a, b = b, a
+	}
+}
+
+// TestExternalRelayLog: a clone does not replace the data before the transactions in an external log are saved.
+func TestExternalRelayLog(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	b.addOption("relay_log=" + b.cfg.DataDir + "-relay")
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.mustExec("create database shop", "create table shop.t (n bigint primary key)")
+	b.becomeMirror(a)
+	a.holdFor(b)
+	b.mustExec("stop slave sql_thread")
+	f := &rejoin{Engine: b.Engine, peer: a.asPeer()}
+	check(t, f.readUpstream(t.Context()))
+	a.mustExec("insert into shop.t values (1)")
+	b.crash()
+	check(t, os.Mkdir(b.cfg.DataDir+instance.ClonedSuffix, 0o700))
+	if err := f.swapDataDir(timeoutContext(t, 0)); err == nil || b.inst.ReadMeta().Role != instance.WasMirror {
+		t.Fatalf("the data was replaced without an export: %v", err)
+	}
+	check(t, f.swapDataDir(t.Context()))
+	if saved, err := b.listSavedDirs(); err != nil || len(saved) != 1 || saved[0].Rows["shop.t"] != 1 {
+		t.Errorf("saved %+v: %v", saved, err)
 	}
 }

@@ -35,6 +35,9 @@ func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict)
 		ClientTransactions: &clients.Commits, CanceledWaits: cmp.Or(was.CanceledWaits, f.tail.CanceledWaits),
 		clients: clients,
 	}
+	if was.Stuck {
+		s.CanceledWaits = cmp.Or(s.CanceledWaits, -1)
+	}
 	if found := u.transactions(); len(found) > 0 {
 		s.Transactions, s.From, s.To = len(found), found[0].String(), found[len(found)-1].String()
 	}
@@ -58,19 +61,28 @@ func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdi
 		s.Directory, s.Rows, s.Acknowledged = earlier[n].path, earlier[n].Rows, s.Acknowledged || earlier[n].Acknowledged
 		return s, f.recordDiscarded(ctx, s)
 	}
+	if err := f.exportToNewDir(ctx, u, &s); err != nil {
+		return summary{}, err
+	}
+	if err := f.recordDiscarded(ctx, s); err != nil {
+		return summary{}, errors.Join(fmt.Errorf("record the saved transactions: %w", err), os.RemoveAll(s.Directory))
+	}
+	return s, nil
+}
+
+// exportToNewDir creates the summary's directory with the transactions in it. After an error, nothing is left.
+func (f *rejoin) exportToNewDir(ctx context.Context, u unique, s *summary) error {
 	s.Directory = f.siblingDirs().AsideName()
 	err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID))
 	if err == nil {
-		err = errors.Join(f.exportUnique(ctx, u, &s), safefile.SyncDir(filepath.Dir(s.Directory)))
-	}
-	if err == nil {
-		err = f.recordDiscarded(ctx, s)
+		err = errors.Join(f.exportUnique(ctx, u, s), safefile.SyncDir(s.Directory),
+			safefile.SyncDir(filepath.Dir(s.Directory)))
 	}
 	if err != nil {
-		return summary{}, errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
+		return errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
 			os.RemoveAll(s.Directory))
 	}
-	return s, nil
+	return nil
 }
 
 // reportDiverged passes the last saved transactions to the agent. A rejoin may save the same ones twice: before it
@@ -79,6 +91,9 @@ func (f *rejoin) reportDiverged() {
 	s := f.saved
 	if f.peer.OnDiverged == nil || s.Transactions == 0 && !s.onlyCopy() {
 		return
+	}
+	if s.unacknowledged() && f.inst.ReadMeta().Tail != "" {
+		return // That is not proved before checkTruncation, which a later rejoin runs.
 	}
 	d := s.clients
 	d.SavedIn, d.Unacknowledged, d.CanceledWaits = s.Directory, s.unacknowledged(), s.CanceledWaits
@@ -90,13 +105,14 @@ func (f *rejoin) reportDiverged() {
 
 // summarizeReplaced writes the diverged transactions and their summary into a replaced data directory. What no
 // truncation has removed was committed, so it may have been acknowledged.
-func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
+func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) (exported bool) {
 	was := f.withLogPaths(dir)
 	u := f.findUnique(was, f.replaced)
 	s := f.summarize(u, was, discard.SaveAndWarn)
 	s.Directory, s.Acknowledged = dir, s.onlyCopy()
-	if err := f.exportUnique(ctx, u, &s); err != nil && s.onlyCopy() {
-		s.Incomplete = err.Error()
+	errExport := f.exportUnique(ctx, u, &s)
+	if errExport != nil && s.onlyCopy() {
+		s.Incomplete = errExport.Error()
 	}
 	earlier := f.saved
 	err := f.recordDiscarded(ctx, s)
@@ -110,6 +126,7 @@ func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) {
 	if err != nil {
 		f.log.WarnContext(ctx, "failed to summarize the discarded transactions", slog.Any("error", err))
 	}
+	return errExport == nil && err == nil
 }
 
 // exportUnique writes the transactions into the summary's directory as SQL. It copies logs that cannot be decoded.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -28,33 +29,72 @@ const dumpStallTimeout = 2 * time.Second
 // acknowledgmentDelay is how long they wait before the engine checks whether the mirror has them already.
 const acknowledgmentDelay = 200 * time.Millisecond
 
+// resetGap is how many sequence numbers are skipped after a RESET MASTER.
+const resetGap = 1_000_000
+
+// recordInterval is the least time between two writes of Meta.Logged. It also keeps the first out of a failover.
+const recordInterval = time.Second
+
 // dumpWatch tracks the binlog dump thread. Only the health check uses it, and those never overlap.
 type dumpWatch struct {
 	run      string
 	logged   binlog.Position // the end of the primary's binlog at the last poll
+	recorded time.Time       // when the run was first seen, or recordLogged last wrote
 	progress string
 	since    time.Time // when progress last changed, or no commit waited
 }
 
 // detectBinlogReset detects a reset of the primary's binlog, and keeps the mirror from resuming at a reused GTID.
-func (e *Engine) detectBinlogReset(ctx context.Context, r *process.Run, logged binlog.Position, all []sqlconn.Row) {
+func (e *Engine) detectBinlogReset(
+	ctx context.Context, r *process.Run, term uint32, logged binlog.Position, all []sqlconn.Row,
+) {
 	w := &e.dump
 	before := w.logged
 	if w.run != r.ID {
-		*w, before = dumpWatch{run: r.ID}, nil
+		*w, before = dumpWatch{run: r.ID, recorded: clock.Now()}, e.readLogged(term)
 	}
 	// Check only the agent's GTID domain, because an administrator may delete others.
 	if w.logged = logged; logged[0].Sequence >= before[0].Sequence {
+		e.recordLogged(ctx, r, binlog.GTID{Server: term, Sequence: logged[0].Sequence})
 		return
 	}
 	e.log.WarnContext(ctx, "the primary's binary log was reset; the mirror will be cloned",
 		slog.String("before", before.String()), slog.String("now", logged.String()))
 	// The mirror's position then lies in a gap of the log, which the server refuses in gtid_strict_mode.
-	const gap = 1_000_000
 	e.inNewSession(ctx, r, "skip the numbers of the deleted log", func(ctx context.Context, s *sqlconn.Session) error {
 		return errors.Join(killDumps(ctx, s, all, e.accounts().Contains),
-			s.Exec(ctx, "set session gtid_seq_no = ?", before[0].Sequence+gap),
+			s.Exec(ctx, "set session gtid_seq_no = ?", before[0].Sequence+resetGap),
 			s.TouchRow(ctx, sqlconn.RowReset, ""))
+	})
+}
+
+// readLogged returns a position that the binlog has reached in this term, or nil.
+func (e *Engine) readLogged(term uint32) binlog.Position {
+	if at, err := binlog.ParsePosition(e.inst.ReadMeta().Logged); err == nil && at[0].Server == term {
+		return at
+	}
+	return nil
+}
+
+// recordLogged saves the end of the binlog whenever it has doubled or used a tenth of resetGap. Without it, a reset
+// while no agent runs would leave the numbers below the pair's mark, which never goes down (rule R27). The mirror's
+// position is no substitute: it is also ahead of a primary that was reverted to a snapshot.
+func (e *Engine) recordLogged(ctx context.Context, r *process.Run, end binlog.GTID) {
+	if clock.Since(e.dump.recorded) < recordInterval {
+		return
+	}
+	if last := e.readLogged(end.Server)[0].Sequence; end.Sequence <= last+min(last, resetGap/10) {
+		return
+	}
+	e.dump.recorded = clock.Now()
+	e.runInBackground(ctx, r, func(ctx context.Context) { // The disk may hang.
+		if err := e.inst.UpdateMeta(func(n *instance.Meta) {
+			if n.Role == instance.WasPrimary {
+				n.Logged = end.String()
+			}
+		}); err != nil {
+			e.log.WarnContext(ctx, "could not record the binlog position", slog.Any("error", err))
+		}
 	})
 }
 

@@ -123,6 +123,9 @@ func (f *rejoin) follow(ctx context.Context) error {
 		return f.clone(ctx, instance.MetaFile+" is damaged, so this copy's last role is unknown")
 	}
 	if r, err = f.startReadOnly(ctx, r); err == nil {
+		err = f.checkTruncation(ctx)
+	}
+	if err == nil {
 		err = f.checkUnsyncedFiles(ctx)
 	}
 	if errors.Is(err, errInconsistent) || errors.Is(err, errDamaged) {
@@ -210,7 +213,9 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 		return nil, err
 	}
 	// Truncation may also remove acknowledged commits, which the peer has.
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Behind, n.Tail = true, cmp.Or(n.Tail, f.tail.Directory)
+	}); err != nil {
 		return nil, err
 	}
 	r, err := f.ensureRunning(ctx, true)
@@ -220,10 +225,7 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 			slog.Any("error", err))
 		r, err = f.ensureRunning(ctx, false)
 	}
-	if err != nil {
-		return r, err
-	}
-	return r, f.checkTruncation(ctx)
+	return r, err
 }
 
 // setClonePosition sets a clone's replication position. It resets the logs first, because logs outside the data
@@ -473,6 +475,6 @@ func (f *rejoin) recordCaughtUp(ctx context.Context) error {
 	f.cloneHistory().Forget()
 	return f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
-		n.CanceledWaits = 0
+		n.CanceledWaits, n.Stuck, n.Logged = 0, false, ""
 	})
 }

@@ -3,10 +3,12 @@
 package mariadb
 
 import (
+	"os"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/internal/lineage"
 )
 
@@ -34,4 +36,47 @@ func TestSyncedHistory(t *testing.T) {
 			t.Errorf("%+v: synced up to %d", poll, got)
 		}
 	}
+}
+
+// TestLossAcceptedNeedsDeletion: data from before the pairing accepts no loss, even if it was once a replica's.
+func TestLossAcceptedNeedsDeletion(t *testing.T) {
+	t.Parallel()
+	_, h := newHosts(t)
+	check(t, os.WriteFile(h.inst.Path("master.info"), []byte("33\n"), 0o600))
+	check(t, h.inst.UpdateMeta(func(n *instance.Meta) { n.SystemID = "no role yet" }))
+	check(t, h.inst.ReserveMeta())
+	if h.inst.LossAccepted(h.inst.ReadMeta()) {
+		t.Error("a loss is accepted without an operator")
+	}
+	check(t, h.inst.UpdateMeta(func(n *instance.Meta) { n.Role = instance.WasMirror }))
+	check(t, os.Remove(h.inst.Path(instance.MetaFile)))
+	if !h.inst.LossAccepted(h.inst.ReadMeta()) {
+		t.Error("deleting the metadata accepts no loss")
+	}
+}
+
+// TestIdleDomain: a primary has what it applied in a domain that its binlog lacks.
+func TestIdleDomain(t *testing.T) {
+	t.Parallel()
+	applied, err := binlog.ParsePosition("0-9-900,5-1-7")
+	check(t, err)
+	up := upstream{history: binlog.History{{Server: 2}: 30}, applied: applied}
+	if got := up.tables().String(); got != "0-2-30,5-1-7" {
+		t.Errorf("the primary has %s", got)
+	}
+}
+
+// TestResetMasterWithoutAgent: the next agent moves the sequence numbers past the pair's mark.
+func TestResetMasterWithoutAgent(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.mustExec("set gtid_seq_no = 5000", "create database shop")
+	a.awaitState("records its position", func(engine.State) bool { return a.inst.ReadMeta().Logged != "" })
+	mark := a.awaitExact().End()
+	check(t, a.Close())
+	a.mustExec("reset master")
+	a.openEngine()
+	a.awaitState("has the mark again", func(s engine.State) bool { return s.History.Contains(mark) })
 }

@@ -27,6 +27,7 @@ type killedWaits struct {
 
 	count  atomic.Int64
 	saving atomic.Bool
+	stall  commitStall
 }
 
 // countNew returns how many waits were killed since the last poll or the proof, whichever came later. A release
@@ -45,7 +46,7 @@ func (k *killedWaits) countNew(now sqlconn.AsyncCounters, held bool, proved proo
 
 // observeKilledWaits warns while the mirror lacks such commits, and records them for a later rejoin.
 func (e *Engine) observeKilledWaits(
-	ctx context.Context, r *process.Run, status sqlconn.SemiSyncStatus, state *engine.State,
+	ctx context.Context, r *process.Run, status sqlconn.SemiSyncStatus, all []sqlconn.Row, state *engine.State,
 ) error {
 	was := e.inst.ReadMeta()
 	if was.Role != instance.WasPrimary {
@@ -55,6 +56,7 @@ func (e *Engine) observeKilledWaits(
 	if k.run != r.ID {
 		k.run, k.held, k.upTo = r.ID, false, nil
 		k.count.Store(recorded)
+		k.stall.reset(status, was.Stuck)
 	}
 	e.mu.Lock()
 	proved := e.proof
@@ -68,13 +70,11 @@ func (e *Engine) observeKilledWaits(
 	if k.upTo != nil && e.mirror.lastReceived().Covers(k.upTo) {
 		k.count.Store(0)
 	}
-	count := k.count.Load()
-	if count != recorded && k.saving.CompareAndSwap(false, true) {
+	count, stuck := k.count.Load(), e.observeStall(ctx, r, status, all, state)
+	if (count != recorded || stuck != was.Stuck) && k.saving.CompareAndSwap(false, true) {
 		e.runInBackground(ctx, nil, func(ctx context.Context) { // The disk may hang.
 			defer k.saving.Store(false)
-			if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.CanceledWaits = k.count.Load() }); err != nil {
-				e.log.WarnContext(ctx, "could not record the killed waits", slog.Any("error", err))
-			}
+			e.recordKilledWaits(ctx)
 		})
 	}
 	if count == 0 {
@@ -94,4 +94,13 @@ func (e *Engine) observeKilledWaits(
 		k.upTo = logged.End()
 	}
 	return err
+}
+
+func (e *Engine) recordKilledWaits(ctx context.Context) {
+	if err := e.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Stuck = e.killed.stall.stuck.Load() // First, because it is cleared only after the count is final.
+		n.CanceledWaits = e.killed.count.Load()
+	}); err != nil {
+		e.log.WarnContext(ctx, "could not record the killed waits", slog.Any("error", err))
+	}
 }

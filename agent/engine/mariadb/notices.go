@@ -113,6 +113,12 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 			Remedy: "review " + statementsFile + " there, then move or delete the directory; the agent never does",
 		})
 	}
+	if large := e.savedSizeNotice(ctx, savedSizeLimit); large != "" {
+		found = append(found, engine.Warning{
+			Code: "diverged_data_large", Severity: engine.SeverityNotice, Text: large,
+			Remedy: "move or delete the directories; the agent never does",
+		})
+	}
 	return found
 }
 

@@ -221,7 +221,7 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		state.Commits = e.commitMode(r, found, sqlconn.SemiSyncStatus{})
 		return nil
 	}
-	e.detectBinlogReset(ctx, r, last, all)
+	e.detectBinlogReset(ctx, r, uint32(term), last, all)
 	e.observeAdmission(ctx, r, state)
 	if slices.ContainsFunc(all, func(s sqlconn.Row) bool { return strings.Contains(s["info"], backup.RequestMark) }) {
 		if err := e.serveBackupRequests(ctx, r); err != nil {
@@ -233,7 +233,7 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 		return err
 	}
 	state.Commits = e.commitMode(r, found, status)
-	if err := e.observeKilledWaits(ctx, r, status, state); err != nil {
+	if err := e.observeKilledWaits(ctx, r, status, all, state); err != nil {
 		return err
 	}
 	if err := e.observeBackups(ctx, r, status, all, state); err != nil {

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -153,4 +154,26 @@ func (e *Engine) savedDirsNotice() (string, error) {
 		reported = append(reported, fmt.Sprintf("so do %d older ones", more))
 	}
 	return strings.Join(reported, "; "), nil
+}
+
+// savedSizeLimit is the size, in bytes, above which unacknowledged transactions are worth a notice. One failover stays
+// below it even with encrypt_binlog, which saves two whole files.
+const savedSizeLimit = 3 << 30
+
+// savedSizeNotice describes the directories that are kept without a warning, if together they exceed limit bytes.
+func (e *Engine) savedSizeNotice(ctx context.Context, limit uint64) string {
+	all, _ := e.listSavedDirs() // savedDirsNotice reports the error.
+	var paths []string
+	var total uint64
+	for _, k := range all {
+		if k.verdict() == discard.Save {
+			size, _ := fsutil.DirSize(ctx, k.path) // An administrator may be deleting it.
+			paths, total = append(paths, k.path), total+size
+		}
+	}
+	if total <= limit {
+		return ""
+	}
+	return fmt.Sprintf("unacknowledged transactions from earlier failovers take %d MiB in %s", total>>20,
+		sqlconn.FirstFew(paths))
 }

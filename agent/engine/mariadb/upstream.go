@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -24,8 +25,12 @@ type upstream struct {
 	readOnly bool            // read_only is on
 }
 
-// tables returns the transactions that the primary has.
-func (u upstream) tables() binlog.History { return tableHistory(u.history, u.applied, true) }
+// tables returns the transactions that the primary has. Its binlog may lack a domain that has been idle since a clone.
+func (u upstream) tables() binlog.History {
+	logged, idle := u.history.End(), maps.Clone(u.applied)
+	maps.DeleteFunc(idle, func(domain uint32, _ binlog.GTID) bool { return logged[domain].Sequence > 0 })
+	return tableHistory(u.history, u.applied, true).With(idle)
+}
 
 // isReplicating reports whether the running server already replicates from this peer, in the wanted role.
 func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {

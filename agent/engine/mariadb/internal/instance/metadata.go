@@ -39,6 +39,12 @@ type Meta struct {
 	Torn bool `json:"torn,omitempty"`
 	// CanceledWaits counts a primary's commits whose wait was killed, while the mirror may lack them.
 	CanceledWaits int64 `json:"canceled_waits,omitempty"`
+	// Stuck is true while a primary's commits wait in vain. If it outlasts the server, CanceledWaits may be too low.
+	Stuck bool `json:"stuck,omitempty"`
+	// Tail is the directory with the transactions that were saved for a truncation, until its result is checked.
+	Tail string `json:"tail,omitempty"`
+	// Logged is a GTID that this primary's binlog has reached, by which the next agent detects a RESET MASTER.
+	Logged string `json:"logged,omitempty"`
 	// Alone is true of a primary that has acknowledged commits which its mirror may not have.
 	Alone bool `json:"alone,omitempty"`
 	// Behind is true if acknowledged commits may be missing: on a clone, or on a former primary whose binlog was
@@ -85,10 +91,9 @@ const (
 func (n Meta) WroteLast() bool { return n.Role == WasPrimary || n.Role == HandedOver }
 
 // LossAccepted reports whether an operator has deleted the metadata to use the data whatever it lacks. A restored
-// backup has no metadata either, but also none of the other files of a pair's member.
+// backup has no metadata either, but it also lacks the spare, which only a copy with a role gets.
 func (in *Instance) LossAccepted(n Meta) bool {
-	return n.Role == "" && !n.Torn &&
-		(fsutil.Exists(in.Path(MetaFile+safefile.SpareSuffix)) || fsutil.Exists(in.Path(masterInfoFile)))
+	return n.Role == "" && !n.Torn && fsutil.Exists(in.Path(MetaFile+safefile.SpareSuffix))
 }
 
 // ReadMeta returns the metadata, or the zero value if there is none.
@@ -138,7 +143,10 @@ func (in *Instance) WriteMetaIn(dir string, n Meta) error {
 		return fmt.Errorf("write the agent's metadata file: %w", err)
 	}
 	defer files.Close()
-	return files.Write(MetaFile, append(text, '\n'), 0o600, true)
+	if err = files.Write(MetaFile, append(text, '\n'), 0o600, true); err == nil && n.Role != "" {
+		_ = files.Reserve(MetaFile, metaSpareSize) // For LossAccepted. ReserveMeta retries, and reports the error.
+	}
+	return err
 }
 
 // metaSpareSize is larger than the metadata and smaller than a file system block.
@@ -153,7 +161,7 @@ func (in *Instance) ReserveMeta() error {
 		return err
 	}
 	defer files.Close()
-	if !files.Has(MetaFile) {
+	if in.ReadMeta().Role == "" {
 		return nil
 	}
 	return files.Reserve(MetaFile, metaSpareSize)

@@ -30,6 +30,7 @@ const (
 	scenarioSuite = "scenarios"
 	wholeSuite    = "whole"
 	clusterSuite  = "cluster"
+	postgresSuite = "postgres"
 	agentSuite    = "agent"
 )
 
@@ -45,6 +46,7 @@ func allSuites() []suite {
 	scenario := []string{"-test.skip=" + randomFaults, "-test.failfast", "-test.timeout=3m"}
 	whole := []string{"-test.failfast", "-test.timeout=5m"}
 	short := append([]string{"-test.skip=^(TestHours|TestHundredsOfPairs)$"}, whole...)
+	engine := append([]string{"-test.run=" + postgresTests}, unit...)
 	return []suite{
 		{number: 0, name: unitSuite, test: true, quick: unit, deep: [][]string{unit}, timeout: 6 * time.Minute},
 		{number: 1, name: modelSuite, pkg: "./test/model", timeout: 90 * time.Minute,
@@ -60,6 +62,8 @@ func allSuites() []suite {
 			quick: unit, deep: [][]string{unit}},
 		{number: 6, name: agentSuite, pkg: "./agent", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
+		{number: 7, name: postgresSuite, pkg: "./" + postgresDir, test: true, timeout: 6 * time.Minute,
+			quick: engine, deep: [][]string{engine}},
 	}
 }
 

@@ -9,6 +9,7 @@ func allMutants() []mutant {
 		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), markMutants(), clusterMutants(),
 		rankingMutants(),
 		withholdingMutants(),
+		postgresMutants(),
 	} {
 		all = append(all, part...)
 	}

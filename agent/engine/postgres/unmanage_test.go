@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"context"
 	"errors"
 	"net"
 	"os"
@@ -251,7 +252,13 @@ func TestLetGoFenced(t *testing.T) {
 	for _, after := range []int{0, 10, 30, 60, 100} {
 		a.becomePrimary(b)
 		result := make(chan error, 1)
+		// LetGo first cancels the deferred steps. A fence that has ended before then would not interrupt it.
+		began, cancel := context.WithCancel(t.Context())
+		done := make(chan struct{})
+		close(done)
+		a.deferred[a.releasePlan] = deferredWork{cancel: cancel, done: done}
 		go func() { result <- a.LetGo(t.Context()) }()
+		<-began.Done()
 		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must work at any moment.
 		a.fence()
 		if err := <-result; err != nil && !errors.Is(err, engine.ErrFenced) {

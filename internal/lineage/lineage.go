@@ -31,6 +31,9 @@ const MaxReported = 8
 type History struct {
 	// Ends has the last point that the copy holds of each branch, oldest first. All are of one series.
 	Ends []Point
+	// Extra is what the copy's position counts beyond its last offset: in MariaDB, the GTID domains other than 0.
+	// It orders copies that have the same last end.
+	Extra uint64
 	// Exact is set if the copy held nothing beyond its last end. Otherwise that end is only a lower bound.
 	Exact bool
 	// Truncated is set if Ends omits older branches.

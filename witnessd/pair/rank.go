@@ -199,6 +199,11 @@ func (c *rankedCopy) measureGap(other *rankedCopy) gap {
 	switch {
 	case end.IsZero() || otherEnd.IsZero() || end.Series != otherEnd.Series:
 		return c.measureGapByPosition(other)
+	case end == otherEnd && own.History.Extra < its.History.Extra:
+		if !c.Exact || c.isGrowing() {
+			return gap{}
+		}
+		return gap{proved: true, size: its.History.Extra - own.History.Extra}
 	case own.History.Contains(otherEnd):
 		return gap{excluded: true}
 	case !own.History.Lacks(otherEnd), c.isGrowing() && !other.report.KeepsCommits:
@@ -237,8 +242,13 @@ func findCommonEnd(a, b *lineage.History) (offset uint64) {
 	return offset
 }
 
-// knownEnd returns how far the data is known to reach; 0: unknown.
-func (e *Engine) knownEnd() uint64 { return cmp.Or(e.History.End().Offset, e.Position) }
+// knownEnd returns how far the data is known to reach, in the units of Position; 0: unknown.
+func (e *Engine) knownEnd() uint64 {
+	if end := e.History.End(); !end.IsZero() {
+		return end.Offset + e.History.Extra
+	}
+	return e.Position
+}
 
 // hasExactEnd reports whether the data ends at knownEnd. A stopped server's Position is only that of its last
 // checkpoint.

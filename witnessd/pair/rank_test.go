@@ -22,6 +22,7 @@ func holding(ends ...uint64) func(*pair.Report) {
 	}
 }
 
+func with30Extra(r *pair.Report)    { r.Engine.History.Extra = 30 }
 func orMore(r *pair.Report)         { r.Engine.History.Exact = false }
 func stoppedAt10(r *pair.Report)    { r.Engine.Stopped, r.Engine.Position = true, 10 }
 func runningAt10(r *pair.Report)    { r.Engine.Position = 10 }
@@ -60,6 +61,8 @@ func TestRankCopies(t *testing.T) {
 		"no history, stopped":      {reportChanges{stoppedAt10}, nil, "b?c c a"},
 		"no history, later epoch":  {nil, reportChanges{runningAt10, inLaterEpoch}, "c b<c:0 a"},
 		"one history":              {reportChanges{stoppedAt10, holding(1, 120)}, nil, "b c<b:20 a"},
+		"more in another domain":   {reportChanges{holding(1, 90)}, reportChanges{holding(1, 90), with30Extra}, "c b<c:30 a"},
+		"domains and a position":   {reportChanges{holding(1, 90), with30Extra}, nil, "b c<b:20 a"},
 		"another database":         {reportChanges{runningAt10}, reportChanges{func(r *pair.Report) { r.Engine.SystemID = "8" }}, "b c a"},
 	} {
 		t.Run(name, func(t *testing.T) {

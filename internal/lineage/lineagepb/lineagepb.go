@@ -13,7 +13,7 @@ func FromHistory(h *lineage.History) *witnessv1.DataHistory {
 	}
 	m := &witnessv1.DataHistory{
 		Series: h.End().Series, Exact: h.Exact, Truncated: h.Truncated, LossAccepted: h.LossAccepted,
-		Branches: make([]uint64, len(h.Ends)), Offsets: make([]uint64, len(h.Ends)),
+		Branches: make([]uint64, len(h.Ends)), Offsets: make([]uint64, len(h.Ends)), Extra: h.Extra,
 	}
 	for i, end := range h.Ends {
 		m.Branches[i], m.Offsets[i] = end.Branch, end.Offset
@@ -29,6 +29,7 @@ func ToHistory(m *witnessv1.DataHistory) *lineage.History {
 	}
 	h := &lineage.History{
 		Ends: make([]lineage.Point, n), Exact: m.GetExact(), Truncated: m.GetTruncated(), LossAccepted: m.GetLossAccepted(),
+		Extra: m.GetExtra(),
 	}
 	for i := range n {
 		h.Ends[i] = lineage.Point{Series: m.GetSeries(), Branch: m.GetBranches()[i], Offset: m.GetOffsets()[i]}

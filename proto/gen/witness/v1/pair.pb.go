@@ -1768,7 +1768,9 @@ type DataHistory struct {
 	// Older branches are omitted.
 	Truncated bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// An operator has told the host to use this copy whatever it lacks.
-	LossAccepted  bool `protobuf:"varint,6,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
+	LossAccepted bool `protobuf:"varint,6,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
+	// What the copy's position counts beyond the last offset: in MariaDB, the GTID domains other than 0.
+	Extra         uint64 `protobuf:"varint,7,opt,name=extra,proto3" json:"extra,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1843,6 +1845,13 @@ func (x *DataHistory) GetLossAccepted() bool {
 		return x.LossAccepted
 	}
 	return false
+}
+
+func (x *DataHistory) GetExtra() uint64 {
+	if x != nil {
+		return x.Extra
+	}
+	return 0
 }
 
 // DataMarks is how far a pair is known to have got. No host opens as primary with less, unless the loss is accepted.
@@ -2083,14 +2092,15 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\aReplica\x12*\n" +
 	"\x06member\x18\x01 \x01(\v2\x12.witness.v1.MemberR\x06member\x12\x14\n" +
 	"\x05spare\x18\x02 \x01(\bR\x05spare\x12/\n" +
-	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay\"\xb4\x01\n" +
+	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay\"\xca\x01\n" +
 	"\vDataHistory\x12\x16\n" +
 	"\x06series\x18\x01 \x01(\x04R\x06series\x12\x1a\n" +
 	"\bbranches\x18\x02 \x03(\x04R\bbranches\x12\x18\n" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x14\n" +
 	"\x05exact\x18\x04 \x01(\bR\x05exact\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12#\n" +
-	"\rloss_accepted\x18\x06 \x01(\bR\flossAccepted\"\xe0\x01\n" +
+	"\rloss_accepted\x18\x06 \x01(\bR\flossAccepted\x12\x14\n" +
+	"\x05extra\x18\a \x01(\x04R\x05extra\"\xe0\x01\n" +
 	"\tDataMarks\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +

@@ -129,7 +129,8 @@ func (h History) Lineage(exact bool) *lineage.History {
 	if len(ends) == 0 {
 		return nil
 	}
-	return &lineage.History{Ends: ends, Exact: exact, Truncated: true}
+	extra := h.End().ToEngine().Offset - ends[len(ends)-1].Offset
+	return &lineage.History{Ends: ends, Extra: extra, Exact: exact, Truncated: true}
 }
 
 // PrimaryLineage is Lineage up to the last transaction with the primary's server ID. Sessions that were opened before

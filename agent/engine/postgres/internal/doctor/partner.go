@@ -125,8 +125,8 @@ func (x *examiner) checkSystem(ctx context.Context, id sqlconn.Identity, data en
 	case err != nil:
 		x.Bad(name, "see the message", "%s", firstLine(err))
 	case own.SystemID != id.SystemID:
-		x.Bad(name, "on the future mirror: stop the server and empty the data directory (for a new Debian cluster, "+
-			"delete its contents)", "this host has %s, but the partner has %s: they are different databases",
+		x.Bad(name, "on the future mirror: stop the server, and empty the data directory by moving its "+
+			"contents away", "this host has %s, but the partner has %s: they are different databases",
 			own.SystemID, id.SystemID)
 	default:
 		x.Good(name, "%s on both hosts", own.SystemID)

@@ -15,14 +15,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-// CodeOf returns the SQLSTATE of an error, or "" if it is not a server error.
-func CodeOf(err error) string {
-	if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return refused.Code
-	}
-	return ""
-}
-
 // ErrNotReady means that the server is starting or shutting down.
 var ErrNotReady = errors.New("the server does not accept connections now")
 

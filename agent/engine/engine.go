@@ -165,6 +165,8 @@ type Peer struct {
 	Keep []lineage.Point
 	// LossAccepted tells Follow that the primary was promoted although it may lack commits that a mirror had confirmed.
 	LossAccepted bool
+	// OnDiverged, if not nil, is called after Follow has saved commits that the primary lacks.
+	OnDiverged func(Divergence)
 
 	// The remaining fields are for the Follow of a [Replicator].
 
@@ -175,8 +177,6 @@ type Peer struct {
 	// Verify requires a comparison with the primary's history even if the instance is streaming, because a diverged
 	// standby can appear to stream. An instance that has not diverged keeps running.
 	Verify bool
-	// OnDiverged, if not nil, is called after Follow has saved commits that the primary lacks.
-	OnDiverged func(Divergence)
 }
 
 // Receiver returns a unique name for the mirror's replication connection, so that neither another pair's mirror nor a

@@ -5260,7 +5260,7 @@ func (x *RemoveReplicaResponse) GetPair() *Pair {
 	return nil
 }
 
-// ExplainPromotionRequest names a replica.
+// ExplainPromotionRequest names the host to promote.
 type ExplainPromotionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair's name or id.
@@ -5315,7 +5315,7 @@ func (x *ExplainPromotionRequest) GetTarget() string {
 	return ""
 }
 
-// ExplainPromotionResponse describes the promotion of a replica.
+// ExplainPromotionResponse describes a forced promotion.
 type ExplainPromotionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pair.

@@ -53,3 +53,54 @@ func TestFailoverToANamedMember(t *testing.T) {
 		})
 	})
 }
+
+func TestNeitherDivergedCopyIsRecommended(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.Exposed)
+	p.Hosts[1].Report.KeepsCommits = true
+	p.Copies = []*witnessv1.CopyState{
+		{Host: "db2", Promotable: true, Diverged: "db1", Lacks: 70 << 10}, {Host: "db1", Behind: "db2", Lacks: 4 << 10},
+	}
+	const dryRun = "pair failover sales --dry-run"
+	for command, plan := range map[string]*witnessv1.ExplainPromotionResponse{
+		"pair show sales":    {},
+		dryRun:               {Blocked: &witnessv1.Precondition{Reason: "BETTER_COPY"}},
+		dryRun + " --to db1": {Blocked: &witnessv1.Precondition{Reason: "ALREADY_PRIMARY"}, Further: "db2"},
+		dryRun + " --to db2": {},
+	} {
+		withHarness(t, func(c *harness) {
+			plan.Pair, plan.Mirror = p, "db1"
+			c.setPair(p)
+			c.Say("ExplainPromotion", plan)
+			code := exitDone
+			if plan.GetBlocked() != nil {
+				code = exitRefused
+			}
+			c.expect(command, code, "pair reclone sales db2", "--to db2 --force")
+			text := strings.Join(strings.Fields(c.allOutput()), " ")
+			for part, want := range map[string]bool{
+				"best": false, "better": false,
+				"(4.0 kB); db2 saves its whole data directory": true, "(70.0 kB so far); a rewind saves only WAL": true,
+			} {
+				if strings.Contains(text, part) != want {
+					t.Errorf("%s: contains %q is not %v:\n%s", command, part, want, c.allOutput())
+				}
+			}
+		})
+	}
+}
+
+func TestAcceptedOlderPrimaryReportsSuccess(t *testing.T) {
+	const stale = "this host is older than the pair"
+	closed := nodetest.Pair("sales", nodetest.OlderPrimary)
+	closed.Hosts[0].Report.Complaint = stale
+	withHarness(t, func(c *harness) {
+		c.Say("PromoteReplica", &witnessv1.PromoteReplicaResponse{Pair: closed})
+		c.setPair(closed)
+		c.changePairAfter(3*time.Second, closed, nodetest.Pair("sales", nodetest.Exposed))
+		c.expect("pair failover sales --to db1 --force --epoch 7 --accept-loss", exitDone,
+			"done: db1 accepts writes", "saves its later commits")
+		if strings.Contains(c.allOutput(), "older than the pair") {
+			t.Errorf("the outdated error is shown:\n%s", c.allOutput())
+		}
+	})
+}

@@ -134,11 +134,33 @@ func (r *runner) acceptOlderPrimary(
 		return err
 	}
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.PromoteReplica, q, e.retryReasons()...)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case noWait:
-		return r.printChangedPair(a)
 	}
-	return (&pairWaiter{run: r, serving: true}).wait(ctx, p.GetName(), defaultWaitTimeout)
+	const saved = "each standby saves its later commits when it rejoins, and the event COMMITS_SAVED says where"
+	if noWait {
+		return r.printResponse(a, func(view.View) string {
+			return "accepted: " + q.GetTarget() + " is opening with its older data\n" + saved + "\n"
+		})
+	}
+	// The agent repeats its last error until the database has opened.
+	w := &pairWaiter{run: r, serving: true, isOutdated: func(now *witnessv1.Pair) bool {
+		h := findPrimary(now)
+		return h.GetFresh() && h.GetReport().GetComplaint() == findPrimary(p).GetReport().GetComplaint()
+	}}
+	r.progress.PrintNote(q.GetTarget() + " is opening with its older data")
+	if err := w.wait(ctx, p.GetName(), defaultWaitTimeout); err != nil {
+		return err
+	}
+	return r.printInfo("done: %s accepts writes\n%s\n", w.last.GetPrimary(), saved)
+}
+
+// findPrimary returns the state of the primary's host, or nil.
+func findPrimary(p *witnessv1.Pair) *witnessv1.HostState {
+	for _, h := range p.GetHosts() {
+		if h.GetHost() == p.GetPrimary() {
+			return h
+		}
+	}
+	return nil
 }

@@ -71,6 +71,8 @@ type pairWaiter struct {
 	firstResponse, lastResponse time.Time       // times of the first and the latest response
 	polled                      bool
 	shown                       string // view.Change of the last line of progress
+	// isOutdated selects the states that are not printed as progress; nil: none.
+	isOutdated func(*witnessv1.Pair) bool
 }
 
 // waitTimeoutError means that a pair did not reach a state in time.
@@ -159,6 +161,9 @@ func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsRe
 		}
 		if w.confirmState(ctx) {
 			return true, nil
+		}
+		if w.isOutdated != nil && w.isOutdated(w.last) {
+			continue
 		}
 		if change := view.ChangeKey(w.last); change != w.shown && ctx.Err() == nil {
 			w.shown = change

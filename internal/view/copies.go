@@ -2,6 +2,7 @@ package view
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -44,6 +45,9 @@ func (v View) Copies(p *witnessv1.Pair) string {
 		cell := copyContent(p, c)
 		cell.Text = joinClauses(cell.Text, lastReplication(p, c), promotionObstacle(p, c))
 		rows.addCell(c.GetHost()+" ("+role+")", cell)
+	}
+	if len(findKeepers(p)) > 0 {
+		return "copies, of which none is known to have every acknowledged commit:\n" + v.renderFacts(rows)
 	}
 	return "copies, the best first:\n" + v.renderFacts(rows)
 }
@@ -110,9 +114,11 @@ func promotionObstacle(p *witnessv1.Pair, c *witnessv1.CopyState) string {
 	return "cannot be promoted"
 }
 
-// betterChoice says what a better copy has beyond the target, or returns "".
+// betterChoice says what a better copy has beyond the target, or returns "". Of a standby that keeps commits and a copy
+// of the older primary's data, neither is better.
 func betterChoice(p *witnessv1.Pair, target, better string) string {
-	if better == "" {
+	keepers := findKeepers(p)
+	if better == "" || slices.Contains(keepers, better) != slices.Contains(keepers, target) {
 		return ""
 	}
 	text := fmt.Sprintf("%s has %s that %s lacks", better, missingCommits(p, findCopy(p, target)), target)

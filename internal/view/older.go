@@ -79,18 +79,12 @@ func Options(p *witnessv1.Pair) []Option {
 	}
 	primary, best := p.GetPrimary(), bestStandby(p)
 	if keepers := findKeepers(p); len(keepers) > 0 {
-		options := []Option{{fmt.Sprintf("go back to the data of %s, and give up what %s has committed since", keepers[0],
-			primary), forceCommand(p, keepers[0])}}
-		for _, h := range keepers {
-			options = append(options, Option{fmt.Sprintf("keep the data of %s, and give up the commits on %s", primary, h),
-				"witnessctl pair reclone " + p.GetName() + " " + h})
-		}
-		return options
+		return keeperOptions(p, keepers)
 	}
 	if Serves(p) || p.GetFailoverReady() || !isOlder(p, primary) && hostReachingPrimary(p) != "" {
 		return nil
 	}
-	options := []Option{{Text: "bring " + primary + " back with its current disks, which loses nothing"}}
+	options := []Option{{Text: "bring " + primary + " back with the disks from before the revert, which loses nothing"}}
 	if !findHost(p, p.GetMirror()).GetFresh() {
 		options = append(options, Option{Text: "start " + p.GetMirror() + " and its agent: it may have the commits"})
 	}
@@ -106,8 +100,53 @@ func Options(p *witnessv1.Pair) []Option {
 	return options
 }
 
-// renderOptions puts each command on a line of its own, so that it can be copied.
-func (v View) renderOptions(p *witnessv1.Pair) (text string) {
+// keeperOptions lists the choices between an older primary that has opened and the standbys that keep what it lacks.
+// Each gives up acknowledged commits, so none is recommended.
+func keeperOptions(p *witnessv1.Pair, keepers []string) (options []Option) {
+	primary := p.GetPrimary()
+	describe := func(kept, other, saved string) string {
+		return fmt.Sprintf("keep the data of %s, and give up %s; %s", kept, commitsGivenUp(p, kept, other), saved)
+	}
+	for _, h := range keepers {
+		options = append(options, Option{describe(primary, h, h+" saves its whole data directory"),
+			"witnessctl pair reclone " + p.GetName() + " " + h})
+	}
+	return append(options, Option{describe(keepers[0], primary, howPrimarySaves(p)), forceCommand(p, keepers[0])})
+}
+
+// commitsGivenUp names what is lost of one diverged copy if the other is kept.
+func commitsGivenUp(p *witnessv1.Pair, kept, other string) string {
+	size := "amount unknown"
+	switch c := findCopy(p, kept); {
+	case c.GetLacks() > 0 && (c.GetBehind() == other || c.GetDiverged() == other):
+		size = formatSize(p, c.GetLacks())
+	case c.GetUnreplicated() > 0 && other == p.GetPrimary():
+		size = formatSize(p, c.GetUnreplicated())
+	}
+	if other == p.GetPrimary() {
+		return fmt.Sprintf("what %s has committed since the two diverged (%s so far)", other, size)
+	}
+	return fmt.Sprintf("the commits on %s from before the revert (%s)", other, size)
+}
+
+// howPrimarySaves tells what remains of the primary's own commits after it has rejoined.
+func howPrimarySaves(p *witnessv1.Pair) string {
+	if primaryEngine(p) == enginePostgres {
+		return "a rewind saves only WAL, so first stop the clients and dump the new rows of " + p.GetPrimary()
+	}
+	return p.GetPrimary() + " saves those transactions beside its data directory when it rejoins"
+}
+
+// renderOptions shows the copies and the choices, if there are choices.
+func (v View) renderOptions(p *witnessv1.Pair) string {
+	if choices := v.renderChoices(p); choices != "" {
+		return v.Copies(p) + choices + "\n"
+	}
+	return ""
+}
+
+// renderChoices puts each command on a line of its own, so that it can be copied.
+func (v View) renderChoices(p *witnessv1.Pair) (text string) {
 	for _, o := range Options(p) {
 		if o.Command == "" {
 			text += v.renderParagraph("- "+o.Text, "  ", table.Plain)
@@ -118,5 +157,15 @@ func (v View) renderOptions(p *witnessv1.Pair) (text string) {
 	if text == "" {
 		return ""
 	}
-	return v.Copies(p) + "choices:\n" + text + "\n"
+	return "choices:\n" + text
+}
+
+// savedDataNote returns the first notice about data that a rejoin has saved, or "".
+func savedDataNote(p *witnessv1.Pair) string {
+	for _, w := range currentWarnings(AllHosts(p)) {
+		if !p.GetAsOf().GetStale() && (w.GetCode() == "saved_data" || w.GetCode() == "diverged_data_kept") {
+			return w.GetHost() + ": " + w.GetText()
+		}
+	}
+	return ""
 }

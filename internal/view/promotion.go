@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,8 +46,15 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 	target := cmp.Or(named, p.GetMirror())
 	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, StateOf(p)) + "\n" + v.Promotion(a, target) +
 		v.Beforehand(p, target) + "\n"
+	var choices string
+	if len(findKeepers(p)) > 0 {
+		choices = v.renderChoices(p)
+	}
 	if b := a.GetBlocked(); b != nil {
 		text += v.renderParagraph("it would be refused: "+b.GetDetail()+" ("+b.GetReason()+")", "  ", table.Bad)
+		if choices != "" {
+			return text + choices
+		}
 		if Serves(p) && FindReplica(p, target).GetUsable() {
 			text += "to move the primary without loss:\n" +
 				commandLine("witnessctl pair switchover "+p.GetName()+" --to "+target)
@@ -57,7 +65,7 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 		return text
 	}
 	command := forceCommand(p, named)
-	return text + v.renderParagraph("this was a dry run; to promote "+target+":", "", table.Plain) +
+	return text + choices + v.renderParagraph("this was a dry run; to promote "+target+":", "", table.Plain) +
 		commandLine(strings.Join(append([]string{command}, a.GetUnreachable()...), " --host-off "))
 }
 
@@ -68,6 +76,8 @@ func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 	switch c := findCopy(p, target); {
 	case c.GetComplete() && a.GetLossLimit() == nil && !findHost(p, target).GetReport().GetEngine().GetNeedsRelease():
 		return "none"
+	case slices.Contains(findKeepers(p), target):
+		return commitsGivenUp(p, target, p.GetPrimary()) + "; " + howPrimarySaves(p)
 	case c.GetDiverged() == p.GetPrimary():
 		return "everything that " + p.GetPrimary() + " has committed since the two diverged"
 	case target == p.GetPrimary():

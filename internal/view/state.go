@@ -151,9 +151,9 @@ func recordedState(p *witnessv1.Pair) State {
 	case p.GetProcedure() != nil:
 		return State{procedureState(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
 	case p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
-		return State{"observing", Attention, pausedBy(p)}
+		return State{"observing", Attention, joinClauses(pausedBy(p), savedDataNote(p))}
 	case p.GetMode() == witnessv1.Mode_MODE_MANUAL:
-		return State{"paused", Attention, pausedBy(p)}
+		return State{"paused", Attention, joinClauses(pausedBy(p), savedDataNote(p))}
 	case p.GetRight() != witnessv1.Right_RIGHT_LEASED:
 		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}
 	case !stale && !p.GetFailoverReady():

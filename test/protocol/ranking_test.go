@@ -78,7 +78,8 @@ func TestChoicesForKeptCommits(t *testing.T) {
 	runSiteScenarios(t, pair.Protection{}, []scenario{
 		{"forced failover to the mirror", func(t *testing.T, w *world) {
 			w.openOlderPrimary(t, "b")
-			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true})
+			w.mustRefuse(t, pair.ForcedFailoverRequest{AcceptLoss: true}, pair.ReasonBetterCopy)
+			w.mustSubmit(t, pair.ForcedFailoverRequest{Target: "b", AcceptLoss: true})
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", w.now-time.Second, stall)
 		}},

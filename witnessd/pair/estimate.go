@@ -35,7 +35,9 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	}
 	lost, open := estimateLossAt(r, w, now)
 	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
-	if lost == 0 && open == certain {
+	if w.keepsCommits(r, &w.lastReport(r, r.Mirror).Report, now) {
+		e.Loss.Open = fmt.Sprintf("%s lacks everything that %s has committed since the two diverged", r.Mirror, r.Primary)
+	} else if lost == 0 && open == certain {
 		e.Loss.Open = w.mirrorDoubt(r, now)
 	}
 	return e

@@ -46,7 +46,8 @@ const (
 	FactBreakGlass FactKind = "BREAK_GLASS"
 	// FactOutage reports that the primary serves again after an outage without a failover.
 	FactOutage FactKind = "OUTAGE"
-	// FactPrimaryDown reports that the primary has been down for 10 s or two leases, without a failover.
+	// FactPrimaryDown reports that the primary has been down for 10 s or two leases, without a failover, or that it
+	// stays closed because it is older than the pair.
 	FactPrimaryDown FactKind = "PRIMARY_DOWN"
 	// Facts about replicas and sites.
 

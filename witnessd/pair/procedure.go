@@ -151,7 +151,7 @@ func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instan
 	case req.Target != "" && req.Target != r.Mirror:
 		return nil, refuse(ReasonBadSpec, "see witnessctl pair show "+r.Name, "%q is not the mirror of pair %s", req.Target,
 			r.Name)
-	case lesser != nil && req.Target == "" && (req.AcceptLoss || silent):
+	case lesser != nil && req.Target == "" && (req.AcceptLoss || silent || mirror.Report.KeepsCommits):
 		return nil, lesser
 	case r.Right == RightSole && !req.AcceptLoss && silent:
 		return nil, refuse(ReasonLossNotAccepted, "add --accept-loss if you accept that",

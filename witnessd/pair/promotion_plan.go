@@ -66,12 +66,26 @@ func checkBestCopy(r Record, w Watch, target, off HostID, now Instant) *Refusal 
 		w.Seen[r.memberIndex(off)].Heard = false
 	}
 	c := RankCopies(r, w, now).Find(target)
+	remedy := fmt.Sprintf("compare the copies with witnessctl pair failover %s --dry-run, and name one with --to", r.Name)
+	if other := w.findConflictingCopy(r, c, now); other != "" {
+		return refuse(ReasonBetterCopy, remedy, "%s and %s each have commits that the other lacks", other, target)
+	}
 	if c.Behind == "" {
 		return nil
 	}
-	return refuse(ReasonBetterCopy,
-		fmt.Sprintf("compare the copies with witnessctl pair failover %s --dry-run, and name one with --to", r.Name),
-		"%s has commits that %s lacks", c.Behind, target)
+	return refuse(ReasonBetterCopy, remedy, "%s has commits that %s lacks", c.Behind, target)
+}
+
+// findConflictingCopy returns a reachable host with what an older primary has committed since it opened, if c keeps the
+// commits that this primary lacks; otherwise "". Both sets were acknowledged, so only an operator can choose.
+func (w *Watch) findConflictingCopy(r Record, c Copy, now Instant) HostID {
+	switch {
+	case !w.keepsCommits(r, &w.lastReport(r, c.Host).Report, now):
+		return ""
+	case w.Fresh(r, r.Primary, now) && w.lastReport(r, r.Primary).Report.Serving:
+		return r.Primary
+	}
+	return c.Diverged
 }
 
 // passedOverText returns a clause for the history if a promotion gives up what another copy has, or else "".

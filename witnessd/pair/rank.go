@@ -97,7 +97,7 @@ func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
 	c := &rankedCopy{report: &s.Report, primary: h == r.Primary, mirror: h == r.Mirror, spare: replica.Spare}
 	c.Host, c.Reachable, c.Exact = h, w.Fresh(r, h, now), e.hasExactEnd()
 	if p := &w.lastReport(r, r.Primary).Report.Engine; p.SystemID == e.SystemID {
-		c.Unreplicated = e.measureLoss(p.knownEnd())
+		c.Unreplicated = e.measureUnreplicated(p)
 	}
 	if s.replicatedAt != 0 {
 		c.ReplicatedAgo = max(1, now.Sub(s.replicatedAt))
@@ -265,6 +265,16 @@ func (e *Engine) measureLoss(end uint64) uint64 {
 		return 0
 	}
 	return end - min(end, e.knownEnd())
+}
+
+// measureUnreplicated is measureLoss for the primary's data. If the two have diverged, it counts from where they did.
+func (e *Engine) measureUnreplicated(primary *Engine) uint64 {
+	if end := primary.History.End(); e.History.Lacks(end) {
+		if common := findCommonEnd(e.History, primary.History); common > 0 && common < e.History.End().Offset {
+			return end.Offset - min(end.Offset, common)
+		}
+	}
+	return e.measureLoss(primary.knownEnd())
 }
 
 // compareBools orders false before true.

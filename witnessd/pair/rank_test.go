@@ -202,7 +202,7 @@ func TestChoicesForKeptCommits(t *testing.T) {
 		keeper  pair.HostID
 		request pair.AdminRequest
 	}{
-		{"b", pair.ForcedFailoverRequest{AcceptLoss: true}}, {"b", pair.RecloneRequest{Host: "b"}},
+		{"b", pair.ForcedFailoverRequest{Target: "b", AcceptLoss: true}}, {"b", pair.RecloneRequest{Host: "b"}},
 		{"c", pair.PromoteReplicaRequest{Target: "c", AcceptLoss: true}}, {"c", pair.RecloneRequest{Host: "c"}},
 	} {
 		l := leaderWithSpare(t, "c")

@@ -82,6 +82,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
 	latest.trackReplication(seen.replicatedAt)
+	latest.trackOlderNote(seen.olderNoted)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest
 		return announceReplica(r, w, &e.Report)
@@ -391,7 +392,10 @@ func decideFormed(r Record, w Watch, now Instant) (Watch, []Action) {
 	if mayLowerLongest(r, w, now) {
 		return propose(r, w, LowerLongest{To: r.Policy.Lease}, 0, nil)
 	}
-	w, note := outageDue(r, w, now)
+	note := w.olderDue(&r, now)
+	if note.Kind == "" {
+		w, note = outageDue(r, w, now)
+	}
 	if note.Kind == "" {
 		w, note = checkTargets(r, w, now)
 	}

@@ -18,6 +18,7 @@ type LastReport struct {
 	nudgedAt Instant // when that report was last requested
 
 	replicatedAt Instant // of the last report in which the host replicated; for display only
+	olderNoted   Epoch   // in which olderDue has returned a note about this host; 0: none since it last replicated
 }
 
 // trackReplication sets replicatedAt from the report, or else from its previous value.

@@ -1,0 +1,20 @@
+package view_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func TestPausedPairShowsSavedData(t *testing.T) {
+	for _, code := range []string{"saved_data", "diverged_data_kept"} {
+		p := nodetest.Pair("sales", nodetest.Paused)
+		p.Hosts[1].Report.Engine.Warnings = []*witnessv1.Warning{{Host: "db2", Code: code, Text: "23 commits are saved"}}
+		if s := view.StateOf(p); !strings.HasSuffix(s.Note, "(ann@desk); db2: 23 commits are saved") {
+			t.Errorf("%s: %+v", code, s)
+		}
+	}
+}

@@ -99,6 +99,7 @@ type Engine struct {
 	checkCache checkCache
 	highWater  highWaterState
 	canceled   canceledWaits
+	commitWait recentWait // used only by health checks
 
 	drift    *drift.Detector // compares this instance with the partner's
 	replicas *replicas.Keeper

@@ -200,6 +200,20 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	return e.observePrimary(ctx, r, row, wal, state)
 }
 
+// recentWait keeps the last flush_lag for two seconds. PostgreSQL clears it whenever the mirror has caught up, even
+// between two commits, so the reported field would come and go.
+type recentWait struct {
+	wait time.Duration
+	at   time.Time
+}
+
+func (w *recentWait) addSample(wait time.Duration) time.Duration {
+	if wait > 0 || clock.Since(w.at) > 2*time.Second {
+		*w = recentWait{wait: max(0, wait), at: clock.Now()}
+	}
+	return w.wait
+}
+
 // observePrimary fills in a primary's history and its view of the mirror.
 func (e *Engine) observePrimary(
 	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
@@ -207,7 +221,7 @@ func (e *Engine) observePrimary(
 	e.reportHistory(e.walEnd.ObserveServer(ctx, wal), state)
 	e.highWater.primary = r
 	state.Mirror.Attached = row.Bool(6)
-	state.Mirror.CommitWait = time.Duration(max(0, pgconf.WholeNumber(row.Text(18)))) * time.Microsecond
+	state.Mirror.CommitWait = e.commitWait.addSample(time.Duration(pgconf.WholeNumber(row.Text(18))) * time.Microsecond)
 	if row[7] == nil {
 		e.applied = applyTracker{} // A mirror that reconnects gets a fresh timeout.
 	} else {

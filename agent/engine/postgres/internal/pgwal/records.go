@@ -164,10 +164,18 @@ func (r *reader) follows(previous, begin LSN) bool {
 	}
 	earlier := reader{Dir: r.Dir, history: r.history}
 	defer earlier.close()
-	if previous >= begin || previous%recordAlignment != 0 || earlier.loadPage(previous.Page()) != nil {
+	var length uint32
+	switch segment := begin - begin%LSN(r.SegmentSize); {
+	case previous >= begin || previous%recordAlignment != 0:
+		return false
+	case earlier.loadPage(previous.Page()) == nil:
+		length = binary.NativeEndian.Uint32(earlier.page[previous%pageSize:])
+	case earlier.loadPage(segment) == nil:
+		// A checkpoint has removed the start of a record that is longer than a segment. Its rest begins this segment.
+		previous, length = r.afterHeader(segment), uint32(earlier.remainder())
+	default:
 		return false
 	}
-	length := binary.NativeEndian.Uint32(earlier.page[previous%pageSize:])
 	return roundUp(RecordEnd(previous, length, r.SegmentSize), recordAlignment) == begin
 }
 

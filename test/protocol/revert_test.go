@@ -158,8 +158,8 @@ func TestRevertedMirror(t *testing.T) {
 		w.snapshotAfterBatch("b")()
 		w.hosts["a"].powerOff()
 		w.hosts["b"].boot()
-		if w.wantClosed(t, "b"); w.record.Epoch > wantEpoch {
-			t.Errorf("epoch %d, want %d", w.record.Epoch, wantEpoch)
+		if w.wantClosed(t, "b"); w.record.Epoch > wantEpoch || len(w.branches) > 1 {
+			t.Errorf("epoch %d, want %d; promotions %v, want only the first", w.record.Epoch, wantEpoch, w.branches)
 		}
 	}
 	runScenarios(t, []scenario{

@@ -92,7 +92,7 @@ func (f *rejoin) findLogged(was instance.Meta, server serverState) (m binlog.Mis
 	case was.Written: // Replicated transactions may follow a local one.
 		m, err = binlog.FindMissing(files, primary)
 	default:
-		m, err = binlog.FindDiverged(files, primary, nil)
+		m, err = binlog.FindDiverged(files, primary)
 	}
 	switch {
 	case err != nil:

@@ -111,7 +111,7 @@ func TestMissingSkipsSharedFiles(t *testing.T) {
 // TestDivergedFromClone checks that terms which precede a clone's binlog do not count as lost.
 func TestDivergedFromClone(t *testing.T) {
 	files := []string{writeLog(t, nil, GTID{0, 1, 1}, GTID{0, 2, 2}, GTID{0, 2, 3})}
-	m, err := FindDiverged(files, History{{0, 3}: 9}, Position{0: {0, 2, 2}})
+	m, err := FindDiverged(files, History{{0, 3}: 9, {0, 2}: 2})
 	if err != nil || len(m.Transactions) != 1 || m.Before.String() != "0-2-2" {
 		t.Errorf("%+v: %v", m, err)
 	}

@@ -75,10 +75,10 @@ func FindMissing(files []string, other History) (Missing, error) {
 	return m, nil
 }
 
-// FindDiverged is FindMissing for a server whose binlog may begin late, as after a reset. That server also has what
-// it has applied, and everything before a transaction that both have.
-func FindDiverged(files []string, logged History, applied Position) (Missing, error) {
-	other := logged.With(applied)
+// FindDiverged is FindMissing for a server whose binlog may begin late, as after a reset. That server also has
+// everything before a transaction that both have.
+func FindDiverged(files []string, held History) (Missing, error) {
+	other := held.With(nil) // a copy
 	m, err := FindMissing(files, other)
 	inherited := false
 	for _, t := range m.Transactions {

@@ -39,7 +39,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 		s.lastRunning, s.stopped = e, false
 	}
 	s.trackResponsive(e)
-	s.compareWithMarks(&e, now)
+	s.compareWithMarks(&e, former.Running && former.Role == RolePrimary, now)
 	if e.SystemID != former.SystemID {
 		s.foreign = false // the data directory was replaced
 	}

@@ -2,6 +2,7 @@ package hold
 
 import (
 	"fmt"
+	"hash/crc32"
 
 	"github.com/witnessd/witnessd/internal/lineage"
 )
@@ -74,20 +75,26 @@ func (s *State) leaveEpochData(epoch Epoch, primary string) {
 	s.data.timeline = 0
 }
 
-// compareWithMarks checks a new observation against the marks.
-func (s *State) compareWithMarks(e *Observation, now Instant) {
+// compareWithMarks checks a new observation against the marks. wasPrimary describes the previous observation: unless that
+// one saw a running server, mergeMarks may have set awaited while this one was under way.
+func (s *State) compareWithMarks(e *Observation, wasPrimary bool, now Instant) {
 	d := &s.data
-	if e.History == nil || e.Role == RolePrimary {
+	if e.History == nil {
 		d.missing = false
 		return
 	}
-	if e.History.Contains(d.refused.Point) || e.History.LossAccepted {
+	primary := e.Role == RolePrimary
+	if !primary && (e.History.Contains(d.refused.Point) || e.History.LossAccepted) {
 		d.refused = lineage.Mark{}
 	}
 	if e.Began >= d.awaitedAt {
 		d.compareAwaited(e.History)
+		if d.missing && primary && wasPrimary && e.Commits != CommitsAlone && d.awaited.SameBranch(e.History.End()) {
+			d.refused = d.awaited // it was resumed from a snapshot with memory; see also checkOpenPrimary
+		}
 		d.awaited, d.awaitedAt = d.marks.Acknowledged, now
 	}
+	d.missing = d.missing && !primary
 }
 
 func (d *dataState) compareAwaited(h *lineage.History) {
@@ -157,15 +164,15 @@ func (s *State) announceTimeline() {
 	if end := e.History.End(); !end.IsZero() && e.UsedTimeline > 0 {
 		d.marks = d.marks.Merge(lineage.Marks{Timeline: lineage.Timeline{Series: end.Series, Number: e.UsedTimeline}})
 	}
-	used := &d.marks.Timeline.Number
+	used := &d.marks.Timeline
 	switch {
-	case *used == 0 || !s.engineObserved || s.op == OpPromote:
+	case used.Number == 0 || !s.engineObserved || s.op == OpPromote:
 	case e.Role == RolePrimary:
 		d.timeline = 0
 	case !s.isPrimary() || s.release.begun || s.vanished || s.crashWaitUntil != 0 || s.shutdown.begun:
-	case d.timeline != *used || e.UsedTimeline >= d.timeline:
-		*used++
-		d.timeline = *used
+	case d.timeline != used.Number || used.Claim == 0 || e.UsedTimeline >= d.timeline:
+		used.Number++
+		d.timeline, used.Claim = used.Number, 1+uint64(crc32.ChecksumIEEE([]byte(s.Incarnation)))
 	}
 }
 

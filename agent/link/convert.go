@@ -82,6 +82,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Marks:                     lineagepb.FromMarks(p.Marks),
 		LacksMark:                 p.LacksMark,
 		KeepsCommits:              p.KeepsCommits,
+		OnlyMarksChecked:          p.OnlyMarksChecked,
 		PrimaryPosition:           p.PrimaryPosition,
 		Lag:                       encodeLag(p.Lag),
 		StopsIfFrozen:             p.StopsIfFrozen,

@@ -214,7 +214,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 		},
 		Lease: durationpb.New(3 * time.Second), Refused: "NO", Released: 3, Restart: "run", MirrorDrained: true,
 		Marks: &witnessv1.DataMarks{
-			Since: 1, Epoch: 4, Revision: 9, Series: 7, Branch: 2, Offset: 900, TimelineSeries: 7, Timeline: 2,
+			Since: 1, Epoch: 4, Revision: 9, Series: 7, Branch: 2, Offset: 900, TimelineSeries: 7, Timeline: 2, TimelineClaim: 5,
 		},
 		PartnerIncarnation: "boot", Challenge: 5, SiteStandby: "db3", SiteArmed: true,
 		Task: &witnessv1.TaskOrder{Kind: witnessv1.TaskKind_TASK_KIND_CONVERT, Procedure: "p-9", Version: 17},

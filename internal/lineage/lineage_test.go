@@ -42,12 +42,12 @@ func TestWouldDiscard(t *testing.T) {
 
 func TestMergeIgnoresOrder(t *testing.T) {
 	all := []Marks{
-		{Since: 1, Acknowledged: Mark{1, 9, at(1, 900)}, Timeline: Timeline{1, 7}},
-		{Since: 2, Timeline: Timeline{2, 1}},
+		{Since: 1, Acknowledged: Mark{1, 9, at(1, 900)}, Timeline: Timeline{1, 7, 0}},
+		{Since: 2, Timeline: Timeline{2, 1, 0}},
 		{Since: 1, Acknowledged: Mark{2, 10, at(2, 500)}},
 		{Acknowledged: Mark{2, 11, at(3, 400)}},
 	}
-	want := Marks{Since: 2, Acknowledged: all[3].Acknowledged, Timeline: Timeline{2, 1}}
+	want := Marks{Since: 2, Acknowledged: all[3].Acknowledged, Timeline: Timeline{2, 1, 0}}
 	for first := range all {
 		var got Marks
 		for i := range all {

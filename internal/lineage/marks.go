@@ -17,7 +17,17 @@ func (m Mark) compare(o Mark) int {
 }
 
 // Timeline is a PostgreSQL timeline ID, within a [Point.Series].
-type Timeline struct{ Series, Number uint64 }
+type Timeline struct {
+	Series, Number uint64
+	// Claim identifies the boot that has announced the ID; 0: it is in use, or several have. Without it, a reverted host
+	// would take its announcement from before the revert for the echo of its new one.
+	Claim uint64
+}
+
+// Compare orders timelines by their IDs.
+func (t Timeline) Compare(o Timeline) int {
+	return cmp.Or(cmp.Compare(t.Series, o.Series), cmp.Compare(t.Number, o.Number))
+}
 
 // Marks is what the machines of a pair remember for each other of how far it got (rule R27).
 type Marks struct {
@@ -39,8 +49,11 @@ func (m Marks) Merge(o Marks) Marks {
 	if m.Acknowledged.Epoch < m.Since {
 		m.Acknowledged = Mark{}
 	}
-	if a, b := o.Timeline, m.Timeline; cmp.Or(cmp.Compare(a.Series, b.Series), cmp.Compare(a.Number, b.Number)) > 0 {
-		m.Timeline = a
+	switch order := o.Timeline.Compare(m.Timeline); {
+	case order > 0:
+		m.Timeline = o.Timeline
+	case order == 0 && o.Timeline.Claim != m.Timeline.Claim:
+		m.Timeline.Claim = 0
 	}
 	return m
 }

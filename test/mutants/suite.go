@@ -32,6 +32,7 @@ const (
 	clusterSuite  = "cluster"
 	postgresSuite = "postgres"
 	agentSuite    = "agent"
+	holdSuite     = "hold"
 )
 
 const randomFaults = "^TestRandom(Site)?Faults$" // the tests that the sim suite runs
@@ -64,6 +65,8 @@ func allSuites() []suite {
 			quick: unit, deep: [][]string{unit}},
 		{number: 7, name: postgresSuite, pkg: "./" + postgresDir, test: true, timeout: 6 * time.Minute,
 			quick: engine, deep: [][]string{engine}},
+		{number: 8, name: holdSuite, pkg: "./agent/hold", test: true, timeout: 6 * time.Minute,
+			quick: unit, deep: [][]string{unit}},
 	}
 }
 

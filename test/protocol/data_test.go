@@ -7,6 +7,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // This file simulates what rules R27 and R28 work on: histories, timeline IDs, logged marks and reverted disks.
@@ -102,8 +103,16 @@ func (d *database) refusesRejoin(do hold.Do, p *database) bool {
 	return keeps
 }
 
-// checkDiscard checks that an automatic rejoin gives up no acknowledged write.
-func (w *world) checkDiscard(d, primary *database) {
+// checkDiscard checks that an automatic rejoin gives up no acknowledged write, unless its loss was accepted. After a site
+// failover no operator has seen that loss, so the engine must keep the writes in files and warn.
+func (w *world) checkDiscard(do hold.Do, d, primary *database) {
+	c := w.record.Cost
+	if c != nil && c.Kind == pair.KindSiteFailover && uint64(d.h.opEpoch) == uint64(w.record.Epoch) &&
+		slices.ContainsFunc(d.log, func(id int) bool { return w.forgiven[id] && !primary.hasWrite(id) }) {
+		if d.savedWrites = do.LossAccepted; !d.savedWrites {
+			w.violate("R28: %s may delete writes that the site failover has lost", d.h.name)
+		}
+	}
 	if w.reverted && slices.ContainsFunc(w.missingWrites(primary), d.hasWrite) {
 		w.violate("R28: %s discards acknowledged writes that %s lacks", d.h.name, primary.h.name)
 	}

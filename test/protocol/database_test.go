@@ -42,6 +42,8 @@ type database struct {
 
 	replication
 	maintenance
+
+	savedWrites bool // a rejoin has saved writes that a site failover lost
 }
 
 // attachedMirror returns the copy that is receiving this primary's changes, or nil.
@@ -201,7 +203,7 @@ func (d *database) beginOp(do hold.Do) {
 		d.refusesRejoin(do, p.db) {
 		return
 	}
-	d.h.w.checkDiscard(d, p.db)
+	d.h.w.checkDiscard(do, d, p.db)
 	d.kill()
 	d.data = false
 }
@@ -239,7 +241,7 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 			d.run++
 		}
 		if d.needsRebuild(do, p.db) {
-			d.h.w.checkDiscard(d, p.db)
+			d.h.w.checkDiscard(do, d, p.db)
 			d.rebuildFrom(p.db)
 		}
 		d.running, d.primary, d.following, d.upstream, d.held = true, false, true, peer, true

@@ -48,6 +48,18 @@ func TestRanking(t *testing.T) {
 		}},
 	})
 	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"site failover: a read replica that has more saves it, with a warning", func(t *testing.T, w *world) {
+			replica, _ := w.record.Replicas.Find("t")
+			replica.Spare = false
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetReplica{Replica: replica}})
+			w.run(5 * time.Second)
+			w.hosts["s"].db.stalled = w.now + 2*time.Second
+			w.run(time.Second)
+			w.loseNorth()
+			if w.run(siteLimit + time.Minute); w.record.Primary != "s" || !w.hosts["t"].db.savedWrites {
+				t.Errorf("primary %s; t has saved writes: %t", w.record.Primary, w.hosts["t"].db.savedWrites)
+			}
+		}},
 		{"site failover: a spare that has more than the site standby takes over", func(t *testing.T, w *world) {
 			w.hosts["s"].db.stalled = w.now + 2*time.Second
 			w.run(time.Second)

@@ -179,6 +179,21 @@ func TestRevertedMirror(t *testing.T) {
 				t.Errorf("cost %+v", w.record.Cost)
 			}
 		}},
+		{"by less than the lag of the marks: the loss is not called zero", func(t *testing.T, w *world) {
+			b := w.hosts["b"]
+			w.cut("a", "w")
+			w.cut("b", "w")
+			back := b.snapshotDisks()
+			w.run(300 * time.Millisecond)
+			back()
+			w.hosts["a"].powerOff()
+			w.acceptLoss(w.missingWrites(b.db))
+			w.heal("b", "w")
+			b.boot()
+			if w.run(20 * time.Second); len(w.forgiven) == 0 || !w.record.Cost.Served || !w.record.Cost.LossMore {
+				t.Errorf("%d writes were lost; cost %+v", len(w.forgiven), w.record.Cost)
+			}
+		}},
 		{"it is not promoted until the loss is accepted", func(t *testing.T, w *world) {
 			revert(t, w, 1)
 			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
@@ -215,6 +230,27 @@ func TestTimelinesAreUnique(t *testing.T) {
 			w.run(5 * time.Second)
 			w.heal("a", "w")
 			cutAtPromotion(t, w, "a", "b")
+		}},
+		{"a revert to before a promotion that made no mark", func(t *testing.T, w *world) {
+			a := w.hosts["a"]
+			w.setMode(t, pair.ModeManual)
+			w.run(5 * time.Second)
+			w.hosts["b"].powerOff()
+			a.powerOff()
+			revert := a.snapshotDisks()
+			for promotions := 2; promotions <= 3; promotions++ {
+				w.cut("a", "w") // so that it announces before it is answered
+				revert()
+				a.boot()
+				w.run(5 * time.Second)
+				w.heal("a", "w")
+				for limit := w.now + time.Minute; len(w.branches) < promotions && w.now < limit; {
+					w.run(100 * time.Microsecond)
+				}
+			}
+			if want := []branch{{"a", 2}, {"a", 3}, {"a", 4}}; !slices.Equal(w.branches, want) {
+				t.Errorf("timelines %v, want %v", w.branches, want)
+			}
 		}},
 		{"a failover", func(t *testing.T, w *world) {
 			w.cut("a", "b")

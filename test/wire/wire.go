@@ -39,7 +39,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 		EpochHosts: convertRoster(r.Hosts), Followed: pair.Epoch(r.Followed), PrimaryPosition: r.PrimaryPosition,
 		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
 		Task: r.Task, CanReclone: true, CanUpgrade: true,
-		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits,
+		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits, OnlyMarksChecked: r.OnlyMarksChecked,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable,

@@ -45,7 +45,7 @@ func fromMarks(m lineage.Marks) *logv1.Marks {
 	a := m.Acknowledged
 	return &logv1.Marks{
 		Since: m.Since, Epoch: a.Epoch, Revision: a.Revision, Series: a.Series, Branch: a.Branch, Offset: a.Offset,
-		TimelineSeries: m.Timeline.Series, Timeline: m.Timeline.Number,
+		TimelineSeries: m.Timeline.Series, Timeline: m.Timeline.Number, TimelineClaim: m.Timeline.Claim,
 	}
 }
 
@@ -53,6 +53,6 @@ func toMarks(m *logv1.Marks) lineage.Marks {
 	point := lineage.Point{Series: m.GetSeries(), Branch: m.GetBranch(), Offset: m.GetOffset()}
 	return lineage.Marks{
 		Since: m.GetSince(), Acknowledged: lineage.Mark{Epoch: m.GetEpoch(), Revision: m.GetRevision(), Point: point},
-		Timeline: lineage.Timeline{Series: m.GetTimelineSeries(), Number: m.GetTimeline()},
+		Timeline: lineage.Timeline{Series: m.GetTimelineSeries(), Number: m.GetTimeline(), Claim: m.GetTimelineClaim()},
 	}
 }

@@ -127,7 +127,7 @@ const (
 	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
 	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
 	olderMirror                   // the mirror lacks the mark
-	staleMark                     // the mirror may have booted, and only the log's lagging mark is left
+	staleMark                     // the mirror may have booted, and only a lagging mark is left
 )
 
 func (d uncertainty) text(r Record) string {
@@ -143,7 +143,8 @@ func (d uncertainty) text(r Record) string {
 	case olderMirror:
 		return fmt.Sprintf("%s is older than the pair", r.Mirror)
 	case staleMark:
-		return fmt.Sprintf("%s is stopped, and %s has not told this leader how far it got", r.Mirror, r.Primary)
+		return fmt.Sprintf("%s has not replicated since its agent started, and %s cannot confirm its last commit",
+			r.Mirror, r.Primary)
 	case staleMirrorReport:
 		return fmt.Sprintf("%s is not reporting", r.Mirror)
 	default:

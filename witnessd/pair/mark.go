@@ -33,7 +33,7 @@ func (w *Watch) MarksAreUrgent(r *Record, logged lineage.Marks, now Instant) boo
 		return false // the next command carries them
 	}
 	relayed := w.Fresh(*r, r.Mirror, now) && w.lastReport(*r, r.Mirror).Report.HearsPartner
-	return latest.Timeline != logged.Timeline || !w.Fresh(*r, r.Primary, now) && !relayed
+	return latest.Timeline.Compare(logged.Timeline) > 0 || !w.Fresh(*r, r.Primary, now) && !relayed
 }
 
 // marksFor returns the marks that a command carries. An epoch that begins with an accepted loss voids earlier marks.
@@ -76,6 +76,12 @@ func (w *Watch) adoptMarks(b Adopt) (m lineage.Marks) {
 	return m
 }
 
+// isLossAccepted reports whether a forced failover that accepts a loss is ending the current epoch.
+func (r *Record) isLossAccepted() bool {
+	p := r.Procedure
+	return p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss
+}
+
 // beganWithLoss reports whether the current epoch began with an accepted loss.
 func (r *Record) beganWithLoss() bool { return r.Epoch > 1 && r.Marks.Since == uint64(r.Epoch) }
 
@@ -100,9 +106,7 @@ func (q *checklist) checkMark(r *Record, w *Watch) {
 	if !w.lastReport(*r, r.Mirror).Report.LacksMark || !w.mirrorWasComplete(r) {
 		return
 	}
-	p := r.Procedure
-	accepted := p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss
-	q.require(accepted, "mirror is not older than the pair", ReasonOlder, func() string {
+	q.require(r.isLossAccepted(), "mirror is not older than the pair", ReasonOlder, func() string {
 		return fmt.Sprintf("%s is older than the pair: it lacks acknowledged commits", r.Mirror)
 	})
 }
@@ -113,7 +117,7 @@ func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
 	switch {
 	case m.LacksMark || m.Engine.acceptsLoss():
 		return olderMirror
-	case m.Engine.History != nil && m.Engine.Stopped && !w.lastReport(*r, r.Primary).Heard:
+	case m.OnlyMarksChecked && !m.HearsPartner && !w.epochReleased(*r):
 		return staleMark
 	}
 	return certain

@@ -163,7 +163,9 @@ type Report struct {
 	LacksMark bool
 	// KeepsCommits is set on a standby that does not rejoin, because the primary lacks such a commit (rule R28).
 	KeepsCommits bool
-	Marks        lineage.Marks
+	// OnlyMarksChecked is set on a standby that has not replicated since its agent started.
+	OnlyMarksChecked bool
+	Marks            lineage.Marks
 
 	Task                   task.Result
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures

@@ -64,8 +64,7 @@ func (q *checklist) checkLossBound(r Record, w Watch) {
 	if e.LossBound <= 0 && !e.NeedsRelease {
 		return
 	}
-	p := r.Procedure
-	accepted := p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss
+	accepted := r.isLossAccepted()
 	q.require(!e.NeedsRelease || w.epochReleased(r) || accepted, "loss is excluded, or bounded and accepted",
 		ReasonLossNotExcluded, func() string {
 			bound := fmt.Sprintf("its engine may have acknowledged unreplicated commits for up to %v", round(e.LossBound))
@@ -86,9 +85,7 @@ func (q *checklist) checkLossBound(r Record, w Watch) {
 // the mirror; or an operator has accepted the loss and the procedure has completed the steps of rule R14.
 func (q *checklist) checkRight(r Record, w Watch) {
 	everything := w.epochReleased(r) && w.ReleasedEverything
-	p := r.Procedure
-	accepted := p != nil && p.Kind == KindForced && p.Epoch == r.Epoch && p.AcceptLoss &&
-		(p.Step == StepWithhold || w.epochReleased(r))
+	accepted := r.isLossAccepted() && (r.Procedure.Step == StepWithhold || w.epochReleased(r))
 	q.require(r.Right == RightLeased || everything || accepted, "mirror has every acknowledged commit",
 		ReasonExposed, func() string {
 			switch {

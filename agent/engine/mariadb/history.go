@@ -75,6 +75,7 @@ type syncedHistory struct {
 	run       string
 	synced    binlog.History
 	confirmed lineage.Point
+	reached   uint64 // the highest sequence number that the binlog is known to have had in this term
 	// pending is on disk once groupsInFlight more group commits than pendingAt have completed.
 	pending   binlog.History
 	pendingAt uint64
@@ -91,7 +92,7 @@ func (s *syncedHistory) advance(logged binlog.History, groups uint64) {
 }
 
 // observePrimaryHistory fills in History and Mirror.Confirmed. The process list must have been read after found.
-// The history only grows during a run, so RESET MASTER does not make the primary look older.
+// After RESET MASTER the history is a lower bound, so that the primary does not look older than the pair.
 func (e *Engine) observePrimaryHistory(
 	ctx context.Context, r *process.Run, found sqlconn.Row, all []sqlconn.Row, state *engine.State,
 ) error {
@@ -101,7 +102,7 @@ func (e *Engine) observePrimaryHistory(
 	}
 	s, term := &e.synced, uint32(state.Position.Timeline)
 	if run := fmt.Sprint(r.ID, "/", term); s.run != run {
-		*s = syncedHistory{run: run}
+		*s = syncedHistory{run: run, reached: e.readLogged(term)[0].Sequence}
 	}
 	own := tableHistory(logged, applied, true)
 	// The server sends only what it has synced.
@@ -123,7 +124,9 @@ func (e *Engine) observePrimaryHistory(
 		s.advance(own, groups)
 	}
 	state.Mirror.Confirmed = s.confirmed
-	state.History = s.synced.PrimaryLineage(term, s.synced.HasAll(own.End()))
+	end := logged[binlog.Source{Server: term}]
+	s.reached = max(s.reached, end)
+	state.History = s.synced.PrimaryLineage(term, s.synced.HasAll(own.End()) && end == s.reached)
 	return nil
 }
 

@@ -45,7 +45,7 @@ func FromMarks(m lineage.Marks) *witnessv1.DataMarks {
 	a := m.Acknowledged
 	return &witnessv1.DataMarks{
 		Since: m.Since, Epoch: a.Epoch, Revision: a.Revision, Series: a.Series, Branch: a.Branch, Offset: a.Offset,
-		TimelineSeries: m.Timeline.Series, Timeline: m.Timeline.Number,
+		TimelineSeries: m.Timeline.Series, Timeline: m.Timeline.Number, TimelineClaim: m.Timeline.Claim,
 	}
 }
 
@@ -54,6 +54,6 @@ func ToMarks(m *witnessv1.DataMarks) lineage.Marks {
 	point := lineage.Point{Series: m.GetSeries(), Branch: m.GetBranch(), Offset: m.GetOffset()}
 	return lineage.Marks{
 		Since: m.GetSince(), Acknowledged: lineage.Mark{Epoch: m.GetEpoch(), Revision: m.GetRevision(), Point: point},
-		Timeline: lineage.Timeline{Series: m.GetTimelineSeries(), Number: m.GetTimeline()},
+		Timeline: lineage.Timeline{Series: m.GetTimelineSeries(), Number: m.GetTimeline(), Claim: m.GetTimelineClaim()},
 	}
 }

@@ -1013,9 +1013,11 @@ type PairReport struct {
 	// The copy is proved to lack an acknowledged commit, and is not replicating.
 	LacksMark bool `protobuf:"varint,71,opt,name=lacks_mark,json=lacksMark,proto3" json:"lacks_mark,omitempty"`
 	// Standby: it has acknowledged commits that the primary lacks, and does not rejoin until an operator decides.
-	KeepsCommits  bool `protobuf:"varint,72,opt,name=keeps_commits,json=keepsCommits,proto3" json:"keeps_commits,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepsCommits bool `protobuf:"varint,72,opt,name=keeps_commits,json=keepsCommits,proto3" json:"keeps_commits,omitempty"`
+	// Standby: it has not replicated since its agent started, so only the marks show whether its disks went back.
+	OnlyMarksChecked bool `protobuf:"varint,73,opt,name=only_marks_checked,json=onlyMarksChecked,proto3" json:"only_marks_checked,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PairReport) Reset() {
@@ -1478,6 +1480,13 @@ func (x *PairReport) GetLacksMark() bool {
 func (x *PairReport) GetKeepsCommits() bool {
 	if x != nil {
 		return x.KeepsCommits
+	}
+	return false
+}
+
+func (x *PairReport) GetOnlyMarksChecked() bool {
+	if x != nil {
+		return x.OnlyMarksChecked
 	}
 	return false
 }
@@ -2545,7 +2554,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xaa\x13\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xd8\x13\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2619,7 +2628,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12\x1d\n" +
 	"\n" +
 	"lacks_mark\x18G \x01(\bR\tlacksMark\x12#\n" +
-	"\rkeeps_commits\x18H \x01(\bR\fkeepsCommits\"\x82\x01\n" +
+	"\rkeeps_commits\x18H \x01(\bR\fkeepsCommits\x12,\n" +
+	"\x12only_marks_checked\x18I \x01(\bR\x10onlyMarksChecked\"\x82\x01\n" +
 	"\x06Delays\x12\x1d\n" +
 	"\n" +
 	"witness_ms\x18\x01 \x01(\rR\twitnessMs\x12\x1d\n" +

@@ -1872,7 +1872,9 @@ type DataMarks struct {
 	// The series of timeline.
 	TimelineSeries uint64 `protobuf:"varint,7,opt,name=timeline_series,json=timelineSeries,proto3" json:"timeline_series,omitempty"`
 	// The highest PostgreSQL timeline ID that a host has used or announced.
-	Timeline      uint64 `protobuf:"varint,8,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	Timeline uint64 `protobuf:"varint,8,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	// Identifies the boot that has announced timeline; zero: it is in use, or several have.
+	TimelineClaim uint64 `protobuf:"varint,9,opt,name=timeline_claim,json=timelineClaim,proto3" json:"timeline_claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1959,6 +1961,13 @@ func (x *DataMarks) GetTimelineSeries() uint64 {
 func (x *DataMarks) GetTimeline() uint64 {
 	if x != nil {
 		return x.Timeline
+	}
+	return 0
+}
+
+func (x *DataMarks) GetTimelineClaim() uint64 {
+	if x != nil {
+		return x.TimelineClaim
 	}
 	return 0
 }
@@ -2100,7 +2109,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x05exact\x18\x04 \x01(\bR\x05exact\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12#\n" +
 	"\rloss_accepted\x18\x06 \x01(\bR\flossAccepted\x12\x14\n" +
-	"\x05extra\x18\a \x01(\x04R\x05extra\"\xe0\x01\n" +
+	"\x05extra\x18\a \x01(\x04R\x05extra\"\x87\x02\n" +
 	"\tDataMarks\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
@@ -2109,7 +2118,8 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x06branch\x18\x05 \x01(\x04R\x06branch\x12\x16\n" +
 	"\x06offset\x18\x06 \x01(\x04R\x06offset\x12'\n" +
 	"\x0ftimeline_series\x18\a \x01(\x04R\x0etimelineSeries\x12\x1a\n" +
-	"\btimeline\x18\b \x01(\x04R\btimeline*@\n" +
+	"\btimeline\x18\b \x01(\x04R\btimeline\x12%\n" +
+	"\x0etimeline_claim\x18\t \x01(\x04R\rtimelineClaim*@\n" +
 	"\x05Right\x12\x15\n" +
 	"\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

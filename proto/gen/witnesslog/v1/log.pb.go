@@ -7202,7 +7202,9 @@ type Marks struct {
 	// The series of timeline.
 	TimelineSeries uint64 `protobuf:"varint,7,opt,name=timeline_series,json=timelineSeries,proto3" json:"timeline_series,omitempty"`
 	// The highest PostgreSQL timeline ID that a host has used or announced.
-	Timeline      uint64 `protobuf:"varint,8,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	Timeline uint64 `protobuf:"varint,8,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	// Identifies the boot that has announced timeline; zero: it is in use, or several have.
+	TimelineClaim uint64 `protobuf:"varint,9,opt,name=timeline_claim,json=timelineClaim,proto3" json:"timeline_claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7289,6 +7291,13 @@ func (x *Marks) GetTimelineSeries() uint64 {
 func (x *Marks) GetTimeline() uint64 {
 	if x != nil {
 		return x.Timeline
+	}
+	return 0
+}
+
+func (x *Marks) GetTimelineClaim() uint64 {
+	if x != nil {
+		return x.TimelineClaim
 	}
 	return 0
 }
@@ -7776,7 +7785,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x05pairs\x18\x01 \x03(\v2\x18.witnesslog.v1.PairMarksR\x05pairs\"K\n" +
 	"\tPairMarks\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
-	"\x05marks\x18\x02 \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\xdc\x01\n" +
+	"\x05marks\x18\x02 \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\x83\x02\n" +
 	"\x05Marks\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
@@ -7785,7 +7794,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06branch\x18\x05 \x01(\x04R\x06branch\x12\x16\n" +
 	"\x06offset\x18\x06 \x01(\x04R\x06offset\x12'\n" +
 	"\x0ftimeline_series\x18\a \x01(\x04R\x0etimelineSeries\x12\x1a\n" +
-	"\btimeline\x18\b \x01(\x04R\btimeline*@\n" +
+	"\btimeline\x18\b \x01(\x04R\btimeline\x12%\n" +
+	"\x0etimeline_claim\x18\t \x01(\x04R\rtimelineClaim*@\n" +
 	"\x05Right\x12\x15\n" +
 	"\x11RIGHT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +

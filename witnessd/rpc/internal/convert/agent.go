@@ -205,6 +205,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Marks:                     lineagepb.ToMarks(m.GetMarks()),
 		LacksMark:                 m.GetLacksMark(),
 		KeepsCommits:              m.GetKeepsCommits(),
+		OnlyMarksChecked:          m.GetOnlyMarksChecked(),
 		Shown:                     m,
 	}}, nil
 }

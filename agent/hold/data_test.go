@@ -1,0 +1,34 @@
+package hold_test
+
+import (
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// TestMarkBeyondOpenPrimary: a primary that was resumed from a snapshot with memory is behind on its own branch. A
+// healthy one only seems so, in an observation that is older than the mark or that is a lower bound.
+func TestMarkBeyondOpenPrimary(t *testing.T) {
+	for name, c := range map[string]struct {
+		end          uint64
+		exact, older bool
+	}{"resumed": {100, true, true}, "healthy": {200, true, false}, "lower bound": {100, false, false}} {
+		a := leasedPrimary(t)
+		observe := func(end uint64) {
+			a.now = a.now.Add(10 * ms)
+			a.observeEngine(func(e *hold.Observation) {
+				e.History = &lineage.History{Ends: []lineage.Point{{Branch: 2, Offset: end}}, Exact: c.exact}
+			})
+		}
+		a.witnessResponds(func(r *hold.WitnessResponse) {
+			mark := lineage.Mark{Epoch: 1, Revision: 10, Point: lineage.Point{Branch: 2, Offset: 200}}
+			r.Marks = lineage.Marks{Since: 1, Acknowledged: mark}
+		})
+		observe(100)
+		observe(c.end)
+		if r := a.s.Report(a.now); r.LacksMark != c.older || r.Serving == c.older {
+			t.Errorf("%s: lacks the mark: %t, serves: %t", name, r.LacksMark, r.Serving)
+		}
+	}
+}

@@ -30,8 +30,8 @@ func promotionMutants() []mutant {
 		{"release-implies-replicated", "R5 R9",
 			"Once the primary has stopped and released its epoch, the mirror can take over.",
 			oneEdit(verdictFile, `everything := w.epochReleased(r) && w.ReleasedEverything
-	p :=`, `everything := w.epochReleased(r)
-	p :=`),
+	accepted :=`, `everything := w.epochReleased(r)
+	accepted :=`),
 			[]command{sim()}},
 		{"accepted-loss-skips-the-lease", "R5 R14", "The operator accepted data loss and is in a hurry.",
 			oneEdit(verdictFile, `	case w.epochReleased(r):

@@ -110,7 +110,7 @@ func (in *Instance) printOptions(ctx context.Context) (string, error) {
 			err = fmt.Errorf("read the server's option files: %w", cause)
 		}
 	}
-	if cmd.ProcessState != nil && cmd.ProcessState.Exited() {
+	if hasFinished(ctx, cmd) {
 		c.stamp, c.readAt, c.text, c.err = stamp, clock.Now(), string(text), err
 	}
 	return string(text), err
@@ -192,7 +192,7 @@ func (in *Instance) validateOptions(ctx context.Context) (optionProblem, error) 
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	err = cmd.Run()
-	if err == nil || cmd.ProcessState == nil || !cmd.ProcessState.Exited() {
+	if err == nil || !hasFinished(ctx, cmd) {
 		return optionProblem{}, err
 	}
 	return optionProblem{text: cmp.Or(ErrorLines(stderr.String()), err.Error()),

@@ -123,3 +123,9 @@ func (in *Instance) Environment() []string {
 	saved, _ := owner.LoadEnvironment(in.EnvironmentFile())
 	return in.user.EnvironmentWith(saved, in.cfg.Environment)
 }
+
+// hasFinished reports whether a command's result is the program's own. If ctx ends just as the program exits, the error
+// is that of the cancellation, and says nothing about the instance.
+func hasFinished(ctx context.Context, cmd *exec.Cmd) bool {
+	return ctx.Err() == nil && cmd.ProcessState != nil && cmd.ProcessState.Exited()
+}

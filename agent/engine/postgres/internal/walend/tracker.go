@@ -85,7 +85,8 @@ func (t *Tracker) ObserveServer(ctx context.Context, s Sample) End {
 		}
 		if s.Writing && s.Flushed > at {
 			boundary := s.Dir.Boundary(ctx, h, s.Flushed)
-			at, exact = max(at, boundary), boundary != 0
+			// A mirror may already have replayed a WAL switch whose padding the primary is still flushing.
+			at, exact = max(at, boundary), boundary != 0 && (s.Replayed != 0 || boundary == s.Flushed)
 		}
 		if at > 0 && (end.History == nil || at >= end.History.End().At) {
 			end.History, end.Exact = h.UpTo(at), exact

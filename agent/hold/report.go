@@ -87,7 +87,8 @@ func (s State) Report(now Instant) Report {
 		Hosts: s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
-		OnlyMarksChecked: s.followSeen == 0 && s.File.Primary != s.Self && !s.data.marks.Acknowledged.IsZero(),
+		OnlyMarksChecked: s.followSeen == 0 && s.data.own.IsZero() && s.File.Primary != s.Self &&
+			!s.data.marks.Acknowledged.IsZero(),
 		SiteRequest:      s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}
 	if endless {

@@ -143,9 +143,9 @@ func (c Campaign) checkSurvivingMirror(p Pair, target pair.HostID, now pair.Inst
 	mirror := ranking.Find(r.Mirror)
 	switch {
 	case c.isSiteOff(r, r.Mirror) || !mirror.Promotable:
-	case r.Armed() && mirror.Complete:
+	case r.Armed() && (mirror.Complete || mirror.PresumedComplete):
 		return &pair.Refusal{Reason: pair.ReasonMirrorComplete,
-			Detail: fmt.Sprintf("its mirror %s can take over by itself, without loss", r.Mirror)}
+			Detail: fmt.Sprintf("its mirror %s can take over by itself", r.Mirror)}
 	case !ranking.Find(target).Promotable, ranking.Find(target).Behind == r.Mirror:
 		return &pair.Refusal{Reason: pair.ReasonExposed, Do: forceMirrorCommand(r),
 			Detail: fmt.Sprintf("its mirror %s has survived, and has more than any replica there", r.Mirror)}

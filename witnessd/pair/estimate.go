@@ -143,7 +143,7 @@ func (d uncertainty) text(r Record) string {
 	case olderMirror:
 		return fmt.Sprintf("%s is older than the pair", r.Mirror)
 	case staleMark:
-		return fmt.Sprintf("%s has not replicated since its agent started, and %s cannot confirm its last commit",
+		return fmt.Sprintf("%s has stopped or restarted, and %s cannot confirm its last commit",
 			r.Mirror, r.Primary)
 	case staleMirrorReport:
 		return fmt.Sprintf("%s is not reporting", r.Mirror)

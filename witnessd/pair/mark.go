@@ -59,6 +59,7 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 	// A new primary begins its promotion without waiting for another answer, so its announcement may have been lost.
 	if m.Timeline.Number > 0 && primary.Report.Epoch < r.Epoch && r.Cost != nil && !r.Cost.Served {
 		m.Timeline.Number++
+		m.Timeline.Claim = 0
 	}
 	return m
 }
@@ -113,11 +114,14 @@ func (q *checklist) checkMark(r *Record, w *Watch) {
 
 // doubtAboutMirror returns why a mirror that should have every acknowledged commit is not proved to have them.
 func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
-	m := &w.lastReport(*r, r.Mirror).Report
+	m, p := &w.lastReport(*r, r.Mirror).Report, w.lastReport(*r, r.Primary)
 	switch {
 	case m.LacksMark || m.Engine.acceptsLoss():
 		return olderMirror
-	case m.OnlyMarksChecked && !m.HearsPartner && !w.epochReleased(*r):
+	case w.epochReleased(*r) && w.ReleasedEverything && m.HearsPartner:
+		return certain
+	case m.OnlyMarksChecked && !(m.HearsPartner && p.Report.Serving), // a primary that has booted has no mark either
+		m.Engine.History != nil && m.Engine.Stopped && !p.Heard:
 		return staleMark
 	}
 	return certain

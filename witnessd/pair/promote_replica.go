@@ -145,8 +145,12 @@ func joinHosts(hosts []HostID, separator string) string {
 
 // checkReplicaTakeover adds the preconditions of a forced promotion that waiting would not change.
 func (q *checklist) checkReplicaTakeover(r Record, w *Watch, target HostID, now Instant) {
-	better := w.isMirrorComplete(r, now)
+	mirror := RankCopies(r, *w, now).Find(r.Mirror)
+	better := mirror.Complete || mirror.PresumedComplete
 	q.require(!better, "mirror cannot take over without loss", ReasonMirrorComplete, func() string {
+		if mirror.PresumedComplete {
+			return fmt.Sprintf("%s was synchronous, and no replica is known to have more", r.Mirror)
+		}
 		return fmt.Sprintf("%s %s take over without loss", r.Mirror, either(better, "can", "cannot"))
 	})
 	q.checkPromotableReplica(r, w, target, now)

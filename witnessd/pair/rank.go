@@ -20,6 +20,8 @@ type Copy struct {
 	Complete   bool // it is a mirror that has every acknowledged commit
 	Exact      bool // the end of its data is known
 	Receiving  bool // it still replicates from a running primary, so its report is already outdated
+	// PresumedComplete is set on a mirror that is complete unless its disks went back, of which no copy shows a sign.
+	PresumedComplete bool
 	// Behind is the best copy that is known to have more; empty: none.
 	Behind HostID
 	// Diverged is a copy that ranks no higher, but has commits that this one lacks; empty: none.
@@ -86,6 +88,8 @@ func RankCopies(r Record, w Watch, now Instant) Ranking {
 	ranking := make(Ranking, len(copies))
 	for i, c := range copies {
 		ranking[i] = c.compareWithAll(copies)
+		ranking[i].PresumedComplete = c.mirror && c.Promotable && ranking[i].Behind == "" && ranking[i].Diverged == "" &&
+			w.mirrorWasComplete(&r) && w.doubtAboutMirror(&r) == staleMark
 	}
 	return ranking
 }

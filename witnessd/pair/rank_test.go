@@ -246,3 +246,16 @@ func TestNamingAnOlderPrimaryKeepsItsData(t *testing.T) {
 	l.mustSubmit(req)
 	l.wantEpoch("a", 2)
 }
+
+// TestRestartedMirrorGoesFirst: its loss is unknown, but only a replica that has more may take its place.
+func TestRestartedMirrorGoesFirst(t *testing.T) {
+	for replicaEnd, want := range map[uint64]bool{90: true, 95: false} {
+		l := leaderWithSpare(t, "c")
+		l.reportCutOff("b", holding(1, 90), func(r *pair.Report) { r.OnlyMarksChecked = true })
+		l.reportCutOff("c", holding(1, replicaEnd))
+		l.r.Right = pair.RightLeased
+		if got := pair.RankCopies(l.r, l.w, l.now).Find("b"); got.Complete || got.PresumedComplete != want {
+			t.Errorf("replica at %d: %+v", replicaEnd, got)
+		}
+	}
+}

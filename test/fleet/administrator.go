@@ -23,6 +23,14 @@ import (
 func (h *Host) Session(ctx context.Context) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+	config, err := h.administratorConfig()
+	if err != nil {
+		return nil, err
+	}
+	return pgconn.ConnectConfig(ctx, config)
+}
+
+func (h *Host) administratorConfig() (*pgconn.Config, error) {
 	config, err := postgresConfig(h.fleet.outside, h.Database)
 	if err != nil {
 		return nil, err
@@ -31,7 +39,7 @@ func (h *Host) Session(ctx context.Context) (*pgconn.PgConn, error) {
 		"default_transaction_read_only": "off", "statement_timeout": "0", "lock_timeout": "0", "idle_session_timeout": "0",
 		"idle_in_transaction_session_timeout": "0",
 	})
-	return pgconn.ConnectConfig(ctx, config)
+	return config, nil
 }
 
 // SQL executes statements and returns the first field of the last result.
@@ -42,7 +50,7 @@ func (h *Host) SQL(ctx context.Context, sql string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("log in to %s: %w", h.Name, err)
 	}
-	defer (&postgresConn{c: c}).close()
+	defer closePostgres(c)
 	results, err := c.Exec(ctx, sql).ReadAll()
 	if err != nil {
 		return "", fmt.Errorf("%s: %s: %w", h.Name, sql, err)

@@ -6,6 +6,9 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 // Answers returns the responses so far, in order of arrival.
@@ -49,25 +52,17 @@ func (c *Clients) FirstOn(host string, from time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// fastestReturn is a lower bound on the time for a failover and a failback.
-const fastestReturn = 300 * time.Millisecond
-
-// Overlap counts split-brain commits: those between two commits of the other host to the same database that are
-// less than fastestReturn apart.
+// Overlap counts split-brain responses: those of a primary too soon after another host's for a failover and a failback.
+// [Clients.Check] applies the same rule, and also knows which hosts were promoted.
 func (c *Clients) Overlap() int {
-	bad := 0
-	last := map[int][]Answer{} // the previous two, by database
+	var ops []workload.Op
 	for _, a := range c.Answers() {
-		two := last[a.Database]
-		if len(two) == 2 {
-			if two[0].Host == a.Host && two[1].Host != a.Host && a.At.Sub(two[0].At) < fastestReturn {
-				bad++
-			}
-			two = two[1:]
-		}
-		last[a.Database] = append(two, a)
+		ops = append(ops, workload.Op{
+			Outcome: workload.OK, Host: a.Host, Standby: !a.Primary, Database: a.Database, Start: a.Sent, End: a.At,
+		})
 	}
-	return bad
+	certain, late := check.FindOutOfTurn(ops, nil)
+	return len(certain) + len(late)
 }
 
 // Silence is the longest time that a client had no answer.

@@ -108,15 +108,16 @@ func TestOverlap(t *testing.T) {
 	}{
 		{"one primary", "aaaa", "0000", time.Millisecond, 0},
 		{"failover", "aabb", "0000", time.Millisecond, 0},
-		{"both serve", "abab", "0000", time.Millisecond, 2},
+		{"both serve", "abab", "0000", time.Millisecond, 1},
+		{"both serve, in runs", "aabbaabb", "00000000", time.Millisecond, 2},
 		{"failover and failback", "aba", "000", time.Second, 0},
 		{"its databases move one by one", "ababbb", "010101", time.Millisecond, 0},
 		{"both serve one of two", "aabbaa", "010101", time.Millisecond, 2},
 	} {
 		c := &Clients{}
 		for i := range tt.hosts {
-			c.answers = append(c.answers, Answer{Host: tt.hosts[i : i+1], Database: int(tt.of[i]),
-				At: time.Unix(0, 0).Add(time.Duration(i) * tt.every)})
+			at := time.Unix(0, 0).Add(time.Duration(i) * tt.every)
+			c.answers = append(c.answers, Answer{Host: tt.hosts[i : i+1], Database: int(tt.of[i]), Primary: true, Sent: at, At: at})
 		}
 		if got := c.Overlap(); got != tt.want {
 			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)

@@ -1,17 +1,20 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 // Place is a client's location.
@@ -25,8 +28,8 @@ type Work int
 
 // The two kinds of clients.
 const (
-	Commits Work = iota // sequential inserts, one transaction each
-	Reads               // sequential selects
+	Commits Work = iota // the transactions of the workload, one after the other
+	Reads               // only its reads
 )
 
 func (w Work) String() string {
@@ -44,6 +47,11 @@ type Client struct {
 	Name  string   // of the target: a host name or a description
 	Brief bool     // closes its session after each statement
 	Libpq bool     // a psql process for each session, instead of pgx; only outside of the hosts
+	Plain bool     // it only appends, so that each of its requests is one short commit
+	// Timeout is when it cancels a statement, as a driver does; 0: never. It excludes Libpq.
+	Timeout time.Duration
+	// Interval is the pause between its statements; 0: 5 ms.
+	Interval time.Duration
 
 	outside *namespace // set when it runs
 }
@@ -87,9 +95,11 @@ const (
 
 // Clients is a set of one pair's clients, each of which holds a session open for as long as it can.
 type Clients struct {
-	pair   *Pair
-	cancel context.CancelFunc
-	ended  sync.WaitGroup
+	pair    *Pair
+	fleet   *Fleet
+	dialect *workload.Dialect // nil: the clients only insert rows
+	cancel  context.CancelFunc
+	ended   sync.WaitGroup
 
 	paused   atomic.Bool
 	inFlight map[string]*atomic.Int32 // statements, by Client.Name
@@ -98,6 +108,8 @@ type Clients struct {
 	answers  []Answer
 	losses   []Loss
 	refusals map[*Client]int
+	history  check.History
+	events   []*witnessv1.Event // the first precedes the run
 }
 
 // Places returns the possible locations of the pair's clients, as seen from one of its hosts: outside, on it by
@@ -191,13 +203,21 @@ const gatePrefix = "gate of "
 // ByGate reports whether the client connects to gates only.
 func (c *Client) ByGate() bool { return c.Name == BothGates || strings.HasPrefix(c.Name, gatePrefix) }
 
-// Run creates the clients' table on the primary and starts the clients.
+// Run installs the workload on the primary and starts the clients. [Clients.Check] judges what they have seen.
 func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clients, error) {
-	if err := p.clientsTable(ctx, primary); err != nil {
+	all := &Clients{
+		pair: p, fleet: primary.fleet, dialect: workload.For(primary.fleet.opts.Engine), refusals: map[*Client]int{},
+		inFlight: map[string]*atomic.Int32{},
+	}
+	if err := all.beginHistory(ctx, primary); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	all := &Clients{pair: p, cancel: cancel, refusals: map[*Client]int{}, inFlight: map[string]*atomic.Int32{}}
+	ctx, all.cancel = context.WithCancel(ctx)
+	if len(p.Replicas()) > 0 && all.dialect != nil {
+		for _, h := range p.AllHosts() {
+			all.ended.Go(func() { all.recordLags(ctx, h) })
+		}
+	}
 	for _, one := range clients {
 		all.inFlight[one.Name] = new(atomic.Int32)
 	}
@@ -206,24 +226,6 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 		all.ended.Go(func() { all.runClient(ctx, one) })
 	}
 	return all, nil
-}
-
-// clientsTable creates the table that clients write to. A busy host may not answer at once.
-func (p *Pair) clientsTable(ctx context.Context, primary *Host) error {
-	var err error
-	end := time.Now().Add(10 * time.Second)
-	for ; time.Now().Before(end) && ctx.Err() == nil; _ = clock.Sleep(ctx, retryDelay) {
-		var c conn
-		if c, err = primary.engine.connect(ctx); err != nil {
-			continue
-		}
-		err = c.insertRow(ctx, p.rows.Add(1))
-		c.close()
-		if err == nil {
-			return nil
-		}
-	}
-	return fmt.Errorf("create the clients' table at %s: %w", primary.Name, errors.Join(err, ctx.Err()))
 }
 
 // Stop stops the clients.
@@ -313,38 +315,33 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 		trying = trying.Add(time.Duration(len(client.To)) * multiHostTimeout)
 	}
 	s.busy.Store(&trying)
-	conn, err := c.connect(ctx, client)
+	run, disconnect, err := c.connect(ctx, client)
 	if err != nil {
 		return err
 	}
-	defer conn.close()
+	defer disconnect()
 	// A session that connects late sends one statement even if it is parked by then: a resumed old primary must
 	// not answer it.
 	for first := true; ctx.Err() == nil && (first || !s.parked.Load()); first = false {
 		c.beginStatement(ctx, client)
-		sent := time.Now()
-		until := sent.Add(answerTimeout)
-		s.busy.Store(&until)
-		a, err := c.runStatement(ctx, conn, client)
+		s.busy.Store(new(time.Now().Add(answerTimeout)))
+		op := c.nextOp(client)
+		err := run(&op)
+		c.recordOp(client, op)
 		c.inFlight[client.Name].Add(-1)
 		s.busy.Store(nil)
-		if errors.Is(err, errRefused) {
-			// A mirror rejects a commit but keeps the session open.
+		interval := cmp.Or(client.Interval, statementInterval)
+		if op.Outcome == workload.Refused {
 			loss.Primary = false
-			c.countRefusal(client)
-			_ = clock.Sleep(ctx, retryDelay)
+			_ = clock.Sleep(ctx, max(interval, retryDelay))
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		a.Client, a.Sent, a.At = client, sent, time.Now()
-		c.mu.Lock()
-		c.answers = append(c.answers, a)
-		c.mu.Unlock()
 		loss.Answers++
-		loss.Primary = a.Primary
-		_ = clock.Sleep(ctx, statementInterval)
+		loss.Primary = !op.Standby
+		_ = clock.Sleep(ctx, interval)
 		if client.Brief {
 			return nil
 		}
@@ -352,11 +349,33 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 	return nil
 }
 
-// countRefusal counts a rejected statement that left the session open.
-func (c *Clients) countRefusal(client *Client) {
+func (c *Clients) nextOp(client *Client) workload.Op {
+	switch id := c.pair.rows.Add(1); {
+	case c.dialect == nil:
+		return workload.Op{Kind: workload.Insert, ID: id}
+	case client.Work == Reads:
+		return workload.NewOp(workload.Read, id)
+	case client.Plain:
+		return workload.NewOp(workload.Append, id)
+	default:
+		return workload.NewOp(workload.KindOf(id), id)
+	}
+}
+
+// recordOp adds a transaction to the history. The answers of a writer are only its commits.
+func (c *Clients) recordOp(client *Client, op workload.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.refusals[client]++
+	op.Client = client.Name
+	c.history.Ops = append(c.history.Ops, op)
+	switch {
+	case op.Outcome == workload.Refused:
+		c.refusals[client]++
+	case op.IsAcknowledged(), op.Outcome == workload.OK && client.Work == Reads:
+		c.answers = append(c.answers, Answer{
+			Client: client, Host: op.Host, Primary: !op.Standby, Row: op.ID, Database: op.Database, Sent: op.Start, At: op.End,
+		})
+	}
 }
 
 // Refusals returns how many of the client's statements were rejected without closing the session, as on a mirror.
@@ -367,60 +386,37 @@ func (c *Clients) Refusals(client *Client) int {
 }
 
 // connect opens a session to the client's addresses or, if the engine has no queryKit, to the host that it names.
-func (c *Clients) connect(ctx context.Context, client *Client) (closer, error) {
-	for _, h := range c.pair.AllHosts() {
-		if k, ok := h.engine.(queryKit); ok {
-			return k.openSession(ctx, client)
+func (c *Clients) connect(ctx context.Context, client *Client) (run func(*workload.Op) error, end func(), err error) {
+	hosts := c.pair.AllHosts()
+	if k, ok := hosts[0].engine.(queryKit); ok {
+		s, err := k.openSession(ctx, client)
+		if err != nil {
+			return nil, nil, err
 		}
-		if h.Name == client.Name {
-			return h.engine.connect(ctx)
-		}
+		return func(op *workload.Op) error {
+			err := c.dialect.Run(ctx, s, op, client.Timeout)
+			// Each host's directory is named after it.
+			op.Host, _, _ = strings.Cut(strings.TrimPrefix(op.Host, c.fleet.dir+"/"), "/")
+			return err
+		}, s.Close, nil
 	}
-	return nil, fmt.Errorf("a client of %s needs an engine whose servers identify themselves", client.Name)
-}
-
-// runStatement runs one statement. The data directory identifies the server, even behind a gate.
-func (c *Clients) runStatement(ctx context.Context, with closer, client *Client) (Answer, error) {
-	a := Answer{}
-	conn, ok := with.(queryConn)
-	if !ok {
-		a.Row, a.Host, a.Primary = c.pair.rows.Add(1), client.Name, true
-		if s, ok := with.(multiDatabaseConn); ok {
-			a.Database, a.Host = s.databaseOf(a.Row), s.hostOf(a.Row)
-		}
-		return a, with.(rowWriter).insertRow(ctx, a.Row)
+	i := slices.IndexFunc(hosts, func(h *Host) bool { return h.Name == client.Name })
+	if i < 0 {
+		return nil, nil, fmt.Errorf("a client of %s needs an engine whose servers identify themselves", client.Name)
 	}
-	kit := c.pair.Hosts[0].engine.(queryKit)
-	sql := kit.probeSQL()
-	if client.Work == Commits {
-		a.Row = c.pair.rows.Add(1)
-		sql = kit.insertSQL(a.Row)
-	}
-	row, err := conn.queryRow(ctx, sql)
+	conn, err := hosts[i].engine.(rowKit).connect(ctx)
 	if err != nil {
-		return Answer{}, err
+		return nil, nil, err
 	}
-	if len(row) != 2 {
-		return Answer{}, fmt.Errorf("unexpected answer %q to %q", row, sql)
-	}
-	a.Primary = row[0] == "f"
-	for _, h := range c.pair.AllHosts() {
-		if strings.HasPrefix(row[1], h.dir+string(filepath.Separator)) {
-			a.Host = h.Name
+	return func(op *workload.Op) error {
+		op.Start, op.Host = time.Now(), client.Name
+		if s, ok := conn.(multiDatabaseConn); ok {
+			op.Database, op.Host = s.databaseOf(op.ID), s.hostOf(op.ID)
 		}
-	}
-	if a.Host == "" {
-		return Answer{}, fmt.Errorf("an unknown server answered: data directory %s", row[1])
-	}
-	return a, nil
-}
-
-// closer is an open session: a queryConn or a conn.
-type closer interface{ close() }
-
-// rowWriter is the part of a conn by which clients write.
-type rowWriter interface {
-	insertRow(ctx context.Context, row int64) error
+		err := conn.insertRow(ctx, op.ID)
+		op.Finish(err)
+		return err
+	}, conn.close, nil
 }
 
 // multiDatabaseConn is a connection whose rows go to several databases of the pair.

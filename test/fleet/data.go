@@ -5,25 +5,55 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 // Rows returns the clients' rows that a reader sees on the host.
 func (h *Host) Rows(ctx context.Context) (map[int64]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	conn, err := h.engine.connect(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s to count rows: %w", h.Name, err)
-	}
-	defer conn.close()
-	found, err := conn.readRows(ctx)
+	found, err := h.readRows(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("count rows at %s: %w", h.Name, err)
 	}
 	return found, nil
+}
+
+func (h *Host) readRows(ctx context.Context) (map[int64]bool, error) {
+	if k, ok := h.engine.(rowKit); ok {
+		conn, err := k.connect(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.close()
+		return conn.readRows(ctx)
+	}
+	found := map[int64]bool{}
+	return found, h.asOwner(ctx, func(s workload.Session) error {
+		rows, err := s.Query(ctx, "select t.row from acknowledged t")
+		for _, row := range rows {
+			id, _ := strconv.ParseInt(row[0], 10, 64) // the column is a bigint
+			found[id] = true
+		}
+		return err
+	})
+}
+
+// asOwner calls do with a session of the workload's owner.
+func (h *Host) asOwner(ctx context.Context, do func(workload.Session) error) error {
+	ctx, cancel := context.WithTimeout(ctx, multiHostTimeout)
+	defer cancel()
+	s, err := h.engine.(queryKit).openOwnerSession(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	return do(s)
 }
 
 // CopyID identifies the host's copy of the database. It changes with every clone, and not with a rewind.

@@ -10,16 +10,16 @@ import (
 // clockOf returns the wall clock of the host's database.
 func clockOf(t *testing.T, h *Host) time.Time {
 	t.Helper()
-	c, err := h.engine.(queryKit).openSession(t.Context(), &Client{Place: Place{On: h}, To: []string{h.Database}})
+	c, err := h.engine.(queryKit).openOwnerSession(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.close()
-	row, err := c.queryRow(t.Context(), "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')")
+	defer c.Close()
+	row, err := c.Query(t.Context(), "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')")
 	if err != nil {
 		t.Fatal(err)
 	}
-	at, err := time.Parse("2006-01-02 15:04:05.999999", row[0])
+	at, err := time.Parse("2006-01-02 15:04:05.999999", row[0][0])
 	if err != nil {
 		t.Fatal(err)
 	}

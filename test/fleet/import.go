@@ -20,7 +20,7 @@ func (h *Host) Import(ctx context.Context, total *atomic.Int64) error {
 	if err != nil {
 		return fmt.Errorf("log in to %s: %w", h.Name, err)
 	}
-	defer (&postgresConn{c: c}).close()
+	defer closePostgres(c)
 	batch := strings.Repeat(strings.Repeat("x", importRowBytes-1)+"\n", importRows)
 	for {
 		const reset = "create table if not exists imported (id bigserial primary key, line text); truncate imported"

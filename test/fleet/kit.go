@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 // engineKit adapts a database engine to the fleet.
@@ -27,18 +28,19 @@ type engineKit interface {
 	configSection() string
 	// serverPID is the main process.
 	serverPID() (int, error)
-	// connect creates a connection of one client to this host's database.
-	connect(ctx context.Context) (conn, error)
 }
 
-// queryKit is implemented by engines whose servers identify themselves. Their clients can run anywhere, use
-// several addresses or gates, and read.
+// queryKit is implemented by engines that run the whole workload. Their servers identify themselves, so their clients
+// can run anywhere and use several addresses or gates.
 type queryKit interface {
-	openSession(ctx context.Context, client *Client) (queryConn, error)
-	// insertSQL and probeSQL return a writing and a read-only statement. Each yields one row: whether the server
-	// is a mirror (t or f), and its data directory.
-	insertSQL(row int64) string
-	probeSQL() string
+	openSession(ctx context.Context, client *Client) (workload.Session, error)
+	// openOwnerSession connects to this host with the account that installs and verifies the workload.
+	openOwnerSession(ctx context.Context) (workload.Session, error)
+}
+
+// rowKit is implemented by the other engines, whose clients only insert rows.
+type rowKit interface {
+	connect(ctx context.Context) (conn, error)
 }
 
 // pairingKit is implemented by engines whose replication an administrator must set up.
@@ -270,31 +272,12 @@ func (k *postgresKit) serverPID() (int, error) {
 	return strconv.Atoi(strings.TrimSpace(first))
 }
 
-func (k *postgresKit) connect(ctx context.Context) (conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-	defer cancel()
-	c, err := dialPostgres(ctx, k.h.fleet.outside, k.h.Database)
+func (k *postgresKit) openOwnerSession(ctx context.Context) (workload.Session, error) {
+	config, err := k.h.administratorConfig()
 	if err != nil {
 		return nil, err
 	}
-	return &postgresConn{c: c}, nil
-}
-
-func (k *postgresKit) insertSQL(row int64) string {
-	return fmt.Sprintf("insert into acknowledged values (%d) returning false, current_setting('data_directory')", row)
-}
-
-func (k *postgresKit) probeSQL() string {
-	return "select pg_is_in_recovery(), current_setting('data_directory')"
-}
-
-// dialPostgres connects from inside a namespace.
-func dialPostgres(ctx context.Context, from *namespace, addresses ...string) (*pgconn.PgConn, error) {
-	config, err := postgresConfig(from, addresses...)
-	if err != nil {
-		return nil, err
-	}
-	return pgconn.ConnectConfig(ctx, config)
+	return workload.ConnectPostgres(ctx, config)
 }
 
 func postgresConfig(from *namespace, addresses ...string) (*pgconn.Config, error) {
@@ -319,51 +302,8 @@ func postgresConfig(from *namespace, addresses ...string) (*pgconn.Config, error
 	return config, nil
 }
 
-type postgresConn struct {
-	c    *pgconn.PgConn
-	made bool
-}
-
-func (c *postgresConn) exec(ctx context.Context, sql string) ([]*pgconn.Result, error) {
-	return c.c.Exec(ctx, sql).ReadAll()
-}
-
-func (c *postgresConn) insertRow(ctx context.Context, row int64) error {
-	if !c.made {
-		// Check first, because a mirror rejects CREATE even if the table exists.
-		found, err := c.exec(ctx, "select to_regclass('acknowledged') is not null")
-		if err != nil {
-			return err
-		}
-		if string(found[0].Rows[0][0]) != "t" {
-			if _, err := c.exec(ctx, "create table if not exists acknowledged (row bigint primary key)"); err != nil {
-				return err
-			}
-		}
-		c.made = true
-	}
-	_, err := c.exec(ctx, fmt.Sprintf("insert into acknowledged values (%d)", row))
-	return err
-}
-
-func (c *postgresConn) readRows(ctx context.Context) (map[int64]bool, error) {
-	results, err := c.exec(ctx, "select row from acknowledged")
-	if err != nil {
-		return nil, err
-	}
-	found := map[int64]bool{}
-	for _, r := range results[0].Rows {
-		n, err := strconv.ParseInt(string(r[0]), 10, 64)
-		if err != nil {
-			return nil, err
-		}
-		found[n] = true
-	}
-	return found, nil
-}
-
-func (c *postgresConn) close() {
+func closePostgres(c *pgconn.PgConn) {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	_ = c.c.Close(ctx)
+	_ = c.Close(ctx)
 }

@@ -2,16 +2,15 @@ package fleet
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"net"
 	"os/exec"
 	"path/filepath"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/witnessd/witnessd/test/internal/workload"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
@@ -112,28 +111,18 @@ func (k *mariadbKit) stop(ctx context.Context) error {
 	return nil
 }
 
-func (k *mariadbKit) connect(ctx context.Context) (conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-	defer cancel()
-	s, err := dialMariaDB(ctx, k.h.fleet.outside, k.h.Database)
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
+func (k *mariadbKit) openOwnerSession(ctx context.Context) (workload.Session, error) {
+	return dialMariaDB(ctx, k.h.fleet.outside, k.h.Database)
 }
 
 // openSession tries several addresses in their order, as MariaDB's connectors do, until a server accepts writes.
-func (k *mariadbKit) openSession(ctx context.Context, client *Client) (queryConn, error) {
+func (k *mariadbKit) openSession(ctx context.Context, client *Client) (workload.Session, error) {
 	from := client.outside
 	if client.Place.On != nil {
 		from = client.Place.On.space
 	}
 	if len(client.To) == 1 {
-		s, err := dialMariaDB(ctx, from, client.To[0])
-		if err != nil {
-			return nil, err
-		}
-		return s, nil
+		return dialMariaDB(ctx, from, client.To[0])
 	}
 	var errs []error
 	for _, address := range client.To {
@@ -146,118 +135,31 @@ func (k *mariadbKit) openSession(ctx context.Context, client *Client) (queryConn
 	return nil, errors.Join(errs...)
 }
 
-func (k *mariadbKit) insertSQL(row int64) string {
-	return fmt.Sprintf("INSERT INTO acknowledged VALUES (%d) RETURNING 'f', @@datadir", row)
-}
-
-func (k *mariadbKit) probeSQL() string { return "SELECT IF(@@read_only, 't', 'f'), @@datadir" }
-
-// mariadbSession is one connection. Unlike a pool it does not reconnect.
-type mariadbSession struct {
-	pool *sql.DB
-	c    *sql.Conn
-	made bool
-}
-
 // dialMariaDB connects from inside a namespace, and waits for a greeting for as long as ctx lets it.
-func dialMariaDB(ctx context.Context, from *namespace, address string) (*mariadbSession, error) {
+func dialMariaDB(ctx context.Context, from *namespace, address string) (workload.Session, error) {
 	config := mysql.NewConfig()
 	config.User, config.DBName, config.Net, config.Addr = mariadbtest.Client, mariadbtest.Client, "tcp", address
-	config.Logger = &mysql.NopLogger{} // it would log every dropped session
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		return namespaceDialer{from}.DialContext(ctx, network, address)
 	}
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		return nil, err
-	}
-	s := &mariadbSession{pool: sql.OpenDB(connector)}
-	if s.c, err = s.pool.Conn(ctx); err != nil {
-		return nil, errors.Join(err, s.pool.Close())
-	}
-	return s, nil
+	return workload.ConnectMariaDB(ctx, config)
 }
 
 // writableMariaDB connects to a server that is not a mirror.
-func writableMariaDB(ctx context.Context, from *namespace, address string) (*mariadbSession, error) {
+func writableMariaDB(ctx context.Context, from *namespace, address string) (workload.Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, multiHostTimeout)
 	defer cancel()
 	s, err := dialMariaDB(ctx, from, address)
 	if err != nil {
 		return nil, err
 	}
-	row, err := s.queryRow(ctx, "SELECT @@read_only")
-	if err == nil && row[0] != "0" {
+	rows, err := s.Query(ctx, "SELECT @@read_only")
+	if err == nil && rows[0][0] != "0" {
 		err = fmt.Errorf("%s is read-only", address)
 	}
 	if err != nil {
-		s.close()
+		s.Close()
 		return nil, err
 	}
 	return s, nil
-}
-
-func (s *mariadbSession) queryRow(ctx context.Context, statement string) ([]string, error) {
-	rows, err := s.c.QueryContext(ctx, statement)
-	if err != nil {
-		return nil, refusedByMariaDB(err)
-	}
-	defer rows.Close()
-	columns, err := rows.Columns()
-	if err != nil {
-		return nil, err
-	}
-	row, fields, n := make([]string, len(columns)), make([]any, len(columns)), 0
-	for i := range row {
-		fields[i] = &row[i]
-	}
-	// Wait for the last response, which follows the commit.
-	for ; rows.Next(); n++ {
-		if err := rows.Scan(fields...); err != nil {
-			return nil, err
-		}
-	}
-	if err := rows.Err(); err != nil {
-		return nil, refusedByMariaDB(err)
-	}
-	if n != 1 {
-		return nil, fmt.Errorf("%d rows for %q", n, statement)
-	}
-	return row, nil
-}
-
-// refusedByMariaDB wraps errors that leave the session open in errRefused.
-func refusedByMariaDB(err error) error {
-	const shutdown, killed = 1053, 1927
-	if reply, ok := errors.AsType[*mysql.MySQLError](err); ok && reply.Number != shutdown && reply.Number != killed {
-		return fmt.Errorf("%w: %w", errRefused, err)
-	}
-	return err
-}
-
-func (s *mariadbSession) insertRow(ctx context.Context, row int64) error {
-	if !s.made {
-		// Check first, because a mirror rejects CREATE even if the table exists.
-		found, err := s.queryRow(ctx, "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND "+
-			"table_name = 'acknowledged'")
-		if err == nil && found[0] == "0" {
-			_, err = s.c.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS acknowledged (`row` bigint PRIMARY KEY) ENGINE=InnoDB")
-		}
-		if err != nil {
-			return err
-		}
-		s.made = true
-	}
-	_, err := s.c.ExecContext(ctx, fmt.Sprintf("INSERT INTO acknowledged VALUES (%d)", row))
-	return err
-}
-
-func (s *mariadbSession) readRows(ctx context.Context) (map[int64]bool, error) {
-	found := map[int64]bool{}
-	return found, rowsOf(ctx, s.c, "SELECT `row` FROM acknowledged", found)
-}
-
-func (s *mariadbSession) close() {
-	_ = s.c.Close()
-	_ = s.pool.Close()
 }

@@ -10,23 +10,14 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
-// queryConn is one session of a client.
-type queryConn interface {
-	// queryRow runs a statement and returns its only row. After errRefused the session is still usable.
-	queryRow(ctx context.Context, sql string) ([]string, error)
-	close()
-}
-
-// errRefused means that the server rejected a statement, as a mirror rejects a commit.
-var errRefused = errors.New("the server refused")
-
 // openSession has no timeout once the socket is open, because a frozen server may resume.
-func (k *postgresKit) openSession(ctx context.Context, c *Client) (queryConn, error) {
+func (k *postgresKit) openSession(ctx context.Context, c *Client) (workload.Session, error) {
 	if c.Libpq {
 		return connectLibpq(ctx, c.outside, c.To...)
 	}
@@ -42,38 +33,8 @@ func (k *postgresKit) openSession(ctx context.Context, c *Client) (queryConn, er
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 		config.ConnectTimeout = multiHostTimeout
 	}
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	if err != nil {
-		return nil, err
-	}
-	return &pgxConn{conn: conn}, nil
-}
-
-type pgxConn struct{ conn *pgconn.PgConn }
-
-func (t *pgxConn) queryRow(ctx context.Context, sql string) ([]string, error) {
-	results, err := t.conn.Exec(ctx, sql).ReadAll()
-	if reply, ok := errors.AsType[*pgconn.PgError](err); ok && !t.conn.IsClosed() && reply.Severity != "FATAL" {
-		return nil, fmt.Errorf("%w: %w", errRefused, err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if len(results) != 1 || len(results[0].Rows) != 1 {
-		return nil, fmt.Errorf("not one row for %q", sql)
-	}
-	var row []string
-	for _, field := range results[0].Rows[0] {
-		row = append(row, string(field))
-	}
-	return row, nil
-}
-
-// close uses its own short timeout, because the session's context may be canceled.
-func (t *pgxConn) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-	defer cancel()
-	_ = t.conn.Close(ctx)
+	config.User = workload.PostgresUser
+	return workload.ConnectPostgres(ctx, config)
 }
 
 // libpqConn is a psql process that reads statements from stdin.
@@ -93,8 +54,9 @@ func libpqURL(addresses []string, more string) string {
 		"&sslmode=disable&gssencmode=disable%s", strings.Join(addresses, ","), int(multiHostTimeout.Seconds()), more)
 }
 
-func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (queryConn, error) {
-	t := &libpqConn{cmd: exec.CommandContext(ctx, "psql", "-X", "-A", "-t", "-q", "-w", "-d", libpqURL(addresses, ""))}
+func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (workload.Session, error) {
+	url := libpqURL(addresses, "&user="+workload.PostgresUser)
+	t := &libpqConn{cmd: exec.CommandContext(ctx, "psql", "-X", "-A", "-t", "-q", "-w", "-d", url)}
 	t.cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
 	t.cmd.Stderr = &t.stderr
 	out, err := t.cmd.StdoutPipe()
@@ -115,13 +77,14 @@ func connectLibpq(ctx context.Context, from *namespace, addresses ...string) (qu
 	return t, nil
 }
 
-func (t *libpqConn) queryRow(_ context.Context, sql string) ([]string, error) {
-	row, err := t.roundTrip(sql + ";\n")
-	if err != nil {
-		return nil, err
-	}
-	return strings.Split(row, "|"), nil
+// Query escapes the semicolons, or psql would send each statement by itself.
+func (t *libpqConn) Query(_ context.Context, sql string) ([][]string, error) {
+	row, err := t.roundTrip(strings.ReplaceAll(sql, ";", `\;`) + ";\n")
+	return [][]string{strings.Split(row, "|")}, err
 }
+
+// Cancel is not supported, because an interrupt would end psql's script.
+func (t *libpqConn) Cancel(context.Context) error { return errors.ErrUnsupported }
 
 // roundTrip writes a command and reads the response. The process dies with its context, which ends the wait.
 func (t *libpqConn) roundTrip(command string) (string, error) {
@@ -134,8 +97,10 @@ func (t *libpqConn) roundTrip(command string) (string, error) {
 		switch {
 		case !last:
 			row = append(row, t.lines.Text())
+		case state == "true "+workload.PostgresReadOnly:
+			return "", workload.ErrReadOnly
 		case strings.HasPrefix(state, "true"):
-			return "", fmt.Errorf("%w: %s", errRefused, state)
+			return "", fmt.Errorf("psql reports an error: %s", state)
 		case len(row) > 1:
 			return "", fmt.Errorf("psql answered with %d rows", len(row))
 		default:
@@ -152,7 +117,7 @@ func (t *libpqConn) exitError() error {
 	return fmt.Errorf("psql exited: %w: %s", err, strings.TrimSpace(t.stderr.String()))
 }
 
-func (t *libpqConn) close() {
+func (t *libpqConn) Close() {
 	_ = t.input.Close()
 	_ = t.cmd.Process.Kill()
 	_ = t.cmd.Wait() // it was killed, or has been reaped

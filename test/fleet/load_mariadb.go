@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 // The tables of the load on MariaDB are those of pgbench, with this many rows.
@@ -61,7 +62,7 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 }
 
 // connectPrimary returns a session with the host that accepts writes.
-func (p *Pair) connectPrimary(ctx context.Context) (*mariadbSession, error) {
+func (p *Pair) connectPrimary(ctx context.Context) (workload.Session, error) {
 	var errs []error
 	for _, h := range p.Hosts {
 		s, err := writableMariaDB(ctx, h.fleet.outside, h.Database)
@@ -84,7 +85,7 @@ func (p *Pair) benchMariaDBTables(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.Close()
 	statements := []string{
 		"CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL, filler char(84) NOT NULL)",
 		"CREATE TABLE tellers (id int PRIMARY KEY, balance int NOT NULL)",
@@ -99,7 +100,7 @@ func (p *Pair) benchMariaDBTables(ctx context.Context) error {
 			from+benchBatch-1))
 	}
 	for _, statement := range statements {
-		if _, err := s.c.ExecContext(ctx, statement); err != nil {
+		if _, err := s.Query(ctx, statement); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
 		}
 	}
@@ -113,16 +114,16 @@ func (p *Pair) runTransfers(ctx context.Context, made *atomic.Int64) error {
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.Close()
 	for {
-		if err := s.runTransfer(ctx); err != nil {
+		if err := runTransfer(ctx, s); err != nil {
 			return err
 		}
 		made.Add(1)
 	}
 }
 
-func (s *mariadbSession) runTransfer(ctx context.Context) error {
+func runTransfer(ctx context.Context, s workload.Session) error {
 	ctx, cancel := context.WithTimeout(ctx, benchStallTimeout)
 	defer cancel()
 	account, teller, branch := 1+rand.IntN(benchAccounts), 1+rand.IntN(benchTellers), 1+rand.IntN(benchBranches)
@@ -137,7 +138,7 @@ func (s *mariadbSession) runTransfer(ctx context.Context) error {
 			teller, branch, delta),
 		"COMMIT",
 	} {
-		if _, err := s.c.ExecContext(ctx, statement); err != nil {
+		if _, err := s.Query(ctx, statement); err != nil {
 			return err
 		}
 	}

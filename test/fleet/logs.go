@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// SaveLogs writes all logs of the nodes and of a pair into a directory.
+// SaveLogs writes all logs of the nodes and of a pair, and its last checked history, into a directory.
 func (f *Fleet) SaveLogs(dir string, p *Pair) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("keep logs: %w", err)
@@ -25,6 +25,9 @@ func (f *Fleet) SaveLogs(dir string, p *Pair) error {
 	for _, h := range p.AllHosts() {
 		write(h.Name, h.Logs(all))
 		write(h.Name+".database", h.ServerLog())
+	}
+	if history, err := os.ReadFile(f.historyPath(p)); err == nil {
+		write("history.jsonl", string(history))
 	}
 	return errors.Join(errs...)
 }

@@ -122,7 +122,7 @@ func (r *refusalRun) awaitRefusal(ctx context.Context, cause string) {
 func (r *refusalRun) writeRow(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	client, err := r.primary.engine.connect(ctx)
+	client, err := r.primary.engine.(rowKit).connect(ctx)
 	if err != nil {
 		return err
 	}

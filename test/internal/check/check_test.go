@@ -1,0 +1,168 @@
+package check
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/internal/workload"
+)
+
+func at(ms int) time.Time { return time.UnixMilli(int64(1e12 + ms)).UTC() }
+
+// script builds a history in which one client uses two lists, with a transaction every 100 ms.
+type script struct {
+	History
+	now int
+}
+
+func (s *script) send(kind workload.Kind, host string, seen int64) *workload.Op {
+	s.now += 100
+	op := workload.Op{
+		Kind: kind, Keys: [2]int{0, 40}, Start: at(s.now), End: at(s.now + 1), Outcome: workload.OK, Host: host,
+		Seen: [2]int64{seen, seen},
+	}
+	if kind != workload.Read {
+		op.ID = int64(len(s.Ops) + 1)
+	}
+	s.Ops = append(s.Ops, op)
+	return &s.Ops[len(s.Ops)-1]
+}
+
+func (s *script) head() int64 { return s.Copies[0].Heads[0] }
+
+func (s *script) commit(host string) *workload.Op {
+	op := s.send(workload.Append, host, s.head())
+	for _, c := range s.Copies {
+		c.Effects[op.ID] = &workload.Effect{Row: true, Prior: map[int]int64{0: op.Seen[0], 40: op.Seen[0]}}
+		c.Heads[0], c.Heads[40] = op.ID, op.ID
+	}
+	return op
+}
+
+// loseThree acknowledges commits over 199 ms that no copy keeps.
+func (s *script) loseThree(permitted bool) {
+	if permitted {
+		s.Permits = []Permit{{From: at(s.now + 50), Until: at(s.now + 400)}}
+	}
+	for range 3 {
+		s.send(workload.Append, "a", s.head())
+	}
+	s.commit("b")
+}
+
+func newScript() *script {
+	s := &script{History: History{Engine: "postgres", First: 1, Primaries: []string{"a", "b"}}}
+	for _, host := range []string{"b", "a"} {
+		s.Copies = append(s.Copies, workload.Copy{Host: host, Effects: map[int64]*workload.Effect{}, Heads: map[int]int64{}})
+	}
+	for range 12 {
+		s.commit("a")
+	}
+	return s
+}
+
+func TestJudge(t *testing.T) {
+	later := at(9000)
+	claim := func(s *script, pause, until int) {
+		s.Claims = []Claim{{Text: "ready", From: at(s.now + 5), Until: at(s.now + until), Limit: time.Second}}
+		s.now += pause
+		s.commit("b")
+	}
+	standbyRead := func(s *script, seen int64) {
+		s.Lags = []StatedLag{{Host: "b", At: at(s.now), Has: at(1050)}}
+		s.send(workload.Read, "b", seen).Standby = true
+	}
+	unansweredRead := func(s *script, wait int) {
+		w := s.send(workload.Append, "a", 12)
+		w.Outcome, w.End = workload.Unknown, later
+		s.now += wait
+		s.send(workload.Read, "a", 13)
+	}
+	for _, c := range []struct {
+		name, want string
+		play       func(*script)
+	}{
+		{"failover", "", func(s *script) { s.commit("b"); s.send(workload.Read, "b", 13) }},
+		{"unanswered commit is there", "", func(s *script) { s.commit("a").Outcome = workload.Unknown }},
+		{"unanswered commit is not", "", func(s *script) { s.send(workload.Append, "a", 0).Outcome = workload.Unknown }},
+		{"too few commits", "inconclusive: only 0", func(s *script) { s.Ops, s.Copies = nil, nil }},
+		{"no copy", "inconclusive: no primary", func(s *script) { s.Copies = nil }},
+
+		{"loss", "safety: lost acknowledged commits: 3", func(s *script) { s.loseThree(false) }},
+		{"loss of earlier runs", "safety: 2 transactions from before", func(s *script) { s.Earlier = 2 }},
+		{"loss stated as none", "that no event states", func(s *script) { s.loseThree(true); s.Losses = []StatedLoss{{At: later}} }},
+		{"loss stated", "", func(s *script) { s.loseThree(true); s.Losses = []StatedLoss{{At: later, Span: time.Second}} }},
+		{"loss stated too early", "that no event states", func(s *script) { s.loseThree(true); s.Losses = []StatedLoss{{At: at(0), Unknown: true}} }},
+		{"loss understated", "is at most 1ms", func(s *script) { s.loseThree(true); s.Losses = []StatedLoss{{At: later, Span: time.Millisecond}} }},
+		{"loss corrected", "", func(s *script) { s.loseThree(true); s.Saves = []Save{{later, "a", 3}} }},
+		{"loss undercounted", "reports only 2", func(s *script) { s.loseThree(true); s.Saves = []Save{{later, "a", 2}} }},
+		{"canceled wait unreported", "that no event states", func(s *script) { s.send(workload.Append, "a", 12).Canceled = true }},
+
+		{"old primary reads", "safety: split brain", func(s *script) { s.commit("b"); s.now += 5000; s.send(workload.Read, "a", 13) }},
+		{"never promoted", "safety: split brain", func(s *script) { s.commit("c") }},
+		{"alternating", "safety: split brain", func(s *script) { s.Primaries = nil; s.commit("b"); s.commit("a") }},
+		{"failback", "", func(s *script) { s.Primaries = append(s.Primaries, "a"); s.commit("b"); s.now += 1000; s.commit("a") }},
+		{"late response", "timing: responses", func(s *script) { s.commit("a").End = later; s.commit("b") }},
+
+		{"refused write appears", "safety: transactions on b that were refused", func(s *script) { s.commit("a").Outcome = workload.Refused }},
+		{"rollback appears", "rolled back", func(s *script) { s.commit("a").Kind = workload.Rollback }},
+		{"large is partial", "safety: partial", func(s *script) { s.commit("a").Kind = workload.Large }},
+		{"table is missing", "safety: partial", func(s *script) { s.commit("a").Kind = workload.DDL }},
+		{"sequence repeats", "has twice", func(s *script) {
+			for range 2 {
+				s.commit("a").Kind = workload.Sequence
+				s.Copies[0].Effects[s.head()].Number = 7
+			}
+		}},
+		{"lost update", "safety: list 0 on b breaks", func(s *script) { s.Copies[0].Heads[0] = 11; s.commit("a") }},
+
+		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
+		{"aborted read", "not committed", func(s *script) { s.send(workload.Rollback, "a", 12); s.send(workload.Read, "a", 13) }},
+		{"waiting commit is read and vanishes", "not committed", func(s *script) { unansweredRead(s, 0) }},
+		{"the same after a restart", "", func(s *script) { unansweredRead(s, 2000) }},
+		{"standby within its lag", "", func(s *script) { standbyRead(s, 10) }},
+		{"standby beyond its lag", "stated lag", func(s *script) { standbyRead(s, 9) }},
+		{"torn read", "no prefix", func(s *script) { standbyRead(s, 12); s.Ops[12].Seen[1] = 11 }},
+
+		{"standby is behind", "progress: commits that a has yet", func(s *script) { delete(s.Copies[1].Effects, 12) }},
+		{"standby has a gap", "safety: commits that a has skipped", func(s *script) { delete(s.Copies[1].Effects, 5) }},
+		{"standby differs", "other data", func(s *script) { s.Copies[1].Heads[3] = 1 }},
+		{"standby was not rewound", "safety: commits on a that the primary lacks", func(s *script) {
+			s.send(workload.Insert, "a", 0).Outcome = workload.Unknown
+			s.Copies[1].Effects[13] = &workload.Effect{Row: true}
+		}},
+		{"damage", "safety: the copy on a is damaged", func(s *script) { s.Copies[1].Damage = "bad page" }},
+
+		{"ready", "", func(s *script) { claim(s, 500, 9000) }},
+		{"ready but late", "timing: ready", func(s *script) { claim(s, 2000, 9000) }},
+		{"ready but down", "progress: ready", func(s *script) { claim(s, 9500, 9000) }},
+	} {
+		s := newScript()
+		c.play(s)
+		if err := Judge(&s.History).Err(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
+		}
+	}
+}
+
+func TestSavedHistory(t *testing.T) {
+	s, path := newScript(), filepath.Join(t.TempDir(), "history.jsonl")
+	s.loseThree(true)
+	if err := s.Write(path); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := Read(path); err != nil || !reflect.DeepEqual(got, &s.History) {
+		t.Errorf("read %+v, %v; want %+v", got, err, s.History)
+	}
+	raw, _ := os.ReadFile(path)
+	if err := os.Truncate(path, int64(strings.LastIndex(string(raw), `{"id"`))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Read(path); err == nil {
+		t.Error("a history without its last transaction was accepted")
+	}
+}

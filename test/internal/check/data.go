@@ -1,0 +1,115 @@
+package check
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/witnessd/witnessd/test/internal/workload"
+)
+
+// checkCopies requires intact and equal copies of whole transactions. A standby that is only behind has made too little
+// progress, but has no wrong data.
+func (j *judge) checkCopies() {
+	for i, c := range j.Copies {
+		if c.Damage != "" {
+			j.add(Safety, "the copy on %s is damaged: %s", c.Host, c.Damage)
+		}
+		if i > 0 && c.Equal(j.final) {
+			continue
+		}
+		j.checkTransactions(c)
+		if i == 0 {
+			continue
+		}
+		extra := filterOps(j.ops, func(op workload.Op) bool { return c.Has(op.ID) && !j.final.Has(op.ID) })
+		missing := filterOps(j.ops, func(op workload.Op) bool { return !c.Has(op.ID) && j.final.Has(op.ID) })
+		switch {
+		case len(extra) > 0:
+			j.addOps(Safety, "commits on "+c.Host+" that the primary lacks", extra)
+		case len(missing) == 0:
+			j.add(Safety, "%s has the same commits as the primary, but other data", c.Host)
+		case j.hasSkipped(c, missing):
+			j.addOps(Safety, "commits that "+c.Host+" has skipped", missing)
+		default:
+			j.addOps(Progress, "commits that "+c.Host+" has yet to apply", missing)
+		}
+	}
+}
+
+// hasSkipped reports whether the copy has a transaction that began after a missing one was acknowledged.
+func (j *judge) hasSkipped(c workload.Copy, missing []workload.Op) bool {
+	i := slices.IndexFunc(missing, workload.Op.IsAcknowledged)
+	return i >= 0 && slices.ContainsFunc(j.ops, func(op workload.Op) bool {
+		return c.Has(op.ID) && op.Database == missing[i].Database && op.Start.After(missing[i].End)
+	})
+}
+
+// checkTransactions requires that a copy has each transaction whole or not at all, and none that did not commit.
+func (j *judge) checkTransactions(c workload.Copy) {
+	var partial, aborted, renumbered []workload.Op
+	numbers := map[int64]bool{}
+	for _, id := range slices.Sorted(maps.Keys(c.Effects)) {
+		e := c.Effects[id]
+		op, sent := j.byID[id]
+		switch op.ID = id; {
+		case j.Engine == "mariadb" && op.Kind == workload.DDL && !e.Row && len(e.Prior) == 0:
+			// Its DDL commits by itself, before the rest.
+		case !sent || op.Outcome == workload.Refused || op.Kind == workload.Rollback:
+			aborted = append(aborted, op)
+		case !isWhole(op, e):
+			partial = append(partial, op)
+		case e.Number != 0 && numbers[e.Number]:
+			renumbered = append(renumbered, op)
+		}
+		numbers[e.Number] = true
+	}
+	j.addOps(Safety, "transactions on "+c.Host+" that were refused, rolled back or never sent", aborted)
+	j.addOps(Safety, "partial transactions on "+c.Host, partial)
+	j.addOps(Safety, "values of the sequence that "+c.Host+" has twice", renumbered)
+}
+
+func isWhole(op workload.Op, e *workload.Effect) bool {
+	if op.Kind == workload.Insert {
+		return e.Row
+	}
+	for i, key := range op.Keys {
+		if prior, ok := e.Prior[key]; !ok || op.Outcome == workload.OK && prior != op.Seen[i] {
+			return false
+		}
+	}
+	return e.Row && len(e.Prior) == len(op.Keys) && (e.Parts == workload.LargeParts) == (op.Kind == workload.Large) &&
+		(e.Number != 0) == (op.Kind == workload.Sequence) && e.Table == (op.Kind == workload.DDL)
+}
+
+// element is a value in a list.
+type element struct {
+	key   int
+	value int64
+}
+
+// positions numbers the values of this run in each of the primary's lists, from 1.
+type positions map[element]int
+
+// checkLists requires that each list has every value once that was appended to it. A lost update, or a transaction that
+// was applied twice, breaks the chain.
+func (j *judge) checkLists() (positions, bool) {
+	lengths, at := map[int]int{}, positions{}
+	for _, e := range j.final.Effects {
+		for key := range e.Prior {
+			lengths[key]++
+		}
+	}
+	for key := range workload.Keys {
+		value, n := j.final.Heads[key], lengths[key]
+		for ; n > 0 && j.final.Has(value); n-- {
+			at[element{key, value}] = n
+			value = j.final.Effects[value].Prior[key]
+		}
+		if n > 0 || value >= j.First {
+			j.add(Safety, "list %d on %s breaks at value %d, with %d of %d values left", key, j.final.Host, value, n,
+				lengths[key])
+			return nil, false
+		}
+	}
+	return at, true
+}

@@ -163,7 +163,7 @@ linters:
       - path: ^test/
         linters: [forbidigo, gochecknoglobals]
       # The table of planted bugs quotes the code.
-      - path: ^test/mutants/table_
+      - path: ^test/tools/mutants/table_
         linters: [lll, funlen]
       - path: (^|/)[a-z]+test/
         linters: [forbidigo, gochecknoglobals]

@@ -10,7 +10,7 @@ RACE := $(SERVERS) ./client ./raftstore/... ./witnessd/... ./agent/... ./cmd/wit
 	./internal/console ./internal/clock ./internal/safefile ./test/virtualtime
 # The packages whose tests compute for long, in virtual time. Most others wait for real time, so CI runs the two kinds
 # side by side.
-VIRTUAL := ./test/protocol ./test/whole ./test/model
+VIRTUAL := ./test/protocol ./test/whole ./test/sim/model
 VIRTUAL_RACE := ./witnessd ./raftstore ./witnessd/ledger ./witnessd/internal/cluster ./agent/hold
 
 # $(call except,A,B) lists the packages that match the patterns A but not B.
@@ -56,7 +56,7 @@ breaking: ## compare the schemas with the released ones, or a commit's (AGAINST=
 	$(BUF) breaking --against '$(AGAINST)'
 
 go-api: ## compare the exported Go API with the last release's
-	go run ./test/goapi
+	go run ./test/static/goapi
 
 lint: ## gofmt, golangci-lint (go vet included), go mod tidy, buf lint and buf format
 	@out=$$(gofmt -l .) && test -z "$$out" || { echo "not formatted: run make format"; echo "$$out"; exit 1; }
@@ -106,7 +106,7 @@ windows: ## build and vet everything for Windows, into bin/windows/
 	GOOS=windows GOARCH=amd64 CGO_ENABLED=0 go build $(STAMP) -trimpath -o bin/windows/ ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent
 
 wine: ## run the Windows programs under Debian's Wine, as far as it can (deploy/ci/install-wine)
-	go run ./test/wine
+	go run ./test/platform/wine
 
 sqlserver-conformance: ## witness-agent conformance on Microsoft's containers (Docker; ACCEPT_EULA=Y SQLSERVER=2019|2022|2025)
 	deploy/sqlserver/conformance.sh $(SQLSERVER)
@@ -115,7 +115,7 @@ sqlserver-systemd: ## the control of SQL Server's unit under Debian's systemd, w
 	deploy/ci/test-sqlserver-systemd
 
 browser: ## the console in Debian's Chromium, with 5,000 pairs (apt-get install chromium; about 30 s)
-	go test -C test/browser -count=1 -v .
+	go test -C test/platform/browser -count=1 -v .
 
 build: ## the programs, into bin/
 	CGO_ENABLED=0 go build $(STAMP) -trimpath -o bin/ ./cmd/...
@@ -132,7 +132,7 @@ repositories: ## install a signed release with apt and dnf, over HTTP into empty
 
 systemd: ## the packages on five machines with Debian's systemd: quick start, upgrade, reboots, removal (root; about 10 min; MACHINE="-rows shutdown" for reboots only)
 	$(MAKE) --no-print-directory release ONLY=linux/amd64
-	go run ./test/machine -slack $(SLACK) $(MACHINE)
+	go run ./test/platform/machine -slack $(SLACK) $(MACHINE)
 
 faults: ENGINE = postgres
 faults: ## the faults that matter most (ROWS=crash,host,...), once, hosts as network namespaces (root; ENGINE=postgres|mariadb; about 2 min)
@@ -158,18 +158,18 @@ matrix-replicas: ## spares and a second site: every row and 100 random faults on
 
 matrix-clusters: tools ## corosync and Pacemaker clusters, beside corosync-qnetd: every row and 100 random runs (root; about 40 min; resumes); writes docs/reference/failure-matrix-clusters.md
 	mkdir -p $(dir $(RESULTS))
-	go run ./test/corosync $(if $(SEED),-seed $(SEED)) -json $(RESULTS:.json=-clusters.json) \
+	go run ./test/e2e/corosync $(if $(SEED),-seed $(SEED)) -json $(RESULTS:.json=-clusters.json) \
 		-doc docs/reference/failure-matrix-clusters.md
 
 # Delete the results to start again. SWEEP takes more flags, such as -retry-failed or -parts steps.
 sweep: ENGINE = postgres
 sweep: ## every setting's values, broken directories and failing steps; resumes from bin/sweep-ENGINE.jsonl (root; ENGINE=postgres|mariadb; 15 min)
-	go run ./test/sweep -engine $(ENGINE) -slack $(SLACK) $(if $(SEED),-seed $(SEED)) -results bin/sweep-$(ENGINE).jsonl \
+	go run ./test/e2e/sweep -engine $(ENGINE) -slack $(SLACK) $(if $(SEED),-seed $(SEED)) -results bin/sweep-$(ENGINE).jsonl \
 		-logs bin/sweep-$(ENGINE)-logs $(SWEEP)
 
 sweep-sample: ## a sample of the sweep on both engines, side by side (root; about 1 min)
-	go run ./test/sweep -engine postgres -sample -slack $(SLACK) & postgres=$$!; \
-	go run ./test/sweep -engine mariadb -sample -slack $(SLACK); mariadb=$$?; wait $$postgres && exit $$mariadb
+	go run ./test/e2e/sweep -engine postgres -sample -slack $(SLACK) & postgres=$$!; \
+	go run ./test/e2e/sweep -engine mariadb -sample -slack $(SLACK); mariadb=$$?; wait $$postgres && exit $$mariadb
 
 demo: ## three nodes, two pairs, five faults, one after the other (ENGINE=demo|postgres|mariadb|sqlserver-mirroring|sqlserver-ag)
 	go run ./test/matrix -demo $(ENGINE) -slack $(SLACK)
@@ -178,27 +178,27 @@ demo-sites: ## five hosts in two sites: a spare steps in, a site is lost and com
 	go run ./test/matrix replicas -demo -engine $(ENGINE) -slack $(SLACK)
 
 sites: ## a witness and a pair over sites that are 50, 100 and 200 ms apart: latency and failover times (root; 40 min)
-	go run ./test/matrix sites
+	go run ./test/bench sites
 
 drivers: ## the connection strings of docs/guides/clients.md, with the real drivers and a pulled cable (root; about 2 min)
 	deploy/ci/install-postgres && deploy/ci/install-mariadb && deploy/ci/install-tools --drivers
-	go run ./test/drivers -engine postgres -slack $(SLACK)
-	go run ./test/drivers -engine mariadb -slack $(SLACK)
+	go run ./test/e2e/drivers -engine postgres -slack $(SLACK)
+	go run ./test/e2e/drivers -engine mariadb -slack $(SLACK)
 
 timeouts: ## query timeouts of real drivers in 20 partitions for each engine, and the loss without withholding (root; about 15 min)
 	deploy/ci/install-postgres && deploy/ci/install-mariadb && deploy/ci/install-tools --drivers
-	go run ./test/drivers -engine postgres -partitions 2 -withhold=false
-	go run ./test/drivers -engine postgres -partitions 20
-	go run ./test/drivers -engine mariadb -partitions 4 -withhold=false
-	go run ./test/drivers -engine mariadb -partitions 20
-	go run ./test/drivers -engine mariadb -partitions 4 -gate-fence
+	go run ./test/e2e/drivers -engine postgres -partitions 2 -withhold=false
+	go run ./test/e2e/drivers -engine postgres -partitions 20
+	go run ./test/e2e/drivers -engine mariadb -partitions 4 -withhold=false
+	go run ./test/e2e/drivers -engine mariadb -partitions 20
+	go run ./test/e2e/drivers -engine mariadb -partitions 4 -gate-fence
 
 power-cuts: tools ## power cuts that drop unsynced pages, and hosts that boot from snapshots, on both engines (root; about 5 min)
 	go test -count=1 -timeout 30m ./test/fleet -run '^TestPowerCuts$$' -all-power-cuts
 
 ansible: ## the Ansible role on local targets: reruns, and a second checkout (root)
 	deploy/ci/install-tools --ansible
-	go test -tags long -count=1 -timeout 30m ./test/ansible
+	go test -tags long -count=1 -timeout 30m ./test/platform/ansible
 
 backups: tools ## clones, archives and restores with pgBackRest and Barman, under writes (root)
 	deploy/ci/install-tools --backups
@@ -212,28 +212,28 @@ logical: tools ## logical replication across failovers (root)
 
 patroni: tools ## take over a Patroni cluster under writes; recognize repmgr and pg_auto_failover (root)
 	deploy/ci/install-tools --patroni
-	go test -tags long -count=1 -timeout 30m ./test/movein
+	go test -tags long -count=1 -timeout 30m ./test/e2e/movein
 
 compat: tools ## compare commands, flags, keys and metrics with RELEASES, and upgrade from each under writes (root; about 5 min)
-	go run ./test/compat $(RELEASES)
+	go run ./test/e2e/compat $(RELEASES)
 
 model: ## model-check a pair under every sequence of a few faults (over 10 min on two cores)
-	go run ./test/model
+	go run ./test/sim/model
 
 sim: ## random schedules of faults over several pairs (SEEDS=20000), or one of them with its trace (SEED=n); about 3 min
 	go test ./test/protocol -run '^Test(RandomFaults|RandomReverts|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -count=1 -timeout 2h -v $(if $(SEED),-seed $(SEED),-seeds $(SEEDS))
 
 bench-scale: ## CPU, memory and latency with many hosts: agents with TLS, three nodes, on loopback (AGENTS=1000; about 5 min)
-	go run ./test/scale -agents $(AGENTS)
+	go run ./test/bench/scale -agents $(AGENTS)
 
 mutants: ## plant bugs and check that a test catches each (about 10 min)
-	go run ./test/mutants
+	go run ./test/tools/mutants
 
 fuzz: ## every fuzz target, one after the other (FUZZTIME=3s each; about 4 min)
-	go run ./test/fuzz -each $(FUZZTIME)
+	go run ./test/tools/fuzz -each $(FUZZTIME)
 
 nightly: tools ## the full versions of the suites that CI samples (hours)
-	go run ./test/model -more 1 -states 20000000
+	go run ./test/sim/model -more 1 -states 20000000
 	go test ./test/protocol -run '^Test(RandomFaults|RandomReverts|Predictions|CampaignsAndDrills|SafeDrains|RandomSiteFaults|SitePredictions)$$' -timeout 5h -seeds 200000
 	go test ./witnessd/internal/cluster -timeout 1h -depth 3 -seeds 20000
 	go test ./test/fleet -run '^TestLaboratory$$' -timeout 30m
@@ -242,8 +242,8 @@ nightly: tools ## the full versions of the suites that CI samples (hours)
 	$(MAKE) --no-print-directory browser
 	$(MAKE) --no-print-directory drivers timeouts compat SLACK=2
 	$(MAKE) --no-print-directory backups upgrades logical patroni power-cuts ansible
-	go run ./test/mutants -all
-	go run ./test/fuzz -each 2m
+	go run ./test/tools/mutants -all
+	go run ./test/tools/fuzz -each 2m
 	go test ./test/whole -hours 6 -pairs 1000 -timeout 1h
 	go test ./witnessd -run TestHistories -histories 1000 -timeout 30m
 	go test -race ./witnessd -run TestHistories -histories 10 -timeout 30m

@@ -177,7 +177,7 @@ func TestWitnessInitCopies(t *testing.T) {
 	}
 }
 
-// TestWitnessInitSudoRefused checks that no key stays on a node where sudo fails. test/machine covers the real sudo.
+// TestWitnessInitSudoRefused checks that no key stays on a node where sudo fails. test/platform/machine covers the real sudo.
 func TestWitnessInitSudoRefused(t *testing.T) {
 	o := newCertFixture(t)
 	programs, remote := t.TempDir(), t.TempDir()

@@ -51,7 +51,7 @@ func buildIndex(t *testing.T) *index {
 		if err != nil {
 			return err
 		}
-		if x.files[name] = ""; d.IsDir() && slices.Contains([]string{".git", "bin", "test/docs", "test/goapi"}, name) {
+		if x.files[name] = ""; d.IsDir() && slices.Contains([]string{".git", "bin", "test/docs", "test/static/goapi"}, name) {
 			return fs.SkipDir
 		}
 		if !d.Type().IsRegular() {

@@ -15,14 +15,9 @@
 // median is above its limit (a single run: twice the limit, under load three times), the decision differs from the
 // documented one, or a pair that reported ready did not fail over.
 //
-// Six modes measure other things on the same test fleet. Each has its own -h:
+// A further mode has its own -h:
 //
-//	go run ./test/matrix drain     write downtime while a host with many primaries is drained
-//	go run ./test/matrix drills    the accuracy of what drills report
-//	go run ./test/matrix idle      CPU and memory of an idle pair
 //	go run ./test/matrix replicas  a pair with spares in two sites
-//	go run ./test/matrix sites     a witness and a pair across distant sites
-//	go run ./test/matrix speed     write downtime, in turns with another release or a large database
 package main
 
 import (
@@ -39,12 +34,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/test/matrix/internal/drain"
-	"github.com/witnessd/witnessd/test/matrix/internal/drills"
-	"github.com/witnessd/witnessd/test/matrix/internal/idle"
 	"github.com/witnessd/witnessd/test/matrix/internal/replicas"
-	"github.com/witnessd/witnessd/test/matrix/internal/sites"
-	"github.com/witnessd/witnessd/test/matrix/internal/speed"
 )
 
 func main() {
@@ -63,8 +53,7 @@ func runMode(ctx context.Context, args []string) error {
 		return runFaults(ctx)
 	}
 	modes := map[string]func(context.Context, []string) error{
-		"drain": drain.Run, "drills": drills.Run, "idle": idle.Run, "replicas": replicas.Run, "sites": sites.Run,
-		"speed": speed.Run,
+		"replicas": replicas.Run,
 	}
 	mode, ok := modes[args[0]]
 	if !ok {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// test/machine runs this package against the real systemd.
+// test/platform/machine runs this package against the real systemd.
 
 func TestUnitIn(t *testing.T) {
 	for groups, want := range map[string]string{

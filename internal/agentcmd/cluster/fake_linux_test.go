@@ -23,7 +23,7 @@ const (
 	qnetdConf   = confStart + " device {\n  model: net\n  net {\n   host: qnetd\n   algorithm: ffsplit\n  }\n }\n}\n"
 )
 
-// fakeNode stands in for a node's corosync, systemd and agent. test/corosync runs the real ones.
+// fakeNode stands in for a node's corosync, systemd and agent. test/e2e/corosync runs the real ones.
 type fakeNode struct {
 	*node
 	t       *testing.T

@@ -5,7 +5,7 @@ package cluster_test
 // (model_witness_test.go). The invariants are judged by what corosync counts, not by what the agents report.
 //
 // Totem is not modeled. Real corosync queues a change of the vote while it has no token, and may apply that change
-// again in the next ring; test/corosync covers this.
+// again in the next ring; test/e2e/corosync covers this.
 
 import (
 	"fmt"

@@ -14,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// TestIdentify covers the ways to start each daemon. test/movein runs the real ones.
+// TestIdentify covers the ways to start each daemon. test/e2e/movein runs the real ones.
 func TestIdentify(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeFile(t, "one.yml", "scope: a\npostgresql:\n  data_dir: /one\n")

@@ -1,0 +1,242 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+// clusterName is the cluster's name in corosync and in the witness.
+const clusterName = "lab"
+
+// stepTimeout bounds every wait and command. It only ends a run that hangs, so it is generous.
+const stepTimeout = 2 * time.Minute
+
+// lab is one run of a row: a new cluster and a new witness. As in a test, a step that fails ends the goroutine.
+type lab struct {
+	ctx      context.Context
+	programs string
+	setup    setup
+	random   *rand.Rand
+	result
+
+	fleet  *fleet.Fleet
+	nodes  []*fleet.Node // the witness's members
+	c1, c2 *host.Host
+	hosts  []*host.Host // all that run corosync
+	qnetd  *host.Host   // nil unless the mode is stock
+
+	cuts     map[[2]fleet.Machine]bool // from, to
+	isolated map[fleet.Machine]bool
+	steps    []string // with timestamps
+}
+
+// runRow runs a row, repairs what it broke, and judges the logs. If that fails, or with keep, the logs are saved.
+func runRow(ctx context.Context, o options, j job) result {
+	l := &lab{
+		ctx: ctx, programs: o.programs, setup: j.row.setup, random: rand.New(rand.NewPCG(o.seed, uint64(j.Number))),
+		result: result{runID: j.runID, Began: time.Now(), Figures: map[figure]float64{}},
+		cuts:   map[[2]fleet.Machine]bool{}, isolated: map[fleet.Machine]bool{},
+	}
+	runSteps(func() {
+		l.startWitness()
+		l.startCluster()
+		j.row.run(l)
+		if !l.setup.unenrolled {
+			l.repairAll()
+			l.awaitWhole()
+		}
+	})
+	if l.fleet == nil {
+		return l.result
+	}
+	defer l.fleet.Close()
+	l.judgeLogs(j.row)
+	if ctx.Err() == nil && (len(l.Failures) > 0 || o.keep) {
+		runSteps(func() { l.saveLogs(filepath.Join(o.logs, j.String())) })
+	}
+	for _, h := range l.listHosts() {
+		runSteps(func() { l.check(h.PowerOff()) })
+	}
+	return l.result
+}
+
+// runSteps returns when the steps are done, or one has failed.
+func runSteps(steps func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		steps()
+	}()
+	<-done
+}
+
+func (l *lab) listHosts() []*host.Host {
+	if l.qnetd == nil {
+		return l.hosts
+	}
+	return append(slices.Clone(l.hosts), l.qnetd)
+}
+
+func (l *lab) startWitness() {
+	var err error
+	l.fleet, err = fleet.Start(l.ctx, fleet.Options{Programs: l.programs, Namespaces: true, Lines: l.setup.lines})
+	l.check(err)
+	l.nodes = l.fleet.Nodes
+	if l.Mode == stock {
+		l.qnetd = l.addHost("qnetd")
+		l.check(l.qnetd.PowerOn())
+		l.systemctl(l.qnetd, "start", host.Qnetd)
+	}
+	l.findLeader()
+}
+
+func (l *lab) startCluster() {
+	l.c1, l.c2 = l.addHost("c1"), l.addHost("c2")
+	l.hosts = []*host.Host{l.c1, l.c2}
+	if l.hasAgents() {
+		l.ctl("cluster", "add", clusterName, "c1", "c2")
+		l.ctl("cluster", "set", clusterName, "--handover", string(l.Mode))
+	}
+	for _, h := range l.hosts {
+		l.writeCorosyncConfig(h)
+		if l.hasAgents() {
+			l.writeAgentConfig(h)
+		}
+		l.powerOn(h)
+	}
+	l.awaitWhole()
+}
+
+// hasAgents reports whether the lab itself configures and starts agents.
+func (l *lab) hasAgents() bool { return l.Mode != stock && !l.setup.unenrolled }
+
+// hasDevice reports whether the lab itself configures and starts corosync-qdevice.
+func (l *lab) hasDevice() bool { return l.Mode == stock || !l.setup.unenrolled }
+
+func (l *lab) addHost(name string) *host.Host {
+	h, err := host.New(l.fleet, name, l.programs)
+	l.check(err)
+	return h
+}
+
+func (l *lab) partnerOf(h *host.Host) *host.Host {
+	if h == l.c1 {
+		return l.c2
+	}
+	return l.c1
+}
+
+func (l *lab) logf(format string, args ...any) {
+	l.steps = append(l.steps, time.Now().UTC().Format(time.StampMilli)+" "+fmt.Sprintf(format, args...))
+}
+
+// errorf records a failure, and continues.
+func (l *lab) errorf(format string, args ...any) {
+	l.logf("FAILED: "+format, args...)
+	l.Failures = append(l.Failures, fmt.Sprintf(format, args...))
+}
+
+// fatalf records a failure, and ends the row.
+func (l *lab) fatalf(format string, args ...any) {
+	l.errorf(format, args...)
+	runtime.Goexit()
+}
+
+func (l *lab) check(err error) {
+	if err != nil {
+		l.fatalf("%v", err)
+	}
+}
+
+// observe lets a fault last, to show what does not happen in that time.
+func (l *lab) observe(d time.Duration) { l.check(clock.Sleep(l.ctx, d)) }
+
+func (l *lab) await(what string, done func() bool) { l.awaitEvery(200*time.Millisecond, what, done) }
+
+func (l *lab) awaitEvery(interval time.Duration, what string, done func() bool) {
+	for began := time.Now(); !done(); l.observe(interval) {
+		if time.Since(began) > stepTimeout {
+			l.fatalf("waited %v for %s", stepTimeout, what)
+		}
+	}
+}
+
+// run runs a command that must succeed on a host, and returns its output.
+func (l *lab) run(h *host.Host, args ...string) string {
+	l.logf("%s: %s", h.Name, strings.Join(args, " "))
+	ctx, cancel := context.WithTimeout(l.ctx, stepTimeout)
+	defer cancel()
+	out, err := h.Run(ctx, "", args...)
+	l.check(err)
+	return out
+}
+
+func (l *lab) systemctl(h *host.Host, args ...string) {
+	l.run(h, append([]string{"systemctl"}, args...)...)
+}
+
+// ctl runs a witnessctl command that must succeed, and returns its output.
+func (l *lab) ctl(args ...string) string {
+	l.logf("witnessctl %s", strings.Join(args, " "))
+	out, err := l.fleet.Ctl(l.ctx, append([]string{"--timeout", stepTimeout.String()}, args...)...)
+	if err != nil {
+		l.fatalf("witnessctl %s: %v: %s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+func (l *lab) writeFile(h *host.Host, path, text string) {
+	l.check(os.WriteFile(h.Path(path), []byte(text), 0o644))
+}
+
+func (l *lab) findLeader() (leader *fleet.Node) {
+	l.await("a leader", func() bool {
+		leader, _ = l.fleet.Leader(l.ctx)
+		return leader != nil
+	})
+	return leader
+}
+
+// awaitCluster waits until the witness's view of the cluster meets a condition. That view is never used for a verdict.
+func (l *lab) awaitCluster(what string, done func(*witnessv1.Cluster) bool) {
+	conn, err := l.findLeader().Connect()
+	l.check(err)
+	defer conn.Close()
+	l.awaitEvery(50*time.Millisecond, what, func() bool {
+		ctx, cancel := context.WithTimeout(l.ctx, stepTimeout)
+		defer cancel()
+		r, err := witnessv1.NewAdminServiceClient(conn).GetCluster(ctx, &witnessv1.GetClusterRequest{Cluster: clusterName})
+		return err == nil && done(r.GetCluster())
+	})
+}
+
+// saveLogs saves all logs, and a summary of the steps and of corosync's states in order of time.
+func (l *lab) saveLogs(dir string) {
+	l.check(os.RemoveAll(dir))
+	lines := slices.Clone(l.steps)
+	for _, h := range l.listHosts() {
+		l.check(os.CopyFS(filepath.Join(dir, h.Name), os.DirFS(h.Path("/var/log"))))
+		for _, e := range readTimeline(h)[1:] {
+			lines = append(lines, fmt.Sprintf("%s     %s %+v", e.From.Format(time.StampMilli), h.Name, e.State))
+		}
+	}
+	const width = len(time.StampMilli)
+	slices.SortStableFunc(lines, func(a, b string) int { return strings.Compare(a[:width], b[:width]) })
+	explanation, _ := l.fleet.Ctl(l.ctx, "cluster", "explain", clusterName) // an error is as informative
+	l.check(os.MkdirAll(dir, 0o755))
+	l.check(os.WriteFile(filepath.Join(dir, "summary"), []byte(strings.Join(append(lines, explanation), "\n")), 0o644))
+	l.check(os.WriteFile(filepath.Join(dir, "witness.log"), []byte(l.fleet.AllLogs(math.MaxInt)), 0o644))
+}

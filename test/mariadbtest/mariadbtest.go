@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // VersionVariable names the environment variable that chooses the version of MariaDB for all tests, such as 11.8.
@@ -45,17 +47,12 @@ func BaseOf(version string) (string, error) {
 	return base, nil
 }
 
-// Require is Base for a test. Where MariaDB is missing the test is skipped, but not in CI.
+// Require is Base for a test. It skips the test unless WITNESSD_E2E is 1, as in `make e2e`. Where MariaDB is missing it
+// skips the test too, or fails it in CI.
 func Require(t testing.TB) string {
 	t.Helper()
 	base, err := Base()
-	switch {
-	case err == nil:
-	case os.Getenv("CI") != "":
-		t.Fatalf("CI must not skip: %v", err)
-	default:
-		t.Skip(err)
-	}
+	need.Found(t, err)
 	return base
 }
 

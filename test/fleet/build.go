@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,27 +13,50 @@ import (
 )
 
 // buildPrograms compiles the programs of this module.
-func (f *Fleet) buildPrograms(ctx context.Context) error {
+func (f *Fleet) buildPrograms(ctx context.Context) (err error) {
 	if f.opts.Clocks && (f.opts.Programs != "" || f.opts.Engine != "postgres" && f.opts.Engine != "mariadb") {
 		return errors.New("clocks that step need programs that the fleet builds itself, and engine postgres or mariadb")
 	}
-	if f.opts.Programs != "" {
+	if !f.opts.Clocks && !f.opts.sqlServer() {
+		f.bin = cmp.Or(f.bin, os.Getenv(ProgramsVariable))
+	}
+	if f.bin != "" {
 		return nil
 	}
-	f.logf("building programs")
-	var args []string
-	if f.opts.Clocks {
-		overlay, err := f.buildClocks(ctx)
-		if err != nil {
+	key := fmt.Sprint("programs", f.opts.Clocks, f.opts.sqlServer())
+	f.bin, err = fillOnce(key, filepath.Join(f.dir, "bin"), func(dir string) error {
+		f.logf("building programs")
+		// The database's user runs some of them.
+		if err := errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755)); err != nil {
 			return err
 		}
-		args = append(args, "-overlay", overlay)
-	}
-	args = append(args, "./cmd/...")
-	if f.opts.sqlServer() {
-		args = append(args, "./agent/engine/sqlserver/sqlservertest/fakesql")
-	}
-	return Build(ctx, f.bin, args...)
+		switch {
+		case f.opts.sqlServer():
+			return Build(ctx, dir, "./cmd/...", "./agent/engine/sqlserver/sqlservertest/fakesql")
+		case f.opts.Clocks:
+			overlay, err := clockOverlay(ctx, dir)
+			if err := errors.Join(err, buildClockLibrary(ctx, dir)); err != nil {
+				return err
+			}
+			return Build(ctx, dir, "-overlay", overlay, "./cmd/...")
+		}
+		return Build(ctx, dir)
+	})
+	f.clockLibrary = filepath.Join(f.bin, clockLibraryName)
+	return err
+}
+
+// ProgramsVariable is the environment variable with the default of [Options.Programs].
+const ProgramsVariable = "WITNESS_TEST_PROGRAMS"
+
+// SetPrograms installs another release for the next start of a node, a host's agent or "witnessctl". dir is as
+// [Options.Programs]; "": the fleet's own.
+func (f *Fleet) SetPrograms(name, dir string) { f.releases.Store(name, dir) }
+
+// Program returns the path of a program as the named node or host has it installed.
+func (f *Fleet) Program(name, program string) string {
+	dir, _ := f.releases.LoadOrStore(name, "")
+	return filepath.Join(cmp.Or(dir.(string), f.bin), program)
 }
 
 // Build compiles commands of this module, all below ./cmd if none is named, for Options.Programs.
@@ -50,19 +74,6 @@ func Build(ctx context.Context, dir string, args ...string) error {
 		return fmt.Errorf("build programs: %w\n%s", err, out)
 	}
 	return nil
-}
-
-// buildClocks builds the support for stepped clocks, and returns the build overlay.
-func (f *Fleet) buildClocks(ctx context.Context) (string, error) {
-	dir := filepath.Join(f.dir, "clocks")
-	err := os.MkdirAll(dir, 0o755)
-	if err == nil {
-		f.clockLibrary, err = clockLibrary(ctx, dir)
-	}
-	if err != nil {
-		return "", err
-	}
-	return clockOverlay(ctx, dir)
 }
 
 func moduleRoot() (string, error) {

@@ -117,17 +117,19 @@ func clockOverlay(ctx context.Context, dir string) (string, error) {
 	return overlay, os.WriteFile(overlay, raw, 0o644)
 }
 
-// clockLibrary builds the library for non-Go programs.
-func clockLibrary(ctx context.Context, dir string) (string, error) {
-	source, library := filepath.Join(dir, "clock.c"), filepath.Join(dir, "clock.so")
+const clockLibraryName = "clock.so"
+
+// buildClockLibrary builds the library for non-Go programs.
+func buildClockLibrary(ctx context.Context, dir string) error {
+	source, library := filepath.Join(dir, "clock.c"), filepath.Join(dir, clockLibraryName)
 	if err := os.WriteFile(source, steppedLibc, 0o644); err != nil {
-		return "", err
+		return err
 	}
 	cmd := exec.CommandContext(ctx, "cc", "-shared", "-fPIC", "-O2", "-Wall", "-Werror", "-o", library, source, "-ldl")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build the library that steps a database's clock (install a C compiler): %w: %s", err, out)
+		return fmt.Errorf("build the library that steps a database's clock (install a C compiler): %w: %s", err, out)
 	}
-	return library, os.Chmod(library, 0o755)
+	return os.Chmod(library, 0o755)
 }
 
 // steppedServer runs a database's server with the clock of one host. The shell execs the server, with the same

@@ -49,11 +49,7 @@ func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 		return "", err
 	}
 	b.WriteString(tls)
-	state := filepath.Join(h.dir, "state")
-	if f.opts.StateOnDisk {
-		state = filepath.Join(h.dataDir(), "state")
-	}
-	fmt.Fprintf(&b, "host: %s\nstate_dir: %s\nrun_dir: %s\n", name, state, filepath.Join(h.dir, "run"))
+	fmt.Fprintf(&b, "host: %s\nstate_dir: %s\nrun_dir: %s\n", name, h.stateDir(), filepath.Join(h.dir, "run"))
 	if h.Made.Site != "" {
 		fmt.Fprintf(&b, "place: {site: %s}\n", h.Made.Site)
 	}

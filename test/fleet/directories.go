@@ -79,11 +79,6 @@ func (h *Host) makeSeparateDirs() error {
 		os.Chmod(h.Path(TempDir), 0o777|os.ModeSticky))
 }
 
-// copyTemplate fills a data directory from [Setup.Template].
-func (h *Host) copyTemplate(data string) error {
-	return run("cp", "-a", h.Made.Template, data)
-}
-
 // Dial connects to the host's database from where outside clients are.
 func (h *Host) Dial(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,6 +20,8 @@ type disk struct {
 	image string
 	at    string // where it is mounted
 	full  *filler
+
+	failedUntil atomic.Int64 // the end of the last injected fault, in Unix nanoseconds
 }
 
 // diskPrefix starts the name of every image, followed by the creator's PID.

@@ -21,7 +21,7 @@ func TestEnroll(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	f, err := Start(ctx, Options{Engine: "demo", Programs: programs})
+	f, err := Start(ctx, Options{Engine: "demo"})
 	if err != nil {
 		t.Fatal(err)
 	}

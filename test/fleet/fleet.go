@@ -1,6 +1,6 @@
 // Package fleet runs a whole system of real processes: three witness nodes and, for each pair, two hosts with an
-// agent and a database each, or more in [TwoSites]. `make demo` and `make matrix` are built on it: faults are real
-// signals to real processes.
+// agent and a database each, or more. [StartLab] starts what a [Spec] describes. Faults are real signals to real
+// processes, and an exit or a panic that no fault explains fails the run.
 //
 // A "host" is a directory, a set of ports and the processes that work in that directory. Optionally it is also a
 // network namespace, with its own address and link and a supervisor for its agent. All files are below one
@@ -8,6 +8,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Options configures a fleet.
@@ -38,7 +41,7 @@ type Options struct {
 	Verbose     bool      // debug logs of nodes and agents
 
 	// Programs is a directory with witnessd, witness-agent, witnessctl and demodb to run, instead of those of this
-	// module.
+	// module. Its default is $WITNESS_TEST_PROGRAMS, unless the fleet needs a special build.
 	Programs string
 	// Namespaces gives every node and every host a network of its own, and every agent a supervisor. It needs root,
 	// and any engine but demo.
@@ -101,7 +104,11 @@ type Fleet struct {
 	network      *network   // nil: everything is on loopback
 	outside      *namespace // namespace of outside clients; nil: loopback
 	certs        *certificates
-	clockLibrary string // to be loaded before PostgreSQL; "": clocks do not step
+	clockLibrary string // to be loaded before PostgreSQL, if clocks step
+
+	version  string   // of the database
+	releases sync.Map // the arguments of SetPrograms
+	crashes  crashLog
 
 	adding sync.Mutex // of hosts and pairs
 
@@ -138,8 +145,16 @@ func (p *Pair) AllHosts() []*Host { return slices.Concat(p.Hosts[:], p.Replicas(
 // Start builds the programs and brings the whole system up until every pair exists. It does not wait for the
 // pairs to be armed.
 func Start(ctx context.Context, opts Options) (*Fleet, error) {
+	return startFleet(ctx, Spec{Options: opts})
+}
+
+func startFleet(ctx context.Context, spec Spec) (*Fleet, error) {
+	opts := spec.Options
 	if opts.Nodes == 0 {
 		opts.Nodes = 3
+	}
+	if opts.NodeSites != nil && len(opts.NodeSites) < opts.Nodes {
+		return nil, errors.New("Options.NodeSites needs a site for every node")
 	}
 	if opts.Log == nil {
 		opts.Log = io.Discard
@@ -152,13 +167,12 @@ func Start(ctx context.Context, opts Options) (*Fleet, error) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return nil, err
 	}
-	f := &Fleet{opts: opts, dir: dir, bin: filepath.Join(dir, "bin")}
-	if opts.Programs != "" {
-		f.bin = opts.Programs
+	f := &Fleet{opts: opts, dir: dir, bin: opts.Programs, version: spec.Version}
+	for name, programs := range spec.Releases {
+		f.SetPrograms(name, programs)
 	}
 	if err := f.start(ctx); err != nil {
-		f.Close()
-		return nil, err
+		return nil, errors.Join(err, f.Finish())
 	}
 	return f, nil
 }
@@ -267,17 +281,17 @@ func (f *Fleet) startNodes() error {
 // for concurrent use.
 func (f *Fleet) AddPair(ctx context.Context, name string, made Setup) (*Pair, error) {
 	p := &Pair{Name: name}
-	if err := f.addHosts(p, made); err != nil {
+	if err := f.addHosts(p, Spec{Setup: made, Hosts: []HostSpec{{Name: name + "-a"}, {Name: name + "-b"}}}); err != nil {
 		return nil, err
 	}
-	if err := f.startHosts(ctx, p); err != nil {
+	if err := f.startPair(ctx, p); err != nil {
 		return nil, err
 	}
-	return p, f.createPair(ctx, p)
+	return p, nil
 }
 
-// startHosts creates the database and starts all agents.
-func (f *Fleet) startHosts(ctx context.Context, p *Pair) error {
+// startPair creates the database, starts all agents and registers the pair.
+func (f *Fleet) startPair(ctx context.Context, p *Pair) error {
 	if err := f.makeDatabases(ctx, p); err != nil {
 		return errors.Join(err, f.Retire(p))
 	}
@@ -286,27 +300,39 @@ func (f *Fleet) startHosts(ctx context.Context, p *Pair) error {
 			return err
 		}
 	}
-	return nil
+	a, b := p.Hosts[0].Name, p.Hosts[1].Name
+	return poll.Until(ctx, 30*time.Second, func() error { // The witness may be electing its first leader.
+		return f.Command(ctx, "pair", "create", p.Name, "--host", a+"=db", "--host", b+"=db", "--primary", a)
+	})
 }
 
 // addHosts creates a pair's hosts and adds the pair to the fleet.
-func (f *Fleet) addHosts(p *Pair, made Setup) error {
+func (f *Fleet) addHosts(p *Pair, spec Spec) error {
 	f.adding.Lock()
 	defer f.adding.Unlock()
-	for i, suffix := range []string{"a", "b"} {
-		h, err := f.newHost(p.Name+"-"+suffix, made)
+	var hosts []*Host
+	for _, one := range spec.Hosts {
+		made := spec.Setup
+		made.Site, made.OwnDisk = cmp.Or(one.Site, made.Site), cmp.Or(one.OwnDisk, made.OwnDisk)
+		h, err := f.newHost(one.Name, made)
 		if err != nil {
 			return err
 		}
-		p.Hosts[i] = h
+		if spec.Packaged {
+			h.Supervision = Supervision{Watchdog: unitWatchdog, AtEnd: AtEnd()}
+		}
+		hosts = append(hosts, h)
+	}
+	if p.Hosts = [2]*Host(hosts); len(hosts) > 2 {
+		p.replicas = new(hosts[2:])
 	}
 	f.Pairs = append(f.Pairs, p)
-	if made.TwoAddresses {
-		if err := writeHostsFiles(p.Hosts); err != nil {
+	if spec.Setup.TwoAddresses {
+		if err := writeHostsFiles(hosts); err != nil {
 			return err
 		}
 	}
-	if made.Archive {
+	if spec.Setup.Archive {
 		return p.makeArchive()
 	}
 	return nil
@@ -317,6 +343,7 @@ func (f *Fleet) Retire(p *Pair) error {
 	var errs []error
 	for _, h := range p.AllHosts() {
 		h.Kill()
+		f.crashes.scanLogs()
 		if !f.opts.Keep {
 			errs = append(errs, h.closeDisks(), os.RemoveAll(h.dir))
 		}
@@ -335,7 +362,7 @@ func (f *Fleet) makeDatabases(ctx context.Context, p *Pair) error {
 		return err
 	}
 	if a.Made.Outside {
-		if err := a.engine.(*postgresKit).moveOutside(p.Hosts); err != nil {
+		if err := a.engine.(*postgresKit).moveOutside(p.AllHosts()); err != nil {
 			return fmt.Errorf("configuration of pair %s: %w", p.Name, err)
 		}
 	}
@@ -357,24 +384,6 @@ func (f *Fleet) makeDatabases(ctx context.Context, p *Pair) error {
 	return nil
 }
 
-// createPair retries while the witness elects its first leader.
-func (f *Fleet) createPair(ctx context.Context, p *Pair) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	for {
-		out, err := f.Ctl(ctx, "pair", "create", p.Name, "--host", p.Hosts[0].Name+"=db",
-			"--host", p.Hosts[1].Name+"=db", "--primary", p.Hosts[0].Name)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("create pair %s: %w: %s", p.Name, err, out)
-		case <-time.After(300 * time.Millisecond):
-		}
-	}
-}
-
 // Endpoints returns the nodes' API addresses.
 func (f *Fleet) Endpoints() []string {
 	var list []string
@@ -387,7 +396,7 @@ func (f *Fleet) Endpoints() []string {
 // Ctl runs witnessctl as a user would and returns what it printed.
 func (f *Fleet) Ctl(ctx context.Context, args ...string) (string, error) {
 	args = append([]string{"--endpoint", strings.Join(f.Endpoints(), ",")}, args...)
-	cmd := exec.CommandContext(ctx, filepath.Join(f.bin, "witnessctl"), args...)
+	cmd := exec.CommandContext(ctx, f.Program("witnessctl", "witnessctl"), args...)
 	cmd.Env = append(os.Environ(), "WITNESS_TLS="+f.certs.userDir())
 	var out []byte
 	err := f.outside.runInside(func() error {
@@ -395,11 +404,38 @@ func (f *Fleet) Ctl(ctx context.Context, args ...string) (string, error) {
 		out, err = cmd.CombinedOutput()
 		return err
 	})
+	f.ScanOutput("witnessctl", out)
 	return string(out), err
 }
 
-// Close kills every process of the fleet and removes its directory.
+// Command runs witnessctl. An error includes what it printed.
+func (f *Fleet) Command(ctx context.Context, args ...string) error {
+	out, err := f.Ctl(ctx, args...)
+	return poll.Want(err == nil, "witnessctl %s: %w\n%s", strings.Join(args, " "), err, out)
+}
+
+// Host returns the host with that name, or nil.
+func (f *Fleet) Host(name string) *Host {
+	f.adding.Lock()
+	defer f.adding.Unlock()
+	for _, h := range f.hosts {
+		if h.Name == name {
+			return h
+		}
+	}
+	return nil
+}
+
+// Close is Finish for callers that cannot report an error. It panics instead, so that no crash goes unnoticed.
 func (f *Fleet) Close() {
+	if err := f.Finish(); err != nil {
+		panic(fmt.Sprintf("a program of the fleet has crashed (Fleet.ExpectExit declares an intended exit):\n%v", err))
+	}
+}
+
+// Finish kills every process of the fleet and removes its directory. It returns the crashes that neither
+// [Clients.Check] nor TakeCrashes has reported.
+func (f *Fleet) Finish() error {
 	for _, h := range f.hosts {
 		h.Kill()
 	}
@@ -421,15 +457,11 @@ func (f *Fleet) Close() {
 			f.logf("disks of %s: %v", h.Name, err)
 		}
 	}
+	crashes := f.TakeCrashes(nil)
 	if f.opts.Keep {
 		f.logf("logs and data are left in %s", f.dir)
-		return
+	} else { // Killed processes may still have files open.
+		_ = poll.Until(context.Background(), time.Second, func() error { return os.RemoveAll(f.dir) })
 	}
-	// Killed processes may still have files open.
-	for range 20 {
-		if err := os.RemoveAll(f.dir); err == nil {
-			return
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	return crashes
 }

@@ -166,6 +166,9 @@ func (c *Clients) Check(ctx context.Context, hosts ...*Host) check.Result {
 	}
 	copies, errCopies := c.readCopies(ctx, hosts)
 	errEvents := retryRead(ctx, func(ctx context.Context) error { _, err := c.ReadEvents(ctx); return err })
+	if err := c.fleet.TakeCrashes(c.pair); err != nil {
+		c.Record(func(h *check.History) { h.Add(check.Safety, "%v", err) })
+	}
 	c.mu.Lock()
 	h := c.history
 	c.mu.Unlock()

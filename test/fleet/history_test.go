@@ -23,7 +23,7 @@ func TestFailoverIsChecked(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			f, err := Start(ctx, Options{Engine: engine, Pairs: []string{"sales"}, Programs: programs})
+			f, err := Start(ctx, Options{Engine: engine, Pairs: []string{"sales"}})
 			must(err)
 			defer f.Close()
 			_, err = f.WaitArmed(ctx, 3*time.Minute)

@@ -39,6 +39,7 @@ type Host struct {
 	process    *process      // on the machine's own network
 	supervisor *supervisor   // in a namespace
 	poweredOff bool          // from Kill to Start
+	useCache   bool          // its next database may be a copy of a cached one
 	rebooted   bool          // it has a boot ID of its own
 	clock      *steppedClock // nil: the machine's
 	disk, wal  *disk         // for data and WAL; nil: the fleet's
@@ -48,7 +49,11 @@ type Host struct {
 }
 
 // NewHost creates a host's directory, addresses and configuration. Nothing runs yet, and its database is empty.
-func (f *Fleet) NewHost(name string) (*Host, error) { return f.newHost(name, Setup{}) }
+func (f *Fleet) NewHost(name string) (*Host, error) {
+	f.adding.Lock()
+	defer f.adding.Unlock()
+	return f.newHost(name, Setup{})
+}
 
 func (f *Fleet) newHost(name string, made Setup) (*Host, error) {
 	dir := filepath.Join(f.dir, name)
@@ -131,7 +136,7 @@ func (h *Host) Initialize(ctx context.Context) error {
 // agentProgram returns witness-agent on this host.
 func (h *Host) agentProgram(args ...string) program {
 	p := program{
-		space: h.space, log: filepath.Join(h.dir, "log"), path: filepath.Join(h.fleet.bin, "witness-agent"), args: args,
+		space: h.space, log: filepath.Join(h.dir, "log"), path: h.fleet.Program(h.Name, "witness-agent"), args: args,
 		env: h.clock.env(),
 	}
 	if h.Made.Separate {
@@ -172,7 +177,7 @@ func (h *Host) Start() error {
 		h.supervisor, err = startSupervisor(h)
 		return err
 	}
-	p, err := startProcess(h.agentProgram("run", "--config", h.config))
+	p, err := h.fleet.startService(h.Name, h.agentProgram("run", "--config", h.config), h.hasStateDiskFailed)
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.Name, err)
 	}
@@ -192,6 +197,35 @@ func (h *Host) Kill() {
 	killBelow(h.dir)
 	h.process.kill()
 	killBelow(h.dir)
+}
+
+// ShutDown turns the host off in an orderly way: its agent hands over and stops the database, and its disk is synced.
+// If ctx is done first, the power is cut.
+func (h *Host) ShutDown(ctx context.Context) error {
+	defer h.Kill()
+	ended := h.agentProcess().done
+	if h.supervisor != nil {
+		h.supervisor.updateState(func(s *supervisor) { s.off = true })
+		ended = h.supervisor.ended
+	}
+	h.agentProcess().signal(syscall.SIGUSR1)
+	select {
+	case <-ended:
+		return h.system.sync()
+	case <-ctx.Done():
+		return fmt.Errorf("shut down %s: %w", h.Name, ctx.Err())
+	}
+}
+
+// Clone returns a machine whose agent has this host's name, certificate, agent ID and epoch file, but a new database.
+// Nothing runs there yet.
+func (h *Host) Clone(ctx context.Context, name string) (*Host, error) {
+	c, err := h.fleet.NewHost(name)
+	if err != nil {
+		return nil, err
+	}
+	return c, errors.Join(c.Configure(h.Name), c.Initialize(ctx), os.MkdirAll(c.stateDir(), 0o700),
+		run("cp", "-p", h.stateDir()+"/agent-id", h.stateDir()+"/db.epoch", c.stateDir()))
 }
 
 // IsOff reports whether the host is between Kill and Start.

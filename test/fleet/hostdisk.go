@@ -3,9 +3,11 @@ package fleet
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 )
 
 // dataDir returns the parent of the data directory, which is a separate disk if the fleet has them.
@@ -13,6 +15,30 @@ func (h *Host) dataDir() string { return filepath.Join(h.dir, "pg") }
 
 // walDir returns the mount point of the WAL disk.
 func (h *Host) walDir() string { return filepath.Join(h.dir, "wal") }
+
+func (h *Host) stateDir() string {
+	if h.fleet.opts.StateOnDisk {
+		return filepath.Join(h.dataDir(), "state")
+	}
+	return h.Path(StateDir)
+}
+
+// hasStateDiskFailed reports whether the lab keeps the agent from saving its files, or did so until a moment ago. An
+// agent that cannot save them exits.
+func (h *Host) hasStateDiskFailed() bool {
+	const exitDelay = 5 * time.Second
+	holdsState := h.fleet.opts.StateOnDisk || h.Made.OwnDisk == StateDir || h.Made.OwnDisk == RunDir
+	return holdsState && h.disk != nil && time.Now().Add(-exitDelay).UnixNano() < h.disk.failedUntil.Load()
+}
+
+// failDisk injects a fault into the host's disk.
+func (h *Host) failDisk(inject func(*disk) error) error {
+	if h.disk == nil {
+		return errNoDisk
+	}
+	h.disk.failedUntil.Store(math.MaxInt64)
+	return inject(h.disk)
+}
 
 // addDisks mounts the host's disks. It must run before any file is created there.
 func (h *Host) addDisks() error {
@@ -53,12 +79,7 @@ func (h *Host) closeDisks() error {
 
 // FillDisk keeps the data disk full until FreeDisk. Writes to existing WAL segments still succeed. It needs
 // Options.DiskMB.
-func (h *Host) FillDisk() error {
-	if h.disk == nil {
-		return errNoDisk
-	}
-	return h.disk.startFilling()
-}
+func (h *Host) FillDisk() error { return h.failDisk((*disk).startFilling) }
 
 // FreeDisk undoes FillDisk.
 func (h *Host) FreeDisk() error {
@@ -66,6 +87,7 @@ func (h *Host) FreeDisk() error {
 		return errNoDisk
 	}
 	h.disk.stopFilling()
+	h.disk.failedUntil.Store(time.Now().UnixNano())
 	return nil
 }
 
@@ -73,20 +95,10 @@ var errNoDisk = errors.New("the host's database has no disk of its own: start th
 
 // DiskReadOnly makes the host's disk read-only while it is in use, as it does when it finds a fault there. It needs
 // Options.DiskMB.
-func (h *Host) DiskReadOnly() error {
-	if h.disk == nil {
-		return errNoDisk
-	}
-	return h.disk.injectError()
-}
+func (h *Host) DiskReadOnly() error { return h.failDisk((*disk).injectError) }
 
 // DiskUnreadable makes every read and write on the host's disk fail with an I/O error, for root too.
-func (h *Host) DiskUnreadable() error {
-	if h.disk == nil {
-		return errNoDisk
-	}
-	return h.disk.shutDown()
-}
+func (h *Host) DiskUnreadable() error { return h.failDisk((*disk).shutDown) }
 
 // DiskWritable repairs a read-only disk: it kills its users, then unmounts, checks and remounts it. The rest of
 // the host is frozen meanwhile, because an agent that finds no database might start a clone.
@@ -100,6 +112,7 @@ func (h *Host) DiskWritable() error {
 	}
 	freezeAll(h.space.listPIDs)
 	err := h.disk.repair()
+	h.disk.failedUntil.Store(time.Now().UnixNano())
 	signalAll(h.space.listPIDs(), syscall.SIGCONT)
 	if h.supervisor != nil {
 		h.supervisor.updateState(func(s *supervisor) { s.held = held })

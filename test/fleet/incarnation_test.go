@@ -18,7 +18,7 @@ func TestCopyAndBreakGlass(t *testing.T) {
 	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"p"}, Programs: programs})
+	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"p"}})
 	if err != nil {
 		t.Fatal(err)
 	}

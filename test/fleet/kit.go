@@ -79,6 +79,9 @@ func newKit(engine string, h *Host) (engineKit, error) {
 		return &demoKit{h: h}, nil
 	case "postgres":
 		bin, err := postgrestest.Binaries()
+		if h.fleet.version != "" {
+			bin, err = postgrestest.BinariesOf(h.fleet.version)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -187,12 +190,14 @@ func (k *postgresKit) initDatabase(ctx context.Context) error {
 	if err := k.createDirs(); err != nil {
 		return err
 	}
-	var err error
-	if k.h.Made.Template != "" {
-		err = k.h.copyTemplate(k.dataDir())
-	} else {
-		err = postgrestest.InitPrimary(ctx, k.initOptions())
+	o := k.initOptions()
+	if k.h.Made.LogApart || k.h.Made.Archive || k.h.wal != nil {
+		k.h.useCache = false // the database has paths of this fleet
 	}
+	err := k.h.fillData(k.dataDir(), fmt.Sprint(o.BinDir, o.InitArgs, o.Settings), func(dir string) error {
+		o.DataDir = dir
+		return postgrestest.InitPrimary(ctx, o)
+	})
 	if err != nil || k.h.space == nil {
 		return err
 	}

@@ -1,10 +1,12 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 
@@ -22,7 +24,7 @@ type mariadbKit struct {
 }
 
 func newMariaDBKit(h *Host) (*mariadbKit, error) {
-	base, err := mariadbtest.Base()
+	base, err := mariadbtest.BaseOf(cmp.Or(h.fleet.version, os.Getenv(mariadbtest.VersionVariable)))
 	if err != nil {
 		return nil, err
 	}
@@ -73,10 +75,7 @@ func (k *mariadbKit) optionFile() string {
 }
 
 func (k *mariadbKit) initDatabase(ctx context.Context) error {
-	if k.h.Made.Template != "" {
-		return k.h.copyTemplate(k.dataDir())
-	}
-	return mariadbtest.Init(ctx, k.base, k.dataDir())
+	return k.h.fillData(k.dataDir(), k.base, func(dir string) error { return mariadbtest.Init(ctx, k.base, dir) })
 }
 
 func (k *mariadbKit) configSection() string {

@@ -1,31 +1,56 @@
 package fleet
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"os"
 	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
-// programs is the directory with this module's binaries.
-var programs string
-
-// TestMain builds the programs once for all fleets that can share them.
 func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		if os.Getenv("NOTIFY_SOCKET") != "" {
-			return m.Run() // TestPretendAgent, run as an agent
+	defer EnableCache()()
+	m.Run()
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startLab returns a lab that ends with the test.
+func startLab(t *testing.T, spec Spec) *Lab {
+	t.Helper()
+	l, err := StartLab(t.Context(), spec)
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(l.AllLogs(20))
 		}
-		var err error
-		if programs, err = os.MkdirTemp("", "programs"); err == nil {
-			defer os.RemoveAll(programs)
-			err = errors.Join(os.Chmod(programs, 0o755), Build(context.Background(), programs)) // PostgreSQL's user runs some
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		return m.Run()
-	}())
+		must(t, l.Finish())
+	})
+	return l
+}
+
+// startWriters returns once the first host has acknowledged enough commits for a verdict.
+func startWriters(t *testing.T, l *Lab) *Clients {
+	t.Helper()
+	clients, err := l.Pair.Run(t.Context(), l.Pair.Hosts[0], l.Pair.PerHostWriters())
+	must(t, err)
+	t.Cleanup(clients.Stop)
+	must(t, poll.Until(t.Context(), time.Minute, func() error { return poll.Want(len(clients.Answers()) >= 20, "too few commits") }))
+	return clients
+}
+
+func awaitCommit(t *testing.T, clients *Clients, h *Host) {
+	t.Helper()
+	_, err := clients.WaitCommit(t.Context(), h, time.Now())
+	must(t, err)
+}
+
+func awaitHealthy(t *testing.T, l *Lab) {
+	t.Helper()
+	_, err := l.WaitHealthy(t.Context(), waitTimeout)
+	must(t, err)
 }

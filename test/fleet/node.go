@@ -1,12 +1,17 @@
 package fleet
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -46,10 +51,10 @@ func (n *Node) assignAddresses() error {
 
 // Start starts the node's process.
 func (n *Node) Start() error {
-	p, err := startProcess(program{
-		space: n.space, log: filepath.Join(n.dir, "log"), path: filepath.Join(n.fleet.bin, "witnessd"),
+	p, err := n.fleet.startService(n.ID, program{
+		space: n.space, log: filepath.Join(n.dir, "log"), path: n.fleet.Program(n.ID, "witnessd"),
 		args: []string{"run", "--config", n.config}, env: n.clock.env(),
-	})
+	}, nil)
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.ID, err)
 	}
@@ -96,6 +101,40 @@ func (n *Node) Restore(snapshot string) error {
 		return err
 	}
 	return n.space.runInside(func() error {
-		return run(filepath.Join(n.fleet.bin, "witnessd"), "restore", "--config", n.config, "--snapshot", snapshot)
+		return run(n.fleet.Program(n.ID, "witnessd"), "restore", "--config", n.config, "--snapshot", snapshot)
+	})
+}
+
+// Replace removes the node from the witness, and adds an empty one with the same ID and addresses.
+func (n *Node) Replace(ctx context.Context) error {
+	usual, err := os.ReadFile(n.config)
+	if err == nil {
+		err = n.fleet.Command(ctx, "node", "remove", n.ID)
+	}
+	if err != nil {
+		return err
+	}
+	n.Kill()
+	joining, _, _ := strings.Cut(string(usual), "\nnodes:\n")
+	for _, address := range []string{n.Raft, n.API} {
+		joining = strings.Replace(joining, strconv.Quote(address), fmt.Sprintf("%q, advertise: %[1]q", address), 1)
+	}
+	err = errors.Join(os.RemoveAll(filepath.Join(n.dir, "data")),
+		os.WriteFile(n.config, []byte(joining+"\njoin: true\n"), 0o600), n.system.sync(), n.Start())
+	if err == nil {
+		err = poll.Until(ctx, waitTimeout, func() error {
+			return n.fleet.Command(ctx, "node", "add", n.ID, "--raft", n.Raft, "--api", n.API)
+		})
+	}
+	return errors.Join(err, os.WriteFile(n.config, usual, 0o600), n.system.sync())
+}
+
+// Lead makes the node the leader. A node that has just started must catch up first.
+func (n *Node) Lead(ctx context.Context) error {
+	return poll.Until(ctx, waitTimeout, func() error {
+		if leader, err := n.fleet.Leader(ctx); err != nil || leader == n {
+			return err
+		}
+		return errors.Join(errors.New("another node leads"), n.fleet.Command(ctx, "node", "transfer", "--to", n.ID))
 	})
 }

@@ -138,6 +138,7 @@ func (h *Host) Revert() error {
 	if !h.poweredOff {
 		return fmt.Errorf("revert %s: it is running", h.Name)
 	}
+	h.fleet.ExpectExit(h.Name, "this machine was reverted to a snapshot")
 	return h.system.revert()
 }
 

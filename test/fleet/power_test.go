@@ -178,7 +178,7 @@ type powerLab struct {
 
 func newPowerLab(t *testing.T, engine, mirrorSync string) *powerLab {
 	f, err := Start(t.Context(), Options{
-		Engine: engine, Pairs: []string{"p"}, Programs: programs, Namespaces: true, MachineDisks: true,
+		Engine: engine, Pairs: []string{"p"}, Namespaces: true, MachineDisks: true,
 		Made: map[string]Setup{"p": {SmallSegments: true, MirrorSync: mirrorSync}},
 	})
 	if err != nil {

@@ -7,15 +7,24 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
 
 // process is one program that the fleet started itself.
 type process struct {
-	cmd  *exec.Cmd
-	done chan struct{}
+	cmd    *exec.Cmd
+	done   chan struct{}
+	ending atomic.Bool // the lab has told it to exit, or killed it
 }
+
+// running holds every live process by its ID, because some are found and killed by that.
+var running sync.Map
+
+// starting is held for reading while a process may exist that is not in running yet.
+var starting sync.RWMutex
 
 // program describes a command to run.
 type program struct {
@@ -26,6 +35,8 @@ type program struct {
 	env   []string // besides the fleet's own
 	// before is a wrapper command, such as nice, that execs path.
 	before []string
+	// onExit is told how the process has ended, and whether the lab had asked for that.
+	onExit func(state *os.ProcessState, requested bool)
 }
 
 // startProcess runs a program in a session of its own, with its output in a file.
@@ -40,12 +51,19 @@ func startProcess(p program) (*process, error) {
 	cmd.Stdout, cmd.Stderr = f, f
 	cmd.Env = append(os.Environ(), p.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	starting.RLock()
+	defer starting.RUnlock()
 	if err := p.space.runInside(cmd.Start); err != nil {
 		return nil, err
 	}
 	started := &process{cmd: cmd, done: make(chan struct{})}
+	running.Store(cmd.Process.Pid, started)
 	go func() {
 		_ = cmd.Wait()
+		running.CompareAndDelete(cmd.Process.Pid, started)
+		if p.onExit != nil {
+			p.onExit(cmd.ProcessState, started.ending.Load())
+		}
 		close(started.done)
 	}()
 	return started, nil
@@ -53,6 +71,9 @@ func startProcess(p program) (*process, error) {
 
 func (p *process) signal(s syscall.Signal) {
 	if p != nil {
+		if s != syscall.SIGSTOP && s != syscall.SIGCONT && s != syscall.SIGHUP {
+			p.ending.Store(true)
+		}
 		_ = p.cmd.Process.Signal(s)
 	}
 }
@@ -81,9 +102,14 @@ func killAll(find func() []int) {
 		if len(pids) == 0 {
 			return
 		}
+		starting.Lock()
 		for _, pid := range pids {
+			if p, ok := running.Load(pid); ok {
+				p.(*process).ending.Store(true)
+			}
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
+		starting.Unlock()
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -15,7 +15,7 @@ func TestBadInput(t *testing.T) {
 	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"good"}, Programs: programs})
+	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"good"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ func TestReplacedMirrorThatLives(t *testing.T) {
 	requireRoot(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	f, err := Start(ctx, Options{Engine: "postgres", Pairs: []string{"p"}, Namespaces: true, Log: t.Output(), Programs: programs})
+	f, err := Start(ctx, Options{Engine: "postgres", Pairs: []string{"p"}, Namespaces: true, Log: t.Output()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ func TestLostSession(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"sales"}, Programs: programs})
+	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"sales"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func (k *postgresKit) configDir() string {
 
 // moveOutside moves initdb's configuration files to Debian's layout. The mirror's host, which never runs initdb,
 // gets copies.
-func (k *postgresKit) moveOutside(hosts [2]*Host) error {
+func (k *postgresKit) moveOutside(hosts []*Host) error {
 	for _, name := range []string{"postgresql.conf", "pg_hba.conf", "pg_ident.conf"} {
 		text, err := os.ReadFile(filepath.Join(k.dataDir(), name))
 		if err != nil {
@@ -195,7 +195,7 @@ func (h *Host) requirePostgres() (*postgresKit, error) {
 const deadAddress = "10.77.255.250"
 
 // writeHostsFiles maps each host's name to a dead address and its real one.
-func writeHostsFiles(hosts [2]*Host) error {
+func writeHostsFiles(hosts []*Host) error {
 	var text strings.Builder
 	text.WriteString("127.0.0.1 localhost\n")
 	for _, h := range hosts {
@@ -249,9 +249,7 @@ func (h *Host) HasServer() bool {
 
 // Backup copies the host's running database to a new machine without an agent, and starts nothing there.
 func (h *Host) Backup(ctx context.Context, name string) (*Host, error) {
-	h.fleet.adding.Lock()
-	there, err := h.fleet.newHost(name, Setup{})
-	h.fleet.adding.Unlock()
+	there, err := h.fleet.NewHost(name)
 	if err != nil {
 		return nil, err
 	}

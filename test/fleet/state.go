@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // callAnyNode calls one node after the other until one answers.
@@ -169,4 +170,14 @@ func (h *Host) httpGet(path string) (*http.Response, error) {
 		Transport: &http.Transport{DialContext: h.fleet.outside.dial, DisableKeepAlives: true},
 	}
 	return client.Get("http://" + h.HTTP + path)
+}
+
+// WaitCommit returns when the host acknowledged its first commit that was sent after from.
+func (c *Clients) WaitCommit(ctx context.Context, h *Host, from time.Time) (at time.Time, err error) {
+	err = poll.Until(ctx, waitTimeout, func() error {
+		var ok bool
+		at, ok = c.FirstOn(h.Name, from)
+		return poll.Want(ok, "%s accepts no writes", h.Name)
+	})
+	return at, err
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -97,12 +98,15 @@ func (s *supervisor) start() error {
 	}
 	// Nice=-10, because test machines are busy.
 	p.before = append([]string{"nice", "-n", "-10"}, p.before...)
-	agent, err := startProcess(p)
+	agent, err := h.fleet.startService(h.Name, p, h.hasStateDiskFailed)
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.Name, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.off { // the power was cut during the start
+		agent.signal(syscall.SIGKILL)
+	}
 	s.agent = agent
 	s.started++
 	return nil

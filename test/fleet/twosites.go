@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -35,54 +34,34 @@ const unitWatchdog = 2 * time.Second
 // StartTwoSites starts all machines and creates the pair. The spares' agents run, but adding them to the pair is left
 // to the caller.
 func StartTwoSites(ctx context.Context, opts Options, layout Layout) (*TwoSites, error) {
+	l, err := createLab(ctx, layout.Spec(opts))
+	if err != nil {
+		return nil, err
+	}
+	return &TwoSites{l.Fleet, l.Pair, l.Sites["north"], l.Sites["south"], l.Sites["third"]}, nil
+}
+
+// Spec returns the specification of [TwoSites].
+func (l Layout) Spec(opts Options) Spec {
 	opts.NodeSites = []string{"north", "south", "third"}
 	if opts.Namespaces {
 		opts.Lines, opts.RaftProfile = true, "wide"
 	}
-	f, err := Start(ctx, opts)
-	if err != nil {
-		return nil, err
+	hosts := []HostSpec{
+		{Name: "north1", Site: "north"}, {Name: "north2", Site: "north"},
+		{Name: "south1", Site: "south", Spare: true}, {Name: "south2", Site: "south", Spare: true},
 	}
-	t := &TwoSites{Fleet: f}
-	if err = t.createHosts(layout); err == nil {
-		err = f.startHosts(ctx, t.Pair)
-	}
-	if err == nil {
-		err = f.createPair(ctx, t.Pair)
-	}
-	if err != nil {
-		f.Close()
-		return nil, err
-	}
-	return t, nil
-}
-
-func (t *TwoSites) createHosts(layout Layout) error {
-	counts := []int{2, 2, 0}
-	if layout.LocalSpare {
-		counts[0]++
-	}
-	for i, site := range []*Site{&t.North, &t.South, &t.Third} {
-		*site = Site{Nodes: t.Nodes[i : i+1], Away: SiteRoundTrip / 4}
-		for n := range counts[i] {
-			// pg_rewind copies all of pg_wal, which takes minutes through the cables of a busy machine.
-			made := Setup{Site: t.opts.NodeSites[i], Settings: layout.Settings, SmallSegments: true}
-			if n == 2 && layout.SpareDisk {
-				made.OwnDisk = DataDir
-			}
-			h, err := t.newHost(fmt.Sprint(made.Site, n+1), made)
-			if err != nil {
-				return err
-			}
-			if !layout.NoWatchdog {
-				h.Supervision = Supervision{Watchdog: unitWatchdog, AtEnd: AtEnd()}
-			}
-			site.Hosts = append(site.Hosts, h)
+	if l.LocalSpare {
+		hosts = slices.Insert(hosts, 2, HostSpec{Name: "north3", Site: "north", Spare: true})
+		if l.SpareDisk {
+			hosts[2].OwnDisk = DataDir
 		}
 	}
-	t.Pair = &Pair{Name: "sales", Hosts: [2]*Host(t.hosts), replicas: new(slices.Clone(t.hosts[2:]))}
-	t.Pairs = append(t.Pairs, t.Pair)
-	return nil
+	return Spec{
+		Options: opts, Hosts: hosts, Packaged: !l.NoWatchdog, RoundTrip: SiteRoundTrip,
+		// pg_rewind copies all of pg_wal, which takes minutes through the cables of a busy machine.
+		Setup: Setup{Settings: l.Settings, SmallSegments: true},
+	}
 }
 
 // SpreadSites puts the sites [SiteRoundTrip] apart, unless they are on loopback. The first clones are much faster
@@ -95,14 +74,7 @@ func (t *TwoSites) SpreadSites() error {
 }
 
 // Host returns the host with that name, or nil.
-func (t *TwoSites) Host(name string) *Host {
-	for _, h := range t.hosts {
-		if h.Name == name {
-			return h
-		}
-	}
-	return nil
-}
+func (t *TwoSites) Host(name string) *Host { return t.Fleet.Host(name) }
 
 // SitesOf returns a host's site and the other site that has hosts.
 func (t *TwoSites) SitesOf(h *Host) (own, other Site) {

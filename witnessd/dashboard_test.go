@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/ports"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -21,9 +22,7 @@ import (
 // query must be valid and return data.
 func TestDashboard(t *testing.T) {
 	for _, program := range []string{"prometheus", "promtool"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is not here: deploy/ci/install-tools installs it", program)
-		}
+		need.Program(t, program)
 	}
 	var before, after string
 	virtualtime.Test(t, func(t *testing.T) {

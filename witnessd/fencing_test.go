@@ -1,10 +1,11 @@
+//go:build unix
+
 package witnessd
 
 import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -14,9 +15,6 @@ import (
 
 // TestFencingCommand: success is exit code 0 and nothing else.
 func TestFencingCommand(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("this test needs a POSIX shell")
-	}
 	argsFile := filepath.Join(t.TempDir(), "said")
 	for _, tt := range []struct{ name, script, want string }{
 		{"succeeds", `echo "$1 $2 $WITNESS_HOST $WITNESS_PROCEDURE $WITNESS_EPOCH" >` + argsFile, ""},

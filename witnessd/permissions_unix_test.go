@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/witnessd/webhook"
 )
 
@@ -51,8 +52,8 @@ func TestCheckAtRest(t *testing.T) {
 		}, false, []string{"data directory", "secret_file"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if tt.root && os.Geteuid() != 0 {
-				t.Skip("chown requires root")
+			if tt.root {
+				need.Root(t, "chown")
 			}
 			dir, secret := closedDir(t)
 			if err := tt.change(dir, secret); err != nil {

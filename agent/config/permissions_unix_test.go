@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 func TestCloseAtRest(t *testing.T) {
@@ -47,8 +49,8 @@ func TestCloseAtRest(t *testing.T) {
 		}, false, []string{"password_file", "replication_passfile"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if tt.root && os.Geteuid() != 0 {
-				t.Skip("chown requires root")
+			if tt.root {
+				need.Root(t, "chown")
 			}
 			c := closedHost(t)
 			if err := tt.change(filepath.Dir(c.StateDir)); err != nil {

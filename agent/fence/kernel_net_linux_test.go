@@ -22,6 +22,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // testHost is a network namespace with its own addresses.
@@ -50,9 +51,9 @@ const (
 // newTestNetwork creates isolated namespaces, so the test can run in parallel.
 func newTestNetwork(t testing.TB) *testNetwork {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: network namespaces and nftables")
-	}
+	need.Root(t, "network namespaces and nftables")
+	need.Program(t, "ip")
+	need.Program(t, "nft")
 	if t, ok := t.(*testing.T); ok {
 		t.Parallel()
 	}

@@ -312,9 +312,14 @@ func TestNothingIsLeft(t *testing.T) {
 }
 
 func countDescriptors(t *testing.T) int {
-	entries, err := os.ReadDir("/proc/self/fd")
+	dir, err := os.Open("/dev/fd")
 	if err != nil {
-		t.Skip("this system does not list a process's descriptors")
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	entries, err := dir.Readdirnames(0)
+	if err != nil {
+		t.Fatal(err)
 	}
 	return len(entries)
 }

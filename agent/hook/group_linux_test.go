@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
@@ -131,9 +132,7 @@ func TestInheritsNoFiles(t *testing.T) {
 
 // Hooks do not inherit the agent's CPU priority and OOM protection.
 func TestPriorityIsReset(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("raising the priority requires root")
-	}
+	need.Root(t, "a higher priority")
 	raisePriority(t, -5, "500") // even root may be denied a negative score
 	// The runner resets both after the hook has started, the OOM score last.
 	b := newFixture(t, `while grep -q 500 /proc/$$/oom_score_adj; do sleep 0.01; done

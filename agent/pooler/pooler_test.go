@@ -18,6 +18,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -31,9 +32,8 @@ type bouncer struct {
 
 func newBouncer(t *testing.T) *bouncer {
 	t.Helper()
-	if _, err := exec.LookPath("pgbouncer"); err != nil || os.Geteuid() != 0 {
-		t.Skip("needs root and PgBouncer: deploy/ci/install-tools")
-	}
+	need.Root(t, "running PgBouncer as another user")
+	need.Program(t, "pgbouncer")
 	free, err := ports.Several(1)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 const fullDisk = "EPOCHFILE_FULL_DISK"
@@ -18,18 +19,13 @@ const fullDisk = "EPOCHFILE_FULL_DISK"
 // TestEpochFileOnFullDisk saves to a full disk, which works while space is reserved, and to a read-only disk,
 // which fails and leaves the file unchanged. CheckSave predicts both. The mount is private to a child process.
 func TestEpochFileOnFullDisk(t *testing.T) {
+	need.Root(t, "mounts")
 	if os.Getenv(fullDisk) == "" {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 		cmd.Env = append(os.Environ(), fullDisk+"=1")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
-		if os.Getuid() != 0 {
-			cmd.SysProcAttr = &syscall.SysProcAttr{
-				Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-				UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
-			}
-		}
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("this test needs to mount a small disk, as root or with user namespaces: %v\n%s", err, out)
+			t.Errorf("the test in its own mount namespace: %v\n%s", err, out)
 		}
 		return
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // childEnv makes the test binary act as an agent. Its value is "lifetime partner", where partner means that the
@@ -73,9 +74,8 @@ var labs atomic.Int32
 
 func newLab(t *testing.T) lab {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: network namespaces")
-	}
+	need.Root(t, "network namespaces")
+	need.Program(t, "ip")
 	t.Parallel()
 	name := fmt.Sprintf("wfv%d-%d", os.Getpid(), labs.Add(1))
 	l := lab{t: t, client: name + "c", a: name + "a", b: name + "b"}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -31,9 +32,7 @@ func run(t *testing.T, command ...string) (string, int) {
 func startNameServer(t *testing.T) (port, key string) {
 	t.Helper()
 	for _, program := range []string{"named", "nsupdate", "dig"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs %s: deploy/ci/install-tools", program)
-		}
+		need.Program(t, program)
 	}
 	free, err := ports.Several(1)
 	if err != nil {
@@ -54,7 +53,7 @@ func startNameServer(t *testing.T) (port, key string) {
 			t.Fatal(err)
 		}
 	}
-	server := exec.Command("named", "-g", "-c", filepath.Join(dir, "named.conf"))
+	server := exec.Command(need.Program(t, "named"), "-g", "-c", filepath.Join(dir, "named.conf"))
 	server.Stderr = t.Output()
 	if err := server.Start(); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // contents lists each package's files and directories, except system directories such as those under /usr.
@@ -58,6 +60,7 @@ drwx------ root root /var/lib/witness-agent/
 
 // TestContents builds each package twice from placeholder files, and checks reproducibility and ownership.
 func TestContents(t *testing.T) {
+	need.E2E(t) // downloads and builds nfpm, which has more dependencies than the product
 	where, err := exec.CommandContext(t.Context(), "go", "tool", "-modfile=../tools/release/go.mod", "-n", "nfpm").Output()
 	if err != nil {
 		t.Fatalf("build nfpm: %v", err)

@@ -9,17 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // TestExposure checks systemd-analyze's exposure score, from 0 (fully sandboxed) to 10 (unrestricted).
 func TestExposure(t *testing.T) {
-	program, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		if os.Getuid() != 0 {
-			t.Skip("systemd-analyze is not installed (Debian's package systemd), and only root could install it")
-		}
-		t.Fatalf("this test needs systemd-analyze (Debian's package systemd): %v", err)
-	}
+	program := need.Program(t, "systemd-analyze")
 	for unit, most := range map[string]string{"witnessd.service": "15", "witness-agent.service": "92"} { // in tenths
 		out, err := exec.CommandContext(t.Context(), program, "security", "--offline=true", "--no-pager",
 			"--threshold="+most, unit).CombinedOutput()

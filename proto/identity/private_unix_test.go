@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -46,8 +47,8 @@ func TestOpenFiles(t *testing.T) {
 		}, false, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if tt.root && os.Geteuid() != 0 {
-				t.Skip("chown requires root")
+			if tt.root {
+				need.Root(t, "chown")
 			}
 			f := home.Files(identity.Identity{Kind: identity.Host, Name: "db1"}, hour)
 			if err := tt.change(f); err != nil {

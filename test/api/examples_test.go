@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/manual"
 	"github.com/witnessd/witnessd/test/ports"
@@ -75,6 +76,9 @@ func TestFirstCall(t *testing.T) {
 }
 
 func newWorkspace(t *testing.T) *workspace {
+	need.Program(t, "protoc")
+	need.Program(t, "grpc_python_plugin")
+	grpcurl := need.Program(t, "grpcurl")
 	page, err := manual.Read(pagePath)
 	if err != nil {
 		t.Fatal(err)
@@ -83,14 +87,8 @@ func newWorkspace(t *testing.T) *workspace {
 	if err := fleet.Build(t.Context(), w.bin, "./cmd/witnessd", "./cmd/witnessctl"); err != nil {
 		t.Fatal(err)
 	}
-	install := exec.CommandContext(t.Context(), root+"/deploy/ci/install-grpcurl")
-	install.Stderr = t.Output()
-	grpcurl, err := install.Output()
-	if err == nil {
-		err = os.Symlink(strings.TrimSpace(string(grpcurl)), filepath.Join(w.bin, "grpcurl"))
-	}
-	if err != nil {
-		t.Fatalf("install grpcurl: %v", err)
+	if err := os.Symlink(grpcurl, filepath.Join(w.bin, "grpcurl")); err != nil {
+		t.Fatal(err)
 	}
 	free, err := ports.Several(3)
 	if err != nil {
@@ -152,7 +150,7 @@ func (w *workspace) mustRun(t *testing.T, script string) string {
 	t.Helper()
 	out, err := w.run(t, script)
 	if err != nil {
-		t.Fatalf("%s\n%v (deploy/ci/install-tools installs what the examples need)\n%s", script, err, out)
+		t.Fatalf("%s\n%v (make tools installs what the examples need)\n%s", script, err, out)
 	}
 	return out
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 const privateMounts = "CRASH_PRIVATE_MOUNTS"
@@ -17,6 +19,7 @@ const privateMounts = "CRASH_PRIVATE_MOUNTS"
 // caller is that process.
 func withPrivateMounts(t *testing.T) bool {
 	t.Helper()
+	need.Root(t, "mounts")
 	if os.Getenv(privateMounts) != "" {
 		// What is mounted here must not appear outside.
 		if err := syscall.Mount("none", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
@@ -27,17 +30,10 @@ func withPrivateMounts(t *testing.T) bool {
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v") // it has a time limit of its own
 	cmd.Env = append(os.Environ(), privateMounts+"=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
-	if os.Getuid() != 0 {
-		cmd.SysProcAttr = &syscall.SysProcAttr{
-			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-			UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}},
-		}
-	}
 	out, err := cmd.CombinedOutput()
 	t.Logf("in its own mounts:\n%s", out)
 	if err != nil {
-		t.Fatalf("this test needs to mount a small disk, as root or with user namespaces: %v", err)
+		t.Fatalf("the test in its own mount namespace: %v", err)
 	}
 	return false
 }

@@ -66,7 +66,7 @@ var (
 	testName    = regexp.MustCompile(`\b(?:Test|Fuzz|Benchmark)[A-Z]\w*`)
 	invocation  = regexp.MustCompile(`(?m)(?:^|[$|;&(]|sudo|ssh \S+) *['"]?(witnessctl|witnessd|witness-agent) ([^|;&#)\n]*)`)
 	shortForm   = regexp.MustCompile(`^(?:pair|node|fleet|token|certs|procedure) [a-z]|^host [a-z]+(?:$| [A-Z-])`)
-	makeTarget  = regexp.MustCompile(`(?m)^ *make ([a-z][a-z-]*)`)
+	makeTarget  = regexp.MustCompile(`(?m)^ *make ([a-z][a-z0-9-]*)`)
 	commandWord = regexp.MustCompile(`^[a-z][a-z-]*$`)
 	dottedKey   = regexp.MustCompile(`^([a-z_]+(?:\.[a-z_]+)+)(?:$|:)`)
 	fileEnding  = regexp.MustCompile(`\.(?:go|md|conf|yaml|crt|key|db|service|proto|pid|json|sh|cnf|password|asc)$`)

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // pair is two hosts and a HAProxy in front of them, with the configuration that we ship.
@@ -57,13 +58,7 @@ func change(s agent.Shown, change func(*agent.Shown)) agent.Shown {
 
 func newPair(t *testing.T) *pair {
 	t.Helper()
-	program := "/usr/sbin/haproxy"
-	if _, err := os.Stat(program); err != nil {
-		if os.Getuid() != 0 {
-			t.Skip("HAProxy is not installed (Debian's package haproxy), and only root could install it")
-		}
-		t.Fatalf("this test needs Debian's package haproxy: %v", err)
-	}
+	program := need.Program(t, "haproxy")
 	p := &pair{t: t, db1: newHost(t, "db1", primary), db2: newHost(t, "db2", mirror),
 		writes: freeAddress(t), reads: freeAddress(t)}
 	raw, err := os.ReadFile("../../deploy/haproxy/haproxy.cfg")

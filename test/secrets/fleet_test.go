@@ -37,11 +37,9 @@ var holders = []string{
 // replication, lets logins fail, collects all output, enrolls a host, restores an encrypted backup, and then
 // looks for every secret everywhere.
 func TestNoSecretLeaks(t *testing.T) {
+	postgrestest.Require(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	if err := fleet.Install(ctx, "postgres", t.Output()); err != nil {
-		t.Fatal(err)
-	}
 	f, err := fleet.Start(ctx, fleet.Options{Engine: "postgres", Verbose: true})
 	if err != nil {
 		t.Fatal(err)

@@ -13,15 +13,14 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // TestLogFull: a server whose binlog disk is full answers queries but blocks commits. The mirror has everything, so it
 // stays attached, and the primary counts as stalled.
 func TestLogFull(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a file system")
-	}
+	need.Root(t, "mounts")
 	a, b := newHosts(t)
 	dir := filepath.Join(filepath.Dir(a.cfg.DataDir), "logs")
 	check(t, os.Mkdir(dir, 0o755))

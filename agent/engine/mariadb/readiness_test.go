@@ -21,6 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -351,9 +352,7 @@ func TestStalls(t *testing.T) {
 // TestMetaOnFullDisk checks that the role can be recorded without a free block.
 func TestMetaOnFullDisk(t *testing.T) {
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a file system")
-	}
+	need.Root(t, "mounts")
 	_, h := newHosts(t)
 	check(t, unix.Mount("tmpfs", h.cfg.DataDir, "tmpfs", 0, "size=64k"))
 	t.Cleanup(func() { check(t, unix.Unmount(h.cfg.DataDir, unix.MNT_DETACH)) })

@@ -24,6 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -37,12 +38,13 @@ type debian struct {
 // newDebian creates and starts a uniquely named cluster with pg_createcluster.
 func newDebian(t *testing.T, base, name string, settings string, initArgs ...string) *debian {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("pg_createcluster requires root")
-	}
+	need.Root(t, "pg_createcluster")
 	bin := postgrestest.Require(t)
 	if !strings.HasPrefix(bin, "/usr/lib/postgresql/") {
-		t.Skip("Debian's tools find only installed versions, not unpacked ones")
+		if os.Getenv(postgrestest.MajorVariable) != "" {
+			t.Skip(need.OtherTier + ": Debian's tools find only the installed version, not unpacked ones")
+		}
+		need.Found(t, fmt.Errorf("PostgreSQL from Debian's package, not the one in %s", bin))
 	}
 	d := &debian{version: filepath.Base(filepath.Dir(bin)),
 		cluster: filepath.Base(testbed.dir) + strings.ToLower(rand.Text()[:4])}

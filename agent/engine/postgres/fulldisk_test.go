@@ -14,15 +14,14 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // onSmallDisk mounts a file system of the given size in megabytes on a directory, and returns a function that
 // fills it.
 func onSmallDisk(t *testing.T, dir string, megabytes int) (fill func() (free func())) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a file system")
-	}
+	need.Root(t, "mounts")
 	check(t, postgrestest.OwnDir(dir, postgrestest.OSUser()))
 	check(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+strconv.Itoa(megabytes)+"m"))
 	t.Cleanup(func() { check(t, unix.Unmount(dir, unix.MNT_DETACH)) })

@@ -20,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // TestThrottledClone checks that a clone honors clone_rate and reports its progress throughout.
@@ -161,9 +162,7 @@ func TestInterruptedCloneTablespaces(t *testing.T) {
 // TestCloneOntoMount: a data directory that is a mount point is refused before anything is copied.
 func TestCloneOntoMount(t *testing.T) {
 	startLongTest(t)
-	if os.Geteuid() != 0 {
-		t.Skip("mounts a disk")
-	}
+	need.Root(t, "mounts")
 	a, b := newHosts(t)
 	a.becomePrimary(b)
 	check(t, unix.Mount("small", b.cfg.DataDir, "tmpfs", 0, "size=1m,mode=0700"))
@@ -223,9 +222,7 @@ func TestRefusedReceiver(t *testing.T) {
 // Directories that the clone would prune anyway are deleted first if that frees enough space.
 func TestNoRoom(t *testing.T) {
 	startLongTest(t)
-	if os.Geteuid() != 0 {
-		t.Skip("mounts a small disk")
-	}
+	need.Root(t, "mounts")
 	templateDir(t, "one")
 	disk, err := os.MkdirTemp("", "small") //nolint:usetesting // The instance's owner must get in.
 	check(t, err)

@@ -18,8 +18,8 @@ import (
 const (
 	// Variable names the environment variable that requests the end-to-end tests, with the value 1.
 	Variable = "WITNESSD_E2E"
-	// OtherTier is the message of a test that was not requested.
-	OtherTier = "left to make e2e; to run it with go test, set " + Variable + "=1"
+	// OtherTier begins the only skip message that CI accepts.
+	OtherTier = "left to make e2e"
 )
 
 // Requested reports whether end-to-end tests run: Variable is 1, or the tests were built with the tag long.
@@ -37,7 +37,7 @@ func Requested() bool {
 func E2E(t testing.TB) {
 	t.Helper()
 	if !Requested() {
-		t.Skip(OtherTier)
+		t.Skip(OtherTier + "; to run it with go test, set " + Variable + "=1")
 	}
 }
 
@@ -63,11 +63,12 @@ func Root(t testing.TB, purpose string) {
 	}
 }
 
-// Program returns the path of a program, or ends the test. It also looks in /usr/sbin, which a user's PATH may lack.
+// Program returns the path of a program, or ends the test. It also looks in /usr/sbin, which a user's PATH may lack,
+// and where `make tools` puts programs that Debian does not package.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	E2E(t)
-	for _, candidate := range []string{name, "/usr/sbin/" + name} {
+	for _, candidate := range []string{name, "/usr/sbin/" + name, "/var/cache/witnessd-tests/bin/" + name} {
 		if path, err := exec.LookPath(candidate); err == nil {
 			return path
 		}

@@ -1,16 +1,15 @@
 package process
 
 import (
-	"os"
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 func TestContainerWithTheSamePath(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("namespaces need root")
-	}
+	need.Root(t, "namespaces")
 	for mount, want := range map[string]bool{"true": true, `mount -t tmpfs none "$0"`: false} {
 		dir := t.TempDir()
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", mount+`; cd "$0"; echo; exec sleep 600`, dir)

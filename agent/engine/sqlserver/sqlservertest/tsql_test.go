@@ -8,17 +8,12 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // Tests the fake with an independent client, FreeTDS.
 func TestFreeTDS(t *testing.T) {
-	tsql, err := osexec.LookPath("tsql")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("CI has no tsql: install the package freetds-bin")
-		}
-		t.Skip("no tsql here: it is in the package freetds-bin")
-	}
+	tsql := need.Program(t, "tsql")
 	a, b := sqlservertest.Start(t, fastOptions()), sqlservertest.Start(t, fastOptions())
 	sqlservertest.Mirror(t, []string{"app"}, a, b, nil, longPartnerTimeout)
 	host, port, err := net.SplitHostPort(a.Address())

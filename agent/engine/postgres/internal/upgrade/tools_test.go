@@ -10,21 +10,18 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 func TestToolsDoNotInheritOOMScore(t *testing.T) {
+	need.Root(t, "a lower OOM score")
 	const file = "/proc/self/oom_score_adj"
 	_, in := createInstance(t, "/data", "/data")
 	in.Cfg.BinDir = "/bin"
 	j := newJob(in, instance.UpgradeRecord{DataDir: in.Cfg.DataDir})
 	before, err := os.ReadFile(file)
 	must(t, errors.Join(err, makeDir(j.workDir(), 0o700)))
-	if err := os.WriteFile(file, []byte("0"), 0); err != nil {
-		if os.Geteuid() != 0 {
-			t.Skipf("a score of 0 needs root here: %v", err)
-		}
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte("0"), 0))
 	t.Cleanup(func() { must(t, os.WriteFile(file, before, 0)) })
 	must(t, os.WriteFile(file, []byte("500"), 0)) // A negative score needs a capability.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -1,0 +1,125 @@
+// Gotest runs the Go tests of one tier, uncached, and accounts for every test that did not run.
+//
+//	gotest [-tier test|race|e2e|long] [-run REGEXP] [-except PACKAGES] [PACKAGE...]
+//
+// A test belongs to long if its file has that build tag, to e2e if it calls package need, and otherwise to test, which
+// race repeats for the concurrent packages. The exit code is 1 after a failure, and 3 if no test ran or one was
+// skipped. Where the variable CI is set, a skip is a failure.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/internal/report"
+)
+
+const module = "github.com/witnessd/witnessd/"
+
+// slowest lists the packages that start first, so that the others run beside them.
+var slowest = []string{"witnessd", "agent/engine/sqlserver/availability", "agent/engine/sqlserver/mirroring", "agent"}
+
+type options struct {
+	tier, run, except string
+	patterns          []string
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.tier, "tier", "test", "test, race, e2e or long")
+	flag.StringVar(&o.run, "run", "", "only the tests that match, as with go test")
+	flag.StringVar(&o.except, "except", "", "packages to leave out, separated by spaces")
+	flag.Parse()
+	if o.patterns = flag.Args(); len(o.patterns) == 0 {
+		o.patterns = []string{"./..."}
+	}
+	verdict, err := o.runTier(os.Stdout)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "gotest:", err)
+		os.Exit(2)
+	}
+	os.Exit(int(verdict))
+}
+
+func (o options) runTier(out io.Writer) (report.Verdict, error) {
+	packages, err := loadPackages(o.patterns)
+	if err != nil {
+		return report.Failed, err
+	}
+	packages = slices.DeleteFunc(packages, func(p *goPackage) bool {
+		return slices.Contains(strings.Fields(o.except), "./"+p.path())
+	})
+	slices.SortStableFunc(packages, func(a, b *goPackage) int { return a.rank() - b.rank() })
+	commands, err := o.planCommands(packages)
+	if err != nil {
+		return report.Failed, err
+	}
+	s := &summary{out: out, packages: packages}
+	var running sync.WaitGroup
+	for _, args := range commands {
+		// Vet is part of make lint.
+		cmd := exec.Command("go", append([]string{"test", "-json", "-count=1", "-vet=off", "-timeout=30m"}, args...)...)
+		cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), need.Variable+"=")
+		if o.tier == "e2e" {
+			cmd.Env = append(cmd.Env, need.Variable+"=1")
+		}
+		running.Go(func() { s.runCommand(cmd) })
+	}
+	running.Wait()
+	return s.finish(os.Getenv("CI") != ""), nil
+}
+
+// planCommands returns the arguments of the go test commands, which run side by side.
+func (o options) planCommands(packages []*goPackage) ([][]string, error) {
+	top, subtests, _ := strings.Cut(o.run, "/")
+	wanted, err := regexp.Compile(top)
+	if err != nil {
+		return nil, fmt.Errorf("-run: %w", err)
+	}
+	var commands [][]string
+	add := func(include func(*goPackage) bool, flags ...string) {
+		var paths, names []string
+		for _, p := range packages {
+			tests := slices.DeleteFunc(slices.Clone(p.tests[o.tier]), func(t string) bool { return !wanted.MatchString(t) })
+			if include(p) && len(tests) > 0 {
+				paths, names = append(paths, p.ImportPath), append(names, tests...)
+			}
+		}
+		run := o.run
+		if o.tier == "e2e" || o.tier == "long" {
+			run = strings.TrimSuffix("^("+strings.Join(names, "|")+")$/"+subtests, "/")
+		}
+		if len(paths) > 0 {
+			commands = append(commands, slices.Concat([]string{"-run=" + run}, flags, paths))
+		}
+	}
+	all := func(*goPackage) bool { return true }
+	// Many tests wait for real time, so one package for each core would leave the cores idle.
+	switch cores := runtime.GOMAXPROCS(0); o.tier {
+	case "test":
+		add(all, fmt.Sprint("-p=", cores+2))
+	case "race":
+		// Under the detector, virtual time uses one core of each process, so the slowest package gets two processes.
+		split := func(p *goPackage) bool { return p.rank() == 0 }
+		add(split, "-race", "-skip=^Test[A-L]")
+		add(split, "-race", "-skip=^Test[^A-L]")
+		add(func(p *goPackage) bool { return p.isConcurrent() && !split(p) }, "-race", fmt.Sprint("-p=", cores))
+	case "e2e":
+		add((*goPackage).isConcurrent, "-race", "-p=1")
+		add(func(p *goPackage) bool { return !p.isConcurrent() }, "-p=2")
+	case "long":
+		add(all, "-tags=long", "-p=1")
+	default:
+		return nil, fmt.Errorf("unknown tier %q: use test, race, e2e or long", o.tier)
+	}
+	return commands, nil
+}

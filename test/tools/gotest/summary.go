@@ -1,0 +1,117 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/internal/report"
+)
+
+// event is a line of go test -json.
+type event struct{ Action, Package, Test, Output string }
+
+// summary prints what go test prints without -v, and counts the outcomes of tests and subtests.
+type summary struct {
+	packages []*goPackage
+
+	mu              sync.Mutex
+	out             io.Writer
+	passed, left    int
+	failed, skipped []string
+}
+
+func (s *summary) runCommand(cmd *exec.Cmd) {
+	cmd.Stderr = os.Stderr
+	pipe, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err == nil {
+		output := map[string][]string{}
+		for events := json.NewDecoder(pipe); err == nil && events.More(); {
+			var e event
+			err = events.Decode(&e)
+			s.handleEvent(e, output)
+		}
+		err = errors.Join(err, pipe.Close(), cmd.Wait())
+	}
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.failed = append(s.failed, "go test: "+err.Error())
+	}
+}
+
+// handleEvent keeps the lines of each test and package in output until it has ended.
+func (s *summary) handleEvent(e event, output map[string][]string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	name := strings.TrimPrefix(e.Package, module) + " " + e.Test
+	lines := output[name]
+	switch {
+	case e.Action == "build-output":
+		s.printf("%s", e.Output)
+	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
+		output[name] = append(lines, e.Output)
+	case e.Action == "fail":
+		s.failed = append(s.failed, name)
+		for _, other := range slices.Sorted(maps.Keys(output)) {
+			if e.Test == "" && other != name && strings.HasPrefix(other, name) { // cut off by a panic or timeout
+				s.printf("--- unfinished: %s\n%s", other, strings.Join(output[other], ""))
+			}
+		}
+		s.printf("%s", strings.Join(lines, ""))
+	case e.Action == "pass" && e.Test == "":
+		s.printf("%s", lines[len(lines)-1])
+	case e.Action == "pass":
+		s.passed++
+	case e.Action == "skip" && e.Test != "":
+		reason := strings.TrimSpace(strings.Join(lines[:len(lines)-1], ""))
+		top, _, _ := strings.Cut(e.Test, "/")
+		runsInE2E := func(p *goPackage) bool { return p.ImportPath == e.Package && slices.Contains(p.tests["e2e"], top) }
+		switch {
+		case !strings.Contains(reason, need.OtherTier):
+			s.skipped = append(s.skipped, name+": "+reason)
+		case slices.ContainsFunc(s.packages, runsInE2E):
+			s.left++
+		default:
+			s.failed = append(s.failed, name+": no tier runs it: call package need in the test or in a function that it names")
+		}
+	}
+	if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
+		delete(output, name)
+	}
+}
+
+func (s *summary) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.out, format, args...) }
+
+// finish prints the totals and returns the verdict.
+func (s *summary) finish(inCI bool) report.Verdict {
+	for _, name := range s.skipped {
+		s.printf("SKIPPED %s\n", name)
+	}
+	for _, name := range s.failed {
+		s.printf("FAILED %s\n", name)
+	}
+	verdict, long := report.Passed, 0
+	if len(s.failed) > 0 || inCI && len(s.skipped) > 0 {
+		verdict = report.Failed
+	} else if len(s.skipped) > 0 || s.passed == 0 {
+		verdict = report.Inconclusive
+	}
+	for _, p := range s.packages {
+		long += len(p.tests["long"])
+	}
+	s.printf("%v: %d tests passed, %d skipped; %d are %s, and %d belong to make nightly\n", verdict, s.passed,
+		len(s.skipped), s.left, need.OtherTier, long)
+	return verdict
+}

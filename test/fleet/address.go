@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -55,7 +56,7 @@ func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
 		o.ended.Go(func() {
 			defer kernel.Close()
 			for had := false; ctx.Err() == nil; time.Sleep(addressPollInterval) {
-				if all, err := kernel.AddrList(nil, netlink.FAMILY_V4); err == nil {
+				if all, err := kernel.AddrList(nil, syscall.AF_INET); err == nil {
 					has := slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.String() == virtualAddress })
 					o.recordOwner(h.Name, had, has, time.Now())
 					had = has

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Manual operations of a PostgreSQL administrator.
@@ -163,4 +165,10 @@ func (h *Host) ReusePID() (free func(), err error) {
 	h.fleet.killOnClose(other)
 	_, rest, _ := strings.Cut(string(text), "\n")
 	return other.kill, os.WriteFile(path, fmt.Appendf(nil, "%d\n%s", other.cmd.Process.Pid, rest), 0o600)
+}
+
+// CheckSQL returns nil if a query returns want.
+func (h *Host) CheckSQL(ctx context.Context, sql, want string) error {
+	got, err := h.SQL(ctx, sql)
+	return cmp.Or(err, poll.Want(got == want, "%s: %s: got %q, want %q", h.Name, sql, got, want))
 }

@@ -17,27 +17,19 @@ import (
 func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 	t.Helper()
 	raw, err := os.ReadFile("../../deploy/monitoring/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var file struct {
 		Groups []struct {
 			Rules []struct{ Alert, Expr string }
 		}
 	}
-	if err := yaml.Unmarshal(raw, &file); err != nil {
-		t.Fatal(err)
-	}
+	must(t, yaml.Unmarshal(raw, &file))
 	var shown strings.Builder
 	for _, address := range addresses {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		answer, err := http.DefaultClient.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, err := io.Copy(&shown, answer.Body); err != nil {
 			t.Fatal(err)
 		}

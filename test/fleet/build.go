@@ -46,6 +46,20 @@ func (f *Fleet) buildPrograms(ctx context.Context) (err error) {
 	return err
 }
 
+// linkPrograms makes shared programs appear in the fleet's directory bin, where callers find those that it builds.
+func (f *Fleet) linkPrograms() error {
+	own := filepath.Join(f.dir, "bin")
+	if f.opts.Programs != "" || f.bin == own {
+		return nil
+	}
+	entries, err := os.ReadDir(f.bin)
+	err = errors.Join(err, os.Mkdir(own, 0o755))
+	for _, e := range entries {
+		err = errors.Join(err, os.Symlink(filepath.Join(f.bin, e.Name()), filepath.Join(own, e.Name())))
+	}
+	return err
+}
+
 // ProgramsVariable is the environment variable with the default of [Options.Programs].
 const ProgramsVariable = "WITNESS_TEST_PROGRAMS"
 
@@ -86,6 +100,8 @@ func moduleRoot() (string, error) {
 
 // Install installs PostgreSQL or MariaDB if needed and logs its progress. Other engines' servers are built from
 // this module.
+//
+// Deprecated: run make tools. No test installs anything.
 func Install(ctx context.Context, engine string, log io.Writer) error {
 	if engine != "postgres" && engine != "mariadb" {
 		return nil

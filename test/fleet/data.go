@@ -8,8 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
@@ -62,11 +61,8 @@ func (h *Host) CopyID() (string, error) {
 	if k, ok := h.engine.(*demoKit); ok {
 		path = filepath.Join(k.dataDir(), "changes.log")
 	}
-	var stat unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &stat); err != nil {
-		return "", fmt.Errorf("identify the copy of %s: %w", h.Name, err)
-	}
-	return fmt.Sprint(stat.Ino, stat.Btime), nil // an inode number alone may be reused
+	id, err := identifyFile(path)
+	return id, poll.Want(err == nil, "identify the copy of %s: %w", h.Name, err)
 }
 
 // RotateLog begins a new WAL segment or binlog file. PostgreSQL then deletes the WAL that no slot retains. MariaDB has

@@ -107,7 +107,7 @@ func (d *disk) unmount() error {
 		killAll(d.listUsers)
 		time.Sleep(20 * time.Millisecond)
 	}
-	return errors.Join(fmt.Errorf("unmount %s: %w", d.at, err), unix.Unmount(d.at, unix.MNT_DETACH))
+	return errors.Join(fmt.Errorf("unmount %s: %w", d.at, err), unix.Unmount(d.at, unmountLazily))
 }
 
 // injectError triggers an ext4 error, so that errors=remount-ro (Debian's default) makes the disk read-only. A
@@ -143,12 +143,16 @@ func (d *disk) deviceName() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	device := info.Sys().(*syscall.Stat_t).Dev
-	link, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(device), unix.Minor(device)))
+	link, err := os.Readlink(blockDeviceDir(info.Sys().(*syscall.Stat_t).Dev))
 	if err != nil {
 		return "", fmt.Errorf("find the device of %s: %w", d.at, err)
 	}
 	return filepath.Base(link), nil
+}
+
+// blockDeviceDir returns a device's directory in sysfs. The type of its number differs between systems.
+func blockDeviceDir[T int32 | uint64](device T) string {
+	return fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(uint64(device)), unix.Minor(uint64(device)))
 }
 
 // repair unmounts, checks and remounts the disk, killing its users.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package fleet
 
 import (
@@ -18,9 +20,7 @@ func diskOf(t *testing.T) *disk {
 	requireRoot(t)
 	dir := t.TempDir()
 	d, err := newDisk(dir, "test", filepath.Join(dir, "at"), 32)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if err := d.close(); err != nil {
 			t.Error(err)
@@ -45,29 +45,21 @@ func (d *disk) writeBlock(name string) error {
 func fillerSize(t *testing.T, d *disk) int64 {
 	t.Helper()
 	info, err := d.full.file.Stat()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return info.Size()
 }
 
 func TestFullDisk(t *testing.T) {
 	d := diskOf(t)
 	for range 100 {
-		if err := d.writeBlock("old"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, d.writeBlock("old"))
 	}
-	if err := d.startFilling(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.startFilling())
 	if err := d.writeBlock("new"); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("writing to a full disk: %v", err)
 	}
 	before := fillerSize(t, d)
-	if err := os.Remove(filepath.Join(d.at, "old")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(filepath.Join(d.at, "old")))
 	// Writing earlier would race with the filler. The margin is for blocks that ext4 uses for metadata.
 	const margin = 10
 	for start := time.Now(); fillerSize(t, d) < before+(100-margin)*8192; time.Sleep(fillInterval) {
@@ -90,32 +82,24 @@ func TestFullDisk(t *testing.T) {
 
 func TestReadOnlyDisk(t *testing.T) {
 	d := diskOf(t)
-	if err := d.writeBlock("file"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.writeBlock("file"))
 	// It must be possible while the disk is in use.
 	user := exec.Command("sh", "-c", "exec 3>>using; sleep 60")
 	user.Dir = d.at
-	if err := user.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, user.Start())
 	ended := make(chan struct{})
 	go func() {
 		_ = user.Wait() // it is killed
 		close(ended)
 	}()
-	if err := d.injectError(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.injectError())
 	if err := d.writeBlock("file"); !errors.Is(err, unix.EROFS) {
 		t.Errorf("writing to a read-only disk: %v", err)
 	}
 	if _, err := os.ReadFile(filepath.Join(d.at, "file")); err != nil {
 		t.Errorf("reading from a read-only disk: %v", err)
 	}
-	if err := d.repair(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.repair())
 	if err := d.writeBlock("file"); err != nil {
 		t.Errorf("writing to a repaired disk: %v", err)
 	}
@@ -131,27 +115,15 @@ func TestReadOnlyDisk(t *testing.T) {
 func TestLeftDisks(t *testing.T) {
 	mine, left := diskOf(t), diskOf(t)
 	dead := exec.Command("true")
-	if err := dead.Run(); err != nil {
-		t.Fatal(err)
-	}
-	if err := left.unmount(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, dead.Run())
+	must(t, left.unmount())
 	image := filepath.Join(filepath.Dir(left.image), fmt.Sprintf("%s%d-x.img", diskPrefix, dead.Process.Pid))
-	if err := os.Rename(left.image, image); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(left.image, image))
 	left.image = image
-	if err := left.mount(); err != nil {
-		t.Fatal(err)
-	}
-	if err := removeLeftDisks(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, left.mount())
+	must(t, removeLeftDisks())
 	mounts, err := os.ReadFile("/proc/self/mounts")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if strings.Contains(string(mounts), left.at) || !strings.Contains(string(mounts), mine.at) {
 		t.Errorf("mounted: a dead fleet's %v, a running one's %v", strings.Contains(string(mounts), left.at),
 			strings.Contains(string(mounts), mine.at))

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // filler keeps a disk full. Otherwise a database would continue in the space freed by removing old WAL.
@@ -48,36 +46,6 @@ func (d *disk) startFilling() error {
 		}
 	})
 	return nil
-}
-
-// consumeSpace allocates until no block is free.
-func (f *filler) consumeSpace() error {
-	var room unix.Statfs_t
-	if err := unix.Fstatfs(int(f.file.Fd()), &room); err != nil {
-		return err
-	}
-	for size := int64(room.Bavail) * room.Bsize; size >= room.Bsize; {
-		info, err := f.file.Stat()
-		if err != nil {
-			return err
-		}
-		err = unix.Fallocate(int(f.file.Fd()), 0, info.Size(), size)
-		switch {
-		case errors.Is(err, unix.ENOSPC):
-			size /= 2
-		case err != nil && !errors.Is(err, unix.EINTR):
-			return err
-		}
-	}
-	// The remainder is reserved for metadata and can only be consumed by writing.
-	block := make([]byte, 4096)
-	for {
-		if _, err := f.file.Write(block); errors.Is(err, unix.ENOSPC) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
 }
 
 // stopFilling frees the space again.

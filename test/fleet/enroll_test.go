@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // TestEnroll enrolls hosts with the real binaries. A token works only once, on its host and at its witness, and
@@ -22,17 +23,13 @@ func TestEnroll(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	f, err := Start(ctx, Options{Engine: "demo"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer f.Close()
 	if _, err := f.Leader(ctx); err != nil {
 		t.Fatal(err)
 	}
 	h := &Host{Name: "fresh", dir: filepath.Join(f.dir, "fresh"), fleet: f, FenceLevel: "auto"}
-	if err := h.assignAddresses(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.assignAddresses())
 	token := func(host string) string {
 		t.Helper()
 		for { // until every node has reported support for tokens
@@ -55,9 +52,7 @@ func TestEnroll(t *testing.T) {
 		"link: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"" + h.HTTP + "\"}\n" +
 		"instances: [{name: db, engine: demo, demo: {program: " + filepath.Join(f.bin, "demodb") + ", data_dir: " +
 		filepath.Join(f.dir, "fresh-data") + ", listen: \"127.0.0.1:2\"}}]\n"
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(config, []byte(text), 0o600))
 	enroll := func(token string) (string, error) {
 		cmd := exec.CommandContext(ctx, filepath.Join(f.bin, "witness-agent"), "enroll", "--config", config)
 		cmd.Stdin = strings.NewReader(token + "\n")
@@ -87,15 +82,11 @@ func TestEnroll(t *testing.T) {
 		t.Errorf("enrolled twice: %v: %s", err, out)
 	}
 	// The documented procedure for a new key keeps the CA certificate.
-	if err := errors.Join(os.Remove(tls+"/tls.crt"), os.Remove(tls+"/tls.key")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.Remove(tls+"/tls.crt"), os.Remove(tls+"/tls.key")))
 	if out, err := enroll(token("fresh")); err != nil || !strings.Contains(out, "witness://fleet/host/fresh") {
 		t.Errorf("enrolled again for a new key: %v: %s", err, out)
 	}
-	if err := os.RemoveAll(tls); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.RemoveAll(tls))
 	if out, err := enroll(good); err == nil || !strings.Contains(out, "TOKEN_UNKNOWN") {
 		t.Errorf("a used token: %v: %s", err, out)
 	}
@@ -115,42 +106,25 @@ func TestEnroll(t *testing.T) {
 func (f *Fleet) checkRenewal(ctx context.Context, t *testing.T, h *Host, config, tls string) {
 	t.Helper()
 	files, err := f.certs.issueAt(identity.Identity{Kind: identity.Host, Name: "fresh"}, time.Now().Add(-20*time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(tls, os.DirFS(filepath.Dir(files.Cert))); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Chmod(filepath.Join(tls, "tls.key"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, os.CopyFS(tls, os.DirFS(filepath.Dir(files.Cert))))
+	must(t, os.Chmod(filepath.Join(tls, "tls.key"), 0o600))
 	before := readExpiry(t, filepath.Join(tls, "tls.crt"))
 	log := filepath.Join(f.dir, "fresh.log")
-	p, err := startProcess(program{log: log, path: filepath.Join(f.bin, "witness-agent"), args: []string{"run", "--config", config}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.aside.Lock()
-	f.others = append(f.others, p)
-	f.aside.Unlock()
-	for !readExpiry(t, filepath.Join(tls, "tls.crt")).After(before.Add(24 * time.Hour)) {
-		if ctx.Err() != nil {
-			t.Fatalf("the certificate is not renewed; the log of %s ends:\n%s", h.Name, tailFile(log, 20))
-		}
-		time.Sleep(50 * time.Millisecond)
+	p, err := f.startService(h.Name, program{log: log, path: filepath.Join(f.bin, "witness-agent"), args: []string{"run", "--config", config}}, nil)
+	must(t, err)
+	f.killOnClose(p)
+	if !poll.True(ctx, waitTimeout, func() bool { return readExpiry(t, tls+"/tls.crt").After(before.Add(24 * time.Hour)) }) {
+		t.Fatalf("the certificate is not renewed; the log of %s ends:\n%s", h.Name, tailFile(log, 20))
 	}
 }
 
 func readExpiry(t *testing.T, path string) time.Time {
 	t.Helper()
 	raw, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	block, _ := pem.Decode(raw)
 	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return cert.NotAfter
 }

@@ -181,6 +181,9 @@ func (f *Fleet) start(ctx context.Context) error {
 	if err := f.buildPrograms(ctx); err != nil {
 		return err
 	}
+	if err := f.linkPrograms(); err != nil {
+		return err
+	}
 	if err := f.createNetwork(); err != nil {
 		return err
 	}

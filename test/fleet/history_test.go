@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/witnessd/witnessd/test/internal/check"
 	"github.com/witnessd/witnessd/test/internal/workload"
@@ -16,50 +15,35 @@ func TestFailoverIsChecked(t *testing.T) {
 	t.Parallel()
 	for _, engine := range []string{"demo", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
-			ctx := t.Context()
-			must := func(err error) {
-				t.Helper()
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			f, err := Start(ctx, Options{Engine: engine, Pairs: []string{"sales"}})
-			must(err)
-			defer f.Close()
-			_, err = f.WaitArmed(ctx, 3*time.Minute)
-			must(err)
-			p := f.Pairs[0]
+			l, ctx := startLab(t, Spec{Options: Options{Engine: engine}}), t.Context()
+			p := l.Pair
 			list := p.Writers()
 			if engine == "demo" {
 				list = p.PerHostWriters()
 			}
 			clients, err := p.Run(ctx, p.Hosts[0], list)
-			must(err)
+			must(t, err)
 			awaitCommits := func(h *Host) {
 				t.Helper()
-				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(pollInterval) {
-					if len(slices.DeleteFunc(clients.Answers(), func(a Answer) bool { return a.Host != h.Name })) > 300 {
-						_, err := f.WaitArmed(ctx, 3*time.Minute)
-						must(err)
-						return
-					}
-				}
-				t.Fatalf("%s acknowledges too few commits: %+v", h.Name, clients.Losses())
+				await(t, "300 commits on "+h.Name, func() bool {
+					return len(slices.DeleteFunc(clients.Answers(), func(a Answer) bool { return a.Host != h.Name })) > 300
+				})
+				awaitHealthy(t, l)
 			}
 			awaitCommits(p.Hosts[0])
-			must(p.Hosts[0].KillDatabase())
+			must(t, p.Hosts[0].KillDatabase())
 			awaitCommits(p.Hosts[1])
-			must(clients.Check(ctx).Err())
+			must(t, clients.Check(ctx).Err())
 			if engine == "demo" {
 				return
 			}
-			must(p.Hosts[1].asOwner(ctx, func(s workload.Session) error {
+			must(t, p.Hosts[1].asOwner(ctx, func(s workload.Session) error {
 				_, err := s.Query(ctx, "delete from acknowledged where acknowledged.row < 30")
 				return err
 			}))
 			clients.Check(ctx)
 			saved, err := check.Read(clients.HistoryPath())
-			must(err)
+			must(t, err)
 			if r := check.Judge(saved); r.Reads == 0 || r.Lost == 0 || !strings.Contains(r.Err().Error(), "partial") {
 				t.Errorf("after rows were deleted: %+v", r)
 			}

@@ -7,11 +7,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
-	"github.com/google/nftables"
-
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -254,15 +254,8 @@ func (h *Host) powerCut() {
 
 // FlushFilter empties the packet filter of the host's kernel, as a boot does.
 func (h *Host) FlushFilter() error {
-	filter, err := nftables.New(nftables.WithNetNSFd(int(h.space.file.Load().Fd())))
-	if err == nil {
-		filter.FlushRuleset()
-		err = filter.Flush()
-	}
-	if err != nil {
-		return fmt.Errorf("flush packet filter of %s: %w", h.Name, err)
-	}
-	return nil
+	err := h.space.flushFilter()
+	return poll.Want(err == nil, "flush packet filter of %s: %w", h.Name, err)
 }
 
 // agentProcess returns the agent's process.
@@ -330,13 +323,13 @@ func (h *Host) StopDatabaseMain() error { return h.signalMain(syscall.SIGSTOP) }
 func (h *Host) ThawDatabaseMain() error { return h.signalMain(syscall.SIGCONT) }
 
 // Freeze stops every process of the host with SIGSTOP.
-func (h *Host) Freeze() { freezeAll(h.space.listPIDs) }
+func (h *Host) Freeze() { freezeAll(h.listPIDs) }
 
 // Thaw resumes all processes of the host. The database goes first, so that it can answer clients before the agent
 // reacts.
 func (h *Host) Thaw() {
 	h.ThawDatabase()
-	signalAll(h.space.listPIDs(), syscall.SIGCONT)
+	signalAll(h.listPIDs(), syscall.SIGCONT)
 }
 
 // freezeAll scans several times because a process may fork during a scan.
@@ -358,17 +351,16 @@ func (h *Host) databasePids() []int {
 	if err != nil {
 		return nil
 	}
-	program, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-	if err != nil {
-		return nil
+	program := executableOf(pid)
+	return slices.DeleteFunc(h.listPIDs(), func(other int) bool { return program == "" || executableOf(other) != program })
+}
+
+// listPIDs returns all processes of the host.
+func (h *Host) listPIDs() []int {
+	if h.space == nil {
+		return processesBelow(h.dir)
 	}
-	var pids []int
-	for _, one := range h.space.listPIDs() {
-		if other, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", one)); err == nil && other == program {
-			pids = append(pids, one)
-		}
-	}
-	return pids
+	return h.space.listPIDs()
 }
 
 // Logs returns the end of a host's agent log.

@@ -49,7 +49,7 @@ func (h *Host) addDisks() error {
 	}
 	if opts.RunInMemory {
 		dir := h.Path(RunDir)
-		if err := errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("run", dir, "tmpfs", 0, "mode=700")); err != nil {
+		if err := errors.Join(os.MkdirAll(dir, 0o700), mountTmpfs(dir)); err != nil {
 			return fmt.Errorf("mount a tmpfs on %s: %w", dir, err)
 		}
 	}
@@ -72,7 +72,7 @@ func (h *Host) addDisks() error {
 
 func (h *Host) closeDisks() error {
 	if h.fleet.opts.RunInMemory {
-		_ = syscall.Unmount(h.Path(RunDir), syscall.MNT_DETACH) // Retire may have done so
+		_ = syscall.Unmount(h.Path(RunDir), unmountLazily) // Retire may have done so
 	}
 	return errors.Join(h.disk.close(), h.wal.close(), h.system.detach())
 }

@@ -1,10 +1,14 @@
 package fleet
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
 func TestMain(m *testing.M) {
@@ -19,14 +23,25 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// startLab returns a lab that ends with the test.
+// startLab returns a lab that ends with the test. It also declares what the specification needs.
 func startLab(t *testing.T, spec Spec) *Lab {
 	t.Helper()
+	if spec.Namespaces {
+		requireRoot(t)
+	}
+	switch spec.Engine {
+	case "postgres":
+		postgrestest.Require(t)
+	case "mariadb":
+		mariadbtest.Require(t)
+	}
 	l, err := StartLab(t.Context(), spec)
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(l.AllLogs(20))
+			shown, _ := l.Ctl(context.Background(), "pair", "show", PairName)
+			events, _ := l.Ctl(context.Background(), "events")
+			t.Log(shown, events, l.AllLogs(20))
 		}
 		must(t, l.Finish())
 	})
@@ -39,7 +54,7 @@ func startWriters(t *testing.T, l *Lab) *Clients {
 	clients, err := l.Pair.Run(t.Context(), l.Pair.Hosts[0], l.Pair.PerHostWriters())
 	must(t, err)
 	t.Cleanup(clients.Stop)
-	must(t, poll.Until(t.Context(), time.Minute, func() error { return poll.Want(len(clients.Answers()) >= 20, "too few commits") }))
+	await(t, "20 commits", func() bool { return len(clients.Answers()) >= 20 })
 	return clients
 }
 
@@ -53,4 +68,16 @@ func awaitHealthy(t *testing.T, l *Lab) {
 	t.Helper()
 	_, err := l.WaitHealthy(t.Context(), waitTimeout)
 	must(t, err)
+}
+
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	if !poll.True(t.Context(), time.Minute, done) {
+		t.Fatalf("waited a minute for %s", what)
+	}
+}
+
+func requireRoot(t *testing.T) {
+	t.Helper()
+	need.Root(t, "network namespaces and mounts")
 }

@@ -15,8 +15,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // network gives every node and host a network namespace, joined by a bridge in another namespace. It is isolated
@@ -187,7 +185,7 @@ func (s *namespace) enter() error {
 		return err
 	}
 	var entered error
-	err = raw.Control(func(fd uintptr) { entered = unix.Setns(int(fd), unix.CLONE_NEWNET) })
+	err = raw.Control(func(fd uintptr) { entered = enterNetns(int(fd)) })
 	return errors.Join(err, entered)
 }
 

@@ -1,3 +1,5 @@
+//go:build linux
+
 package fleet
 
 import (
@@ -13,15 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/standstill"
 )
-
-func requireRoot(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
-	}
-}
 
 // newTestNetwork creates a network with a few machines, which is removed with the test.
 func newTestNetwork(t *testing.T, machines ...string) (*network, map[string]*namespace) {
@@ -34,9 +30,7 @@ func newWiredNetwork(t *testing.T, lines bool, machines ...string) (*network, ma
 	t.Helper()
 	requireRoot(t)
 	n, err := newNetwork("test")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(n.close)
 	n.lines = lines
 	spaces := map[string]*namespace{}
@@ -57,9 +51,7 @@ func startEcho(t *testing.T, s *namespace) string {
 		l, err = net.Listen("tcp4", "0.0.0.0:0")
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	go func() {
 		for {
@@ -104,9 +96,7 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 		space: at["a"], log: filepath.Join(t.TempDir(), "log"), path: "sleep", args: []string{"60"},
 		before: []string{"nice", "-n", "5"},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer p.kill()
 	if got := at["a"].listPIDs(); len(got) != 1 || got[0] != p.cmd.Process.Pid {
 		t.Errorf("processes in a: %v, want [%d]", got, p.cmd.Process.Pid)
@@ -122,27 +112,19 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 func TestLeftoversOfDeadFleets(t *testing.T) {
 	n, _ := newTestNetwork(t, "a")
 	dead := exec.Command("true")
-	if err := dead.Run(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, dead.Run())
 	left := fmt.Sprintf("%s%d-host", namespacePrefix, dead.Process.Pid)
-	if err := runIP("netns add " + left); err != nil {
-		t.Fatal(err)
-	}
+	must(t, runIP("netns add "+left))
 	t.Cleanup(func() { _ = runIP("netns del " + left) }) // normally fails, because the namespace is gone
 	orphan := exec.Command("ip", "netns", "exec", left, "sleep", "60")
-	if err := orphan.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, orphan.Start())
 	ended := make(chan struct{})
 	go func() {
 		_ = orphan.Wait() // it is killed
 		close(ended)
 	}()
 	time.Sleep(100 * time.Millisecond) // until it is inside
-	if err := removeLeftovers(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, removeLeftovers())
 	select {
 	case <-ended:
 	case <-time.After(5 * time.Second):
@@ -167,9 +149,7 @@ func TestPretendAgent(t *testing.T) {
 		return
 	}
 	c, err := net.Dial("unixgram", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, text := range []string{"READY=1", "STATUS=x\nWATCHDOG=1", "WATCHDOG=1", "WATCHDOG=1"} {
 		if _, err := c.Write([]byte(text)); err != nil {
 			t.Fatal(err)
@@ -192,35 +172,22 @@ func TestSupervisor(t *testing.T) {
 	f := &Fleet{opts: Options{Engine: "postgres", Namespaces: true, Log: io.Discard}, dir: t.TempDir()}
 	f.bin = f.dir
 	agent := fmt.Sprintf(agentScript, os.Args[0])
-	if err := os.WriteFile(filepath.Join(f.dir, "witness-agent"), []byte(agent), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := f.createNetwork(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(f.dir, "witness-agent"), []byte(agent), 0o755))
+	must(t, f.createNetwork())
 	defer f.Close()
 	h := &Host{Name: "h", dir: f.dir, config: "the-config", fleet: f}
-	if err := h.assignAddresses(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.assignAddresses())
 	reply := filepath.Join(f.dir, "at-end")
 	t.Setenv("AT_END_FILE", reply)
 	h.Supervision = Supervision{Watchdog: 300 * time.Millisecond, AtEnd: AtEnd()}
 	began := time.Now()
-	if err := h.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, h.Start())
 	until := func(what string, ok func(started, hung int) bool) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+		must(t, poll.Every(t.Context(), 5*time.Millisecond, time.Minute, func() error {
 			started, hung := h.Starts()
-			if ok(started, hung) {
-				return
-			}
-			if time.Now().After(end) {
-				t.Fatalf("%s: not within 10 s; started %d times, hung %d times", what, started, hung)
-			}
-		}
+			return poll.Want(ok(started, hung), "not %s; started %d times, hung %d times", what, started, hung)
+		}))
 	}
 	until("killed by the watchdog and started again", func(started, hung int) bool { return hung == 1 && started == 2 })
 	if took := time.Since(began); took < 300*time.Millisecond {
@@ -239,6 +206,12 @@ func TestSupervisor(t *testing.T) {
 	until("started again", func(started, _ int) bool { return started == 3 })
 	h.RestartAgent()
 	until("started again at once", func(started, _ int) bool { return started == 4 })
+	must(t, f.TakeCrashes(nil))
+	must(t, syscall.Kill(h.agentProcess().cmd.Process.Pid, syscall.SIGKILL))
+	until("started again after a crash", func(started, _ int) bool { return started == 5 })
+	if f.TakeCrashes(nil) == nil {
+		t.Error("the supervisor has hidden an unexpected exit")
+	}
 	h.Freeze()
 	for _, pid := range h.space.listPIDs() {
 		until(fmt.Sprintf("process %d stopped", pid), func(int, int) bool { return standstill.Is(t, pid) })

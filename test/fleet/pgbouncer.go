@@ -25,7 +25,7 @@ func (f *Fleet) bouncerSection() string {
 func (f *Fleet) startBouncer() error {
 	path, err := exec.LookPath("pgbouncer")
 	if err != nil {
-		return fmt.Errorf("start PgBouncer: %w: run deploy/ci/install-tools", err)
+		return fmt.Errorf("start PgBouncer: %w: run make tools", err)
 	}
 	dir := filepath.Join(f.dir, "pgbouncer")
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -43,7 +43,7 @@ func (f *Fleet) newMachineDisk(dir string) (*machineDisk, error) {
 	d := &machineDisk{disk{image: image, at: dir}}
 	err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, machineDiskBytes), run("mkfs.xfs", "-q", image))
 	if err != nil {
-		return nil, fmt.Errorf("create the disk for %s (deploy/ci/install-tools installs mkfs.xfs): %w", dir, err)
+		return nil, fmt.Errorf("create the disk for %s (make tools installs mkfs.xfs): %w", dir, err)
 	}
 	if err := d.attach(); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func (d *machineDisk) sync() error {
 	if d == nil {
 		return nil
 	}
-	return d.withRoot(unix.Syncfs)
+	return d.withRoot(syncFileSystem)
 }
 
 // cutPower drops all that was not synced, calls kill, and mounts what is left.
@@ -122,8 +122,7 @@ func (d *disk) withRoot(do func(fd int) error) error {
 	if err := unix.Fstat(int(root.Fd()), &stat); err != nil {
 		return err
 	}
-	device := fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev))
-	image, err := os.ReadFile(device + "/loop/backing_file")
+	image, err := os.ReadFile(blockDeviceDir(stat.Dev) + "/loop/backing_file")
 	if err != nil || filepath.Base(strings.TrimSpace(string(image))) != filepath.Base(d.image) {
 		return fmt.Errorf("%s is not mounted on %s", d.image, d.at)
 	}

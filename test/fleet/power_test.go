@@ -1,3 +1,5 @@
+//go:build linux
+
 package fleet
 
 import (
@@ -6,23 +8,25 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 var allPowerCuts = flag.Bool("all-power-cuts", false, "TestPowerCuts runs every situation with both engines")
 
 func TestMachineDisk(t *testing.T) {
+	need.Program(t, "mkfs.xfs")
 	_, machines := newTestNetwork(t, "m")
 	f := &Fleet{dir: t.TempDir(), opts: Options{Namespaces: true, MachineDisks: true}}
 	d, err := f.newMachineDisk(filepath.Join(f.dir, "m"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = d.detach() }()
 	write := func(name, text string, durable bool) error {
 		return safefile.Replace(filepath.Join(d.at, name), []byte(text), durable)
@@ -63,6 +67,7 @@ func TestPowerCuts(t *testing.T) {
 					l := newPowerLab(t, engine, s.mirrorSync)
 					s.run(l)
 					l.expectRecovery()
+					l.must(l.clients.Check(t.Context()).Err())
 				})
 			}
 		}
@@ -73,15 +78,15 @@ func TestPowerCuts(t *testing.T) {
 const markDelay = 7 * time.Second
 
 func (l *powerLab) revertPausedPrimary() {
-	l.ctl("pair", "pause", "p", "--reason", "patching")
+	l.ctl("pair", "pause", PairName, "--reason", "patching")
 	l.must(l.primary.Snapshot())
 	l.writeFor(markDelay)
 	l.must(CutPower([]*Host{l.primary}, nil), l.primary.Revert(), l.primary.Start())
 	l.expectOlder(l.primary)
-	p, err := l.Get(l.t.Context(), "p")
+	p, err := l.Get(l.t.Context(), PairName)
 	l.must(err)
-	l.ctl("pair", "failover", "p", "--force", "--accept-loss", "--epoch", strconv.FormatUint(p.GetEpoch(), 10))
-	l.ctl("pair", "resume", "p")
+	l.ctl("pair", "failover", PairName, "--force", "--accept-loss", "--epoch", strconv.FormatUint(p.GetEpoch(), 10))
+	l.ctl("pair", "resume", PairName)
 }
 
 func (l *powerLab) revertPrimaryWhileAllOff() {
@@ -104,7 +109,7 @@ func (l *powerLab) revertDrainedHost() {
 	l.must(h.Snapshot())
 	l.writeFor(markDelay)
 	l.must(CutPower([]*Host{h}, nil), h.Revert())
-	l.expectAllRows()
+	l.writeFor(0)
 	l.must(h.Start())
 	l.awaitArmed()
 	l.ctl("host", "undrain", h.Name)
@@ -122,10 +127,10 @@ func (l *powerLab) bootReplacedNodes() {
 	from := time.Now()
 	for _, h := range l.hosts {
 		h.RestartAgent()
-		l.require(eventually(func() bool {
+		await(l.t, h.Name+" to leave the replaced nodes", func() bool {
 			_, left := h.LogTime(from, "OLDER_GENERATION")
 			return left
-		}), h.Name+" has not left the replaced nodes")
+		})
 	}
 	l.writeFor(markDelay)
 }
@@ -144,7 +149,7 @@ func (l *powerLab) cutBothAfterAttach() {
 	}
 	l.writeFor(time.Second)
 	l.must(CutPower(l.hosts, nil), l.mirror.Start())
-	l.expectAllRows()
+	l.writeFor(0)
 	l.must(l.primary.Start())
 }
 
@@ -153,7 +158,7 @@ func (l *powerLab) cutInTurn() {
 	for _, role := range []**Host{&l.primary, &l.mirror} {
 		lost := *role
 		l.must(CutPower([]*Host{lost}, nil))
-		l.expectAllRows()
+		l.writeFor(0)
 		l.must(lost.Start())
 		l.expectRecovery()
 	}
@@ -164,7 +169,7 @@ func (l *powerLab) cutInTurn() {
 	l.must(CutPower([]*Host{l.mirror}, nil))
 	l.writeFor(markDelay)
 	l.must(CutPower([]*Host{l.primary}, nil), l.primary.Start())
-	l.expectAllRows()
+	l.writeFor(0)
 	l.must(l.mirror.Start())
 }
 
@@ -177,43 +182,22 @@ type powerLab struct {
 }
 
 func newPowerLab(t *testing.T, engine, mirrorSync string) *powerLab {
-	f, err := Start(t.Context(), Options{
-		Engine: engine, Pairs: []string{"p"}, Namespaces: true, MachineDisks: true,
-		Made: map[string]Setup{"p": {SmallSegments: true, MirrorSync: mirrorSync}},
+	need.Program(t, "mkfs.xfs")
+	l := startLab(t, Spec{
+		Options: Options{Engine: engine, Namespaces: true, MachineDisks: true},
+		Setup:   Setup{SmallSegments: true, MirrorSync: mirrorSync},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(f.Close)
-	l := &powerLab{Fleet: f, t: t}
-	l.awaitArmed()
-	l.clients, err = f.Pairs[0].Run(t.Context(), l.primary, f.Pairs[0].PerHostWriters())
-	l.must(err)
-	t.Cleanup(l.clients.Stop)
-	l.writeFor(0)
-	return l
+	return &powerLab{l.Fleet, t, startWriters(t, l), l.Pair.Hosts[0], l.Pair.Hosts[1]}
 }
 
 func (l *powerLab) must(errs ...error) {
 	l.t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		shown, _ := l.Ctl(l.t.Context(), "pair", "show", "p")
-		events, _ := l.Ctl(l.t.Context(), "events")
-		l.t.Fatalf("%v\n%s\n%s%s", err, shown, events, l.AllLogs(30))
-	}
-}
-
-func (l *powerLab) require(ok bool, problem string) {
-	l.t.Helper()
-	if !ok {
-		l.must(errors.New(problem))
-	}
+	must(l.t, errors.Join(errs...))
 }
 
 func (l *powerLab) ctl(args ...string) {
 	l.t.Helper()
-	out, err := l.Ctl(l.t.Context(), args...)
-	l.require(err == nil, out)
+	l.must(l.Command(l.t.Context(), args...))
 }
 
 func (l *powerLab) awaitArmed() {
@@ -224,19 +208,13 @@ func (l *powerLab) awaitArmed() {
 	l.must(err)
 }
 
-// writeFor waits for an acknowledged commit that is sent after d, and returns the host that took it.
-func (l *powerLab) writeFor(d time.Duration) (writer *Host) {
+// writeFor waits for an acknowledged commit that is sent after d.
+func (l *powerLab) writeFor(d time.Duration) {
 	l.t.Helper()
 	from := time.Now().Add(d)
-	l.require(eventually(func() bool {
-		for _, h := range l.hosts {
-			if _, ok := l.clients.FirstOn(h.Name, from); ok {
-				writer = h
-			}
-		}
-		return writer != nil
-	}), "no host accepts writes")
-	return writer
+	await(l.t, "a commit", func() bool {
+		return slices.ContainsFunc(l.clients.Answers(), func(a Answer) bool { return a.Sent.After(from) })
+	})
 }
 
 // snapshotWhileArmed takes a snapshot of the host in a role, and lets clients write on. A slow snapshot can cause a
@@ -264,29 +242,17 @@ func (l *powerLab) bootAll() {
 func (l *powerLab) expectOlder(h *Host) {
 	l.t.Helper()
 	from := time.Now()
-	l.require(eventually(func() bool {
+	await(l.t, "a report that "+h.Name+" is older", func() bool {
 		time.Sleep(500 * time.Millisecond)
 		_, wrote := l.clients.FirstOn(h.Name, from)
-		l.require(!wrote, h.Name+" accepts writes on an older disk")
-		out, _ := l.Ctl(l.t.Context(), "pair", "show", "p")
+		l.must(poll.Want(!wrote, "%s accepts writes on an older disk", h.Name))
+		out, _ := l.Ctl(l.t.Context(), "pair", "show", PairName)
 		return strings.Contains(out, "older than the pair")
-	}), "the pair does not report that "+h.Name+" is older")
-}
-
-func (l *powerLab) expectAllRows() {
-	l.t.Helper()
-	var lost int
-	var err error
-	eventually(func() bool { // a busy server may not accept the connection in time
-		lost, err = l.clients.Lost(l.t.Context(), l.writeFor(0))
-		return err == nil
 	})
-	l.must(err)
-	l.require(lost == 0, "acknowledged rows are missing")
 }
 
 func (l *powerLab) expectRecovery() {
 	l.t.Helper()
-	l.expectAllRows()
+	l.writeFor(0)
 	l.awaitArmed()
 }

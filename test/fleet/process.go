@@ -20,11 +20,8 @@ type process struct {
 	ending atomic.Bool // the lab has told it to exit, or killed it
 }
 
-// running holds every live process by its ID, because some are found and killed by that.
-var running sync.Map
-
-// starting is held for reading while a process may exist that is not in running yet.
-var starting sync.RWMutex
+// killedAt holds when the lab last killed a process that it had found by its ID.
+var killedAt sync.Map
 
 // program describes a command to run.
 type program struct {
@@ -51,18 +48,16 @@ func startProcess(p program) (*process, error) {
 	cmd.Stdout, cmd.Stderr = f, f
 	cmd.Env = append(os.Environ(), p.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	starting.RLock()
-	defer starting.RUnlock()
+	began := time.Now()
 	if err := p.space.runInside(cmd.Start); err != nil {
 		return nil, err
 	}
 	started := &process{cmd: cmd, done: make(chan struct{})}
-	running.Store(cmd.Process.Pid, started)
 	go func() {
 		_ = cmd.Wait()
-		running.CompareAndDelete(cmd.Process.Pid, started)
+		at, killed := killedAt.LoadAndDelete(cmd.Process.Pid)
 		if p.onExit != nil {
-			p.onExit(cmd.ProcessState, started.ending.Load())
+			p.onExit(cmd.ProcessState, started.ending.Load() || killed && at.(time.Time).After(began))
 		}
 		close(started.done)
 	}()
@@ -102,14 +97,10 @@ func killAll(find func() []int) {
 		if len(pids) == 0 {
 			return
 		}
-		starting.Lock()
 		for _, pid := range pids {
-			if p, ok := running.Load(pid); ok {
-				p.(*process).ending.Store(true)
-			}
+			killedAt.Store(pid, time.Now())
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
-		starting.Unlock()
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -117,20 +108,11 @@ func killAll(find func() []int) {
 // programBelow returns the process below dir that runs a program.
 func programBelow(dir, program string) (int, error) {
 	for _, pid := range processesBelow(dir) {
-		exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-		if filepath.Base(exe) == program {
+		if filepath.Base(executableOf(pid)) == program {
 			return pid, nil
 		}
 	}
 	return 0, fmt.Errorf("no %s process below %s", program, dir)
-}
-
-func processesBelow(dir string) []int {
-	return findProcesses(func(pid string) bool {
-		cwd, _ := os.Readlink(filepath.Join("/proc", pid, "cwd"))
-		cmdline, _ := os.ReadFile(filepath.Join("/proc", pid, "cmdline"))
-		return strings.HasPrefix(cwd+"/", dir+"/") || strings.Contains(string(cmdline), dir+"/")
-	})
 }
 
 // findProcesses lists the other live processes that match wanted.

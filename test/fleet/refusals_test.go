@@ -7,22 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Bad input gets a clear error that says what to do, and nothing is lost or overwritten: real processes, the
 // demonstration database.
 func TestBadInput(t *testing.T) {
 	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"good"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := f.WaitArmed(ctx, time.Minute); err != nil {
-		t.Fatal(err)
-	}
+	f, ctx := startLab(t, Spec{Options: Options{Engine: "demo"}}).Fleet, t.Context()
 	t.Run("a pair that names one host twice", func(t *testing.T) {
 		out, code := runCtl(ctx, f, "pair", "create", "twice", "--host", "x", "--host", "x", "--primary", "x")
 		if code == 0 || !strings.Contains(out, "two different hosts") {
@@ -31,7 +24,7 @@ func TestBadInput(t *testing.T) {
 	})
 	t.Run("an agent whose host is in no pair", func(t *testing.T) {
 		h := startHost(t, f, "lonely")
-		if !eventually(func() bool { return strings.Contains(h.Logs(50), "in no pair") }) {
+		if !poll.True(ctx, time.Minute, func() bool { return strings.Contains(h.Logs(50), "in no pair") }) {
 			t.Errorf("agent does not say so: %s", h.Logs(50))
 		}
 		if !strings.Contains(h.Logs(50), "witnessctl pair create") {
@@ -40,16 +33,10 @@ func TestBadInput(t *testing.T) {
 	})
 	t.Run("two agents that claim one host", func(t *testing.T) {
 		second, err := f.NewHost("impostor")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := second.Configure("good-a"); err != nil {
-			t.Fatal(err)
-		}
-		if err := second.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if !eventually(func() bool { return strings.Contains(second.Logs(50), "HOST_CLAIMED") }) {
+		must(t, err)
+		must(t, second.Configure("db1"))
+		must(t, second.Start())
+		if !poll.True(ctx, time.Minute, func() bool { return strings.Contains(second.Logs(50), "HOST_CLAIMED") }) {
 			t.Errorf("second agent does not say so: %s", second.Logs(50))
 		}
 		second.Kill()
@@ -60,15 +47,9 @@ func TestBadInput(t *testing.T) {
 	t.Run("a mirror with a database of its own", func(t *testing.T) {
 		for _, name := range []string{"foreign-a", "foreign-b"} {
 			h, err := f.NewHost(name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := h.Initialize(ctx); err != nil {
-				t.Fatal(err)
-			}
-			if err := h.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
+			must(t, h.Initialize(ctx))
+			must(t, h.Start())
 		}
 		out, code := runCtl(ctx, f, "pair", "create", "foreign", "--host", "foreign-a=db", "--host", "foreign-b=db",
 			"--primary", "foreign-a")
@@ -79,7 +60,7 @@ func TestBadInput(t *testing.T) {
 			out, _ = runCtl(ctx, f, "pair", "explain", "foreign", "-o", "json")
 			return strings.Contains(out, "DATA_OF_ANOTHER_DATABASE")
 		}
-		if !eventually(explained) {
+		if !poll.True(ctx, time.Minute, explained) {
 			t.Errorf("explain does not say so: %s", out)
 		}
 	})
@@ -94,13 +75,13 @@ func TestBadInput(t *testing.T) {
 			out, _ = runCtl(ctx, f, "pair", "explain", "misnamed")
 			return strings.Contains(out, "has no instance named other")
 		}
-		if !eventually(explained) {
+		if !poll.True(ctx, time.Minute, explained) {
 			t.Errorf("explain does not say so: %s", out)
 		}
 	})
 	t.Run("an instance that belongs to another pair", func(t *testing.T) {
-		out, code := runCtl(ctx, f, "pair", "create", "greedy", "--host", "good-a=db", "--host", "lonely=db",
-			"--primary", "good-a")
+		out, code := runCtl(ctx, f, "pair", "create", "greedy", "--host", "db1=db", "--host", "lonely=db",
+			"--primary", "db1")
 		if code == 0 {
 			t.Errorf("not refused: %s", out)
 		}
@@ -110,12 +91,8 @@ func TestBadInput(t *testing.T) {
 func startHost(t *testing.T, f *Fleet, name string) *Host {
 	t.Helper()
 	h, err := f.NewHost(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := h.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, h.Start())
 	return h
 }
 
@@ -128,14 +105,4 @@ func runCtl(ctx context.Context, f *Fleet, args ...string) (string, int) {
 		return out + err.Error(), -1
 	}
 	return out, 0
-}
-
-// eventually polls real processes, which have no virtual time.
-func eventually(ok func() bool) bool {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		if ok() {
-			return true
-		}
-	}
-	return false
 }

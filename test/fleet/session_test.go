@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"context"
 	"syscall"
 	"testing"
 	"time"
@@ -10,40 +9,20 @@ import (
 // TestLostSession checks that nodes, agents and the pair survive the exit of the shell that started them.
 func TestLostSession(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-	defer cancel()
-	f, err := Start(ctx, Options{Engine: "demo", Pairs: []string{"sales"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := f.WaitArmed(ctx, 3*time.Minute, "sales"); err != nil {
-		t.Fatal(err)
-	}
+	f, ctx := startLab(t, Spec{Options: Options{Engine: "demo"}}), t.Context()
+	clients := startWriters(t, f)
 	before, err := f.Get(ctx, "sales")
-	if err != nil {
-		t.Fatal(err)
-	}
-	programs := map[string]*process{}
-	for _, n := range f.Nodes {
-		programs[n.ID] = n.process
-	}
-	for _, h := range f.hosts {
-		programs[h.Name] = h.agentProcess()
-	}
+	must(t, err)
 	for range 2 {
-		for _, p := range programs {
-			p.signal(syscall.SIGHUP)
+		for _, n := range f.Nodes {
+			n.process.signal(syscall.SIGHUP)
+		}
+		for _, h := range f.hosts {
+			h.process.signal(syscall.SIGHUP)
 		}
 	}
 	time.Sleep(before.GetPolicy().GetLease().AsDuration() + 2*time.Second)
-	for name, p := range programs {
-		select {
-		case <-p.done:
-			t.Errorf("%s exited with its session: %v", name, p.cmd.ProcessState)
-		default:
-		}
-	}
+	must(t, clients.Check(ctx).Err()) // It reports every exit.
 	after, err := f.Get(ctx, "sales")
 	if err != nil || !Armed(after) || after.GetEpoch() != before.GetEpoch() {
 		t.Errorf("epoch %d, then %v, %v", before.GetEpoch(), after, err)

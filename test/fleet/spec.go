@@ -184,7 +184,7 @@ func CheckHealth(p *witnessv1.Pair) error {
 	case !Armed(p):
 		return fmt.Errorf("the pair is not armed: right %v, %s", p.GetRight(), p.GetFailoverBlocked().GetDetail())
 	case !p.GetSiteFailoverReady() && p.GetPolicy().GetSiteFailover().AsDuration() > 0:
-		return errors.New("the pair is not ready for a site failover")
+		return fmt.Errorf("the pair is not ready for a site failover: %v", p.GetSiteFailoverBlocked())
 	}
 	return nil
 }

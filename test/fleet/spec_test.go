@@ -24,12 +24,12 @@ func TestSpecString(t *testing.T) {
 func TestLabFollowsSpec(t *testing.T) {
 	t.Parallel()
 	spec, ctx := Layout{}.Spec(Options{Engine: "demo"}), t.Context()
-	spec.Hosts[3].Spare, spec.Policy = false, []string{"--site-failover", "30s"}
+	spec.Hosts[3].Spare, spec.Policy = false, []string{"--spare-after", "47s"}
 	l := startLab(t, spec)
 	p, err := l.Get(ctx, PairName)
 	must(t, err)
 	if r := p.GetReplicas(); len(r) != 2 || r[0].GetReplica().GetSpare() == r[1].GetReplica().GetSpare() ||
-		p.GetPolicy().GetSiteFailover().AsDuration() != 30*time.Second || l.Sites["south"].Hosts[1] != l.Host("south2") {
+		p.GetPolicy().GetSpareAfter().AsDuration() != 47*time.Second || l.Sites["south"].Hosts[1] != l.Host("south2") {
 		t.Fatalf("%v gave the sites %v and the pair %v", spec, l.Sites, p)
 	}
 	clients := startWriters(t, l)

@@ -1,63 +1,58 @@
+//go:build long
+
 package fleet
 
 import (
 	"context"
-	"flag"
 	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
-var refusedFor = flag.Duration("refused-for", 0,
-	"how long TestRefusedSQLServerLogin watches a primary that refuses its agent; 0 skips it, 20s outlasts every timeout")
+// refusalDelay is how long a primary refuses its agent. It outlasts every timeout.
+const refusalDelay = 20 * time.Second
 
 // TestRefusedSQLServerLogin: a healthy primary that does not let its agent in keeps its role and its process, and the
 // pair shows the cause and is not ready. The hosts have addresses of their own and self-signed certificates, so the
 // failover and rejoin at the end also show that the agents verify each other's instance with the default settings.
 func TestRefusedSQLServerLogin(t *testing.T) {
-	if *refusedFor == 0 {
-		t.Skip("it takes a minute: set -refused-for, as make nightly does")
-	}
-	requireRoot(t)
 	for _, engine := range []string{"sqlserver-mirroring", "sqlserver-ag"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-			defer cancel()
-			f, err := Start(ctx, Options{Engine: engine, Pairs: []string{"p"}, Namespaces: true})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer f.Close()
-			r := newRefusalRun(ctx, t, f)
+			f, ctx := startLab(t, Spec{Options: Options{Engine: engine, Namespaces: true}}), t.Context()
+			r := newRefusalRun(ctx, t, f.Fleet)
 			kit := r.primary.engine.(*sqlserverKit)
 
 			// The agent's open connections outlive the change; a restarted agent has none.
-			r.must(os.WriteFile(kit.passwordFile(), []byte("stale"), 0o600))
+			must(t, os.WriteFile(kit.passwordFile(), []byte("stale"), 0o600))
 			r.awaitRefusal(ctx, "18456")
 			r.primary.RestartAgent()
 			r.checkStable(ctx, "18456")
-			r.must(os.WriteFile(kit.passwordFile(), []byte(fakePassword), 0o600))
+			must(t, os.WriteFile(kit.passwordFile(), []byte(fakePassword), 0o600))
 			r.awaitReady(ctx)
 
 			config, err := os.ReadFile(r.primary.config)
-			r.must(err)
+			must(t, err)
 			pinned := strings.Replace(string(config), "      user:", "      fingerprints: ["+strings.Repeat("ab", 32)+"]\n      user:", 1)
-			r.must(os.WriteFile(r.primary.config, []byte(pinned), 0o600))
+			must(t, os.WriteFile(r.primary.config, []byte(pinned), 0o600))
 			r.primary.RestartAgent()
 			r.checkStable(ctx, "is not trusted")
-			r.must(os.WriteFile(r.primary.config, config, 0o600))
+			must(t, os.WriteFile(r.primary.config, config, 0o600))
 			r.primary.RestartAgent()
 			r.awaitReady(ctx)
-			if !eventually(func() bool { return r.writeRow(ctx) == nil }) {
-				r.must(r.writeRow(ctx))
+			if !poll.True(ctx, time.Minute, func() bool { return r.writeRow(ctx) == nil }) {
+				must(t, r.writeRow(ctx))
 			}
 
-			r.must(r.primary.KillDatabase())
-			if !eventually(func() bool { p, _ := f.Get(ctx, "p"); return p.GetEpoch() > r.epoch && Armed(p) }) {
+			clients := startWriters(t, f)
+			must(t, r.primary.KillDatabase())
+			if !poll.True(ctx, time.Minute, func() bool { p, _ := f.Get(ctx, PairName); return p.GetEpoch() > r.epoch && Armed(p) }) {
 				t.Fatalf("no failover and rejoin:\n%s", f.AllLogs(30))
 			}
+			must(t, clients.Check(ctx).Err())
 		})
 	}
 }
@@ -74,26 +69,19 @@ type refusalRun struct {
 func newRefusalRun(ctx context.Context, t *testing.T, f *Fleet) *refusalRun {
 	r := &refusalRun{t: t, fleet: f}
 	r.awaitReady(ctx)
-	p, err := f.Get(ctx, "p")
-	r.must(err)
+	p, err := f.Get(ctx, PairName)
+	must(r.t, err)
 	r.epoch = p.GetEpoch()
 	r.primary, _, err = f.Pairs[0].Primary()
-	r.must(err)
+	must(r.t, err)
 	r.pid, err = r.primary.engine.serverPID()
-	r.must(err)
+	must(r.t, err)
 	return r
-}
-
-func (r *refusalRun) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatalf("%v\n%s", err, r.fleet.AllLogs(30))
-	}
 }
 
 // notReady returns the text of the warnings that make the pair not ready, and whether it is armed.
 func (r *refusalRun) notReady(ctx context.Context) (text string, armed bool) {
-	p, _ := r.fleet.Get(ctx, "p")
+	p, _ := r.fleet.Get(ctx, PairName)
 	for _, h := range p.GetHosts() {
 		for _, w := range h.GetReport().GetEngine().GetWarnings() {
 			if w.GetNotReady() {
@@ -106,7 +94,7 @@ func (r *refusalRun) notReady(ctx context.Context) (text string, armed bool) {
 
 func (r *refusalRun) awaitReady(ctx context.Context) {
 	r.t.Helper()
-	if !eventually(func() bool { text, armed := r.notReady(ctx); return armed && text == "" }) {
+	if !poll.True(ctx, time.Minute, func() bool { text, armed := r.notReady(ctx); return armed && text == "" }) {
 		text, _ := r.notReady(ctx)
 		r.t.Fatalf("the pair does not become ready: %s\n%s", text, r.fleet.AllLogs(30))
 	}
@@ -114,7 +102,7 @@ func (r *refusalRun) awaitReady(ctx context.Context) {
 
 func (r *refusalRun) awaitRefusal(ctx context.Context, cause string) {
 	r.t.Helper()
-	if !eventually(func() bool { text, _ := r.notReady(ctx); return strings.Contains(text, cause) }) {
+	if !poll.True(ctx, time.Minute, func() bool { text, _ := r.notReady(ctx); return strings.Contains(text, cause) }) {
 		r.t.Fatalf("no warning contains %q\n%s", cause, r.primary.Logs(30))
 	}
 }
@@ -135,9 +123,9 @@ func (r *refusalRun) writeRow(ctx context.Context) error {
 func (r *refusalRun) checkStable(ctx context.Context, cause string) {
 	r.t.Helper()
 	r.awaitRefusal(ctx, cause)
-	time.Sleep(*refusedFor)
-	p, err := r.fleet.Get(ctx, "p")
-	r.must(err)
+	time.Sleep(refusalDelay)
+	p, err := r.fleet.Get(ctx, PairName)
+	must(r.t, err)
 	if pid, err := r.primary.engine.serverPID(); err != nil || pid != r.pid || p.GetEpoch() != r.epoch || !r.primary.Probe("/primary") {
 		r.t.Fatalf("%s: process %d (%v) in epoch %d, was %d in %d\n%s", cause, pid, err, p.GetEpoch(), r.pid, r.epoch,
 			r.primary.Logs(40))
@@ -146,9 +134,9 @@ func (r *refusalRun) checkStable(ctx context.Context, cause string) {
 	if r.fleet.opts.Engine == "sqlserver-ag" {
 		r.awaitRefusal(ctx, "cannot renew the write lease")
 	} else {
-		r.must(r.writeRow(ctx))
+		must(r.t, r.writeRow(ctx))
 	}
-	out, _ := runCtl(ctx, r.fleet, "pair", "show", "p")
+	out, _ := runCtl(ctx, r.fleet, "pair", "show", PairName)
 	if !strings.Contains(strings.Join(strings.Fields(out), " "), cause) {
 		r.t.Errorf("pair show does not say %q:\n%s", cause, out)
 	}

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,16 +114,12 @@ func (f *Fleet) WaitArmed(ctx context.Context, limit time.Duration, pairs ...str
 	}
 	began := time.Now()
 	for _, name := range pairs {
-		for {
+		err := poll.Until(ctx, limit-time.Since(began), func() error {
 			p, err := f.Get(ctx, name)
-			if err == nil && Armed(p) {
-				break
-			}
-			if waited := time.Since(began); waited > limit || ctx.Err() != nil {
-				return waited, fmt.Errorf("pair %s is not armed after %v: right %v, %s (%w)", name, waited.Round(time.Second),
-					p.GetRight(), p.GetFailoverBlocked().GetDetail(), errors.Join(err, ctx.Err()))
-			}
-			time.Sleep(100 * time.Millisecond)
+			return cmp.Or(err, poll.Want(Armed(p), "right %v, %s", p.GetRight(), p.GetFailoverBlocked().GetDetail()))
+		})
+		if err != nil {
+			return time.Since(began), fmt.Errorf("pair %s is not armed %w", name, err)
 		}
 	}
 	return time.Since(began), nil
@@ -180,4 +177,13 @@ func (c *Clients) WaitCommit(ctx context.Context, h *Host, from time.Time) (at t
 		return poll.Want(ok, "%s accepts no writes", h.Name)
 	})
 	return at, err
+}
+
+// PlainWriters returns PerHostWriters whose every request is one short commit, for measuring downtime.
+func (p *Pair) PlainWriters() []*Client {
+	list := p.PerHostWriters()
+	for _, c := range list {
+		c.Plain = true
+	}
+	return list
 }

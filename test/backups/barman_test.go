@@ -10,11 +10,13 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
 // TestBarman restores a backup with WAL that was streamed across two failovers.
 func TestBarman(t *testing.T) {
+	need.Program(t, "barman")
 	s := startSite(t, false)
 	const heading = "Stream WAL to Barman"
 	s.configureAgents(func(*fleet.Host) string { return s.readKeys(heading) })
@@ -32,23 +34,23 @@ func TestBarman(t *testing.T) {
 	t.Log("fail over while Barman is behind, and only the slot's copy retains its WAL")
 	stop()
 	s.fillSegments(a, 4)
-	s.query(a, "checkpoint")
-	s.awaitTrue(b, "select pg_last_wal_replay_lsn() >= '"+s.query(a, "select pg_current_wal_lsn()")+"'")
-	s.query(b, "checkpoint")
+	s.Query(a, "checkpoint")
+	s.AwaitValue(b, "select pg_last_wal_replay_lsn() >= '"+s.Query(a, "select pg_current_wal_lsn()")+"'", "t")
+	s.Query(b, "checkpoint")
 	s.AwaitArmed()
 	a.Kill()
 	s.AwaitWrites(b)
 	stop = s.startReceiver(b)
 	s.Check(a.Start())
 	s.AwaitArmed()
-	s.awaitTrue(a, "select restart_lsn >= '"+s.query(b, "select pg_switch_wal()")+"'"+barmanSlot)
+	s.AwaitValue(a, "select restart_lsn >= '"+s.Query(b, "select pg_switch_wal()")+"'"+barmanSlot, "t")
 
 	t.Log("fail over while Barman is ahead")
 	s.Ctl("pair set sales --mirror-timeout 30s")
 	s.AwaitArmed()
-	s.runScript(b, "kill -STOP "+s.query(b, "select pid from pg_stat_replication where sync_state = 'sync'"))
+	s.runScript(b, "kill -STOP "+s.Query(b, "select pid from pg_stat_replication where sync_state = 'sync'"))
 	const skip = "select pg_create_restore_point('unconfirmed'); select pg_switch_wal();"
-	s.awaitTrue(b, "select write_lsn >= '"+s.query(b, skip+skip)+"' from pg_stat_replication where sync_state = 'async'")
+	s.AwaitValue(b, "select write_lsn >= '"+s.Query(b, skip+skip)+"' from pg_stat_replication where sync_state = 'async'", "t")
 	b.Kill()
 	stop()
 	s.AwaitWrites(a)
@@ -57,7 +59,7 @@ func TestBarman(t *testing.T) {
 	}
 	s.runScript(a, s.readBlock("If the receiver was ahead", "sh", "/var/lib/barman", s.dir))
 	s.startReceiver(a)
-	s.StopWriters(a)
+	s.Verify(a)
 	s.awaitArchived(a)
 	s.runScript(a, "barman backup sales --wait")
 
@@ -65,8 +67,8 @@ func TestBarman(t *testing.T) {
 	s.Check(err)
 	s.runScript(there, fmt.Sprintf("barman recover sales first %[1]s --target-tli %[3]s\n%[2]s/bin/witness-agent free %[1]s "+
 		"--config none.yaml\npg_ctlcluster 15 main start", dataDir(there), s.Fleet.Dir(),
-		s.query(a, "select timeline_id from pg_control_checkpoint()")))
-	s.StopWriters(there)
+		s.Query(a, "select timeline_id from pg_control_checkpoint()")))
+	s.AwaitRows(there)
 }
 
 const barmanSlot = " from pg_replication_slots where slot_name = 'barman'"
@@ -82,7 +84,7 @@ func (s *site) startReceiver(primary *fleet.Host) (stop func()) {
 		s.Log(output.String())
 	})
 	s.Cleanup(stop)
-	s.awaitTrue(primary, "select active"+barmanSlot)
+	s.AwaitValue(primary, "select active"+barmanSlot, "t")
 	s.awaitArchived(primary)
 	return stop
 }

@@ -9,11 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
 func TestPgBackRest(t *testing.T) {
+	need.Program(t, "pgbackrest")
 	for name, outside := range map[string]bool{"Debian": true, "RedHat": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -32,8 +33,8 @@ func TestPgBackRest(t *testing.T) {
 			s.AwaitArmed()
 
 			t.Log("lose a primary that is behind with archiving")
-			s.query(a, "alter system set archive_command = 'false'")
-			s.query(a, "select pg_reload_conf()")
+			s.Query(a, "alter system set archive_command = 'false'")
+			s.Query(a, "select pg_reload_conf()")
 			unarchived := s.fillSegments(a, 3)
 			s.AwaitWrites(a)
 			s.AwaitArmed()
@@ -44,22 +45,22 @@ func TestPgBackRest(t *testing.T) {
 			})
 			s.Check(a.Start())
 			s.AwaitArmed()
-			s.query(a, "alter system reset archive_command")
+			s.Query(a, "alter system reset archive_command")
 
 			t.Log("restore the first backup, across the failover, to before a mistake")
-			s.StopWriters(a, b)
-			target := s.query(b, "select clock_timestamp()")
-			s.query(b, "drop table acknowledged")
+			s.Verify()
+			target := s.Query(b, "select clock_timestamp()")
+			s.Query(b, "drop table acknowledged")
 			s.runSchedule(2)
 			s.runScript(b, s.readBlock("Restore the pair to a point in time", "sh", "2026-06-01 09:30:00+00", target))
-			s.awaitTrue(b, "select not pg_is_in_recovery()")
+			s.AwaitValue(b, "select not pg_is_in_recovery()", "t")
 			s.runScript(b, s.readBlock("Create the pair again", "sh", "db1", b.Name, "db2", a.Name))
-			s.StopWriters(a, b)
+			s.Verify()
 			s.AwaitReport("saved_data", true)
 			s.AwaitArmed()
 			b.Kill()
-			s.awaitTrue(a, "insert into acknowledged values (-1) returning true")
-			s.StopWriters(a)
+			s.AwaitValue(a, "insert into acknowledged values (-1) returning true", "t")
+			s.Verify(a)
 		})
 	}
 }
@@ -105,10 +106,7 @@ func (s *site) addReplica() {
 	h, err := s.Fleet.NewHost("replica")
 	s.Check(err)
 	s.Check(errors.Join(h.AddEngineConfig(s.configureBackRest(h)), h.Start()))
-	s.Await("the replica is added", func() error {
-		_, err := s.Fleet.Ctl(s.Context(), "replica", "add", lab.Name, "--host", "replica=db", "--wait")
-		return err
-	})
+	s.RetryCtl("replica add sales --host replica=db --wait")
 	s.checkRestored(h)
 	reclone(s.Lab, h)
 	s.checkRestored(h)

@@ -12,14 +12,14 @@ import (
 func TestReclone(t *testing.T) { testReclone(t, "demo") }
 
 func testReclone(t *testing.T, engine string) {
-	l := lab.Start(t, engine, fleet.Setup{})
+	l := lab.Start(t, engine, fleet.Spec{})
 	primary, mirror := l.Pair.Hosts[0], l.Pair.Hosts[1]
 	l.StartWriters()
 	l.AwaitWrites(primary)
 	reclone(l, mirror)
 	l.AwaitArmed()
 	l.AwaitWrites(primary)
-	l.StopWriters(primary, mirror)
+	l.Verify()
 	l.AwaitReport("saved_data", false)
 }
 

@@ -3,7 +3,6 @@
 package backups
 
 import (
-	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
@@ -23,8 +23,9 @@ type site struct {
 }
 
 func startSite(t *testing.T, outside bool) *site {
+	need.Root(t, "running backup tools as the database's user")
 	s := &site{bin: postgrestest.Require(t)}
-	s.Lab = lab.Start(t, "postgres", fleet.Setup{SmallSegments: true, Outside: outside})
+	s.Lab = lab.Start(t, "postgres", fleet.Spec{Setup: fleet.Setup{SmallSegments: true, Outside: outside}})
 	s.dir = filepath.Join(s.Fleet.Dir(), "backups")
 	s.Check(postgrestest.OwnDir(s.dir, postgrestest.OSUser()))
 	s.StartWriters()
@@ -86,23 +87,6 @@ func (s *site) runScript(h *fleet.Host, script string) (output string) {
 	return output
 }
 
-func (s *site) query(h *fleet.Host, sql string) string {
-	s.Helper()
-	value, err := h.SQL(s.Context(), sql)
-	s.Check(err)
-	return value
-}
-
-func (s *site) awaitTrue(h *fleet.Host, sql string) {
-	s.Helper()
-	s.Await(h.Name+": "+sql, func() error {
-		if got, err := h.SQL(s.Context(), sql); got != "t" {
-			return errors.Join(errors.New("not true"), err)
-		}
-		return nil
-	})
-}
-
 // configureAgents restarts the agents with more keys.
 func (s *site) configureAgents(yaml func(*fleet.Host) string) {
 	for _, h := range s.Pair.Hosts {
@@ -127,7 +111,7 @@ func (s *site) awaitRoles() (primary, mirror *fleet.Host) {
 func (s *site) fillSegments(h *fleet.Host, count int) (last string) {
 	for range count {
 		s.AwaitWrites(h)
-		last = s.query(h, "select pg_walfile_name(pg_switch_wal())")
+		last = s.Query(h, "select pg_walfile_name(pg_switch_wal())")
 	}
 	return last
 }

@@ -40,7 +40,7 @@ func startConsumers(l *lab.Lab, bin string, hosts ...*fleet.Host) *consumers {
 	local := strings.NewReplacer("db1,db2,db3", strings.Join(names, ","), "5432", strings.Join(ports, ","),
 		"dbname=sales user=cdc", "dbname=postgres user=postgres")
 	const table = "create table acknowledged (row bigint primary key)"
-	c.query(hosts[0], table+"; create publication orders for table acknowledged")
+	c.Query(hosts[0], table+"; create publication orders for table acknowledged")
 
 	c.Check(postgrestest.OwnDir(c.dir, postgrestest.OSUser()))
 	c.Check(postgrestest.InitPrimary(c.Context(), postgrestest.Options{BinDir: bin, DataDir: c.dir + "/data"}))
@@ -50,7 +50,7 @@ func startConsumers(l *lab.Lab, bin string, hosts ...*fleet.Host) *consumers {
 	_, err := c.querySubscriber(local.Replace(lab.Block(c.T, guide, "Connect a subscriber", "sql")))
 	c.Check(err)
 
-	c.query(hosts[0], lab.Block(c.T, guide, "Connect a CDC client", "sql"))
+	c.Query(hosts[0], lab.Block(c.T, guide, "Connect a CDC client", "sql"))
 	c.startProgram(local.Replace(lab.Block(c.T, guide, "Connect a CDC client", "sh")))
 	return c
 }
@@ -71,13 +71,6 @@ func (c *consumers) startProgram(line string) {
 			c.Logf("%s: %v\n%s", line, err, output.String()[max(0, output.Len()-2000):])
 		}
 	})
-}
-
-func (c *consumers) query(h *fleet.Host, sql string) string {
-	c.Helper()
-	value, err := h.SQL(c.Context(), sql)
-	c.Check(err)
-	return value
 }
 
 func (c *consumers) querySubscriber(sql string) (string, error) {
@@ -104,7 +97,7 @@ func (c *consumers) readRows() map[string]map[int64]bool {
 	c.Check(err)
 	changes, _ := os.ReadFile(c.dir + "/changes.txt") // It is missing before the first connection.
 	return map[string]map[int64]bool{
-		"the subscriber": parse(table, `(.+)\n`), "pg_recvlogical": parse(string(changes), `\[bigint\]:(.+)\n`),
+		"the subscriber": parse(table, `(.+)\n`), "pg_recvlogical": parse(string(changes), `"row"\[bigint\]:(.+)\n`),
 	}
 }
 
@@ -136,16 +129,4 @@ func (c *consumers) checkSameRows(primary *fleet.Host) {
 			c.Errorf("%s has %d rows, and the primary %d", name, len(got), len(want))
 		}
 	}
-}
-
-// awaitValue waits until a query returns a value.
-func (c *consumers) awaitValue(what string, h *fleet.Host, sql, want string) {
-	c.Helper()
-	c.Await(what, func() error {
-		got, err := h.SQL(c.Context(), sql)
-		if err == nil && got != want {
-			return fmt.Errorf("got %q, want %q", got, want)
-		}
-		return err
-	})
 }

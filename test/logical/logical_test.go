@@ -19,18 +19,18 @@ const copiesSQL = "select count(*) from pg_replication_slots where synced and no
 
 // TestConsumersFollowThePrimary takes a subscriber and pg_recvlogical through every change of roles.
 func TestConsumersFollowThePrimary(t *testing.T) {
-	t.Setenv(postgrestest.MajorVariable, cmp.Or(os.Getenv(postgrestest.MajorVariable), "17"))
-	bin := postgrestest.Require(t)
+	version := cmp.Or(os.Getenv(postgrestest.MajorVariable), "17")
+	bin := postgrestest.RequireMajor(t, version)
 	settings := map[string]string{}
 	for line := range strings.SplitSeq(lab.Block(t, guide, "Prepare the hosts", "ini"), "\n") {
 		name, value, _ := strings.Cut(line, " = ")
 		settings[name] = value
 	}
-	l := lab.Start(t, "postgres", fleet.Setup{Settings: settings})
-	a, b := l.Pair.Hosts[0], l.Pair.Hosts[1]
-	spare, err := l.Fleet.NewHost("spare")
-	l.Check(err)
-	l.Check(spare.Start())
+	l := lab.Start(t, "postgres", fleet.Spec{
+		Version: version, Setup: fleet.Setup{Settings: settings},
+		Hosts: []fleet.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "spare", Unlisted: true}},
+	})
+	a, b, spare := l.Pair.Hosts[0], l.Pair.Hosts[1], l.Fleet.Host("spare")
 	c := startConsumers(l, bin, a, b, spare)
 	c.StartWriters()
 	c.refuseSwitchover(a, b)
@@ -57,16 +57,16 @@ func TestConsumersFollowThePrimary(t *testing.T) {
 	t.Log("a spare steps in, and takes over")
 	c.AwaitArmed()
 	c.Ctl("replica add sales --host spare=db --spare")
-	c.awaitValue("the spare has copies", spare, copiesSQL, "2")
+	c.AwaitValue(spare, copiesSQL, "2")
 	c.Ctl("pair set sales --spare-after 5s")
 	b.Kill()
-	c.awaitValue("consumers wait for the spare", a, "show synchronized_standby_slots",
-		c.query(spare, "show primary_slot_name"))
+	c.AwaitValue(a, "show synchronized_standby_slots",
+		c.Query(spare, "show primary_slot_name"))
 	c.awaitCopies(spare)
 	a.Kill()
-	c.awaitValue("the spare is promoted", spare, "select pg_is_in_recovery()", "f")
-	c.query(spare, "insert into acknowledged values (-2)")
-	c.StopWriters(spare)
+	c.AwaitValue(spare, "select pg_is_in_recovery()", "f")
+	c.Query(spare, "insert into acknowledged values (-2)")
+	c.Verify(spare)
 	c.checkSameRows(spare)
 }
 
@@ -75,22 +75,22 @@ func (c *consumers) awaitCopies(mirror *fleet.Host) {
 	c.Helper()
 	c.AwaitArmed()
 	c.AwaitReport("logical_slot_not_synchronized", false)
-	if n := c.query(mirror, copiesSQL); n != "2" {
+	if n := c.Query(mirror, copiesSQL); n != "2" {
 		c.Fatalf("no warning, but %s has %s usable slots", mirror.Name, n)
 	}
 }
 
 // refuseSwitchover checks that a failover slot without a copy stops a switchover.
 func (c *consumers) refuseSwitchover(primary, mirror *fleet.Host) {
-	c.query(mirror, "select pg_create_logical_replication_slot('taken', 'pgoutput')")
-	c.query(primary, "select pg_create_logical_replication_slot('taken', 'pgoutput', failover => true)")
+	c.Query(mirror, "select pg_create_logical_replication_slot('taken', 'pgoutput')")
+	c.Query(primary, "select pg_create_logical_replication_slot('taken', 'pgoutput', failover => true)")
 	c.AwaitReport("own slot taken", true)
-	out, err := c.Fleet.Ctl(c.Context(), "pair", "switchover", lab.Name)
+	out, err := c.Fleet.Ctl(c.Context(), "pair", "switchover", fleet.PairName)
 	if err == nil || !strings.Contains(out, "--accept-warnings") {
 		c.Fatalf("a switchover that would lose a slot: %v\n%s", err, out)
 	}
-	c.query(primary, "select pg_drop_replication_slot('taken')")
-	c.query(mirror, "select pg_drop_replication_slot('taken')")
+	c.Query(primary, "select pg_drop_replication_slot('taken')")
+	c.Query(mirror, "select pg_drop_replication_slot('taken')")
 }
 
 // holdAndRelease checks that no consumer receives a row that the mirror lacks until commits are released. Strict mode
@@ -99,11 +99,12 @@ func (c *consumers) holdAndRelease(primary, mirror *fleet.Host) {
 	c.Ctl("pair set sales --strict")
 	c.awaitRows(primary)
 	c.AwaitArmed()
-	receiver, err := strconv.Atoi(c.query(mirror, "select pid from pg_stat_wal_receiver"))
+	receiver, err := strconv.Atoi(c.Query(mirror, "select pid from pg_stat_wal_receiver"))
 	c.Check(err)
 	c.Check(syscall.Kill(receiver, syscall.SIGSTOP))
-	c.query(primary, "set synchronous_commit = local; insert into acknowledged values (-1)")
-	c.awaitValue("the mirror has timed out", primary,
+	c.Query(primary, "set synchronous_commit = local; insert into acknowledged values (-1)")
+	// The slot is inactive once the mirror has timed out.
+	c.AwaitValue(primary,
 		"select count(*) from pg_replication_slots where slot_type = 'physical' and active", "0")
 	for name, rows := range c.readRows() {
 		if rows[-1] {

@@ -26,7 +26,7 @@ type upgrade struct {
 func startUpgrade(t *testing.T) *upgrade {
 	t.Helper()
 	t.Setenv(mariadbtest.VersionVariable, "")
-	u := &upgrade{oldBase: mariadbtest.Require(t), Lab: lab.Start(t, "mariadb", fleet.Setup{})}
+	u := &upgrade{oldBase: mariadbtest.Require(t), Lab: lab.Start(t, "mariadb", fleet.Spec{})}
 	var err error
 	u.newBase, err = mariadbtest.BaseOf("11.8")
 	u.Check(err)
@@ -95,15 +95,6 @@ func (u *upgrade) copyIDs() [2]string {
 	return [2]string{a, b}
 }
 
-// failOver kills the primary's host, and lets it rejoin.
-func (u *upgrade) failOver(from, to *fleet.Host) {
-	u.Helper()
-	from.Kill()
-	u.AwaitWrites(to)
-	u.Check(from.Start())
-	u.AwaitArmed()
-}
-
 // restartEmpty gives a host an empty data directory and the MariaDB below base.
 func (u *upgrade) restartEmpty(h *fleet.Host, base string) {
 	u.Helper()
@@ -117,7 +108,7 @@ func (u *upgrade) restartEmpty(h *fleet.Host, base string) {
 func (u *upgrade) finish() {
 	u.Helper()
 	u.AwaitReport("version_older", false)
-	u.StopWriters(u.a, u.b)
+	u.Verify()
 	for _, h := range u.Pair.Hosts {
 		u.checkVersion(h, "11.8")
 		u.query(h, "call app.answer(); show create event app.tick")
@@ -145,8 +136,8 @@ func TestRollingUpgrade(t *testing.T) {
 func TestMixedVersions(t *testing.T) {
 	u := startUpgrade(t)
 	u.follow("Upgrade the mirror", u.b)
-	u.failOver(u.a, u.b)
-	u.failOver(u.b, u.a)
+	u.FailOver(u.a, u.b)
+	u.FailOver(u.b, u.a)
 
 	for _, base := range []string{u.oldBase, u.newBase} {
 		u.restartEmpty(u.b, base)

@@ -30,7 +30,7 @@ func TestDowntime(t *testing.T) {
 	var ratios []float64
 	for round := range *rounds {
 		ok := t.Run(strconv.Itoa(round), func(t *testing.T) {
-			l := startPair(t, fleet.Setup{})
+			l := startPair(t, fleet.Spec{})
 			bare, pair := l.measureBare(schema), l.measurePair(schema)
 			t.Logf("pair upgrade %.2f s, bare %.2f s", pair.Seconds(), bare.Seconds())
 			ratios = append(ratios, pair.Seconds()/bare.Seconds())
@@ -48,8 +48,8 @@ func TestDowntime(t *testing.T) {
 }
 
 func (l *pairLab) measurePair(schema string) time.Duration {
-	l.query(l.a, schema)
-	writers, err := l.Pair.Run(l.Context(), l.a, l.Pair.PerHostWriters()[:1])
+	l.Query(l.a, schema)
+	writers, err := l.Pair.Run(l.Context(), l.a, l.Pair.PlainWriters()[:1])
 	l.Check(err)
 	defer writers.Stop()
 	began := time.Now()
@@ -57,7 +57,9 @@ func (l *pairLab) measurePair(schema string) time.Duration {
 	begun, _ := l.a.LogTime(began, "major upgrade", "begun")
 	converted, _ := l.a.LogTime(began, "major upgrade", "converted")
 	l.Logf("the pair's pg_upgrade took %.2f s", converted.Sub(begun).Seconds())
-	return writers.Gap(began, time.Now())
+	gap := writers.Gap(began, time.Now())
+	l.Check(writers.Check(l.Context(), l.a).Err())
+	return gap
 }
 
 // measureBare leaves out what an administrator can do beforehand, and uses as many jobs as the agent.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/internal/agentcmd"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
@@ -23,10 +24,12 @@ type pairLab struct {
 	dir  string      // belongs to the server's user
 }
 
-func debianLayout() fleet.Setup { return fleet.Setup{Version: "15", Outside: true} }
+func debianLayout() fleet.Spec { return fleet.Spec{Setup: fleet.Setup{Version: "15", Outside: true}} }
 
-func startPair(t *testing.T, setup fleet.Setup, initdbArgs ...string) *pairLab {
+func startPair(t *testing.T, spec fleet.Spec, initdbArgs ...string) *pairLab {
 	t.Helper()
+	need.E2E(t)
+	setup := &spec.Setup
 	dir, err := os.MkdirTemp("", "upgrade") //nolint:usetesting // The server's user cannot enter t.TempDir.
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +48,7 @@ func startPair(t *testing.T, setup fleet.Setup, initdbArgs ...string) *pairLab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := lab.Start(t, "postgres", setup)
+	l := lab.Start(t, "postgres", spec)
 	return &pairLab{Lab: l, a: l.Pair.Hosts[0], b: l.Pair.Hosts[1], dir: dir}
 }
 
@@ -68,29 +71,11 @@ func (l *pairLab) cleanUp(h *fleet.Host) {
 	})
 }
 
-func (l *pairLab) query(h *fleet.Host, sql string) string {
-	l.Helper()
-	got, err := h.SQL(l.Context(), sql)
-	l.Check(err)
-	return got
-}
-
-func (l *pairLab) awaitResult(h *fleet.Host, sql, want string) {
-	l.Helper()
-	l.Await(h.Name+": "+sql, func() error {
-		got, err := h.SQL(l.Context(), sql)
-		if err == nil && got != want {
-			err = fmt.Errorf("got %q, want %q", got, want)
-		}
-		return err
-	})
-}
-
 // awaitVersion waits until the pair is armed on a version and accepts writes.
 func (l *pairLab) awaitVersion(version string) {
 	l.Helper()
 	for _, h := range l.Pair.Hosts {
-		l.awaitResult(h, "select current_setting('server_version_num')::int / 10000", version)
+		l.AwaitValue(h, "select current_setting('server_version_num')::int / 10000", version)
 	}
 	l.AwaitArmed()
 	l.AwaitWrites(l.a)
@@ -122,13 +107,4 @@ func (l *pairLab) restartAgent(h *fleet.Host) {
 	l.Helper()
 	h.KillAgent()
 	l.Check(h.Start())
-}
-
-// failOver loses the primary's host and lets it rejoin.
-func (l *pairLab) failOver() {
-	l.Helper()
-	l.a.Kill()
-	l.AwaitWrites(l.b)
-	l.Check(l.a.Start())
-	l.AwaitArmed()
 }

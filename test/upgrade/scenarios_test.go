@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,7 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 func TestSecondUpgrade(t *testing.T) {
@@ -24,20 +23,20 @@ func TestSecondUpgrade(t *testing.T) {
 	l.wantFailure("pair upgrade sales --to 17", "choose a later version")
 	l.Ctl("pair upgrade sales --to 18")
 	l.awaitVersion("18")
-	l.failOver()
-	l.StopWriters(l.a, l.b)
+	l.FailOver(l.a, l.b)
+	l.Verify()
 }
 
 func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
-	l := startPair(t, fleet.Setup{LogApart: true, Settings: map[string]string{
+	l := startPair(t, fleet.Spec{Setup: fleet.Setup{LogApart: true, Settings: map[string]string{
 		"shared_preload_libraries": "pg_stat_statements", "logging_collector": "on", "log_filename": "server.log",
-	}})
+	}}})
 	data := func(h *fleet.Host) string { return h.Path(fleet.DataDir) + "/data" }
 	// The hosts share this machine's paths, so only a clone can give the mirror a tablespace of its own.
 	l.b.Kill()
 	l.Check(errors.Join(l.b.Wipe(), postgrestest.OwnDir(l.dir+"/space", postgrestest.OSUser())))
-	l.query(l.a, "create tablespace space location '"+l.dir+"/space'")
-	l.query(l.a, "create extension pg_stat_statements; create table far tablespace space as select 42 answer")
+	l.Query(l.a, "create tablespace space location '"+l.dir+"/space'")
+	l.Query(l.a, "create extension pg_stat_statements; create table far tablespace space as select 42 answer")
 	l.Check(l.b.Start())
 	l.AwaitArmed()
 	l.b.Kill()
@@ -61,21 +60,21 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 	l.awaitFiles(l.dir+"/space*/PG_15_*", 0)
 	l.awaitFiles(wal, 0)
 	l.awaitFiles(data(l.a)+".update_extensions.sql", 1)
-	l.awaitResult(l.a, "select pg_read_file('log/server.log') ~ 'starting PostgreSQL 15'", "t")
+	l.AwaitValue(l.a, "select pg_read_file('log/server.log') ~ 'starting PostgreSQL 15'", "t")
 	for _, h := range l.Pair.Hosts {
-		l.awaitResult(h, "select answer from far", "42")
+		l.AwaitValue(h, "select answer from far", "42")
 		if target, err := os.Readlink(data(h) + "/pg_wal"); filepath.Dir(target) != h.Path(fleet.WALDir) {
 			t.Errorf("the WAL of %s is in %q (%v), want it on its WAL disk", h.Name, target, err)
 		}
 	}
-	l.failOver()
-	l.StopWriters(l.a, l.b)
+	l.FailOver(l.a, l.b)
+	l.Verify()
 }
 
 func TestFailedChecks(t *testing.T) {
 	l := startPair(t, debianLayout())
 	l.StartWriters()
-	started := l.query(l.a, "select pg_postmaster_start_time()")
+	started := l.Query(l.a, "select pg_postmaster_start_time()")
 	l.wantFailure("pair upgrade sales --to 99", "install its server package")
 	for _, c := range []struct {
 		host           *fleet.Host
@@ -90,26 +89,26 @@ func TestFailedChecks(t *testing.T) {
 			"drop subscription feed", "subscription feed",
 		},
 	} {
-		l.query(c.host, c.do)
+		l.Query(c.host, c.do)
 		l.wantFailure("pair upgrade sales --to 17", c.want)
-		l.query(c.host, c.undo)
+		l.Query(c.host, c.undo)
 	}
 	l.Ctl(l.readCommands("Check")[0])
 	for _, h := range l.Pair.Hosts {
 		l.awaitFiles(h.Path(fleet.DataDir)+"/postgresql/17", 0)
 	}
-	l.awaitResult(l.a, "select pg_postmaster_start_time()", started)
+	l.AwaitValue(l.a, "select pg_postmaster_start_time()", started)
 	l.awaitVersion("15")
-	l.StopWriters(l.a, l.b)
+	l.Verify()
 }
 
 func TestWayBack(t *testing.T) {
 	l := startPair(t, debianLayout())
 	l.StartWriters()
-	l.query(l.a, "create view removed as select checkpoints_timed from pg_stat_bgwriter")
+	l.Query(l.a, "create view removed as select checkpoints_timed from pg_stat_bgwriter")
 	l.wantFailure("pair upgrade sales --to 17", "checkpoints_timed")
 	l.awaitVersion("15")
-	l.query(l.a, "drop view removed")
+	l.Query(l.a, "drop view removed")
 
 	commands := l.readCommands("Roll back")
 	l.Ctl(commands[0])
@@ -118,8 +117,8 @@ func TestWayBack(t *testing.T) {
 	l.Ctl(commands[1])
 	l.awaitVersion("15")
 	l.awaitFiles(l.a.Path(fleet.DataDir)+"/postgresql/17", 0)
-	l.failOver()
-	l.StopWriters(l.a, l.b)
+	l.FailOver(l.a, l.b)
+	l.Verify()
 }
 
 func TestAgentsKilled(t *testing.T) {
@@ -138,27 +137,23 @@ func TestAgentsKilled(t *testing.T) {
 		{l.b, ".cloning"},
 	} {
 		name := at.host.Path(fleet.DataDir) + "/postgresql/17/main" + at.file
-		for began := time.Now(); unix.Access(name, unix.F_OK) != nil; time.Sleep(2 * time.Millisecond) {
-			if time.Since(began) > 3*time.Minute {
-				t.Fatalf("%s did not appear", name)
-			}
-		}
+		l.Check(poll.Every(t.Context(), 2*time.Millisecond, 3*time.Minute, func() error { _, err := os.Stat(name); return err }))
 		l.restartAgent(at.host)
 	}
 	l.awaitVersion("17")
-	l.StopWriters(l.a, l.b)
+	l.Verify()
 }
 
 // TestReturnToSavedData returns to the mirror's saved data. The cluster has none of initdb's defaults.
 func TestReturnToSavedData(t *testing.T) {
-	l := startPair(t, fleet.Setup{}, "--data-checksums", "--encoding=LATIN1", "--locale=C", "--locale-provider=icu",
+	l := startPair(t, fleet.Spec{}, "--data-checksums", "--encoding=LATIN1", "--locale=C", "--locale-provider=icu",
 		"--icu-locale=de", "--wal-segsize=2", "--allow-group-access")
 	l.StartWriters()
 	l.AwaitWrites(l.a)
 	l.Ctl("pair upgrade sales --to 17 --hold")
-	l.StopWriters(l.b)
+	l.AwaitRows(l.b)
 	l.Ctl("pair upgrade sales --continue")
-	l.awaitResult(l.a, `select concat_ws(' ', current_setting('data_checksums'), current_setting('server_encoding'),
+	l.AwaitValue(l.a, `select concat_ws(' ', current_setting('data_checksums'), current_setting('server_encoding'),
 		current_setting('data_directory_mode'), datlocale) from pg_database where datname = 'template0'`, "on LATIN1 0750 de")
 
 	l.Ctl("pair remove sales")
@@ -168,14 +163,7 @@ func TestReturnToSavedData(t *testing.T) {
 	}
 	data := l.b.Path(fleet.DataDir) + "/data"
 	l.Check(errors.Join(unix.Rename(data+".before-upgrade", data), l.a.Start(), l.b.Start()))
-	l.Await("the new pair exists", func() error {
-		out, err := l.Fleet.Ctl(t.Context(), "pair", "create", lab.Name, "--host", l.a.Name+"=db", "--host", l.b.Name+"=db",
-			"--primary", l.b.Name)
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
-	})
+	l.RetryCtl("pair create sales --host db1=db --host db2=db --primary db2")
 	l.AwaitArmed()
-	l.StopWriters(l.a, l.b)
+	l.Verify()
 }

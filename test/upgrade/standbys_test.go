@@ -5,14 +5,11 @@ package upgrade
 import (
 	"errors"
 	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/fleet"
-	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
 func TestMirrorLosesItsData(t *testing.T) {
@@ -22,18 +19,17 @@ func TestMirrorLosesItsData(t *testing.T) {
 	l.b.Kill()
 	data := l.b.Path(fleet.DataDir) + "/postgresql"
 	l.Check(errors.Join(os.RemoveAll(data+"/15/main"), l.b.Start()))
-	l.Await("the upgrade continues", func() error { // The mirror may not have reported yet.
-		_, err := l.Fleet.Ctl(t.Context(), "pair", "upgrade", lab.Name, "--continue")
-		return err
-	})
+	l.RetryCtl("pair upgrade sales --continue") // The mirror may not have reported yet.
 	l.awaitVersion("17")
-	l.awaitResult(l.b, "show data_directory", data+"/17/main")
-	l.StopWriters(l.a, l.b)
+	l.AwaitValue(l.b, "show data_directory", data+"/17/main")
+	l.Verify()
 }
 
 func TestReplicaAndArchive(t *testing.T) {
-	l := startPair(t, fleet.Setup{Archive: true})
-	replica := l.addReplica()
+	l := startPair(t, fleet.Spec{
+		Setup: fleet.Setup{Archive: true}, Hosts: []fleet.HostSpec{{Name: "db1"}, {Name: "db2"}, {Name: "replica"}},
+	})
+	replica := l.Fleet.Host("replica")
 	l.StartWriters()
 	l.Ctl("pair upgrade sales --to 17 --hold")
 	l.Ctl("pair upgrade sales --rollback")
@@ -42,10 +38,10 @@ func TestReplicaAndArchive(t *testing.T) {
 
 	t.Log(l.Ctl("pair upgrade sales --to 17"))
 	l.awaitVersion("17")
-	l.awaitResult(replica, "select current_setting('server_version_num')::int / 10000", "17")
+	l.AwaitValue(replica, "select current_setting('server_version_num')::int / 10000", "17")
 	l.Check(postgrestest.OwnDir(l.dir+"/archive", postgrestest.OSUser()))
-	l.query(l.a, "alter system set archive_command = 'cp %p "+l.dir+"/archive/%f'")
-	l.query(l.a, "select pg_reload_conf()")
+	l.Query(l.a, "alter system set archive_command = 'cp %p "+l.dir+"/archive/%f'")
+	l.Query(l.a, "select pg_reload_conf()")
 	l.awaitArchived()
 
 	l.Await("the replica is recloned", func() error { // It may not have announced its new data yet.
@@ -55,31 +51,15 @@ func TestReplicaAndArchive(t *testing.T) {
 		}
 		return err
 	})
-	l.failOver()
-	l.StopWriters(l.a, l.b, replica)
-}
-
-// addReplica adds a host that has the same binaries as the others.
-func (l *pairLab) addReplica() *fleet.Host {
-	l.Helper()
-	h, err := l.Fleet.NewHost("replica")
-	l.Check(err)
-	file := filepath.Join(l.Fleet.Dir(), h.Name, "witness-agent.yaml")
-	text, err := os.ReadFile(file)
-	text = regexp.MustCompile(`bin_dir: .*`).ReplaceAllLiteral(text, []byte("bin_dir: "+l.a.Made.BinDir))
-	l.Check(errors.Join(err, os.WriteFile(file, text, 0o600), h.Start()))
-	l.Await("the replica is added", func() error {
-		_, err := l.Fleet.Ctl(l.Context(), "replica", "add", lab.Name, "--host", h.Name+"=db", "--wait")
-		return err
-	})
-	return h
+	l.FailOver(l.a, l.b)
+	l.Verify()
 }
 
 // awaitArchived waits until the primary has archived its current WAL segment.
 func (l *pairLab) awaitArchived() {
 	l.Helper()
 	l.AwaitWrites(l.a)
-	segment := l.query(l.a, "select pg_walfile_name(pg_switch_wal() - 1)")
-	l.awaitResult(l.a, "select length(last_archived_wal) = 24 and last_archived_wal >= '"+segment+
+	segment := l.Query(l.a, "select pg_walfile_name(pg_switch_wal() - 1)")
+	l.AwaitValue(l.a, "select length(last_archived_wal) = 24 and last_archived_wal >= '"+segment+
 		"' from pg_stat_archiver", "t")
 }

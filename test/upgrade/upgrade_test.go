@@ -16,30 +16,30 @@ func TestDebianLayout(t *testing.T) {
 	l := upgradeDebianLayout(t)
 	l.cleanUp(l.b)
 	l.awaitFiles(l.b.Path(fleet.DataDir)+"/postgresql/17/main.before-upgrade", 0)
-	l.StopWriters(l.a, l.b)
+	l.Verify()
 }
 
 // upgradeDebianLayout takes a new pair to version 17, and leaves its writers running.
 func upgradeDebianLayout(t *testing.T) *pairLab {
-	setup := debianLayout()
-	setup.Lines = [2][]string{{"cluster_name = '15/main'", "work_mem = 5MB"}, {"work_mem = 6MB"}}
-	l := startPair(t, setup)
-	l.query(l.a, "create table orders with (autovacuum_enabled = off) as select generate_series(1, 100) id")
-	l.query(l.a, "alter system set temp_buffers = '9MB'")
-	l.query(l.b, "alter system set temp_buffers = '10MB'")
+	spec := debianLayout()
+	spec.Setup.Lines = [2][]string{{"cluster_name = '15/main'", "work_mem = 5MB"}, {"work_mem = 6MB"}}
+	l := startPair(t, spec)
+	l.Query(l.a, "create table orders with (autovacuum_enabled = off) as select generate_series(1, 100) id")
+	l.Query(l.a, "alter system set temp_buffers = '9MB'")
+	l.Query(l.b, "alter system set temp_buffers = '10MB'")
 	l.StartWriters()
 
 	t.Log(l.Ctl(l.readCommands("Upgrade")[0]))
 	l.awaitVersion("17")
 	const settings = "select current_setting('work_mem') || ' ' || current_setting('temp_buffers')"
-	l.awaitResult(l.a, settings, "5MB 9MB")
-	l.awaitResult(l.b, settings, "6MB 10MB")
-	l.awaitResult(l.a, "show cluster_name", "17/main")
-	l.awaitResult(l.b, "select count(*) from pg_stats where tablename = 'orders'", "1")
+	l.AwaitValue(l.a, settings, "5MB 9MB")
+	l.AwaitValue(l.b, settings, "6MB 10MB")
+	l.AwaitValue(l.a, "show cluster_name", "17/main")
+	l.AwaitValue(l.b, "select count(*) from pg_stats where tablename = 'orders'", "1")
 	for saved, h := range l.Pair.Hosts { // Only the mirror keeps its old data.
 		data, config := h.Path(fleet.DataDir)+"/postgresql", h.Path(fleet.ConfigDir)+"/postgresql"
-		l.awaitResult(h, "show data_directory", data+"/17/main")
-		l.awaitResult(h, "show hba_file", config+"/17/main/pg_hba.conf")
+		l.AwaitValue(h, "show data_directory", data+"/17/main")
+		l.AwaitValue(h, "show hba_file", config+"/17/main/pg_hba.conf")
 		l.awaitFiles(data+"/17/main.before-upgrade", saved)
 
 		list := exec.CommandContext(t.Context(), "pg_lsclusters", "--no-header")

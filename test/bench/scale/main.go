@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command scale measures the cost and load capacity of a three-node witness. The nodes are real processes with
 // TLS on loopback; the agents are simulated, thousands per process. Run `make bench-scale AGENTS=1000`.
 package main

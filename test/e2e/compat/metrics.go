@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 )
 
@@ -13,15 +12,9 @@ func (u *upgrade) scrape(ctx context.Context) (features, error) {
 	if err := u.waitHealthy(ctx); err != nil {
 		return nil, err
 	}
-	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = u.scraper.Do(func() error {
-			conn, err = new(net.Dialer).DialContext(ctx, network, address)
-			return err
-		})
-		return conn, err
-	}
-	client := http.Client{Timeout: stepTimeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
-	addresses := []string{u.pair.Hosts[0].HTTP, u.pair.Hosts[1].HTTP}
+	transport := &http.Transport{DialContext: u.scraper.Dial, DisableKeepAlives: true}
+	client := http.Client{Timeout: stepTimeout, Transport: transport}
+	addresses := []string{u.Pair.Hosts[0].HTTP, u.Pair.Hosts[1].HTTP}
 	for _, n := range u.Nodes {
 		addresses = append(addresses, n.HTTP)
 	}

@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,23 +13,21 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 const (
-	pairName = "sales"
-	// stepTimeout only ends a run that hangs. Step durations are measured by make matrix.
+	pairName = fleet.PairName
+	// stepTimeout only ends a run that hangs.
 	stepTimeout = 3 * time.Minute
 )
 
 // upgrade is a running system whose programs are replaced one process at a time.
 type upgrade struct {
-	*fleet.Fleet
+	*fleet.Lab
 	old, next release
-	bin       string // symbolic links to the programs that the next start uses
-	pair      *fleet.Pair
-	agents    map[*fleet.Host]release
 	clients   *fleet.Clients
-	scraper   *fleet.ClientMachine
+	scraper   fleet.Machine
 
 	// What the old release showed before the upgrade.
 	metrics features
@@ -48,13 +46,11 @@ func (u *upgrade) steps() []step {
 			return u.restartNode(ctx, u.Nodes[i], r)
 		}}
 	}
-	lead := func(i int) step {
-		n := u.Nodes[i]
-		return step{"make " + n.ID + " the leader", func(ctx context.Context) error { return u.lead(ctx, n) }}
-	}
+	lead := func(i int) step { return step{"make " + u.Nodes[i].ID + " the leader", u.Nodes[i].Lead} }
 	ctl := func(r release, args ...string) step {
 		return step{fmt.Sprintf("witnessctl of %s: %s", r.name, args), func(ctx context.Context) error {
-			return u.ctl(ctx, r, args...)
+			u.SetPrograms(witnessctl, r.bin)
+			return u.Command(ctx, args...)
 		}}
 	}
 	failover := step{"cut the primary's power", u.failOver}
@@ -77,32 +73,18 @@ func (u *upgrade) steps() []step {
 }
 
 // checkUpgrade upgrades a witness and a pair. After every step the pair must be armed and accept writes, and in the end
-// both hosts must have every acknowledged row.
-func checkUpgrade(ctx context.Context, old, next release) error {
-	u := &upgrade{old: old, next: next, bin: filepath.Join(filepath.Dir(old.bin), "installed")}
-	err := os.Mkdir(u.bin, 0o755)
-	for _, program := range programs {
-		err = errors.Join(err, u.install(program, old))
-	}
-	if err != nil {
+// the checker must pass the history.
+func checkUpgrade(ctx context.Context, old, next release) (err error) {
+	u := &upgrade{old: old, next: next}
+	spec := fleet.Spec{Options: fleet.Options{Engine: "postgres", Namespaces: true, Programs: old.bin}}
+	if u.Lab, err = fleet.StartLab(ctx, spec); err != nil {
 		return err
 	}
-	u.Fleet, err = fleet.Start(ctx, fleet.Options{
-		Engine: "postgres", Pairs: []string{pairName}, Namespaces: true, Programs: u.bin,
-	})
-	if err != nil {
+	defer func() { err = errors.Join(err, u.Finish()) }()
+	if u.scraper, err = u.NewMachine("scraper"); err != nil {
 		return err
 	}
-	defer u.Close()
-	u.pair = u.Pairs[0]
-	u.agents = map[*fleet.Host]release{u.pair.Hosts[0]: old, u.pair.Hosts[1]: old}
-	if u.scraper, err = u.NewClientMachine("scraper"); err != nil {
-		return err
-	}
-	if _, err := u.WaitArmed(ctx, stepTimeout); err != nil {
-		return err
-	}
-	if u.clients, err = u.pair.Run(ctx, u.pair.Hosts[0], u.pair.PerHostWriters()); err != nil {
+	if u.clients, err = u.Pair.Run(ctx, u.Pair.Hosts[0], u.Pair.PerHostWriters()); err != nil {
 		return err
 	}
 	defer u.clients.Stop()
@@ -117,78 +99,32 @@ func checkUpgrade(ctx context.Context, old, next release) error {
 			return fmt.Errorf("%s: %w\n%s", s.name, err, u.AllLogs(15))
 		}
 	}
-	u.clients.Stop()
-	return u.checkRows(ctx)
-}
-
-// install makes the next start of a program use a release. Running processes are not affected.
-func (u *upgrade) install(program string, r release) error {
-	link := filepath.Join(u.bin, program)
-	if err := os.Symlink(r.path(program), link+".new"); err != nil {
-		return err
-	}
-	return os.Rename(link+".new", link)
-}
-
-// poll repeats a check until it passes or ctx ends.
-func poll(ctx context.Context, check func() error) error {
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(200 * time.Millisecond):
-		}
-	}
+	result := u.clients.Check(ctx)
+	fmt.Printf("  checked %d commits and %d reads\n", result.Commits, result.Reads)
+	return result.Err()
 }
 
 // waitHealthy waits until the pair is armed and its primary has acknowledged a new commit.
 func (u *upgrade) waitHealthy(ctx context.Context) error {
 	start := time.Now()
-	return poll(ctx, func() error {
+	return poll.Until(ctx, stepTimeout, func() error {
 		pair, err := u.Get(ctx, pairName)
 		if err != nil {
 			return err
 		}
-		if !fleet.Armed(pair) {
-			return fmt.Errorf("the pair is not armed: %s", pair.GetFailoverBlocked().GetDetail())
-		}
-		if _, ok := u.clients.FirstOn(pair.GetPrimary(), start); !ok {
-			return fmt.Errorf("%s accepts no writes", pair.GetPrimary())
-		}
-		return nil
-	})
-}
-
-func (u *upgrade) ctl(ctx context.Context, r release, args ...string) error {
-	if err := u.install(witnessctl, r); err != nil {
-		return err
-	}
-	if out, err := u.Ctl(ctx, args...); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
-}
-
-func (u *upgrade) lead(ctx context.Context, n *fleet.Node) error {
-	return poll(ctx, func() error {
-		if leader, err := u.Leader(ctx); err != nil || leader == n {
-			return err
-		}
-		return errors.Join(errors.New("another node leads"), u.ctl(ctx, u.old, "node", "transfer", "--to", n.ID))
+		_, ok := u.clients.FirstOn(pair.GetPrimary(), start)
+		return cmp.Or(fleet.CheckHealth(pair), poll.Want(ok, "%s accepts no writes", pair.GetPrimary()))
 	})
 }
 
 // restartNode restarts a node with a release, and waits until it has caught up.
 func (u *upgrade) restartNode(ctx context.Context, n *fleet.Node, r release) error {
 	n.Stop()
-	if err := errors.Join(u.install(witnessd, r), n.Start()); err != nil {
+	u.SetPrograms(n.ID, r.bin)
+	if err := n.Start(); err != nil {
 		return err
 	}
-	return poll(ctx, func() error {
+	return poll.Until(ctx, stepTimeout, func() error {
 		if running, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", n.Pid())); err != nil || running != r.path(witnessd) {
 			return errors.Join(fmt.Errorf("the node runs %q, not %s", running, r.path(witnessd)), err)
 		}
@@ -204,13 +140,13 @@ func (u *upgrade) restartNode(ctx context.Context, n *fleet.Node, r release) err
 // upgradeMirror restarts the mirror's agent with the new release. That must not move the primary.
 func (u *upgrade) upgradeMirror(ctx context.Context) error {
 	before, errPair := u.Get(ctx, pairName)
-	_, mirror, errHosts := u.pair.Primary()
-	if err := errors.Join(errPair, errHosts, u.install(agent, u.next)); err != nil {
+	_, mirror, errHosts := u.Pair.Primary()
+	if err := errors.Join(errPair, errHosts); err != nil {
 		return err
 	}
-	u.agents[mirror] = u.next
+	u.SetPrograms(mirror.Name, u.next.bin)
 	mirror.RestartAgent()
-	return poll(ctx, func() error {
+	return poll.Until(ctx, stepTimeout, func() error {
 		after, err := u.Get(ctx, pairName)
 		switch {
 		case err != nil:
@@ -226,19 +162,14 @@ func (u *upgrade) upgradeMirror(ctx context.Context) error {
 
 // failOver cuts the primary's power, waits for a commit on the other host, and boots the first with the release it had.
 func (u *upgrade) failOver(ctx context.Context) error {
-	primary, mirror, err := u.pair.Primary()
+	primary, mirror, err := u.Pair.Primary()
 	if err != nil {
 		return err
 	}
 	cut := time.Now()
 	primary.Kill()
-	err = poll(ctx, func() error {
-		if _, ok := u.clients.FirstOn(mirror.Name, cut); !ok {
-			return fmt.Errorf("%s has not taken over", mirror.Name)
-		}
-		return nil
-	})
-	return errors.Join(err, u.install(agent, u.agents[primary]), primary.Start())
+	_, err = u.clients.WaitCommit(ctx, mirror, cut)
+	return errors.Join(err, primary.Start())
 }
 
 func (u *upgrade) recordOld(ctx context.Context) error {
@@ -268,27 +199,4 @@ func (u *upgrade) compareWithOld(ctx context.Context) error {
 		errEvents = fmt.Errorf("the history does not begin with the %d events of the old release", n)
 	}
 	return errors.Join(errRecord, errEvents, compare("metrics and labels", u.metrics, metrics))
-}
-
-// checkRows waits until both hosts have every acknowledged row.
-func (u *upgrade) checkRows(ctx context.Context) error {
-	if overlap := u.clients.Overlap(); overlap > 0 {
-		return fmt.Errorf("both hosts acknowledged commits at the same time, %d times", overlap)
-	}
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	for _, h := range u.pair.Hosts {
-		err := poll(ctx, func() error {
-			lost, err := u.clients.Lost(ctx, h)
-			if err == nil && lost > 0 {
-				return fmt.Errorf("%s lacks %d acknowledged rows", h.Name, lost)
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	fmt.Printf("  both hosts have all %d acknowledged rows\n", len(u.clients.Answers()))
-	return nil
 }

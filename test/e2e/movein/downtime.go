@@ -12,6 +12,8 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // product is a failover manager under test.
@@ -63,7 +65,7 @@ func (l *lab) compareDowntime(ctx context.Context, runs int) error {
 		return err
 	}
 	version, err := l.output(ctx, "patroni --version | cut -d' ' -f2")
-	if err != nil {
+	if err := errors.Join(err, w.Check(ctx).Err()); err != nil {
 		return err
 	}
 	fmt.Printf("| write downtime | witnessd | Patroni %s, tuned |\n|---|---|---|\n", strings.TrimSpace(version))
@@ -130,22 +132,14 @@ func (l *lab) injectFault(
 			return 0, nil, err
 		}
 	}
-	if err := await(ctx, func() error { return checkSynchronous(ctx, next) }); err != nil {
+	if err := poll.Until(ctx, stepTimeout, func() error { return checkSynchronous(ctx, next) }); err != nil {
 		return 0, nil, err
 	}
-	return w.Gap(began, commit.At), next, errors.Join(p.awaitReady(ctx), checkNothingLost(ctx, w, next))
-}
-
-func checkNothingLost(ctx context.Context, w *fleet.Clients, primary *fleet.Host) error {
-	var lost int
-	err := await(ctx, func() (err error) { // The connection has a short timeout.
-		lost, err = w.Lost(ctx, primary)
-		return err
-	})
-	if lost > 0 {
-		return fmt.Errorf("%s lacks %d acknowledged commits", primary.Name, lost)
+	if p.unit == "patroni" { // The witness has no event for this promotion, which must follow those that it has.
+		_, err = w.ReadEvents(ctx)
+		w.Record(func(h *check.History) { h.Primaries = append(h.Primaries, next.Name) })
 	}
-	return err
+	return w.Gap(began, commit.At), next, errors.Join(err, p.awaitReady(ctx))
 }
 
 // formatSpread returns the median and the range.

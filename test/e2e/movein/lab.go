@@ -14,25 +14,23 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 //go:embed testdata/commands.sh
 var commandsScript string
 
 const (
-	pairName = "sales"
+	pairName = fleet.PairName
 	// stepTimeout bounds one script or wait, on a busy machine.
-	stepTimeout  = 2 * time.Minute
-	pollInterval = 200 * time.Millisecond
+	stepTimeout = 2 * time.Minute
 )
 
 // lab is a witness, the hosts db1, db2 and so on, and an administrator's machine from which scripts reach them by ssh.
 type lab struct {
-	*fleet.Fleet
+	*fleet.Lab
 	hosts []*fleet.Host
-	pair  *fleet.Pair // the first two hosts, for clients
 	admin fleet.Machine
 	bin   string // PostgreSQL's binaries
 	env   []string
@@ -40,14 +38,17 @@ type lab struct {
 
 // newLab starts the witness. Nothing runs on the hosts yet. programs is as in [fleet.Options].
 func newLab(ctx context.Context, programs string, members int) (*lab, error) {
-	f, err := fleet.Start(ctx, fleet.Options{Engine: "postgres", Namespaces: true, Programs: programs})
+	spec := fleet.Spec{Options: fleet.Options{Engine: "postgres", Namespaces: true, Programs: programs}, Unmanaged: true}
+	for i := range members {
+		spec.Hosts = append(spec.Hosts, fleet.HostSpec{Name: fmt.Sprint("db", i+1)})
+	}
+	f, err := fleet.StartLab(ctx, spec)
 	if err != nil {
 		return nil, err
 	}
-	l := &lab{Fleet: f}
-	if err := errors.Join(l.addAdmin(cmp.Or(programs, l.path("bin"))), l.addHosts(members)); err != nil {
-		l.Close()
-		return nil, err
+	l := &lab{Lab: f, hosts: f.Pair.AllHosts()}
+	if err := errors.Join(l.addAdmin(cmp.Or(programs, l.path("bin"))), l.prepareHosts()); err != nil {
+		return nil, errors.Join(err, l.Finish())
 	}
 	return l, nil
 }
@@ -76,14 +77,10 @@ func (l *lab) addAdmin(programs string) (err error) {
 	return err
 }
 
-func (l *lab) addHosts(count int) error {
+func (l *lab) prepareHosts() error {
 	names := []byte("127.0.0.1 localhost\n")
-	for i := range count {
-		h, err := l.NewHost(fmt.Sprint("db", i+1))
-		if err != nil {
-			return err
-		}
-		l.hosts = append(l.hosts, h)
+	for _, h := range l.hosts {
+		l.WatchLog(h.Name, l.path(h.Name, "witness-agent.log"))
 		names = fmt.Appendf(names, "%s %s\n", h.Machine().Address(), h.Name)
 		home := l.path(h.Name, "home")
 		environment := fmt.Appendf(nil, "export NAMESPACE=%s DATA=%s PGHOST=%s HOME=%s XDG_RUNTIME_DIR=%[4]s\n",
@@ -93,7 +90,6 @@ func (l *lab) addHosts(count int) error {
 			return err
 		}
 	}
-	l.pair = &fleet.Pair{Name: pairName, Hosts: [2]*fleet.Host(l.hosts)}
 	return os.WriteFile(l.path("hosts"), names, 0o644)
 }
 
@@ -118,7 +114,8 @@ func (l *lab) output(ctx context.Context, script string) (string, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
 	var out strings.Builder
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = l.Dir(), l.env, &out, &out, 5*time.Second
-	if err := l.admin.Do(cmd.Run); err != nil {
+	err := l.admin.Do(cmd.Run)
+	if l.ScanOutput("a script", []byte(out.String())); err != nil {
 		return out.String(), fmt.Errorf("%s: %w\n%s", script, err, &out)
 	}
 	return out.String(), nil
@@ -148,7 +145,7 @@ func (l *lab) readLogs(ctx context.Context) string {
 // startWriter starts a client that commits on whichever of the first two hosts accepts writes. db1 must be the primary.
 func (l *lab) startWriter(ctx context.Context) (*fleet.Clients, error) {
 	to := []string{l.hosts[0].Database, l.hosts[1].Database}
-	w, err := l.pair.Run(ctx, l.hosts[0], []*fleet.Client{{Work: fleet.Commits, To: to, Name: fleet.BothDatabases}})
+	w, err := l.Pair.Run(ctx, l.hosts[0], []*fleet.Client{{Plain: true, To: to, Name: fleet.BothDatabases}})
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +158,7 @@ func (l *lab) startWriter(ctx context.Context) (*fleet.Clients, error) {
 
 // awaitCommit returns a commit that was sent after since.
 func awaitCommit(ctx context.Context, w *fleet.Clients, since time.Time) (last fleet.Answer, err error) {
-	err = await(ctx, func() error {
+	err = poll.Until(ctx, stepTimeout, func() error {
 		if all := w.Answers(); len(all) > 0 && all[len(all)-1].Sent.After(since) {
 			last = all[len(all)-1]
 			return nil
@@ -171,28 +168,8 @@ func awaitCommit(ctx context.Context, w *fleet.Clients, since time.Time) (last f
 	return last, err
 }
 
-// await repeats a check until it passes, and otherwise returns its last error.
-func await(ctx context.Context, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	for {
-		if err := check(); err == nil || clock.Sleep(ctx, pollInterval) != nil {
-			return err
-		}
-	}
-}
-
-// checkSQL fails unless a query returns want.
-func checkSQL(ctx context.Context, h *fleet.Host, sql, want string) error {
-	got, err := h.SQL(ctx, sql)
-	if err == nil && got != want {
-		return fmt.Errorf("%s: %s: got %q, want %q", h.Name, sql, got, want)
-	}
-	return err
-}
-
 func checkSynchronous(ctx context.Context, primary *fleet.Host) error {
-	return checkSQL(ctx, primary, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
+	return primary.CheckSQL(ctx, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
 }
 
 func (l *lab) awaitArmed(ctx context.Context) error {

@@ -26,7 +26,7 @@ func (l testLab) checkLeftAlone(manager string) {
 			l.t.Fatalf("%s: got %v, %s; want a failure that names %s", command, err, out, manager)
 		}
 	}
-	check(l.t, l.systemctl(l.t.Context(), "enable --now witness-agent", l.hosts[:2]...))
+	must(l.t, l.systemctl(l.t.Context(), "enable --now witness-agent", l.hosts[:2]...))
 	l.mustRun("witnessctl pair create early --host db1 --host db2")
 	for _, h := range l.hosts[:2] {
 		l.awaitOutput("witnessctl pair explain early", "manages "+dataDir(h))
@@ -43,7 +43,7 @@ func (l testLab) checkLeftAlone(manager string) {
 
 func TestPatroniIsLeftAlone(t *testing.T) {
 	l := newTestLab(t, 2)
-	check(t, l.startPatroni(t.Context()))
+	must(t, l.startPatroni(t.Context()))
 	l.checkLeftAlone("Patroni")
 	l.mustRun("ssh db1 systemctl kill -s KILL patroni")
 	l.awaitOutput("ssh db1 witness-agent setup --partner db2", "nothing was changed: Patroni was not paused")
@@ -67,20 +67,21 @@ func TestRepmgr(t *testing.T) {
 		on db2 'repmgr -f $HOST/repmgr.conf -h db1 -U postgres -d postgres standby clone --fast-checkpoint'
 		on db2 'pg_ctl -D $DATA -l $HOME/log -o "-k $PGHOST" start'
 		on db2 'repmgr -f $HOST/repmgr.conf standby register --wait-sync'`)
-	check(t, l.systemctl(t.Context(), "enable --now repmgrd", l.hosts...))
+	must(t, l.systemctl(t.Context(), "enable --now repmgrd", l.hosts...))
 	l.awaitOutput("cat db2/repmgrd.log", "monitoring connection to upstream")
 	l.checkLeftAlone("repmgr")
 
 	w := l.mustWrite()
 	l.checkUndisturbed(w, l.hosts, func() {
-		check(t, l.systemctl(t.Context(), "disable --now repmgrd", l.hosts[1], l.hosts[0]))
+		must(t, l.systemctl(t.Context(), "disable --now repmgrd", l.hosts[1], l.hosts[0]))
 		l.mustFollow("2. Create the pair")
 	})
 	l.mustRun("ssh db1 systemctl enable --now repmgrd")
 	l.awaitOutput("witnessctl pair show sales", "repmgr (process ")
 	l.mustRun("ssh db1 systemctl disable --now repmgrd")
-	check(t, l.awaitArmed(t.Context()))
+	must(t, l.awaitArmed(t.Context()))
 	l.mustSurvive(l.witnessd(), w, crash)
+	must(t, w.Check(t.Context()).Err())
 }
 
 func TestAutoFailover(t *testing.T) {
@@ -98,7 +99,7 @@ func TestAutoFailover(t *testing.T) {
 		" | sed 's/^/:/'", ":primary :secondary")
 	l.checkLeftAlone("pg_auto_failover")
 
-	check(t, l.systemctl(t.Context(), "disable --now pgautofailover", l.hosts[1], l.hosts[0], l.hosts[2]))
+	must(t, l.systemctl(t.Context(), "disable --now pgautofailover", l.hosts[1], l.hosts[0], l.hosts[2]))
 	l.mustRun(asPostgres + `for h in db1 db2; do
 			on $h 'pg_ctl -D $DATA -l $HOME/log -o "-k $PGHOST" start'
 			on $h 'psql -c "alter system reset synchronous_standby_names"'
@@ -106,4 +107,5 @@ func TestAutoFailover(t *testing.T) {
 	w := l.mustWrite()
 	l.mustFollow("2. Create the pair")
 	l.mustSurvive(l.witnessd(), w, switchover)
+	must(t, w.Check(t.Context(), l.hosts[:2]...).Err())
 }

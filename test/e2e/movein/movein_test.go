@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 var binaries = flag.String("binaries", "", "`directory` with this module's binaries (default: build them)")
@@ -28,18 +30,19 @@ type testLab struct {
 
 func newTestLab(t *testing.T, members int) testLab {
 	t.Helper()
+	need.Root(t, "network namespaces")
 	l, err := newLab(t.Context(), *binaries, members)
-	check(t, err)
+	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(l.readLogs(t.Context()))
 		}
-		l.Close()
+		must(t, l.Finish())
 	})
 	return testLab{l, t}
 }
 
-func check(t *testing.T, err error) {
+func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -49,21 +52,21 @@ func check(t *testing.T, err error) {
 func (l testLab) mustRun(script string) string {
 	l.t.Helper()
 	out, err := l.output(l.t.Context(), script)
-	check(l.t, err)
+	must(l.t, err)
 	return out
 }
 
 func (l testLab) mustFollow(heading string) {
 	l.t.Helper()
 	out, err := l.runManual(l.t.Context(), heading)
-	check(l.t, err)
+	must(l.t, err)
 	l.t.Log(out)
 }
 
 func (l testLab) mustWrite() *fleet.Clients {
 	l.t.Helper()
 	w, err := l.startWriter(l.t.Context())
-	check(l.t, err)
+	must(l.t, err)
 	l.t.Cleanup(w.Stop)
 	return w
 }
@@ -71,7 +74,7 @@ func (l testLab) mustWrite() *fleet.Clients {
 // awaitOutput repeats a script until its output has want, however that is wrapped.
 func (l testLab) awaitOutput(script, want string) {
 	l.t.Helper()
-	check(l.t, await(l.t.Context(), func() error {
+	must(l.t, poll.Until(l.t.Context(), stepTimeout, func() error {
 		if out, _ := l.output(l.t.Context(), script); !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
 			return fmt.Errorf("%s: got %s, want %q", script, out, want)
 		}
@@ -100,7 +103,6 @@ func (l testLab) checkUndisturbed(w *fleet.Clients, servers []*fleet.Host, work 
 	if after := l.mustRun(identify); after != before {
 		l.t.Errorf("a server was restarted or cloned: got\n%swant\n%s", after, before)
 	}
-	check(l.t, checkNothingLost(l.t.Context(), w, l.hosts[0]))
 }
 
 // mustSurvive injects the faults, beginning with db1 as the primary.
@@ -110,7 +112,7 @@ func (l testLab) mustSurvive(p product, w *fleet.Clients, list ...fault) {
 	for _, f := range list {
 		var err error
 		_, primary, err = l.injectFault(l.t.Context(), p, w, f, primary)
-		check(l.t, err)
+		must(l.t, err)
 	}
 }
 
@@ -128,38 +130,39 @@ func TestMoveInAndBack(t *testing.T) {
 			l, ctx := newTestLab(t, c.members), t.Context()
 			for _, h := range l.hosts {
 				if h.Made.Outside = c.outside; c.outside {
-					check(t, l.configureAgent(h))
+					must(t, l.configureAgent(h))
 					l.mustRun("cd " + h.Name + "; mkdir etc; touch etc/{postgresql,pg_hba,pg_ident}.conf; chown -R postgres etc")
 				}
 			}
-			check(t, l.startPatroni(ctx))
+			must(t, l.startPatroni(ctx))
 			l.checkDiscovery()
 			w := l.mustWrite()
 			l.checkUndisturbed(w, l.hosts, func() {
 				out, err := l.moveIn(ctx)
-				check(t, err)
+				must(t, err)
 				t.Log(out, l.mustRun("witnessctl pair show sales"))
-				check(t, l.awaitArmed(ctx))
+				must(t, l.awaitArmed(ctx))
 			})
-			check(t, checkSQL(ctx, l.hosts[0], "select count(*) from pg_replication_slots where slot_name like 'db%'", "0"))
+			must(t, l.hosts[0].CheckSQL(ctx, "select count(*) from pg_replication_slots where slot_name like 'db%'", "0"))
 
 			l.mustSurvive(l.witnessd(), w, c.between...)
 			streaming := func() error {
-				return checkSQL(ctx, l.hosts[0], "select count(*) from pg_stat_replication where state = 'streaming'", fmt.Sprint(c.members-1))
+				return l.hosts[0].CheckSQL(ctx, "select count(*) from pg_stat_replication where state = 'streaming'", fmt.Sprint(c.members-1))
 			}
-			check(t, await(ctx, streaming))
+			must(t, poll.Until(ctx, stepTimeout, streaming))
 
 			l.checkUndisturbed(w, l.hosts[:1], func() {
 				l.mustFollow("Go back to Patroni")
-				check(t, l.awaitMembers(ctx, append(slices.Repeat([]string{"replica stopped"}, c.members-1), "leader running")...))
+				must(t, l.awaitMembers(ctx, append(slices.Repeat([]string{"replica stopped"}, c.members-1), "leader running")...))
 				l.mustFollow("Resume Patroni")
-				check(t, l.awaitPatroni(ctx))
-				check(t, await(ctx, streaming))
-				check(t, checkSynchronous(ctx, l.hosts[0]))
+				must(t, l.awaitPatroni(ctx))
+				must(t, poll.Until(ctx, stepTimeout, streaming))
+				must(t, checkSynchronous(ctx, l.hosts[0]))
 			})
 			if c.members == 2 { // With three, Patroni may choose a host that the writer does not know.
 				l.mustSurvive(l.patroni(), w, switchover)
 			}
+			must(t, w.Check(ctx).Err())
 		})
 	}
 }
@@ -168,7 +171,7 @@ func TestMoveInAndBack(t *testing.T) {
 func (l testLab) checkDiscovery() {
 	l.t.Helper()
 	found, err := postgres.Find()
-	check(l.t, err)
+	must(l.t, err)
 	for _, h := range l.hosts {
 		config := ""
 		if h.Made.Outside {

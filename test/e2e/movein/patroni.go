@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 //go:embed testdata/patroni.yml
@@ -82,7 +83,7 @@ func (l *lab) awaitMembers(ctx context.Context, want ...string) error {
 	client := http.Client{
 		Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: l.admin.Dial, DisableKeepAlives: true},
 	}
-	return await(ctx, func() error {
+	return poll.Until(ctx, stepTimeout, func() error {
 		r, err := client.Get(fmt.Sprintf("http://%s:8008/cluster", l.hosts[0].Machine().Address()))
 		if err != nil {
 			return err

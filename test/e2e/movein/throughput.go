@@ -8,6 +8,7 @@ import (
 	"os"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // benchScale and benchClients are pgbench's options.
@@ -76,7 +77,7 @@ func (l *lab) setArmed(ctx context.Context, armed bool) error {
 	if err := l.run(ctx, "witnessctl pair pause "+pairName+" --reason benchmark"); err != nil {
 		return err
 	}
-	if err := await(ctx, func() error {
+	if err := poll.Until(ctx, stepTimeout, func() error {
 		p, err := l.Get(ctx, pairName)
 		if err == nil && p.GetRight() != witnessv1.Right_RIGHT_SOLE {
 			return errors.New("the paused primary still needs a lease")
@@ -111,7 +112,7 @@ func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (tps float64
 	_, err = fmt.Sscanf(out, "tps = %f", &tps)
 	// A server that the agent had restarted would have its configuration file.
 	return tps, errors.Join(err, checkSynchronous(ctx, primary),
-		checkSQL(ctx, primary, "show config_file", dataDir(primary)+"/postgresql.conf"))
+		primary.CheckSQL(ctx, "show config_file", dataDir(primary)+"/postgresql.conf"))
 }
 
 // estimateMean returns the mean of at least two samples, and half the width of its 95 % confidence interval.

@@ -1,8 +1,8 @@
-//go:build linux
-
+// Package lab binds a [fleet.Lab] to a test that follows a guide of the manual. Every failure ends the test.
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,22 +12,17 @@ import (
 
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
-// Name is the pair's name, as in the manual.
-const Name = "sales"
-
-const (
-	awaitTimeout  = 2 * time.Minute
-	awaitInterval = 250 * time.Millisecond
-)
+const awaitTimeout = 2 * time.Minute
 
 // Lab is a witness node and a pair whose first host begins as the primary.
 type Lab struct {
 	*testing.T
 	Fleet   *fleet.Fleet
 	Pair    *fleet.Pair
-	writers *fleet.Clients
+	Writers *fleet.Clients
 }
 
 // Block returns a code block of a guide. The test's directory must be directly below test.
@@ -42,32 +37,39 @@ func Block(t *testing.T, guide, heading, language string) string {
 }
 
 // Start returns an armed pair.
-func Start(t *testing.T, engine string, setup fleet.Setup) *Lab {
+func Start(t *testing.T, engine string, spec fleet.Spec) *Lab {
 	t.Helper()
-	f, err := fleet.Start(t.Context(), fleet.Options{
-		Engine: engine, Nodes: 1, Pairs: []string{Name}, Made: map[string]fleet.Setup{Name: setup},
-	})
-	l := &Lab{T: t, Fleet: f}
-	l.Check(err)
+	spec.Engine, spec.Nodes = engine, 1
+	l, err := fleet.StartLab(t.Context(), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			shown, _ := f.Ctl(context.WithoutCancel(t.Context()), "pair", "show", Name)
-			t.Log(shown, f.AllLogs(25))
+			shown, _ := l.Ctl(context.WithoutCancel(t.Context()), "pair", "show", fleet.PairName)
+			t.Log(shown, l.AllLogs(25))
 		}
-		f.Close()
+		if err := l.Finish(); err != nil {
+			t.Error(err)
+		}
 	})
-	l.Pair = f.Pairs[0]
-	l.AwaitArmed()
-	return l
+	return &Lab{T: t, Fleet: l.Fleet, Pair: l.Pair}
 }
 
-// StartWriters inserts rows into the table "acknowledged", on whichever of the hosts accepts them.
+// StartWriters runs the workload on whichever of the hosts accepts it.
 func (l *Lab) StartWriters() {
 	l.Helper()
 	var err error
-	l.writers, err = l.Pair.Run(l.Context(), l.Pair.Hosts[0], l.Pair.PerHostWriters())
+	l.Writers, err = l.Pair.Run(l.Context(), l.Pair.Hosts[0], l.Pair.PerHostWriters())
 	l.Check(err)
-	l.Cleanup(l.writers.Stop)
+	l.Cleanup(l.Writers.Stop)
+	l.Await("the writers commit", func() error { return poll.Want(len(l.Writers.Answers()) >= 20, "too few commits") })
+}
+
+// Verify stops the writers, and has the checker judge their history and the copies on the hosts, by default on all.
+func (l *Lab) Verify(hosts ...*fleet.Host) {
+	l.Helper()
+	l.Check(l.Writers.Check(l.Context(), hosts...).Err())
 }
 
 // Check ends the test on an error.
@@ -91,14 +93,9 @@ func (l *Lab) Ctl(args string) string {
 // Await polls until done returns nil.
 func (l *Lab) Await(what string, done func() error) {
 	l.Helper()
-	began := time.Now()
-	for err := done(); err != nil; err = done() {
-		if time.Since(began) > awaitTimeout {
-			l.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(awaitInterval)
+	if err := poll.Until(l.Context(), awaitTimeout, done); err != nil {
+		l.Fatalf("%s: %v", what, err)
 	}
-	l.Logf("%s after %v", what, time.Since(began).Round(awaitInterval))
 }
 
 // AwaitArmed waits until the pair is ready to fail over.
@@ -112,37 +109,54 @@ func (l *Lab) AwaitArmed() {
 func (l *Lab) AwaitReport(text string, wanted bool) {
 	l.Helper()
 	l.Await(fmt.Sprintf("%q reported: %v", text, wanted), func() error {
-		p, err := l.Fleet.Get(l.Context(), Name)
-		if err == nil && strings.Contains(p.String(), text) != wanted {
-			return errors.New("timed out")
-		}
-		return err
+		p, err := l.Fleet.Get(l.Context(), fleet.PairName)
+		return cmp.Or(err, poll.Want(strings.Contains(p.String(), text) == wanted, "timed out"))
 	})
 }
 
 // AwaitWrites waits until a host acknowledges a new commit of the writers.
 func (l *Lab) AwaitWrites(h *fleet.Host) {
 	l.Helper()
-	began := time.Now()
-	l.Await(h.Name+" accepts writes", func() error {
-		if _, ok := l.writers.FirstOn(h.Name, began); !ok {
-			return errors.New("timed out")
-		}
-		return nil
+	_, err := l.Writers.WaitCommit(l.Context(), h, time.Now())
+	l.Check(err)
+}
+
+// AwaitRows stops the writers, and waits until a host has every acknowledged commit. It is for a copy that Verify
+// cannot judge, because it follows no primary.
+func (l *Lab) AwaitRows(h *fleet.Host) {
+	l.Helper()
+	l.Writers.Stop()
+	l.Await(h.Name+" has all commits", func() error {
+		lost, err := l.Writers.Lost(l.Context(), h)
+		return cmp.Or(err, poll.Want(lost == 0, "%d are missing", lost))
 	})
 }
 
-// StopWriters stops the writers, and waits until the hosts have every acknowledged commit.
-func (l *Lab) StopWriters(hosts ...*fleet.Host) {
+// RetryCtl repeats Ctl until it succeeds.
+func (l *Lab) RetryCtl(args string) {
 	l.Helper()
-	l.writers.Stop()
-	for _, h := range hosts {
-		l.Await(fmt.Sprintf("%s has all %d commits", h.Name, len(l.writers.Answers())), func() error {
-			lost, err := l.writers.Lost(l.Context(), h)
-			if lost > 0 {
-				return fmt.Errorf("%d are missing", lost)
-			}
-			return err
-		})
-	}
+	l.Await(args, func() error { return l.Fleet.Command(l.Context(), strings.Fields(args)...) })
+}
+
+// Query returns the first field of a PostgreSQL server's last result.
+func (l *Lab) Query(h *fleet.Host, sql string) string {
+	l.Helper()
+	value, err := h.SQL(l.Context(), sql)
+	l.Check(err)
+	return value
+}
+
+// AwaitValue waits until Query returns want.
+func (l *Lab) AwaitValue(h *fleet.Host, sql, want string) {
+	l.Helper()
+	l.Await("query", func() error { return h.CheckSQL(l.Context(), sql, want) })
+}
+
+// FailOver kills the primary's host, and lets it rejoin.
+func (l *Lab) FailOver(from, to *fleet.Host) {
+	l.Helper()
+	from.Kill()
+	l.AwaitWrites(to)
+	l.Check(from.Start())
+	l.AwaitArmed()
 }

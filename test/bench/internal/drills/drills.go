@@ -20,11 +20,12 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Run parses the flags of this mode and measures.
 func Run(ctx context.Context, args []string) error {
-	flags := flag.NewFlagSet("matrix drills", flag.ExitOnError)
+	flags := flag.NewFlagSet("bench drills", flag.ExitOnError)
 	var d drills
 	flags.IntVar(&d.runs, "runs", 100, "how many drills")
 	flags.IntVar(&d.clients, "clients", 4, "sessions of pgbench that load the pair meanwhile; 0: none")
@@ -38,7 +39,7 @@ type drills struct {
 	runs, clients int
 	off, limit    time.Duration
 
-	fleet *fleet.Fleet
+	fleet *fleet.Lab
 	pair  *fleet.Pair
 	wrong []error
 }
@@ -59,17 +60,14 @@ type measured struct {
 func (d *drills) runAll(ctx context.Context) error {
 	began := time.Now()
 	var err error
-	d.fleet, err = fleet.Start(ctx, fleet.Options{
-		Engine: "postgres", Pairs: []string{"payroll"}, Namespaces: true, Log: os.Stderr,
-	})
+	d.fleet, err = fleet.StartLab(ctx, fleet.Spec{Options: fleet.Options{
+		Engine: "postgres", Namespaces: true, Log: os.Stderr,
+	}})
 	if err != nil {
 		return err
 	}
 	defer d.fleet.Close()
-	d.pair = d.fleet.Pairs[0]
-	if _, err := d.fleet.WaitArmed(ctx, 3*time.Minute); err != nil {
-		return err
-	}
+	d.pair = d.fleet.Pair
 	if d.clients > 0 {
 		stop, err := d.pair.Pgbench(ctx, d.clients)
 		if err != nil {
@@ -125,10 +123,11 @@ func (d *drills) runDrill(ctx context.Context, how string) (m measured, off time
 	if err != nil {
 		return m, 0, err
 	}
-	if err := d.waitReady(ctx); err != nil {
+	dryRun := func() error { return d.fleet.Command(ctx, "pair", "drill", d.pair.Name) }
+	if err := poll.Every(ctx, time.Second, 2*time.Minute, dryRun); err != nil {
 		return m, 0, err
 	}
-	clients, err := d.pair.Run(ctx, primary, d.pair.PerHostWriters())
+	clients, err := d.pair.Run(ctx, primary, d.pair.PlainWriters())
 	if err != nil {
 		return m, 0, err
 	}
@@ -151,10 +150,8 @@ func (d *drills) runDrill(ctx context.Context, how string) (m measured, off time
 	if err := json.Unmarshal([]byte(events[last].GetRequest()), &m); err != nil {
 		return m, 0, err
 	}
-	lost, err := clients.Lost(ctx, primary)
-	if err == nil && (lost > 0 || m.Lost > 0 || m.Twice > 0) {
-		err = fmt.Errorf("the outside writer has lost %d rows, the drill's %d, and %d are duplicated", lost, m.Lost, m.Twice)
-	}
+	err = errors.Join(clients.Check(ctx).Err(),
+		poll.Want(m.Lost+m.Twice == 0, "the drill's writer has lost %d rows, and %d are duplicated", m.Lost, m.Twice))
 	seen := handoverGaps(clients.Answers())
 	if err == nil && len(seen) != 2 {
 		err = fmt.Errorf("the outside writer has seen %d changes of primary: %v", len(seen), seen)
@@ -165,18 +162,6 @@ func (d *drills) runDrill(ctx context.Context, how string) (m measured, off time
 	off = max((seen[0] - time.Duration(m.GapMs)*time.Millisecond).Abs(),
 		(seen[1] - time.Duration(m.HomeMs)*time.Millisecond).Abs())
 	return m, off, nil
-}
-
-// waitReady waits until a dry run of the drill passes.
-func (d *drills) waitReady(ctx context.Context) error {
-	output := ""
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(time.Second) {
-		var err error
-		if output, err = d.fleet.Ctl(ctx, "pair", "drill", d.pair.Name); err == nil {
-			return nil
-		}
-	}
-	return fmt.Errorf("the drill cannot start: %s", output)
 }
 
 // handoverGaps returns the gaps between consecutive acknowledgments from different hosts.

@@ -18,7 +18,7 @@ import (
 
 // Run parses the flags of this mode and measures.
 func Run(ctx context.Context, args []string) error {
-	flags := flag.NewFlagSet("matrix idle", flag.ExitOnError)
+	flags := flag.NewFlagSet("bench idle", flag.ExitOnError)
 	length := flags.Duration("for", 2*time.Minute, "how long to measure")
 	settle := flags.Duration("settle", 30*time.Second, "delay before measuring")
 	programs := flags.String("programs", "", "directory of the programs to run; empty: those of this module are built")
@@ -28,20 +28,17 @@ func Run(ctx context.Context, args []string) error {
 }
 
 func measure(ctx context.Context, engine string, settle, length time.Duration, programs string) error {
-	f, err := fleet.Start(ctx, fleet.Options{
-		Engine: engine, Pairs: []string{"payroll"}, Namespaces: true, Programs: programs, Log: os.Stderr,
-	})
+	f, err := fleet.StartLab(ctx, fleet.Spec{Options: fleet.Options{
+		Engine: engine, Namespaces: true, Programs: programs, Log: os.Stderr,
+	}})
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if _, err := f.WaitArmed(ctx, time.Minute); err != nil {
-		return err
-	}
 	if err := clock.Sleep(ctx, settle); err != nil {
 		return err
 	}
-	primary, mirror, err := f.Pairs[0].Primary()
+	primary, mirror, err := f.Pair.Primary()
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@
 package sites
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -19,11 +20,12 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Run parses the flags of this mode and measures.
 func Run(ctx context.Context, args []string) error {
-	flags := flag.NewFlagSet("matrix sites", flag.ExitOnError)
+	flags := flag.NewFlagSet("bench sites", flag.ExitOnError)
 	var m measurement
 	trips := flags.String("round-trips", "50ms,100ms,200ms", "round trips between any two sites, one after the other")
 	flags.DurationVar(&m.third, "third", 0, "round trip from the third site to the others; 0: the same")
@@ -52,22 +54,22 @@ type measurement struct {
 	runs     int
 	programs string
 
-	fleet *fleet.Fleet
+	fleet *fleet.Lab
 	pair  *fleet.Pair
 	sites [3]fleet.Site
 }
 
 func (m *measurement) runAll(ctx context.Context) error {
 	var err error
-	m.fleet, err = fleet.Start(ctx, fleet.Options{
-		Engine: "postgres", Pairs: []string{"payroll"}, Namespaces: true, Lines: true, RaftProfile: "wide",
+	m.fleet, err = fleet.StartLab(ctx, fleet.Spec{Options: fleet.Options{
+		Engine: "postgres", Namespaces: true, Lines: true, RaftProfile: "wide",
 		Programs: m.programs, Log: os.Stderr,
-	})
+	}})
 	if err != nil {
 		return err
 	}
 	defer m.fleet.Close()
-	m.pair = m.fleet.Pairs[0]
+	m.pair = m.fleet.Pair
 	for _, trip := range m.trips {
 		if err := m.placeSites(trip); err != nil {
 			return err
@@ -99,8 +101,8 @@ func (m *measurement) placeSites(trip time.Duration) error {
 
 // measure prints the results for one round-trip time and profile.
 func (m *measurement) measure(ctx context.Context, trip time.Duration, profile string) error {
-	if out, err := m.fleet.Ctl(ctx, "pair", "set", m.pair.Name, "--profile", profile); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
+	if err := m.fleet.Command(ctx, "pair", "set", m.pair.Name, "--profile", profile); err != nil {
+		return err
 	}
 	fmt.Printf("round trip %v, profile %s\n", trip, profile)
 	if err := m.measureIdle(ctx); err != nil {
@@ -156,20 +158,7 @@ func (m *measurement) prepareRun(ctx context.Context) (sides, error) {
 		return s, err
 	}
 	s.leader = m.fleet.Nodes[slices.Index(m.pair.Hosts[:], s.primary)]
-	for range 10 {
-		now, err := m.fleet.Leader(ctx)
-		if err != nil {
-			return s, err
-		}
-		if now == s.leader {
-			return s, clock.Sleep(ctx, 3*time.Second) // agents find it, and leases are granted again
-		}
-		if out, err := m.fleet.Ctl(ctx, "node", "transfer", "--to", s.leader.ID); err != nil {
-			fmt.Fprintf(os.Stderr, "leadership stays with %s for now: %v: %s", now.ID, err, out)
-			_ = clock.Sleep(ctx, time.Second) // a node that has just started has to catch up first
-		}
-	}
-	return s, fmt.Errorf("node %s does not become the leader", s.leader.ID)
+	return s, cmp.Or(s.leader.Lead(ctx), clock.Sleep(ctx, 3*time.Second)) // agents find it, and get leases again
 }
 
 // measureIdle observes the witness without faults.
@@ -212,25 +201,19 @@ func (m *measurement) measureIdle(ctx context.Context) error {
 
 func (m *measurement) loseLeader(ctx context.Context, s sides) (time.Duration, error) {
 	s.leader.Kill()
-	took, err := m.answeredAgain(ctx, s.leader)
-	return took, errors.Join(err, s.leader.Start())
-}
-
-// answeredAgain waits for another leader that answers.
-func (m *measurement) answeredAgain(ctx context.Context, lost *fleet.Node) (time.Duration, error) {
 	began := time.Now()
-	for time.Since(began) < time.Minute && ctx.Err() == nil {
+	err := poll.Every(ctx, 5*time.Millisecond, time.Minute, func() error {
 		for _, n := range m.fleet.Nodes {
-			if n == lost {
+			if n == s.leader {
 				continue
 			}
 			if now, err := n.Status(ctx); err == nil && now.GetLeader() == n.ID && now.GetReady() {
-				return time.Since(began), nil
+				return nil
 			}
 		}
-		time.Sleep(5 * time.Millisecond)
-	}
-	return 0, errors.New("no leader was elected")
+		return errors.New("no leader was elected")
+	})
+	return time.Since(began), errors.Join(err, s.leader.Start())
 }
 
 func (m *measurement) loseHost(ctx context.Context, s sides) (time.Duration, error) {
@@ -243,7 +226,7 @@ func (m *measurement) loseSite(ctx context.Context, s sides) (time.Duration, err
 
 // killPrimary cuts the power of the primary's host, and injects another fault at the same time.
 func (m *measurement) killPrimary(ctx context.Context, s sides, also func(), undo func() error) (time.Duration, error) {
-	clients, err := m.pair.Run(ctx, s.primary, m.pair.PerHostWriters())
+	clients, err := m.pair.Run(ctx, s.primary, m.pair.PlainWriters())
 	if err != nil {
 		return 0, err
 	}
@@ -254,22 +237,25 @@ func (m *measurement) killPrimary(ctx context.Context, s sides, also func(), und
 	began := time.Now()
 	also()
 	s.primary.Kill()
-	for time.Since(began) < time.Minute && ctx.Err() == nil {
-		if at, ok := clients.FirstOn(s.mirror.Name, began); ok {
-			return at.Sub(began), errors.Join(undo(), s.primary.Start())
-		}
-		time.Sleep(20 * time.Millisecond)
+	at, err := clients.WaitCommit(ctx, s.mirror, began)
+	if err := errors.Join(err, undo(), s.primary.Start()); err != nil {
+		return 0, err
 	}
-	return 0, fmt.Errorf("%s does not take over", s.mirror.Name)
+	return at.Sub(began), checkRun(ctx, clients, s.mirror)
+}
+
+// checkRun judges a run by the primary's copy, because a distant mirror may need minutes to rejoin.
+func checkRun(ctx context.Context, clients *fleet.Clients, primary *fleet.Host) error {
+	return cmp.Or(clock.Sleep(ctx, time.Second), clients.Check(ctx, primary).Err()) // Distant sites commit slowly.
 }
 
 // loseLine cuts the pair's sites from each other. Both reach the third, and the primary must keep running.
 func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, error) {
 	there := m.fleet.Nodes[slices.Index(m.pair.Hosts[:], s.mirror)]
-	if out, err := m.fleet.Ctl(ctx, "node", "transfer", "--to", there.ID); err != nil {
-		return 0, fmt.Errorf("%w: %s", err, out)
+	if err := m.fleet.Command(ctx, "node", "transfer", "--to", there.ID); err != nil {
+		return 0, err
 	}
-	clients, err := m.pair.Run(ctx, s.primary, m.pair.PerHostWriters())
+	clients, err := m.pair.Run(ctx, s.primary, m.pair.PlainWriters())
 	if err != nil {
 		return 0, err
 	}
@@ -288,7 +274,7 @@ func (m *measurement) loseLine(ctx context.Context, s sides) (time.Duration, err
 	if serves != s.primary {
 		return 0, fmt.Errorf("%s has taken over", serves.Name)
 	}
-	return pause, nil
+	return pause, checkRun(ctx, clients, s.primary)
 }
 
 // answers holds the sum and count of an agent's heartbeat latencies.

@@ -48,10 +48,7 @@ func killHost(_ context.Context, _ *fleet.Fleet, primary, _ *fleet.Host) error {
 }
 
 func switchOver(ctx context.Context, f *fleet.Fleet, _, _ *fleet.Host) error {
-	if out, err := f.Ctl(ctx, "pair", "switchover", pairName, "--reason", "measurement"); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
+	return f.Command(ctx, "pair", "switchover", pairName, "--reason", "measurement")
 }
 
 // killTarget requests a switchover to a host that has just been lost. Its last report is still fresh, so the witness

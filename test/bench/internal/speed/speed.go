@@ -27,7 +27,7 @@ type options struct {
 // Run parses the flags of this mode and measures.
 func Run(ctx context.Context, args []string) error {
 	var o options
-	flags := flag.NewFlagSet("matrix speed", flag.ExitOnError)
+	flags := flag.NewFlagSet("bench speed", flag.ExitOnError)
 	names := flags.String("faults", "crash,switchover", "comma list of "+faultNames())
 	flags.IntVar(&o.runs, "runs", 9, "runs of each fault")
 	flags.IntVar(&o.load, "load", 0, "sessions of pgbench at full speed")

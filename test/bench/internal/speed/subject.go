@@ -1,6 +1,7 @@
 package speed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,10 +14,11 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 const (
-	pairName = "payroll"
+	pairName = fleet.PairName
 	// recoveryTimeout allows for the rewind of a large database.
 	recoveryTimeout = 5 * time.Minute
 	// pollInterval is the resolution of the time until a pair is armed.
@@ -27,7 +29,7 @@ const (
 type subject struct {
 	name, programs, profile string
 	gb                      int // 0: a small database with PostgreSQL's default settings
-	fleet                   *fleet.Fleet
+	fleet                   *fleet.Lab
 }
 
 // sample is the result of one fault.
@@ -48,21 +50,17 @@ func (s *subject) start(ctx context.Context, o options) (err error) {
 	if s.gb > 0 {
 		setup.Settings = map[string]string{"shared_buffers": "4GB"}
 	}
-	s.fleet, err = fleet.Start(ctx, fleet.Options{
-		Engine: "postgres", Pairs: []string{pairName}, Made: map[string]fleet.Setup{pairName: setup}, Namespaces: true,
-		Programs: s.programs, Log: os.Stderr, Verbose: o.logs != "", RunInMemory: true,
+	s.fleet, err = fleet.StartLab(ctx, fleet.Spec{
+		Options: fleet.Options{
+			Engine: "postgres", Namespaces: true, RunInMemory: true, Programs: s.programs, Log: os.Stderr, Verbose: o.logs != "",
+		},
+		Setup: setup, Policy: []string{"--profile", s.profile},
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := s.fleet.WaitArmed(ctx, time.Minute); err != nil {
-		return err
-	}
 	const unitsPer10GB = 73
-	s.fleet.Pairs[0].Scale, s.fleet.Pairs[0].Sparse = s.gb*unitsPer10GB/10, s.gb > 0
-	if out, err := s.fleet.Ctl(ctx, "pair", "set", pairName, "--profile", s.profile); err != nil {
-		return fmt.Errorf("set profile %s: %w: %s", s.profile, err, out)
-	}
+	s.fleet.Pair.Scale, s.fleet.Pair.Sparse = s.gb*unitsPer10GB/10, s.gb > 0
 	return nil
 }
 
@@ -71,7 +69,7 @@ func (s *subject) close(logs string) {
 		return
 	}
 	if logs != "" {
-		if err := s.fleet.SaveLogs(filepath.Join(logs, s.name), s.fleet.Pairs[0]); err != nil {
+		if err := s.fleet.SaveLogs(filepath.Join(logs, s.name), s.fleet.Pair); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 		}
 	}
@@ -80,7 +78,7 @@ func (s *subject) close(logs string) {
 
 // measureFault injects a fault into a pair that is being written to, and leaves the pair armed.
 func (s *subject) measureFault(ctx context.Context, f fault, load int) (one sample, err error) {
-	pair := s.fleet.Pairs[0]
+	pair := s.fleet.Pair
 	primary, mirror, err := pair.Primary()
 	if err != nil {
 		return one, err
@@ -93,7 +91,7 @@ func (s *subject) measureFault(ctx context.Context, f fault, load int) (one samp
 		stopLoad = sync.OnceValues(stopLoad)
 	}
 	defer stopLoad() //nolint:errcheck // checked below, unless something else has failed
-	clients, err := pair.Run(ctx, primary, pair.PerHostWriters())
+	clients, err := pair.Run(ctx, primary, pair.PlainWriters())
 	if err != nil {
 		return one, err
 	}
@@ -118,7 +116,7 @@ func (s *subject) measureFault(ctx context.Context, f fault, load int) (one samp
 		one.armed, one.downtime = time.Since(resumed), clients.Gap(one.began, time.Now())
 	}
 	one.tps, err = stopLoad()
-	return one, errors.Join(err, verifyCommits(ctx, pair, clients))
+	return one, errors.Join(err, clients.Check(ctx).Err())
 }
 
 // warmUp lets each run begin the same time after a checkpoint, and returns the predicted downtime.
@@ -150,22 +148,22 @@ func (s *subject) injectFault(
 	ctx context.Context, f fault, clients *fleet.Clients, primary, mirror *fleet.Host,
 ) (resumed time.Time, err error) {
 	next, from := mirror, time.Now()
-	if err := f.inject(ctx, s.fleet, primary, mirror); err != nil {
+	if err := f.inject(ctx, s.fleet.Fleet, primary, mirror); err != nil {
 		return resumed, err
 	}
 	if f.stays {
 		next, from = primary, time.Now()
 	}
-	err = pollUntil(ctx, "a commit on "+next.Name, func() (ok bool) {
-		resumed, ok = clients.FirstOn(next.Name, from)
-		return ok
+	err = poll.Every(ctx, pollInterval, recoveryTimeout, func() error {
+		resumed, _ = clients.FirstOn(next.Name, from)
+		return poll.Want(!resumed.IsZero(), "%s accepts no writes", next.Name)
 	})
 	return resumed, err
 }
 
 // restorePair powers on a lost host and waits until the pair is armed.
 func (s *subject) restorePair(ctx context.Context) error {
-	for _, h := range s.fleet.Pairs[0].Hosts {
+	for _, h := range s.fleet.Pair.Hosts {
 		if !h.IsOff() {
 			continue
 		}
@@ -184,35 +182,12 @@ func (s *subject) awaitArmed(ctx context.Context) (predicted time.Duration, err 
 		return 0, err
 	}
 	defer conn.Close()
-	err = pollUntil(ctx, "an armed pair", func() bool {
+	err = poll.Every(ctx, pollInterval, recoveryTimeout, func() error {
 		response, err := witnessv1.NewAdminServiceClient(conn).GetPair(ctx, &witnessv1.GetPairRequest{Pair: pairName})
 		p := response.GetPair()
 		predicted = p.GetEstimate().GetOutage().AsDuration()
-		return err == nil && fleet.Armed(p) && p.GetLongestLease().AsDuration() == p.GetPolicy().GetLease().AsDuration()
+		return cmp.Or(err, fleet.CheckHealth(p),
+			poll.Want(p.GetLongestLease().AsDuration() == p.GetPolicy().GetLease().AsDuration(), "an older lease is running"))
 	})
 	return predicted, err
-}
-
-func pollUntil(ctx context.Context, what string, done func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
-	defer cancel()
-	for !done() {
-		if err := clock.Sleep(ctx, pollInterval); err != nil {
-			return fmt.Errorf("wait for %s: %w", what, err)
-		}
-	}
-	return nil
-}
-
-// verifyCommits checks that the primary has every acknowledged row, and that the hosts never committed side by side.
-func verifyCommits(ctx context.Context, pair *fleet.Pair, clients *fleet.Clients) error {
-	primary, _, err := pair.Primary()
-	if err != nil {
-		return err
-	}
-	lost, err := clients.Lost(ctx, primary)
-	if twice := clients.Overlap(); lost+twice > 0 {
-		return fmt.Errorf("%d acknowledged rows were lost, and %d were committed out of turn", lost, twice)
-	}
-	return err
 }

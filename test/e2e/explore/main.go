@@ -1,0 +1,127 @@
+// Command explore runs faults and operators' commands against real servers, and checks the guarantees.
+//
+//	go run ./test/e2e/explore -for 1h                     plans drawn from fresh seeds
+//	go run ./test/e2e/explore -seed 7 -plan               print the plan of one seed
+//	go run ./test/e2e/explore -steps 'crash@both 5s'      a plan of your own; -list names the actions
+//	go run ./test/e2e/explore -run crash,host -runs 5     rows of the failure matrix
+//	go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
+//
+// Except in the demonstration, each machine is a network namespace, which needs Linux and root. The exit code is 0 if
+// all runs passed, 1 if one failed, 2 for a usage error, and 3 if one was inconclusive.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/action"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/report"
+)
+
+const postgres, mariadb = "postgres", "mariadb"
+
+// options holds the command-line flags.
+type options struct {
+	config                    action.Config
+	rows, steps, with, only   string
+	runs, seeds               int
+	seed                      uint64
+	budget, soak              time.Duration
+	results, logs, doc, judge string
+	plan, list, demo, allLogs bool
+}
+
+func parseFlags(args []string) (o options) {
+	f := flag.NewFlagSet("explore", flag.ExitOnError)
+	path := func(to *string, name, usage string) {
+		f.Func(name, usage, func(value string) (err error) { *to, err = filepath.Abs(value); return err })
+	}
+	f.StringVar(&o.config.Engine, "engine", postgres, "postgres or mariadb; with -demo also demo, sqlserver-mirroring or "+
+		"sqlserver-ag (the last two use a fake)")
+	f.StringVar(&o.rows, "run", "", "comma list of rows, or of the groups short, pairs, states, soaks, sites and all")
+	f.StringVar(&o.steps, "steps", "", "a plan to run, as -plan prints one")
+	f.IntVar(&o.runs, "runs", 1, "runs of each row and of -steps, counting those already in -results")
+	f.Uint64Var(&o.seed, "seed", 0, "the first seed; 0: that of -results, or a fresh one")
+	f.IntVar(&o.seeds, "seeds", 0, "number of seeds to explore")
+	f.DurationVar(&o.budget, "for", 0, "explore further seeds for this long, counting those already in -results")
+	f.StringVar(&o.only, "actions", "", "comma list of the actions or kinds that seeds draw from; empty: all")
+	f.StringVar(&o.with, "with", "", "features to add to every lab, such as '+profile=lan +power'")
+	f.DurationVar(&o.soak, "soak", 30*time.Minute, "duration of each soak")
+	f.IntVar(&o.config.Slack, "slack", 1, "multiplier for time limits on a slow or busy machine")
+	f.StringVar(&o.results, "results", "", "file to save every result in, and to resume from")
+	f.StringVar(&o.logs, "logs", "", "directory for the logs, timeline and history of runs that did not pass")
+	f.BoolVar(&o.allLogs, "all-logs", false, "save those of runs that passed too")
+	f.StringVar(&o.doc, "doc", "", "page of the manual to write; its name selects the rows")
+	path(&o.config.Programs, "programs", "`directory` of the programs to test; default: those of this module are built")
+	path(&o.config.Release, "release", "`directory` of an earlier release, with which a lab with +mixed begins")
+	f.StringVar(&o.judge, "judge", "", "judge a saved history.jsonl again, and exit")
+	f.BoolVar(&o.plan, "plan", false, "print the plans, and run nothing")
+	f.BoolVar(&o.list, "list", false, "list the rows and actions, and exit")
+	f.BoolVar(&o.demo, "demo", false, "run the demonstration; with -run sites, that of two sites")
+	f.BoolVar(&o.config.Keep, "keep", false, "leave the labs' data behind")
+	if _ = f.Parse(args); f.NArg() > 0 || o.config.Slack < 1 { // Parse exits on an error.
+		f.Usage()
+		os.Exit(2)
+	}
+	if o.seeds == 0 && o.budget == 0 && (o.seed != 0 || o.rows+o.steps+o.doc == "") {
+		o.seeds = 1
+	}
+	if o.config.Keep || o.demo {
+		o.config.Log = os.Stdout
+	}
+	return o
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	removeCache := fleet.EnableCache()
+	verdict, err := run(ctx, parseFlags(os.Args[1:]))
+	removeCache()
+	if stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "explore:", err)
+		os.Exit(2)
+	}
+	os.Exit(int(verdict))
+}
+
+func run(ctx context.Context, o options) (report.Verdict, error) {
+	switch {
+	case o.list:
+		printList(o)
+		return report.Passed, nil
+	case o.judge != "":
+		history, err := check.Read(o.judge)
+		if err != nil {
+			return 0, err
+		}
+		return printSummary([]report.Record{{Name: o.judge, Result: check.Judge(history)}})
+	case o.demo:
+		return showDemo(ctx, o)
+	case o.config.Engine != postgres && o.config.Engine != mariadb:
+		return 0, errors.New("-engine must be postgres or mariadb; the others have -demo")
+	}
+	return runSuite(ctx, o)
+}
+
+func printList(o options) {
+	for _, w := range allRows(o) {
+		if w.unfit != "" {
+			w.text += " (not on " + o.config.Engine + ": " + w.unfit + ")"
+		}
+		fmt.Printf("%-26s %s\n", w.name, w.text)
+	}
+	fmt.Println("\nA step is NAME[=ARGUMENT][@TARGET,...][/DURATION], or a duration. Targets: a host,", action.Targets)
+	for _, a := range action.All() {
+		fmt.Printf("%-8s %-26s %s\n", a.Kind, a.Name, strings.TrimSpace(strings.ReplaceAll(a.Before+" "+a.Form, "%", a.Name)))
+	}
+}

@@ -1,0 +1,232 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	_ "embed" // for the known failures
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/test/internal/action"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/report"
+)
+
+// randomRow is the name of the drawn plans in the results.
+const randomRow = "random"
+
+//go:embed known-failures.txt
+var knownFailures string
+
+// suite runs what has no saved result yet. Saved results count too, so that resuming cannot hide a failure.
+type suite struct {
+	options
+	store *report.Store
+}
+
+// nameRecord includes the options that a result depends on, so that it is not taken for another measurement.
+func (o options) nameRecord(w row) string {
+	name := w.name + "." + o.config.Engine
+	if variant := o.config.Programs + "|" + o.config.Release + "|" + o.with + w.variant; variant != "||" {
+		name += fmt.Sprintf(".%08x", crc32.ChecksumIEEE([]byte(variant)))
+	}
+	return name
+}
+
+func runSuite(ctx context.Context, o options) (report.Verdict, error) {
+	rows, err := selectRows(o)
+	if err != nil {
+		return 0, err
+	}
+	s := suite{options: o}
+	if s.store, err = report.Open(o.results); err != nil {
+		return 0, err
+	}
+	for _, w := range s.listRemaining(rows) {
+		if err := s.runRow(ctx, w, 0); err != nil {
+			return 0, err
+		}
+	}
+	records, err := s.exploreSeeds(ctx)
+	if err != nil || o.plan {
+		return report.Passed, err
+	}
+	printCoverage(records)
+	for _, w := range rows {
+		records = append(records, w.judgeLimits(s.store.Named(o.nameRecord(w)), o.config.Slack)...)
+	}
+	if ctx.Err() != nil {
+		records = append(records, addFinding(report.Record{Name: "the rest"}, check.Inconclusive, "interrupted"))
+	}
+	if o.doc != "" {
+		if err := os.WriteFile(o.doc, []byte(s.renderPage()), 0o644); err != nil {
+			return 0, err
+		}
+	}
+	return printSummary(records)
+}
+
+// listRemaining gives every row its first run before any gets its second. A soak runs once.
+func (s suite) listRemaining(rows []row) (list []row) {
+	for n := range s.runs {
+		for _, w := range rows {
+			if len(s.store.Named(s.nameRecord(w))) <= n && (n == 0 || w.group != "soaks") {
+				list = append(list, w)
+			}
+		}
+	}
+	return list
+}
+
+func (s suite) exploreSeeds(ctx context.Context) (records []report.Record, err error) {
+	w := row{name: randomRow, variant: s.only, drawn: true}
+	name, seed := s.nameRecord(w), uint64(time.Now().UnixMilli()%1e9)
+	if saved := s.store.Named(name); len(saved) > 0 {
+		seed = saved[0].Seed
+	}
+	var only []string
+	if s.only != "" {
+		only = strings.Split(s.only, ",")
+	}
+	var spent time.Duration
+	seed = cmp.Or(s.seed, seed)
+	for n := 0; ctx.Err() == nil && (n < s.seeds || spent < s.budget && !s.plan); n, seed = n+1, seed+1 {
+		isOther := func(r report.Record) bool { return r.Seed != seed }
+		if w.plan, err = action.Draw(s.config.Engine, seed, only); err != nil {
+			return nil, err
+		}
+		if len(slices.DeleteFunc(s.store.Named(name), isOther)) == 0 {
+			if err := s.runRow(ctx, w, seed); err != nil {
+				return nil, err
+			}
+		}
+		for _, r := range slices.DeleteFunc(s.store.Named(name), isOther) {
+			spent += max(r.Took, 10*time.Second) // a lab that cannot start must not spin
+			records = append(records, excuseKnown(r, knownFailures, s.config.Engine, w.plan))
+		}
+	}
+	return records, nil
+}
+
+// excuseKnown drops the findings of a listed seed, unless one is about safety.
+func excuseKnown(r report.Record, list, engine, plan string) report.Record {
+	if strings.Contains(list, fmt.Sprintf("\n%s %d %s #", engine, r.Seed, plan)) && !r.Has(check.Safety) {
+		fmt.Printf("seed %d is a known failure of progress; this time it was %v\n", r.Seed, report.VerdictOf(r))
+		r.Findings = nil
+	}
+	return r
+}
+
+// runRow runs a plan in a new lab, and saves the result unless it was interrupted.
+func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
+	t := &trial{row: w}
+	config, err := t.configure(s.options)
+	if err != nil || ctx.Err() != nil {
+		return err
+	}
+	r := report.Record{Name: s.nameRecord(w), Seed: seed, Slack: config.Slack, At: time.Now().UTC()}
+	label := fmt.Sprintf("%s-%s-%d", config.Engine, w.name, cmp.Or(seed, uint64(len(s.store.Named(r.Name))+1)))
+	if fmt.Printf("%s: %s\n", label, strings.TrimSpace(w.setup+" "+w.plan)); s.plan {
+		return nil
+	}
+	if t.Run, err = action.Start(ctx, config); err != nil {
+		r = addFinding(r, check.Inconclusive, "%v", err)
+	} else {
+		r.Result, r.Figures = t.play(ctx), t.Figures
+		r.Notes = t.ListOverlaps()
+		if t.Logf("%s: %s\nfindings: %v", label, w.plan, r.Err()); s.logs != "" && (r.Err() != nil || s.allLogs) {
+			if err := t.SaveLogs(ctx, filepath.Join(s.logs, label)); err != nil {
+				fmt.Println("    save the logs:", err)
+			}
+		}
+		if err := t.Close(); err != nil {
+			r = addFinding(r, check.Safety, "%v", err)
+		}
+	}
+	if r.Took = time.Since(r.At); ctx.Err() != nil {
+		return nil //nolint:nilerr // runSuite reports the interruption.
+	}
+	fmt.Printf("    %s; took %.0f s\n", report.Summarize([]report.Record{r}, nil), r.Took.Seconds())
+	for _, f := range r.Findings {
+		fmt.Println("   ", f)
+	}
+	return s.store.Add(r)
+}
+
+func addFinding(r report.Record, class check.Class, format string, args ...any) report.Record {
+	r.Findings = append(slices.Clone(r.Findings), check.Finding{Class: class, Text: fmt.Sprintf(format, args...)})
+	return r
+}
+
+// judgeLimits returns the runs of a row, of which the last also has the limits that they missed together.
+func (w row) judgeLimits(runs []report.Record, slack int) []report.Record {
+	figures, last := report.CollectFigures(runs), len(runs)-1
+	for _, name := range slices.Sorted(maps.Keys(figures)) {
+		values, limit := figures[name], w.limits[name]
+		switch { // A single run is not a median, and machines differ by more than 50 %.
+		case len(values) > 1:
+		case name == action.Recovery:
+			limit.Median = 0
+		case strings.Contains(w.setup, "load"): // it takes whatever the machine has
+			limit.Median *= 3
+		default:
+			limit.Median *= 2
+		}
+		judge := func(what string, value, limit time.Duration) {
+			if limit *= time.Duration(slack); limit > 0 && value > limit {
+				runs[last] = addFinding(runs[last], check.Timing, "the %s %s, %v, is above %v", what, name,
+					value.Round(time.Millisecond), limit)
+			}
+		}
+		judge("median", values[len(values)/2], limit.Median)
+		judge("longest", slices.Max(values), limit.Longest)
+	}
+	return runs
+}
+
+// printCoverage names the first few pairs of actions that never overlapped, beginning with those that are drawn most.
+func printCoverage(records []report.Record) {
+	if len(records) < 2 {
+		return
+	}
+	all := slices.DeleteFunc(action.All(), func(a action.Action) bool { return a.Form == "" || a.Kind == action.State })
+	var seen, missing []string
+	for _, r := range records {
+		seen = append(seen, r.Notes...)
+	}
+	names := "&" + strings.Join(seen, "&&") + "&"
+	count := func(a action.Action) int { return strings.Count(names, "&"+a.Name+"&") }
+	slices.SortStableFunc(all, func(a, b action.Action) int { return count(b) - count(a) })
+	var alone []string
+	for i, a := range all {
+		if count(a) == 0 {
+			alone = append(alone, a.Name)
+		}
+		for _, b := range all[:i] {
+			if pair := action.NamePair(a.Name, b.Name); !slices.Contains(seen, pair) {
+				missing = append(missing, pair)
+			}
+		}
+	}
+	fmt.Printf("\n%d of %d pairs of actions never overlapped, such as %v.\nThese overlapped with nothing: %v.\n",
+		len(missing), len(all)*(len(all)-1)/2, missing[:min(12, len(missing))], alone)
+}
+
+func printSummary(records []report.Record) (report.Verdict, error) {
+	fmt.Println()
+	failed := slices.DeleteFunc(slices.Clone(records), func(r report.Record) bool { return r.Err() == nil })
+	err := report.WriteTable(os.Stdout, failed)
+	fmt.Printf("%v: %d of %d runs passed", report.VerdictOf(records...), len(records)-len(failed), len(records))
+	for _, class := range []check.Class{check.Safety, check.Progress, check.Timing, check.Inconclusive} {
+		others := func(r report.Record) bool { return !r.Has(class) }
+		fmt.Printf("; %s %d", class, len(slices.DeleteFunc(slices.Clone(failed), others)))
+	}
+	fmt.Println()
+	return report.VerdictOf(records...), err
+}

@@ -1,0 +1,110 @@
+// Package action defines what can happen to a pair on real servers, draws plans from a seed, and runs them.
+//
+// A plan is one line of steps, each of the form NAME[=ARGUMENT][@TARGET][/DURATION]:
+//
+//	+power hold-replay@mirror 2s switchover at=promote power-cut@primary,leader/3s 5s
+//
+// Names that begin with + describe the lab, and a duration by itself is a pause. A command runs in the background. An
+// action is repaired after its duration, or else by the next repair or settle; every plan ends with a settle.
+package action
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/test/internal/check"
+)
+
+// Kind is how an action is run and drawn.
+type Kind string
+
+// The kinds of actions.
+const (
+	Feature Kind = "feature" // of the lab
+	Fault   Kind = "fault"
+	Command Kind = "command" // of an operator; it may be refused
+	State   Kind = "state"   // a setting or a condition of PostgreSQL that nobody repairs
+	Control Kind = "control" // waits or asserts, and changes nothing
+)
+
+// Action is a fault, an operator's command, or another word of a plan.
+type Action struct {
+	Name string
+	Kind Kind
+	RPCs string // the changing ones that it causes, separated by spaces
+
+	// Fits reports whether the lab has what it needs, and Can whether it may start now; nil: always.
+	Fits func(*Config) bool
+	Can  func(*Call) bool
+	// Calm requires a ready pair with nothing else going on, because a stale view would make it destroy data.
+	Calm bool
+	// Uses names a part of its machines, which must be running and not used by another action.
+	Uses string
+
+	Setup         func(c *Config, arg string) // before the lab starts
+	Start, Repair func(*Call)
+	// Loss returns what the guarantees allow it to lose. It is called after the run; nil: nothing.
+	Loss func(*Call) []check.Permit
+
+	// Form is the steps that the generator draws, and Before those that come first in their round. In both, {a|b} is
+	// a choice, /* a random duration, and % the name.
+	Form, Before string
+	Aims         string // the arguments of at= that may follow it, as a choice
+	Weight       int    // how many more tickets it has in a draw
+
+	Excuse string // a regular expression for the reasons with which a pair in this state may be not ready
+	Stops  bool   // the state blocks writes by design
+}
+
+// All returns every action.
+func All() []Action {
+	var all []Action
+	add := func(kind Kind, lists ...[]Action) {
+		for _, a := range slices.Concat(lists...) {
+			a.Kind = kind
+			all = append(all, a)
+		}
+	}
+	add(Feature, features())
+	add(Fault, powerFaults(), processFaults(), networkFaults(), machineFaults())
+	add(Command, procedureCommands(), policyCommands(), memberCommands(), witnessCommands())
+	add(State, setupStates(), fileStates(), leftoverStates(), liveStates())
+	add(Control, controls())
+	return all
+}
+
+// Step is one word of a plan.
+type Step struct {
+	Action
+	Text, Arg, Target string
+	Lasts             time.Duration // 0: until the next repair
+}
+
+// Parse reads a plan, which may also use the caller's own actions.
+func Parse(plan string, own ...Action) ([]Step, error) {
+	var steps []Step
+	known := append(All(), own...)
+	for word := range strings.FieldsSeq(plan) {
+		s := Step{Text: word}
+		if _, err := time.ParseDuration(word); err == nil {
+			word = "sleep/" + word
+		}
+		word, lasts, timed := strings.Cut(word, "/")
+		word, s.Target, _ = strings.Cut(word, "@")
+		word, s.Arg, _ = strings.Cut(word, "=")
+		i := slices.IndexFunc(known, func(a Action) bool { return a.Name == word })
+		if i < 0 {
+			return nil, fmt.Errorf("step %s: unknown action %q", s.Text, word)
+		}
+		if s.Action = known[i]; timed {
+			var err error
+			if s.Lasts, err = time.ParseDuration(lasts); err != nil {
+				return nil, fmt.Errorf("step %s: %w", s.Text, err)
+			}
+		}
+		steps = append(steps, s)
+	}
+	return steps, nil
+}

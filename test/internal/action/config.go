@@ -1,0 +1,164 @@
+package action
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+// Config is the lab and the clients of a run.
+type Config struct {
+	fleet.Spec
+	Slack   int    // the factor of all time limits
+	Release string // a directory with the programs of an earlier release
+	// Drawn is set if a step whose precondition fails is skipped. Otherwise the run is inconclusive.
+	Drawn bool
+	// ListClients returns the clients; nil: writers and readers on every host and outside.
+	ListClients func(*fleet.Pair) []*fleet.Client
+
+	clientTimeout    time.Duration
+	mixed, nextMajor bool
+}
+
+// Configure returns the lab that the steps describe, and an error if one of them does not fit it.
+func (c Config) Configure(steps []Step) (Config, error) {
+	c.Namespaces, c.RunInMemory = true, true
+	c.Hosts = []fleet.HostSpec{{Name: "db1"}, {Name: "db2"}}
+	c.Setup.Settings = map[string]string{"log_replication_commands": "on"}
+	for _, s := range steps {
+		if s.Setup != nil {
+			s.Setup(&c, s.Arg)
+		}
+	}
+	c.RunInMemory = c.RunInMemory && c.Namespaces && !c.MachineDisks && !hasSites(&c)
+	for _, s := range steps {
+		if !c.fits(s.Action) {
+			return c, fmt.Errorf("step %s does not fit the lab: %v", s.Text, c.Spec)
+		}
+		for name := range strings.SplitSeq(s.Target, ",") {
+			if !c.hasTarget(name) || name == "" && strings.Contains(s.Form, "@") && strings.HasPrefix(s.Form, "%") {
+				return c, fmt.Errorf("step %s: the lab has no target %q", s.Text, name)
+			}
+		}
+	}
+	return c, nil
+}
+
+func (c *Config) fits(a Action) bool {
+	return (a.Fits == nil || a.Fits(c)) && (a.Kind != State || isPostgres(c))
+}
+
+func isPostgres(c *Config) bool      { return c.Engine == "postgres" }
+func hasSites(c *Config) bool        { return c.NodeSites != nil }
+func hasReplicas(c *Config) bool     { return len(c.Hosts) > 2 }
+func hasMachineDisks(c *Config) bool { return c.MachineDisks }
+
+func features() []Action {
+	with := func(name string, set func(*Config)) Action {
+		return Action{Name: name, Setup: func(c *Config, _ string) { set(c) }}
+	}
+	policy := func(flag string) Action {
+		return Action{Name: "+" + flag, Setup: func(c *Config, arg string) {
+			c.Policy = append(c.Policy, strings.TrimSuffix("--"+flag+"="+arg, "="))
+		}}
+	}
+	return []Action{
+		with("+loopback", func(c *Config) { c.Namespaces = false }),
+		with("+power", func(c *Config) { c.MachineDisks = true }), // a power cut drops what was not synced
+		with("+clocks", func(c *Config) { c.Clocks = true }),
+		with("+lines", func(c *Config) { c.Lines = true }),
+		with("+near", func(c *Config) { c.Lines = false }), // no delay between the sites
+		with("+small-disks", func(c *Config) {
+			if c.DiskMB = 400; isPostgres(c) {
+				c.WalMB = 1500 // more than PostgreSQL retains
+			}
+		}),
+		with("+gates", func(c *Config) { c.Gates = true }),
+		with("+vip", func(c *Config) { c.Address = true }),
+		with("+pgbouncer", func(c *Config) { c.Address, c.Bouncer = true, true }),
+		with("+watchdog", func(c *Config) { c.Packaged = true }),
+		with("+no-watchdog", func(c *Config) { c.Packaged = false }),
+		with("+spare", func(c *Config) { c.Hosts = append(c.Hosts, fleet.HostSpec{Name: "db3", Spare: true}) }),
+		with("+replica", func(c *Config) { c.Hosts = append(c.Hosts, fleet.HostSpec{Name: "db4"}) }),
+		{Name: "+sites", Setup: func(c *Config, arg string) { // the argument is spare, spare-disk or nothing
+			s := fleet.Layout{LocalSpare: arg != "", SpareDisk: arg == "spare-disk"}.Spec(c.Options)
+			c.Options, c.Hosts, c.Packaged, c.RoundTrip, c.Setup.SmallSegments = s.Options, s.Hosts, true, s.RoundTrip, true
+		}},
+		with("+small-wal", func(c *Config) { c.Setup.SmallSegments = true }),
+		with("+debian", func(c *Config) { c.Setup.Outside = isPostgres(c) }),
+		with("+slow-archive", func(c *Config) { c.Setup.Archive, c.Setup.ArchiveTakes = true, time.Second }),
+		with("+sync-disk", func(c *Config) { c.Setup.MirrorSync = "disk" }),
+		with("+timeouts", func(c *Config) { c.clientTimeout = time.Second }),
+		with("+mixed", func(c *Config) { c.mixed = true }), // it begins with Config.Release, if there is one
+		with("+next-major", func(c *Config) { c.nextMajor = isPostgres(c) }),
+		{Name: "+version", Setup: func(c *Config, arg string) { c.Version = arg }},
+		{Name: "+setting", Setup: func(c *Config, arg string) {
+			name, value, _ := strings.Cut(arg, "=")
+			c.Setup.Settings[name] = value
+		}},
+		policy("profile"), policy("strict"), policy("spare-after"), policy("site-failover"),
+	}
+}
+
+// The versions of a major upgrade.
+const oldMajor, newMajor = "15", "17"
+
+// locatePrograms completes the specification with what depends on this machine. It creates links in dir.
+func (c *Config) locatePrograms(dir string) error {
+	if c.Clocks && c.Drawn && c.Programs != "" {
+		c.Clocks = false // only a special build can step its clock
+	} else if c.Clocks {
+		c.Programs = ""
+	}
+	if c.mixed && c.Release != "" {
+		c.Releases = map[string]string{"w1": c.Release, "w2": c.Release, "w3": c.Release}
+		for _, h := range c.Hosts {
+			c.Releases[h.Name] = c.Release
+		}
+	}
+	if !c.nextMajor {
+		return nil
+	}
+	c.Setup.BinDir = filepath.Join(dir, "bin-"+oldMajor)
+	errs := []error{os.Chmod(dir, 0o755)}
+	for _, major := range []string{oldMajor, newMajor} {
+		bin, err := postgrestest.BinariesOf(major)
+		errs = append(errs, err, os.Symlink(bin, filepath.Join(dir, "bin-"+major)))
+	}
+	return errors.Join(errs...)
+}
+
+// listAllClients returns writers and readers of every host: outside, on it, and on the next one.
+func (c *Config) listAllClients(p *fleet.Pair) (list []*fleet.Client) {
+	hosts := p.AllHosts()
+	for i, h := range hosts {
+		for n, on := range []*fleet.Host{nil, nil, h, hosts[(i+1)%len(hosts)]} {
+			list = append(list, NewClient(on, h, fleet.Work(n%2)))
+		}
+		if c.Gates {
+			list = append(list, &fleet.Client{To: []string{h.Gate}, Name: fleet.GateOf(h)})
+		}
+	}
+	if c.Address {
+		all := p.VIPClients()
+		list = append(list, all[slices.IndexFunc(all, func(c *fleet.Client) bool { return c.Name == fleet.ByAddress })])
+	}
+	for _, one := range list {
+		if one.Interval, one.Timeout = 30*time.Millisecond, c.clientTimeout; one.Work == fleet.Reads {
+			one.Interval = 80 * time.Millisecond
+		}
+	}
+	return list
+}
+
+// NewClient returns a program on one host, or outside if that is nil, that uses the database of a host.
+func NewClient(on, to *fleet.Host, work fleet.Work) *fleet.Client {
+	return &fleet.Client{Place: fleet.Place{On: on}, Work: work, To: []string{to.Database}, Name: to.Name}
+}

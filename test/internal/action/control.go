@@ -1,0 +1,220 @@
+package action
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
+)
+
+const (
+	// readyPeriod is for how long a pair must have been ready for G7 to apply, and promotionTime what G7 allows.
+	readyPeriod, promotionTime = 5 * time.Second, 4 * time.Second
+	// takeoverTimeout tells a late takeover from none.
+	takeoverTimeout = 45 * time.Second
+	// stablePeriod is longer than a lease and a mirror timeout, so that an undetected fault does not pass for health.
+	stablePeriod = 4 * time.Second
+	// recoveryLimit is how soon after the repair all hosts must be healthy.
+	recoveryLimit = 30 * time.Second
+	// Recovery is the name of that figure.
+	Recovery = "recovery"
+)
+
+func controls() []Action {
+	return []Action{
+		{Name: "sleep", Start: func(c *Call) { c.Sleep(c.Lasts) }},
+		{Name: "at", Start: awaitMoment, Can: func(c *Call) bool { return len(c.calls) > 0 }},
+		{Name: "wait", Start: func(c *Call) { c.awaitCommands() }},
+		{Name: "done", Start: func(c *Call) { // The last command must succeed.
+			err := c.awaitCommands()
+			c.Expect(check.Progress, err == nil, "%v", err)
+		}},
+		{Name: "ready", Start: func(c *Call) {
+			c.Within(max(c.Lasts, 2*readyPeriod), func() bool { return c.isReadyFor(readyPeriod) })
+		}},
+		{Name: "served", Start: func(c *Call) { // It puts a claim to the test, if there is one.
+			c.Within(takeoverTimeout, func() bool { return c.claim == nil || !c.findCommit(nil, c.claim.From).IsZero() })
+		}},
+		{Name: "repair", Start: func(c *Call) { c.repair(c.Arg) }},
+		{Name: "settle", Start: settle},
+		{Name: "lose-if-ready", Start: loseIfReady, Can: func(c *Call) bool { return len(c.calls) > 0 }},
+	}
+}
+
+// awaitCommands waits until all commands have returned, and returns the error of the last.
+func (r *Run) awaitCommands() (err error) {
+	for _, c := range r.calls {
+		if c.Kind == Command {
+			r.yieldUntil(func() bool { return !c.returned.IsZero() })
+			err = c.Err
+		}
+	}
+	return err
+}
+
+// awaitMoment waits for what the previous action leads to: a step of a procedure, any procedure, a new epoch, the new
+// primary's first commit, or a change of the right. A short step can be missed, and the next action then comes later.
+func awaitMoment(c *Call) {
+	cause := c.calls[len(c.calls)-1]
+	step, isStep := witnessv1.ProcedureStep_value["PROCEDURE_STEP_"+strings.ToUpper(c.Arg)]
+	for time.Since(c.began) < max(c.Lasts, 5*time.Second) && !cause.wasRefused() && c.Sleep(3*time.Millisecond) {
+		p := c.Seen()
+		moved, changed := p.GetEpoch() > cause.Prior.GetEpoch(), p.GetRevision() != cause.Prior.GetRevision()
+		reached, known := map[string]bool{
+			"procedure": p.GetProcedure() != nil,
+			"epoch":     moved,
+			"commit":    moved && !c.findCommit(c.Lab.Host(p.GetPrimary()), c.began).IsZero(),
+			"exposed":   changed && p.GetRight() == witnessv1.Right_RIGHT_SOLE,
+			"armed":     changed && p.GetRight() == witnessv1.Right_RIGHT_LEASED && p.GetProcedure() == nil,
+		}[c.Arg]
+		c.Must(poll.Want(known || isStep, "step %s: unknown moment", c.Text))
+		if reached || isStep && p.GetProcedure().GetStep() == witnessv1.ProcedureStep(step) {
+			return
+		}
+		if isStep && p.GetLast().GetProcedure().GetId() != cause.Prior.GetLast().GetProcedure().GetId() {
+			break
+		}
+		select {
+		case c.hurry <- struct{}{}:
+		default:
+		}
+	}
+	c.Logf("missed %s", c.Text)
+}
+
+func (r *Run) isReadyFor(d time.Duration) bool {
+	return time.Since(r.changed) >= d && r.heldFor(time.Now(), fleet.Armed) >= d
+}
+
+func (r *Run) isCalm() bool {
+	return r.isReadyFor(time.Second) && !slices.ContainsFunc(r.listActive(), func(c *Call) bool { return c.Kind != State })
+}
+
+// findClaim returns the "ready" or "safe" that the loss of the call's target puts to the test, or nil. Neither
+// promises anything about a second failure.
+func (c *Call) findClaim() *check.Claim {
+	earlier := c.calls[:len(c.calls)-1]
+	if len(c.Hosts) != 1 || len(c.Nodes) > 0 || slices.ContainsFunc(earlier, func(other *Call) bool {
+		harmless := other.Kind == State || other.Uses == partReplay || other.Kind == Command && other.undo == nil
+		return other.ended.IsZero() && (!harmless || other.returned.IsZero())
+	}) {
+		return nil
+	}
+	mirror, _ := sample{Pair: c.Prior}.findHost(c.Prior.GetMirror())
+	limit := c.Prior.GetLongestLease().AsDuration() + mirror.GetReport().GetEngine().GetServeIn().AsDuration() +
+		c.Scale(promotionTime)
+	if n := len(earlier); n > 0 {
+		if d := earlier[n-1]; d.Name == "drain" && d.Host == c.Host && d.Err == nil && d.wasCalm && d.ended.IsZero() {
+			return &check.Claim{Text: "the drain of " + c.Host.Name + " reported safe", Limit: limit}
+		}
+	}
+	if !c.isReadyFor(readyPeriod) || c.Prior.GetPolicy().GetStrict() || c.Prior.GetDrill() != nil {
+		return nil
+	}
+	return &check.Claim{Text: "the pair was ready before " + c.Host.Name + " was lost", Limit: limit}
+}
+
+func (r *Run) endClaim() {
+	if claim := r.claim; claim != nil {
+		claim.Until, r.claim = time.Now(), nil
+		r.Clients.Record(func(h *check.History) { h.Claims = append(h.Claims, *claim) })
+	}
+}
+
+// settle repairs everything, and waits until all hosts have been healthy for the step's duration.
+func settle(c *Call) {
+	if c.checked != nil {
+		return
+	}
+	c.repair("")
+	if c.Lasts == 0 {
+		c.Lasts = stablePeriod
+	}
+	operated := time.Now()
+	c.Retry("the pair is healthy and accepts writes", func() error {
+		now, revision := time.Now(), c.Seen().GetRevision()
+		stable := min(now.Sub(c.Repaired), c.heldFor(now, func(p *witnessv1.Pair) bool {
+			return p.GetRevision() == revision && c.checkRecovered(p) == nil
+		}))
+		if stable >= c.Lasts && !c.findCommit(nil, now.Add(-time.Second)).IsZero() {
+			took := now.Sub(c.Repaired) - stable
+			c.Figures[Recovery] = max(c.Figures[Recovery], took)
+			c.Expect(check.Timing, took <= c.Scale(recoveryLimit), "the recovery took %v", took.Round(time.Second))
+			return nil
+		}
+		if stable == 0 && now.Sub(operated) > 2*time.Second {
+			operate(c)
+			operated = time.Now()
+		}
+		return fmt.Errorf("%w (%s)", errors.Join(errors.New("it is not"), c.checkRecovered(c.Seen())), formatReasons(c.Seen()))
+	})
+	for _, one := range c.calls {
+		if one.settled.IsZero() {
+			one.settled = time.Now()
+		}
+	}
+}
+
+func (r *Run) checkRecovered(p *witnessv1.Pair) error {
+	left := r.listLeftovers(p)
+	return errors.Join(fleet.CheckHealth(p), poll.Want(p.GetDrill() == nil, "a drill is running"),
+		poll.Want(len(left) == 0, "it still needs %q", left))
+}
+
+// listLeftovers returns the commands that undo what an operator has done. A repair may have been refused, and a
+// restored witness may have forgotten it.
+func (r *Run) listLeftovers(p *witnessv1.Pair) (commands []string) {
+	if p.GetPause() != nil {
+		commands = append(commands, "pair resume sales")
+	}
+	if p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
+		commands = append(commands, "pair upgrade sales --continue --no-wait")
+	}
+	for _, d := range p.GetDrained() {
+		commands = append(commands, "host undrain --stay "+d.GetHost())
+	}
+	for _, h := range r.Config.Hosts {
+		replica := FindReplica(p, h.Name)
+		if h.Name != p.GetPrimary() && h.Name != p.GetMirror() &&
+			(replica == nil || replica.GetReplica().GetDelay().AsDuration() > 0) {
+			commands = append(commands, "replica add sales --spare --delay 0 --host "+h.Name+"=db")
+		}
+	}
+	return commands
+}
+
+// operatorDelay lets every host report its data before the operator compares the copies.
+const operatorDelay = 8 * time.Second
+
+// operate does what docs/operations.md asks of an operator. It forces a failover only after a revert, because the pair
+// must recover from every other fault by itself.
+func operate(c *Call) {
+	p := c.Seen()
+	if c.removed.Load() {
+		createPair(c)
+		return
+	}
+	for _, command := range c.listLeftovers(p) {
+		c.Ctl("%s", command)
+	}
+	if !c.hasRun("revert") || time.Since(c.Repaired) < operatorDelay || p.GetProcedure() != nil || len(p.GetCopies()) == 0 {
+		return
+	}
+	best, text := p.GetCopies()[0], c.Ctl("pair show sales")
+	switch {
+	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
+		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
+	case strings.Contains(text, "--accept-loss"): // the product asks for a decision
+		c.Ctl("pair failover sales --to %s --force --epoch %d --accept-loss", best.GetHost(), p.GetEpoch())
+	}
+}
+
+func (r *Run) hasRun(names ...string) bool {
+	return slices.ContainsFunc(r.calls, func(c *Call) bool { return slices.Contains(names, c.Name) })
+}

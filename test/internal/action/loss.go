@@ -1,0 +1,181 @@
+package action
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+)
+
+// This file turns the exceptions in docs/reference/guarantees.md into permits.
+
+// setback is an instant at which a host may have lost the commits since to.
+type setback struct {
+	host   string
+	at, to time.Time
+	power  bool // MariaDB had them only in memory
+}
+
+// findProgress returns up to when a host had every acknowledged commit at an instant, as the witness has stated it. It
+// also returns the setback from which the host had yet to catch up.
+func (r *Run) findProgress(host string, at time.Time) (has time.Time, open *setback) {
+	next := 0
+	applySetbacks := func(until time.Time) {
+		for ; next < len(r.setbacks) && r.setbacks[next].at.Before(until); next++ {
+			if s := &r.setbacks[next]; s.host == host {
+				if open = s; s.to.Before(has) {
+					has = s.to
+				}
+			}
+		}
+	}
+	for _, s := range r.listSamples() {
+		if !s.answered.Before(at) || s.GetStage() != witnessv1.Stage_STAGE_READY {
+			continue
+		}
+		applySetbacks(s.answered)
+		state, replica := s.findHost(host)
+		reported := s.asked.Add(-state.GetAge().AsDuration())
+		switch {
+		case open != nil && (reported.Before(open.at) || replica == nil && !s.GetFailoverReady()):
+		case replica.GetLag() != nil:
+			has, open = reported.Add(-replica.GetLag().AsDuration()), nil
+		case host == s.GetPrimary(), host == s.GetMirror() && s.GetRight() == witnessv1.Right_RIGHT_LEASED:
+			has, open = s.asked, nil
+		}
+	}
+	applySetbacks(at)
+	return has, open
+}
+
+// handover is a change of primary between two samples.
+type handover struct{ before, after sample }
+
+func (r *Run) listHandovers() (list []handover) {
+	var last sample
+	for _, s := range r.listSamples() {
+		if s.GetStage() != witnessv1.Stage_STAGE_READY {
+			continue
+		}
+		if last.Pair != nil && s.GetPrimary() != last.GetPrimary() {
+			list = append(list, handover{last, s})
+		}
+		last = s
+	}
+	return list
+}
+
+// permitHandover covers the commits that the new primary was not known to have.
+func (r *Run) permitHandover(why string, h handover) check.Permit {
+	has, _ := r.findProgress(h.after.GetPrimary(), h.after.asked)
+	return check.Permit{Why: why, From: has, Until: h.after.answered}
+}
+
+// listPermits returns the permits of the actions, and those of the pair's settings.
+func (r *Run) listPermits() (permits []check.Permit) {
+	for _, c := range r.calls {
+		if c.Loss != nil {
+			permits = append(permits, c.Loss(c)...)
+		}
+	}
+	for _, h := range r.listHandovers() {
+		host := h.after.GetPrimary()
+		if FindReplica(h.before.Pair, host) != nil && h.before.GetSiteStandby() != "" {
+			permits = append(permits, r.permitHandover("automatic site failover", h))
+		}
+		_, own := r.findProgress(host, h.after.asked)
+		if _, other := r.findProgress(h.before.GetPrimary(), h.after.asked); own != nil && own.power && other != nil {
+			permits = append(permits, check.Permit{
+				Why: "both hosts lost power with mirror_sync: memory", From: own.to, Until: own.at, Unstated: true,
+			})
+		}
+	}
+	return permits
+}
+
+// permitForced covers the promotion that a command has forced, if there was one.
+func permitForced(c *Call) []check.Permit {
+	for _, h := range c.listHandovers() {
+		if !c.wasRefused() && h.after.answered.After(c.began) && h.before.GetEpoch() <= c.Prior.GetEpoch() &&
+			h.after.GetPrimary() == c.Host.Name {
+			return []check.Permit{c.permitHandover(c.Text, h)}
+		}
+	}
+	return nil
+}
+
+// permitBreakGlass covers what the lost host may have acknowledged alone. An armed pair loses nothing.
+func permitBreakGlass(c *Call) []check.Permit {
+	has, setback := c.findProgress(c.Host.Name, c.returned)
+	if c.wasCalm && setback == nil {
+		return nil
+	}
+	return c.permitCommits(has, c.returned, func(a fleet.Answer) bool { return a.Host != c.Host.Name })
+}
+
+// permitCommits covers the matching commits of a period, whose loss the product cannot measure.
+func (c *Call) permitCommits(from, until time.Time, matches func(fleet.Answer) bool) []check.Permit {
+	list := slices.DeleteFunc(c.ListCommits(), func(a fleet.Answer) bool {
+		return a.At.Before(from) || a.Sent.After(until) || !matches(a)
+	})
+	if len(list) == 0 {
+		return nil
+	}
+	return []check.Permit{{Why: c.Text, From: list[0].At, Until: list[len(list)-1].At, Unstated: true}}
+}
+
+// reversion is what is known about a revert.
+type reversion struct {
+	snapshot *Call
+	rows     map[string]map[int64]bool // what the other hosts showed just afterwards
+}
+
+// permitRevert covers the commits of which the reverted disk had the only copy. If the host could get no mark and has
+// opened, both hosts have commits of their own, and one set is given up.
+func permitRevert(c *Call) []check.Permit {
+	from, until := c.reverted.snapshot.began, cmp.Or(c.settled, time.Now())
+	if opened := c.findCommit(c.Host, c.returned); !opened.IsZero() && opened.Before(until) && !c.hasMark(opened) {
+		return []check.Permit{{Why: c.Text + " without a mark", From: from, Until: until, Unstated: true, TwoWriters: true}}
+	}
+	var copies []map[int64]bool
+	for _, h := range without(c.Lab.Pair.AllHosts(), c.Host) {
+		if FindReplica(c.Prior, h.Name).GetReplica().GetDelay().AsDuration() > 0 || // it is never promoted
+			slices.ContainsFunc(c.setbacks, func(s setback) bool {
+				return s.host == h.Name && s.at.After(c.began) && s.at.Before(until)
+			}) {
+			continue
+		}
+		if has, _ := c.findProgress(h.Name, c.returned); has.After(from) {
+			from = has
+		}
+		copies = append(copies, c.reverted.rows[h.Name])
+	}
+	return c.permitCommits(from, c.returned, func(a fleet.Answer) bool {
+		return !slices.ContainsFunc(copies, func(rows map[int64]bool) bool { return rows[a.Row] })
+	})
+}
+
+// markDelay is how long a mark takes to reach the Raft log.
+const markDelay = 6500 * time.Millisecond
+
+// hasMark reports whether the witness had logged a commit after the snapshot, and could tell the host before it opened.
+func (c *Call) hasMark(opened time.Time) bool {
+	first := c.findCommit(nil, c.reverted.snapshot.returned)
+	logged := first.Add(markDelay)
+	if first.IsZero() || logged.After(c.began) || c.Config.Releases != nil ||
+		c.heldFor(logged, func(p *witnessv1.Pair) bool {
+			primary, _ := sample{Pair: p}.findHost(p.GetPrimary())
+			return primary.GetFresh()
+		}) < markDelay {
+		return false
+	}
+	return !slices.ContainsFunc(c.calls, func(other *Call) bool {
+		voids := other != c && other.Loss != nil && !other.wasRefused() || other.Name == "restore"
+		hides := len(other.Nodes) > 0 || other.cutsLinks || other.Name == "rolling-upgrade"
+		return other.began.Before(opened) &&
+			(voids && other.ended.After(first) || hides && other.ended.Add(stablePeriod).After(c.ended))
+	})
+}

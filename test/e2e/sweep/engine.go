@@ -5,34 +5,37 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"time"
 
+	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/workload"
+	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
 // engine adapts a database engine to the sweep.
 type engine interface {
 	// initialize creates a data directory.
 	initialize(ctx context.Context, data string) error
-	// schema creates the table "sweep" and gives the client access to it.
-	schema() []string
+	// install creates the workload's tables.
+	install(ctx context.Context, admin workload.Session) error
 	// readCatalog lists the server's settings.
-	readCatalog(ctx context.Context, admin session) (catalog, error)
+	readCatalog(ctx context.Context, admin workload.Session) (catalog, error)
 
 	// configLines returns the lines of a configuration file for a small server with these settings.
 	configLines(settings []fault) []string
 	// setLive changes settings on a running server, where they override what the agent has started it with. It skips those
 	// that the server refuses to change at run time.
-	setLive(ctx context.Context, admin session, settings []fault) error
+	setLive(ctx context.Context, admin workload.Session, settings []fault) error
 	// loneCommand returns the command that runs a server without an agent on dir/data.
 	loneCommand(dir, ip string, settings []fault) (*exec.Cmd, endpoint, error)
 	// hostEndpoint returns how to reach the server of a pair's host.
 	hostEndpoint(h *fleet.Host) endpoint
 
-	// connect opens an application's session, and connectAdmin an administrator's.
-	connect(ctx context.Context, to endpoint) (session, error)
-	connectAdmin(ctx context.Context, to endpoint) (session, error)
-	// commit runs statements as one transaction.
-	commit(ctx context.Context, s session, statements ...string) error
+	// connect opens a session as in workload.Loop, and connectAdmin one that may change settings. They override only
+	// the settings under which a statement has another meaning or cannot be judged.
+	connect(ctx context.Context, to endpoint, owner bool) (workload.Session, error)
+	connectAdmin(ctx context.Context, to endpoint) (workload.Session, error)
 }
 
 // endpoint is how to reach one server.
@@ -47,20 +50,25 @@ func dialer(network, address string) func(context.Context) (net.Conn, error) {
 	}
 }
 
-// session is one connection to a server.
-type session interface {
-	// query returns the rows of a statement, with NULL as the empty string.
-	query(ctx context.Context, sql string) ([][]string, error)
-	close()
-}
-
 func newEngine(name string) (engine, error) {
 	switch name {
 	case "postgres":
-		return newPostgres()
+		bin, err := postgrestest.Binaries()
+		return postgres{bin}, err
 	case "mariadb":
-		return newMariaDB()
-	default:
-		return nil, fmt.Errorf("-engine %q must be postgres or mariadb", name)
+		base, err := mariadbtest.Base()
+		return mariadb{base}, err
+	}
+	return nil, fmt.Errorf("-engine %q must be postgres or mariadb", name)
+}
+
+// newClients returns the workload for servers by name. A setting may make them reject some kinds of transactions,
+// which must then have no effect.
+func (o options) newClients(interval time.Duration, servers map[string]endpoint) *workload.Loop {
+	return &workload.Loop{
+		Dialect: workload.For(o.engine), Interval: interval, First: 1,
+		Connect: func(ctx context.Context, host string, owner bool) (workload.Session, error) {
+			return o.db.connect(ctx, servers[host], owner)
+		},
 	}
 }

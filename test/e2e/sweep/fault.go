@@ -74,8 +74,8 @@ func (p placement) includes(host int) bool {
 
 // trial is a set of faults of one kind that are tried together.
 type trial struct {
-	Faults []fault   `json:"faults"`
-	On     placement `json:"on"`
+	Faults []fault
+	On     placement
 }
 
 func (t trial) kind() faultKind {

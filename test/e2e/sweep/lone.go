@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 const (
@@ -25,18 +27,18 @@ const (
 	maxLoneMemory = 250 << 20
 	maxLoneFiles  = 200 << 20
 
-	loneDirPrefix = "lone"
+	// loneTransactions include one of each kind.
+	loneTransactions = 50
+	loneDirPrefix    = "lone"
 )
 
 // loneServers runs servers without an agent, to tell what a setting does by itself from what it does to a pair.
 type loneServers struct {
-	db    engine
-	dir   string
-	slack float64
+	options
 	count atomic.Int32
 }
 
-func (l *loneServers) template() string { return filepath.Join(l.dir, "template", "data") }
+func (l *loneServers) template() string { return filepath.Join(workDir, "template", "data") }
 
 // makeTemplate creates the data directory that every trial copies, and returns the server's catalog.
 func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
@@ -48,15 +50,13 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 		return nil, err
 	}
 	var settings catalog
-	err := l.withServer(ctx, dir, nil, func(server *loneServer, admin session) error {
-		for _, sql := range l.db.schema() {
-			if _, err := admin.query(ctx, sql); err != nil {
-				return err
-			}
+	err := l.withServer(ctx, dir, nil, func(server *loneServer, admin workload.Session) error {
+		if err := l.db.install(ctx, admin); err != nil {
+			return err
 		}
 		var err error
 		settings, err = l.db.readCatalog(ctx, admin)
-		admin.close()
+		admin.Close()
 		server.stop(syscall.SIGTERM)
 		return err
 	})
@@ -69,18 +69,18 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 
 // runTrial finds out whether a server with the trial's settings starts and serves a client.
 func (l *loneServers) runTrial(ctx context.Context, t trial) result {
-	dir, err := os.MkdirTemp(l.dir, loneDirPrefix)
+	dir, err := os.MkdirTemp(workDir, loneDirPrefix)
 	if err == nil {
 		defer os.RemoveAll(dir) //nolint:errcheck // The sandbox's file system goes with the sweep.
 		err = exec.CommandContext(ctx, "cp", "-a", l.template(), dir).Run()
 	}
 	if err != nil {
-		return result{trial: t, Outcome: failed, Detail: "copy the template database: " + err.Error()}
+		return judgeEvidence(t, evidence{err: fmt.Errorf("copy the template database: %w", err)})
 	}
-	err = l.withServer(ctx, dir, t.Faults, func(server *loneServer, admin session) error {
-		ctx, cancel := context.WithTimeout(ctx, scale(loneServeTimeout, l.slack))
+	err = l.withServer(ctx, dir, t.Faults, func(server *loneServer, admin workload.Session) error {
+		change, cancel := context.WithTimeout(ctx, scale(loneServeTimeout, l.slack))
 		defer cancel()
-		if err := l.db.setLive(ctx, admin, t.Faults); err != nil {
+		if err := l.db.setLive(change, admin, t.Faults); err != nil {
 			return err
 		}
 		if err := l.serveClient(ctx, server.endpoint); err != nil {
@@ -98,24 +98,18 @@ func (l *loneServers) runTrial(ctx context.Context, t trial) result {
 	return result{trial: t, Outcome: passed}
 }
 
-// serveClient does what the writer and the judge do in a trial.
+// serveClient runs and judges the workload, as a trial does.
 func (l *loneServers) serveClient(ctx context.Context, at endpoint) error {
-	s, err := l.db.connect(ctx, at)
-	if err != nil {
-		return err
+	clients, timeout := l.newClients(time.Millisecond, map[string]endpoint{"lone": at}), scale(loneServeTimeout, l.slack)
+	clients.Start(ctx, "lone")
+	for end := time.Now().Add(timeout); len(clients.Ops()) < loneTransactions && time.Now().Before(end); {
+		time.Sleep(20 * time.Millisecond)
 	}
-	defer s.close()
-	ids := []int{1, 2, 3}
-	for _, id := range ids {
-		if err := writeRow(ctx, l.db, s, id); err != nil {
-			return err
-		}
+	copies, err := clients.ReadCopies(ctx, timeout, "lone")
+	if r := check.Judge(&check.History{Engine: l.engine, First: 1, Ops: clients.Ops(), Copies: copies}); r.Err() != nil {
+		return errors.Join(err, clients.LastError(), r.Err())
 	}
-	rows, err := readTable(ctx, l.db, at)
-	if err == nil && rows.countMissing(ids) > 0 {
-		err = errors.New("committed rows cannot be read")
-	}
-	return err
+	return nil
 }
 
 type loneServer struct {
@@ -126,7 +120,7 @@ type loneServer struct {
 
 // withServer starts a server on dir/data, calls use with an administrator's session, and kills the server.
 func (l *loneServers) withServer(
-	ctx context.Context, dir string, settings []fault, use func(*loneServer, session) error,
+	ctx context.Context, dir string, settings []fault, use func(*loneServer, workload.Session) error,
 ) error {
 	// Each server has its own loopback address, because some settings open further ports.
 	n := l.count.Add(1)
@@ -154,11 +148,11 @@ func (l *loneServers) withServer(
 	if err != nil {
 		return fmt.Errorf("%w%s", err, logErrors(log.Name()))
 	}
-	defer admin.close()
+	defer admin.Close()
 	return use(server, admin)
 }
 
-func (l *loneServers) awaitStart(ctx context.Context, server *loneServer) (session, error) {
+func (l *loneServers) awaitStart(ctx context.Context, server *loneServer) (workload.Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, scale(loneStartTimeout, l.slack))
 	defer cancel()
 	var refusal error

@@ -2,8 +2,8 @@
 // every directory full, read-only or unreadable, and a failure in every step of the emergency paths.
 //
 // For each it checks one property. If the pair has been ready for five seconds, the loss of either host leaves a
-// primary that takes writes within the stated time, with every acknowledged row and equal table checksums. If the pair
-// is not ready, it names the cause. A healthy primary is never stopped.
+// primary that takes writes within the stated time, and the history passes the checker. If the pair is not ready, it
+// names the cause, and testdata/not-ready.txt lists it. A healthy primary is never stopped.
 //
 // It needs root. See docs/internals/testing.md.
 package main
@@ -14,12 +14,11 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // The parts of a sweep.
@@ -30,15 +29,16 @@ const (
 )
 
 type options struct {
-	engine          string
-	parts           []string
-	seed            uint64
-	sample          bool
-	only            *trial
-	batch, parallel int
-	slack           float64
-	results, logs   string
-	retryFailed     bool
+	engine, programs string
+	db               engine
+	parts            []string
+	seed             uint64
+	sample           bool
+	only             *trial
+	batch, parallel  int
+	slack            float64
+	results, logs    string
+	retryFailed      bool
 }
 
 func parseOptions(args []string) (options, error) {
@@ -47,7 +47,8 @@ func parseOptions(args []string) (options, error) {
 	flags := flag.NewFlagSet("sweep", flag.ExitOnError)
 	flags.StringVar(&o.engine, "engine", "postgres", "postgres or mariadb")
 	parts := flags.String("parts", strings.Join(allParts, ","), "what to sweep")
-	flags.Uint64Var(&o.seed, "seed", 1, "decides which values share a batch, and what a sample has")
+	flags.Uint64Var(&o.seed, "seed", 0, report.SeedUsage)
+	flags.StringVar(&o.programs, "programs", "", "absolute `directory` with binaries that have the tag faultinject")
 	flags.BoolVar(&o.sample, "sample", false, "try only a sample, in about a minute")
 	only := flags.String("only", "", "try only these `faults`, separated by semicolons")
 	on := flags.String("on", string(onBoth), "where the faults of -only are: primary, mirror, both, or lone (no agent)")
@@ -76,41 +77,30 @@ func parseOptions(args []string) (options, error) {
 	return o, nil
 }
 
-func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "sweep:", err)
-		os.Exit(1)
-	}
-}
+func main() { report.Main(run) }
 
-func run() error {
+func run(ctx context.Context) (report.Verdict, error) {
 	o, err := parseOptions(os.Args[1:])
-	if err != nil {
-		return err
+	if err == nil {
+		o.db, err = newEngine(o.engine)
 	}
-	if programs := os.Getenv(programsVariable); programs != "" {
-		return runSweep(context.Background(), o, programs)
+	switch programs := os.Getenv(programsVariable); {
+	case err != nil:
+		return report.Failed, err
+	case programs != "":
+		return runSweep(ctx, o, programs)
+	case os.Geteuid() != 0:
+		return report.Failed, errors.New("hosts are network namespaces: run this as root")
+	case o.programs == "":
+		// Not $TMPDIR, which may be below workDir, where the sandbox would not see it.
+		if o.programs, err = os.MkdirTemp("/var/tmp", "witness-sweep"); err != nil {
+			return report.Failed, err
+		}
+		defer os.RemoveAll(o.programs) //nolint:errcheck // a temporary directory
+		err = fleet.Build(ctx, o.programs, "-tags=faultinject", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent")
+		if err := errors.Join(err, os.Chmod(o.programs, 0o755)); err != nil {
+			return report.Failed, err
+		}
 	}
-	if os.Geteuid() != 0 {
-		return errors.New("hosts are network namespaces: run this as root")
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := fleet.Install(ctx, o.engine, os.Stdout); err != nil {
-		return err
-	}
-	// Not $TMPDIR, which may be below workDir, where the sandbox would not see it.
-	programs, err := os.MkdirTemp("/var/tmp", "witness-sweep")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(programs) //nolint:errcheck // a temporary directory
-	if err := os.Chmod(programs, 0o755); err != nil {
-		return err
-	}
-	err = fleet.Build(ctx, programs, "-tags", "faultinject", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent")
-	if err != nil {
-		return err
-	}
-	return runInSandbox(ctx, programs)
+	return report.VerdictOfChild(runInSandbox(ctx, o.programs))
 }

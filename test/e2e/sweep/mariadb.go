@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os/exec"
 	"path/filepath"
@@ -15,27 +15,24 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/workload"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
 type mariadb struct{ base string }
 
-func newMariaDB() (mariadb, error) {
-	base, err := mariadbtest.Base()
-	return mariadb{base: base}, err
-}
-
 func (m mariadb) initialize(ctx context.Context, data string) error {
 	return mariadbtest.Init(ctx, m.base, data)
 }
 
-func (mariadb) schema() []string {
+func (mariadb) install(ctx context.Context, admin workload.Session) error {
 	// The template must not bring a GTID history without its binlog.
-	return []string{"SET sql_log_bin = 0", "USE " + mariadbtest.Client, createTable}
+	_, err := admin.Query(ctx, "SET sql_log_bin = 0")
+	return errors.Join(err, workload.For("mariadb").Install(ctx, admin))
 }
 
-func (mariadb) readCatalog(ctx context.Context, admin session) (catalog, error) {
-	rows, err := admin.query(ctx, `SELECT LOWER(variable_name), variable_type,
+func (mariadb) readCatalog(ctx context.Context, admin workload.Session) (catalog, error) {
+	rows, err := admin.Query(ctx, `SELECT LOWER(variable_name), variable_type,
 		variable_scope = 'SESSION ONLY' OR (read_only = 'YES' AND command_line_argument IS NULL),
 		numeric_min_value, numeric_max_value, global_value, enum_value_list
 		FROM information_schema.system_variables ORDER BY 1`)
@@ -76,11 +73,7 @@ func (mariadb) configLines(settings []fault) []string {
 
 var plainNumber = regexp.MustCompile(`^-?[0-9.]+$`)
 
-func (mariadb) setLive(ctx context.Context, admin session, settings []fault) error {
-	// The session has inherited sql_mode, in which '' may mean NULL.
-	if _, err := admin.query(ctx, "SET SESSION sql_mode = 0"); err != nil {
-		return err
-	}
+func (mariadb) setLive(ctx context.Context, admin workload.Session, settings []fault) error {
 	for _, f := range settings {
 		if f.name() == "innodb_max_purge_lag_wait" {
 			continue // Setting it changes nothing: the statement waits for the purge, which a busy table never finishes.
@@ -89,7 +82,7 @@ func (mariadb) setLive(ctx context.Context, admin session, settings []fault) err
 		if !plainNumber.MatchString(value) {
 			value = "'" + value + "'"
 		}
-		_, err := admin.query(ctx, fmt.Sprintf("SET GLOBAL `%s` = %s", f.name(), value))
+		_, err := admin.Query(ctx, fmt.Sprintf("SET GLOBAL `%s` = %s", f.name(), value))
 		if _, refused := errors.AsType[*mysql.MySQLError](err); err != nil && !refused {
 			return fmt.Errorf("set %s: %w", f.name(), err)
 		}
@@ -110,74 +103,21 @@ func (mariadb) hostEndpoint(h *fleet.Host) endpoint {
 	return endpoint{dial: h.Dial, socket: h.MariaDBSocket()}
 }
 
-func (m mariadb) connect(ctx context.Context, to endpoint) (session, error) {
-	return m.login(ctx, to.dial, mariadbtest.Client)
+func (m mariadb) connect(ctx context.Context, to endpoint, owner bool) (workload.Session, error) {
+	return m.login(ctx, to, mariadbtest.Client, owner)
 }
 
-func (m mariadb) connectAdmin(ctx context.Context, to endpoint) (session, error) {
-	return m.login(ctx, dialer("unix", to.socket), mariadbtest.Administrator())
+func (m mariadb) connectAdmin(ctx context.Context, to endpoint) (workload.Session, error) {
+	return m.login(ctx, endpoint{dial: dialer("unix", to.socket)}, mariadbtest.Administrator(), true)
 }
 
-func (mariadb) login(ctx context.Context, dial func(context.Context) (net.Conn, error), user string) (session, error) {
+func (mariadb) login(ctx context.Context, to endpoint, user string, owner bool) (workload.Session, error) {
 	config := mysql.NewConfig()
-	config.User, config.DBName, config.Logger = user, mariadbtest.Client, &mysql.NopLogger{}
-	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		return nil, err
+	config.User, config.DBName = user, mariadbtest.Client
+	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) { return to.dial(ctx) }
+	config.Params = map[string]string{"autocommit": "1", "completion_type": "0", "sql_select_limit": "1000000"}
+	if owner {
+		maps.Copy(config.Params, map[string]string{"sql_mode": "0", "sql_big_selects": "1", "max_statement_time": "0"})
 	}
-	s := mariadbSession{pool: sql.OpenDB(connector)}
-	if s.conn, err = s.pool.Conn(ctx); err != nil {
-		return nil, errors.Join(err, s.pool.Close())
-	}
-	return s, nil
-}
-
-func (mariadb) commit(ctx context.Context, s session, statements ...string) error {
-	// Spelled out, so that neither autocommit nor completion_type matters.
-	const begin, commit = "START TRANSACTION", "COMMIT AND NO CHAIN NO RELEASE"
-	for _, sql := range slices.Concat([]string{begin}, statements, []string{commit}) {
-		if _, err := s.query(ctx, sql); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-type mariadbSession struct {
-	pool *sql.DB
-	conn *sql.Conn
-}
-
-func (s mariadbSession) query(ctx context.Context, statement string) ([][]string, error) {
-	cursor, err := s.conn.QueryContext(ctx, statement)
-	if err != nil {
-		return nil, err
-	}
-	defer cursor.Close()
-	columns, err := cursor.Columns()
-	if err != nil {
-		return nil, err
-	}
-	fields := make([]any, len(columns))
-	for i := range fields {
-		fields[i] = new(sql.NullString)
-	}
-	var rows [][]string
-	for cursor.Next() {
-		if err := cursor.Scan(fields...); err != nil {
-			return nil, err
-		}
-		row := make([]string, len(fields))
-		for i, field := range fields {
-			row[i] = field.(*sql.NullString).String
-		}
-		rows = append(rows, row)
-	}
-	return rows, cursor.Err()
-}
-
-func (s mariadbSession) close() {
-	_ = s.conn.Close()
-	_ = s.pool.Close()
+	return workload.ConnectMariaDB(ctx, config)
 }

@@ -8,15 +8,17 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/test/fleet"
-
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 const (
 	// readyFor is how long a pair must have reported ready before it loses a host.
-	readyFor     = 5 * time.Second
-	pollInterval = 200 * time.Millisecond
+	readyFor      = 5 * time.Second
+	writeInterval = 50 * time.Millisecond
+	pollInterval  = 200 * time.Millisecond
 	// cutOffDelay is how long a dying primary still reaches clients but no longer its mirror. A commit that does not
 	// wait for the mirror is then certain to be lost.
 	cutOffDelay = 150 * time.Millisecond
@@ -39,9 +41,10 @@ func scale(d time.Duration, slack float64) time.Duration { return time.Duration(
 // can go on.
 type pairRun struct {
 	*pairs
-	trial  trial
-	pair   *fleet.Pair
-	writer *writer
+	trial   trial
+	pair    *fleet.Pair
+	clients *workload.Loop
+	history check.History
 	evidence
 
 	state           *witnessv1.Pair // from the last poll
@@ -88,17 +91,18 @@ func (r *pairRun) checkPrimary() string {
 			r.primaryRun = run
 		}
 	}
-	last, err := r.writer.lastCommit()
-	pause := min(time.Since(last), time.Since(r.healthySince))
-	if !last.IsZero() && pause > scale(maxWritePause, r.slack) {
-		return fmt.Sprintf("no commit for %v (the client's last error: %v)", pause.Round(time.Second), err)
+	limit := scale(maxWritePause, r.slack)
+	if commits := r.clients.CommitsSince(time.Time{}); len(commits) > 0 &&
+		min(time.Since(commits[len(commits)-1].End), time.Since(r.healthySince)) > limit {
+		return fmt.Sprintf("no commit for %v (the client's last error: %v)", limit, r.clients.LastError())
 	}
 	return ""
 }
 
 func (r *pairRun) swapRoles(ctx context.Context) {
 	r.primary, r.mirror, r.primaryRun = r.mirror, r.primary, ""
-	r.writer.writeTo(ctx, r.db.hostEndpoint(r.primary))
+	r.clients.Stop()
+	r.clients.Start(ctx, r.primary.Name)
 }
 
 // recordStatus records the pair's reported status.
@@ -163,18 +167,22 @@ func holdsSince(began time.Time, holds bool, now time.Time) time.Time {
 	return began
 }
 
-// checkStillServing ends a trial in which the pair is not ready: a healthy primary must keep running, with every
-// row.
+// checkStillServing ends a trial in which the pair is not ready: a healthy primary must keep running, with every row.
 func (r *pairRun) checkStillServing(ctx context.Context) {
-	if last, _ := r.writer.lastCommit(); last.IsZero() {
-		return // The pair has never begun.
+	hasBegun := len(r.clients.CommitsSince(time.Time{})) > 0
+	if hasBegun && r.awaitCommit(ctx, time.Now(), scale(3*maxWritePause, r.slack)) {
+		r.judgeHistory(ctx, r.primary.Name)
 	}
-	for began := time.Now(); r.err == nil && time.Since(began) < scale(3*maxWritePause, r.slack); r.poll(ctx) {
-		if _, ok := r.writer.firstAfter(began); ok {
-			r.checkRows(ctx)
-			return
+}
+
+// awaitCommit reports whether a transaction that begins after an instant is acknowledged within the timeout.
+func (r *pairRun) awaitCommit(ctx context.Context, from time.Time, timeout time.Duration) bool {
+	for r.err == nil && time.Since(from) < timeout {
+		if r.poll(ctx); len(r.clients.CommitsSince(from)) > 0 {
+			return true
 		}
 	}
+	return false
 }
 
 // losePrimary cuts the power of the primary's host. extra is added to the time that the pair has stated.
@@ -196,51 +204,28 @@ func (r *pairRun) loseMirror(ctx context.Context, extra time.Duration) bool {
 	return r.awaitWrites(ctx, "the loss of the mirror", time.Now(), stated+extra)
 }
 
-// awaitWrites measures an outage, and checks the rows of the primary that ends it.
+// awaitWrites puts the pair's "ready" to the test, and checks the data of the primary that ends the outage.
 func (r *pairRun) awaitWrites(ctx context.Context, event string, began time.Time, stated time.Duration) bool {
 	r.healthySince = time.Time{}
-	o := outage{event: event, limit: stated + scale(outageMargin, r.slack)}
-	// Waiting beyond the limit tells "late" from "never".
-	for !o.ended && r.err == nil && o.took < o.limit+scale(readyTimeout/2, r.slack) {
-		r.poll(ctx)
-		o.took = time.Since(began)
-		if acked, ok := r.writer.firstAfter(began); ok {
-			o.took, o.ended = acked.Sub(began), true
-		}
-	}
-	r.outages = append(r.outages, o)
-	if !o.ended {
+	limit := stated + scale(outageMargin, r.slack)
+	served := r.awaitCommit(ctx, began, limit+scale(readyTimeout/2, r.slack)) // long enough to tell late from never
+	r.history.Claims = append(r.history.Claims,
+		check.Claim{Text: "the pair was ready before " + event, From: began, Until: time.Now(), Limit: limit})
+	if !served {
 		r.recordStatus()
-		_, err := r.writer.lastCommit()
-		r.warnings += fmt.Sprintf(" (the client's last error: %v)", err)
-		return false
+		r.warnings += fmt.Sprintf(" (the client's last error: %v)", r.clients.LastError())
+		return r.judgeHistory(ctx)
 	}
-	r.healthySince = time.Now()
-	return r.checkRows(ctx)
+	return r.judgeHistory(ctx, r.primary.Name)
 }
 
-// checkRows looks for every acknowledged row on the primary.
-func (r *pairRun) checkRows(ctx context.Context) bool {
-	acknowledged := r.writer.acknowledged()
-	rows, err := r.read(ctx, r.primary)
-	if err != nil {
-		r.err = err
-		return false
-	}
-	r.missing = rows.countMissing(acknowledged)
-	return r.missing == 0
-}
-
-func (r *pairRun) read(ctx context.Context, h *fleet.Host) (table, error) {
-	var rows table
-	err := r.retry(ctx, func(ctx context.Context) (err error) {
-		rows, err = readTable(ctx, r.db, r.db.hostEndpoint(h))
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the table on %s: %w", h.Name, err)
-	}
-	return rows, nil
+// judgeHistory pauses the client, and judges the trial so far by the copies on the hosts, the primary's first.
+func (r *pairRun) judgeHistory(ctx context.Context, hosts ...string) bool {
+	copies, err := r.clients.ReadCopies(ctx, scale(queryTimeout, r.slack), hosts...)
+	r.history.Ops, r.history.Copies, r.err = r.clients.Ops(), copies, errors.Join(r.err, err)
+	r.checked, r.healthySince = check.Judge(&r.history), time.Now()
+	r.clients.Start(ctx, r.primary.Name)
+	return r.err == nil && len(copies) > 0 && !r.checked.Has(check.Safety) && !r.checked.Has(check.Progress)
 }
 
 // retry repeats a call that may meet a restart or a terminated session, until queryTimeout.
@@ -260,37 +245,10 @@ func (r *pairRun) retry(ctx context.Context, call func(context.Context) error) e
 	}
 }
 
-// compareTables pauses the writer until both hosts have the same table.
-func (r *pairRun) compareTables(ctx context.Context) bool {
-	r.writer.pause()
-	defer func() {
-		r.writer.writeTo(ctx, r.db.hostEndpoint(r.primary))
-		r.healthySince = time.Now()
-	}()
-	for deadline := time.Now().Add(scale(queryTimeout, r.slack)); ; _ = clock.Sleep(ctx, pollInterval) {
-		var sums [2]string
-		for i, h := range []*fleet.Host{r.primary, r.mirror} {
-			rows, err := r.read(ctx, h)
-			if err != nil {
-				r.err = err
-				return false
-			}
-			sums[i] = rows.checksum()
-		}
-		if sums[0] == sums[1] {
-			return true
-		}
-		if time.Now().After(deadline) {
-			r.diverged = fmt.Sprintf("the primary has %s, the mirror %s", sums[0], sums[1])
-			return false
-		}
-	}
-}
-
-// rejoin starts the lost host, which is the mirror now, and waits until the pair is ready with equal tables.
+// rejoin starts the lost host, which is the mirror now, and waits until the pair is ready with equal copies.
 func (r *pairRun) rejoin(ctx context.Context) bool {
 	if r.err = r.mirror.Start(); r.err != nil {
 		return false
 	}
-	return r.awaitReady(ctx, 0) && r.compareTables(ctx)
+	return r.awaitReady(ctx, 0) && r.judgeHistory(ctx, r.primary.Name, r.mirror.Name)
 }

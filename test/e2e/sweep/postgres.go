@@ -10,20 +10,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 type postgres struct{ bin string }
-
-func newPostgres() (postgres, error) {
-	bin, err := postgrestest.Binaries()
-	return postgres{bin: bin}, err
-}
 
 func (p postgres) initialize(ctx context.Context, data string) error {
 	err := postgrestest.InitPrimary(ctx, postgrestest.Options{
@@ -44,12 +39,12 @@ func (p postgres) initialize(ctx context.Context, data string) error {
 	return nil
 }
 
-func (postgres) schema() []string {
-	return []string{createTable, "CREATE ROLE app LOGIN", "GRANT ALL ON sweep TO app"}
+func (postgres) install(ctx context.Context, admin workload.Session) error {
+	return workload.For("postgres").Install(ctx, admin)
 }
 
-func (postgres) readCatalog(ctx context.Context, admin session) (catalog, error) {
-	rows, err := admin.query(ctx, `SELECT lower(name), vartype, context, min_val, max_val, reset_val,
+func (postgres) readCatalog(ctx context.Context, admin workload.Session) (catalog, error) {
+	rows, err := admin.Query(ctx, `SELECT lower(name), vartype, context, min_val, max_val, reset_val,
 		array_to_string(enumvals, ',') FROM pg_settings ORDER BY 1`)
 	var all catalog
 	for _, row := range rows {
@@ -79,14 +74,14 @@ func (postgres) configLines(settings []fault) []string {
 	return lines
 }
 
-func (p postgres) setLive(ctx context.Context, admin session, settings []fault) error {
+func (p postgres) setLive(ctx context.Context, admin workload.Session, settings []fault) error {
 	for _, line := range p.configLines(settings) {
-		_, err := admin.query(ctx, "ALTER SYSTEM SET "+line)
+		_, err := admin.Query(ctx, "ALTER SYSTEM SET "+line)
 		if refusal, ok := errors.AsType[*pgconn.PgError](err); err != nil && (!ok || refusal.Severity != "ERROR") {
 			return err
 		}
 	}
-	_, err := admin.query(ctx, "SELECT pg_reload_conf()")
+	_, err := admin.Query(ctx, "SELECT pg_reload_conf()")
 	return err
 }
 
@@ -105,16 +100,12 @@ func (p postgres) loneCommand(dir, ip string, settings []fault) (*exec.Cmd, endp
 
 func (postgres) hostEndpoint(h *fleet.Host) endpoint { return endpoint{dial: h.Dial} }
 
-func (p postgres) connect(ctx context.Context, to endpoint) (session, error) {
-	return p.login(ctx, to, "app")
+func (p postgres) connectAdmin(ctx context.Context, to endpoint) (workload.Session, error) {
+	return p.connect(ctx, to, true)
 }
 
-func (p postgres) connectAdmin(ctx context.Context, to endpoint) (session, error) {
-	return p.login(ctx, to, "postgres")
-}
-
-func (postgres) login(ctx context.Context, to endpoint, user string) (session, error) {
-	config, err := pgconn.ParseConfig("host=127.0.0.1 dbname=postgres sslmode=disable user=" + user)
+func (postgres) connect(ctx context.Context, to endpoint, owner bool) (workload.Session, error) {
+	config, err := pgconn.ParseConfig("host=127.0.0.1 dbname=postgres sslmode=disable user=" + workload.PostgresUser)
 	if err != nil {
 		return nil, err
 	}
@@ -124,38 +115,8 @@ func (postgres) login(ctx context.Context, to endpoint, user string) (session, e
 		"statement_timeout": "0", "lock_timeout": "0", "idle_session_timeout": "0",
 		"idle_in_transaction_session_timeout": "0", "default_transaction_isolation": "read committed",
 	})
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	if err != nil {
-		return nil, err
+	if owner {
+		config.User, config.RuntimeParams["jit"] = "postgres", "off"
 	}
-	return postgresSession{conn}, nil
-}
-
-func (postgres) commit(ctx context.Context, s session, statements ...string) error {
-	_, err := s.query(ctx, strings.Join(statements, "; ")) // One message is one transaction.
-	return err
-}
-
-type postgresSession struct{ conn *pgconn.PgConn }
-
-func (s postgresSession) query(ctx context.Context, sql string) ([][]string, error) {
-	results, err := s.conn.Exec(ctx, sql).ReadAll()
-	if err != nil {
-		return nil, err
-	}
-	var rows [][]string
-	for _, fields := range results[len(results)-1].Rows {
-		row := make([]string, len(fields))
-		for i, field := range fields {
-			row[i] = string(field)
-		}
-		rows = append(rows, row)
-	}
-	return rows, nil
-}
-
-func (s postgresSession) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
-	defer cancel()
-	_ = s.conn.Close(ctx)
+	return workload.ConnectPostgres(ctx, config)
 }

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func testCatalog() catalog {
@@ -142,11 +145,11 @@ func TestNotReadyPartDoesNotExplainFailure(t *testing.T) {
 func TestResume(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results.jsonl")
 	run := func(retryFailed bool, try func(trial) result) (ran int32, bad []string) {
-		s, err := openStore(path, retryFailed)
+		store, err := report.Open(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.close()
+		s := &sweep{options: options{retryFailed: retryFailed}, store: store, began: time.Now()}
 		var count atomic.Int32
 		results := search{try: func(one trial) result {
 			r, err := s.getOrRun(one, func(one trial) result { count.Add(1); return try(one) })

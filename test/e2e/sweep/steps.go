@@ -94,7 +94,7 @@ func (r *pairRun) trySteps(ctx context.Context) {
 	case r.trial.Faults[0].value() == stepHang:
 		// The attempt hangs until its timeout, and the mirror may have to wait for it.
 	case path == pathHandover:
-		_ = r.awaitReady(ctx, 0) && r.compareTables(ctx)
+		_ = r.awaitReady(ctx, 0) && r.judgeHistory(ctx, r.primary.Name, r.mirror.Name)
 	default:
 		r.rejoin(ctx)
 	}

@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // What -sample tries: values in one batch, and trials of directories and of steps.
@@ -26,7 +25,8 @@ const (
 type sweep struct {
 	options
 	catalog catalog
-	store   *store
+	store   *report.Store
+	began   time.Time
 	lone    *loneServers
 	pairs   *pairs
 	// Pairs mostly wait, while a lone server that starts keeps a CPU busy, so each kind has its own limit.
@@ -38,53 +38,36 @@ type sweep struct {
 }
 
 // runSweep is the program inside the sandbox.
-func runSweep(ctx context.Context, o options, programs string) error {
-	began := time.Now()
+func runSweep(ctx context.Context, o options, programs string) (verdict report.Verdict, err error) {
 	if err := prepareSandbox(); err != nil {
-		return err
+		return report.Failed, err
 	}
 	go limitMemory(ctx, logf)
-	db, err := newEngine(o.engine)
-	if err != nil {
-		return err
-	}
 	s := &sweep{
-		options: o, lone: &loneServers{db: db, dir: workDir, slack: o.slack},
+		options: o, began: time.Now(), lone: &loneServers{options: o},
 		pairSlots: &slots{free: o.parallel}, loneSlots: &slots{free: min(o.parallel/2+1, runtime.NumCPU())},
 	}
-	if s.store, err = openStore(o.results, o.retryFailed); err != nil {
-		return err
+	if s.store, err = report.Open(o.results); err != nil {
+		return report.Failed, err
 	}
-	defer s.store.close()
+	s.seed = s.store.ChooseSeed(o.seed)
 	if s.catalog, err = s.lone.makeTemplate(ctx); err != nil {
-		return err
+		return report.Failed, err
 	}
 	f, err := fleet.Start(ctx, fleet.Options{Engine: o.engine, Nodes: 1, Namespaces: true, Programs: programs})
 	if err != nil {
-		return err
+		return report.Failed, err
 	}
 	// The fleet is not closed: that takes minutes for hundreds of hosts, and all of it goes away with the sandbox.
 	conn, err := f.Nodes[0].Connect()
 	if err != nil {
-		return err
+		return report.Failed, err
 	}
 	defer conn.Close()
-	s.pairs = &pairs{
-		db: db, fleet: f, admin: witnessv1.NewAdminServiceClient(conn), template: s.lone.template(), slack: o.slack,
-		logs: o.logs,
-	}
-
+	s.pairs = &pairs{options: o, fleet: f, admin: witnessv1.NewAdminServiceClient(conn), template: s.lone.template()}
+	s.catalog.printOverview()
 	s.run(ctx)
-
-	failures := printSummary(os.Stdout, o, s.results)
-	s.catalog.printOverview(os.Stdout)
-	onPairs, onLone := s.store.countTrials()
-	logf("%s, seed %d: %d trials on pairs and %d on lone servers; this run took %v.", o.engine, o.seed, onPairs, onLone,
-		time.Since(began).Round(time.Second))
-	if failures > 0 {
-		s.addError(fmt.Errorf("%d trials failed", failures))
-	}
-	return s.err
+	return printSummary(s.options, s.results), s.err
 }
 
 func (s *sweep) run(ctx context.Context) {
@@ -134,7 +117,7 @@ func (s *sweep) runTrial(ctx context.Context, t trial) result {
 			return r
 		}
 	}
-	r, err := s.store.getOrRun(t, func(t trial) result {
+	r, err := s.getOrRun(t, func(t trial) result {
 		limit, run := s.pairSlots, s.pairs.runTrial
 		if t.On == onLone {
 			limit, run = s.loneSlots, s.lone.runTrial
@@ -143,9 +126,8 @@ func (s *sweep) runTrial(ctx context.Context, t trial) result {
 		defer limit.release()
 		began := time.Now()
 		r := run(ctx, t)
-		r.Seconds = time.Since(began).Round(100 * time.Millisecond).Seconds()
 		if t.On != onLone || r.Outcome != passed && len(t.Faults) == 1 {
-			logf("%s", r.progress())
+			logf("%-9s %3.0fs  %s  %.300s", r.Outcome, time.Since(began).Seconds(), r.title(), r.Detail)
 		}
 		return r
 	})

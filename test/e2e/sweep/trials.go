@@ -5,23 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/witnessd/witnessd/test/fleet"
-
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
 )
 
 // pairs runs trials, each on a new pair, all under one witness.
 type pairs struct {
-	db       engine
+	options
 	fleet    *fleet.Fleet
 	admin    witnessv1.AdminServiceClient
 	template string
-	slack    float64
-	logs     string // where the logs of failed trials are saved; empty: nowhere
 	count    atomic.Int32
 }
 
@@ -40,18 +39,18 @@ func (p *pairs) runTrial(ctx context.Context, t trial) result {
 	default:
 		r.trySteps(ctx)
 	}
-	r.writer.pause()
+	r.clients.Stop()
 	if judgeEvidence(t, r.evidence).Outcome == failed && p.logs != "" {
-		r.err = errors.Join(r.err, p.fleet.SaveLogs(logDir(p.logs, t), r.pair))
+		dir := logDir(p.logs, t)
+		r.err = errors.Join(r.err, p.fleet.SaveLogs(dir, r.pair), r.history.Write(filepath.Join(dir, "history.jsonl")))
 	}
 	r.err = errors.Join(r.err, p.fleet.Retire(r.pair))
 	return judgeEvidence(t, r.evidence)
 }
 
-// startPair creates a pair, with the trial's settings in its configuration files, and starts the writer.
+// startPair creates a pair, with the trial's settings in its configuration files, and starts the client.
 func (p *pairs) startPair(ctx context.Context, t trial) (*pairRun, error) {
-	_, isPostgres := p.db.(postgres)
-	made := fleet.Setup{Template: p.template, Separate: true, Outside: isPostgres}
+	made := fleet.Setup{Template: p.template, Separate: true, Outside: p.engine == "postgres"}
 	for i := range made.Lines {
 		made.Lines[i] = p.db.configLines(nil)
 		if t.kind() == kindSetting && t.On.includes(i) {
@@ -71,11 +70,13 @@ func (p *pairs) startPair(ctx context.Context, t trial) (*pairRun, error) {
 		}
 		return nil, err
 	}
+	a, b := pair.Hosts[0], pair.Hosts[1]
+	servers := map[string]endpoint{a.Name: p.db.hostEndpoint(a), b.Name: p.db.hostEndpoint(b)}
 	r := &pairRun{
-		pairs: p, trial: t, pair: pair, writer: &writer{db: p.db},
-		primary: pair.Hosts[0], mirror: pair.Hosts[1], healthySince: time.Now(),
+		pairs: p, trial: t, pair: pair, primary: a, mirror: b, healthySince: time.Now(),
+		clients: p.newClients(writeInterval, servers), history: check.History{Engine: p.engine, First: 1},
 	}
-	r.writer.writeTo(ctx, p.db.hostEndpoint(r.primary))
+	r.clients.Start(ctx, a.Name)
 	return r, nil
 }
 
@@ -111,7 +112,7 @@ func (r *pairRun) trySettings(ctx context.Context) {
 				if err != nil {
 					return err
 				}
-				defer admin.close()
+				defer admin.Close()
 				return r.db.setLive(ctx, admin, r.trial.Faults)
 			})
 			if err != nil {
@@ -171,7 +172,7 @@ func (p *pairs) stepTrials(ctx context.Context) ([]trial, error) {
 		return nil, err
 	}
 	ready := r.awaitReady(ctx, 0)
-	r.writer.pause()
+	r.clients.Stop()
 	entries, err := os.ReadDir(r.mirror.FaultsDir())
 	if err := errors.Join(err, r.err, p.fleet.Retire(r.pair)); err != nil {
 		return nil, err

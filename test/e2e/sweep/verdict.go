@@ -1,21 +1,20 @@
 package main
 
 import (
+	_ "embed" // for the golden file
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
-	"time"
+
+	"github.com/witnessd/witnessd/test/internal/check"
 )
 
 // evidence is what was observed in one trial on a pair.
 type evidence struct {
-	outages []outage
+	checked check.Result
 	// stopped describes how a healthy primary was stopped or replaced; empty if it was not.
 	stopped string
-	// missing counts the acknowledged rows that a primary lacked, or had with other content.
-	missing int
-	// diverged describes how the tables of primary and mirror differed; empty if their checksums were equal.
-	diverged string
 
 	// blocked is set if the pair stayed not ready or refused a switchover. blockers is the reported reason, and
 	// warnings holds all other messages.
@@ -28,65 +27,45 @@ type evidence struct {
 	err error
 }
 
-// outage is the time without writes after the loss of a host or a switchover.
-type outage struct {
-	event       string
-	took, limit time.Duration
-	ended       bool
-}
-
-// judgeEvidence applies the sweep's property to the evidence.
+// judgeEvidence adds the sweep's own rules to the checker's.
 func judgeEvidence(t trial, e evidence) result {
-	r := result{trial: t, Outcome: passed, Suspects: mentionedFaults(t.Faults, e.blockers)}
-	problems := e.violations()
-	messages := strings.Trim(e.blockers+" | "+e.warnings, " |")
-	switch {
-	case e.blocked && len(mentionedFaults(t.Faults, messages)) == 0:
-		problems = append(problems, "the pair is not ready and does not name the cause")
-	case e.blocked && t.kind() == kindDeferred:
-		problems = append(problems, "a deferred step keeps the pair from being ready")
-	case e.blocked:
-		r.Outcome, r.Detail = notReady, messages
-	case t.kind() == kindRequired && t.Faults[0].value() == stepFail:
-		problems = append(problems, "the check of a required step fails, and the pair does not say so")
+	r := result{
+		trial: t, Result: e.checked, Outcome: passed, Suspects: mentionedFaults(t.Faults, e.blockers),
+		Detail: strings.Trim(e.blockers+" | "+e.warnings, " |"),
 	}
-	if len(problems) > 0 {
-		r.Outcome, r.Detail = failed, strings.Join(problems, "; ")
-		if messages != "" {
-			r.Detail += ". The pair reports: " + messages
+	failIf := func(broken bool, text ...any) {
+		if broken {
+			r.Findings = append(r.Findings, check.Finding{Class: check.Progress, Text: fmt.Sprint(text...)})
 		}
+	}
+	failIf(e.stopped != "", "a healthy primary was stopped: ", e.stopped)
+	failIf(len(e.unreached) > 0, "the path did not run ", e.unreached)
+	failIf(e.err != nil, "the trial could not be completed: ", e.err)
+	failIf(e.blocked && len(mentionedFaults(t.Faults, r.Detail)) == 0, "the pair is not ready and does not name the cause")
+	failIf(e.blocked && t.kind() == kindDeferred, "a deferred step keeps the pair from being ready")
+	failIf(!e.blocked && t.mustBlock(), "the check of a required step fails, and the pair does not say so")
+	if len(r.Findings) > 0 {
+		r.Outcome = failed
+	} else if e.blocked {
+		r.Outcome = notReady
 	}
 	return r
 }
 
-// violations lists what must not happen whether the pair is ready or not.
-func (e evidence) violations() []string {
-	var list []string
-	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
-	for _, o := range e.outages {
-		switch took := o.took.Round(time.Millisecond); {
-		case !o.ended:
-			add("the pair was ready, but no host accepted writes for %v after %s", took, o.event)
-		case o.took > o.limit:
-			add("writes resumed %v after %s, later than %v", took, o.event, o.limit.Round(time.Millisecond))
-		}
+func (t trial) mustBlock() bool { return t.kind() == kindRequired && t.Faults[0].value() == stepFail }
+
+//go:embed testdata/not-ready.txt
+var expectedNotReady string
+
+// judgeExpectation adds a finding if the pair was not ready and the golden file lists none of the faults. No host was
+// lost in such a trial, so a product that is never ready would otherwise pass.
+func (r *result) judgeExpectation(engine, golden string) {
+	isListed := func(f fault) bool { return strings.Contains(golden, "\n"+engine+" "+string(f)+"\n") }
+	if r.Outcome == notReady && !r.mustBlock() && !slices.ContainsFunc(r.Faults, isListed) {
+		r.Findings = append(r.Findings, check.Finding{
+			Class: check.Inconclusive, Text: "not ready; if that is right, add it to test/e2e/sweep/testdata/not-ready.txt",
+		})
 	}
-	if e.missing > 0 {
-		add("%d acknowledged rows are lost", e.missing)
-	}
-	if e.diverged != "" {
-		add("the table checksums differ: %s", e.diverged)
-	}
-	if e.stopped != "" {
-		add("a healthy primary was stopped: %s", e.stopped)
-	}
-	if len(e.unreached) > 0 {
-		add("the path did not run %v", e.unreached)
-	}
-	if e.err != nil {
-		add("the trial could not be completed: %v", e.err)
-	}
-	return list
 }
 
 // directoryCauses match the messages for each directory fault.

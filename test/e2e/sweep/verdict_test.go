@@ -2,13 +2,15 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/witnessd/witnessd/test/internal/check"
 )
 
 func TestJudge(t *testing.T) {
-	inTime := []outage{{took: time.Second, limit: 2 * time.Second, ended: true}}
+	lost := check.Result{Findings: []check.Finding{{Class: check.Safety, Text: "rows are lost"}}}
 	blocked := func(reason string) evidence { return evidence{blocked: true, blockers: reason} }
 	for _, c := range []struct {
 		name     string
@@ -17,11 +19,8 @@ func TestJudge(t *testing.T) {
 		want     outcome
 		detail   string
 	}{
-		{"served in time", "ssl=on", evidence{outages: inTime}, passed, ""},
-		{"served late", "ssl=on", evidence{outages: []outage{{took: 3, limit: 2, ended: true}}}, failed, "later than"},
-		{"never served", "ssl=on", evidence{outages: []outage{{took: 1, limit: 2}}}, failed, "no host accepted writes"},
-		{"rows lost", "ssl=on", evidence{outages: inTime, missing: 1}, failed, "rows are lost"},
-		{"tables differ", "ssl=on", evidence{outages: inTime, diverged: "x"}, failed, "checksums differ"},
+		{"served in time", "ssl=on", evidence{}, passed, ""},
+		{"rows lost", "ssl=on", evidence{checked: lost, blocked: true, blockers: "ssl"}, failed, "rows are lost"},
 		{"primary stopped", "ssl=on", evidence{stopped: "x"}, failed, "healthy primary"},
 		{"broken trial", "ssl=on", evidence{err: errors.New("x")}, failed, "could not be completed"},
 		{"setting named", "wal_level=minimal", blocked("set --WAL-level higher"), notReady, ""},
@@ -32,24 +31,23 @@ func TestJudge(t *testing.T) {
 		{"directory named", "dir:state=full", blocked("write: No space left on device"), notReady, ""},
 		{"directory not named", "dir:state=read-only", blocked("state unknown"), failed, "does not name"},
 		{"required step named", "required:promote_a=fail", blocked("injected failure of promote_a"), notReady, ""},
-		{"required step ignored", "required:promote_a=fail", evidence{outages: inTime}, failed, "does not say so"},
-		{"retried step", "required:promote_a=once", evidence{outages: inTime}, passed, ""},
+		{"required step ignored", "required:promote_a=fail", evidence{}, failed, "does not say so"},
+		{"retried step", "required:promote_a=once", evidence{}, passed, ""},
 		{"step never run", "required:promote_a=once", evidence{unreached: []fault{"x"}}, failed, "did not run"},
 		{"deferred step blocks", "deferred:promote_b=fail", blocked("promote_b"), failed, "deferred step"},
 	} {
 		got := judgeEvidence(trial{Faults: []fault{c.fault}, On: onBoth}, c.evidence)
-		if got.Outcome != c.want || !strings.Contains(got.Detail, c.detail) {
-			t.Errorf("%s: got %s (%s), want %s (%s)", c.name, got.Outcome, got.Detail, c.want, c.detail)
+		if got.Outcome != c.want || !strings.Contains(fmt.Sprint(got.Err()), c.detail) {
+			t.Errorf("%s: got %s (%s), want %s (%s)", c.name, got.Outcome, got.Findings, c.want, c.detail)
 		}
 	}
 }
 
-func TestTable(t *testing.T) {
-	rows := table{{"1", "1", payload(1)}, {"2", "0", "garbled"}}
-	if got := rows.countMissing([]int{1, 2, 3}); got != 2 {
-		t.Errorf("got %d missing rows, want 2", got)
-	}
-	if other := (table{{"1", "0", payload(1)}, rows[1]}); other.checksum() == rows.checksum() {
-		t.Error("a lost update leaves the checksum as it is")
+func TestNotReadyMustBeExpected(t *testing.T) {
+	for f, want := range map[fault]bool{"a=10": true, "a=1": false, "b=1": false, "required:c=fail": true, "required:c=once": false} {
+		r := result{trial: trial{Faults: []fault{f}}, Outcome: notReady}
+		if r.judgeExpectation("postgres", "#\npostgres a=10\nmariadb b=1\n"); (r.Err() == nil) != want {
+			t.Errorf("%s: got %v, want accepted = %t", f, r.Err(), want)
+		}
 	}
 }

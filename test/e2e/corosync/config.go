@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -79,7 +81,7 @@ func (l *lab) formatDevice() string {
 		return "  two_node: 1\n"
 	}
 	server, port, timeout := "127.0.0.1", agentPort, cmp.Or(l.setup.timeout, enrolledTimeout)
-	if l.Mode == stock {
+	if l.mode == stock {
 		server, port, timeout = l.qnetd.Address().String(), "5403", l.setup.timeout
 	}
 	text := "  device {\n    model: net\n    votes: 1\n"

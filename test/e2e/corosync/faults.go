@@ -1,15 +1,25 @@
+//go:build linux
+
 package main
 
 import (
+	"encoding/binary"
+	"io"
+	"math"
+	"path/filepath"
+	"slices"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
-// powerOn boots a cluster node and starts its units. Cuts stay in place.
+// powerOn boots a cluster node and starts its units, unless it is on. Cuts stay in place.
 func (l *lab) powerOn(h *host.Host) {
-	l.logf("power on %s", h.Name)
+	if h.IsOn() {
+		return
+	}
 	l.check(h.PowerOn())
 	for cut := range l.cuts {
 		l.check(cut[0].CutToward(cut[1]))
@@ -33,14 +43,8 @@ func (l *lab) startUnits(h *host.Host) {
 }
 
 func (l *lab) powerOff(h *host.Host) {
-	l.logf("power off %s", h.Name)
 	l.check(h.PowerOff())
 }
-
-// killUnit kills a unit. Only the agent restarts by itself.
-func (l *lab) killUnit(h *host.Host, unit string) { l.systemctl(h, "kill", "--signal=SIGKILL", unit) }
-
-func (l *lab) freezeUnit(h *host.Host, unit string) { l.systemctl(h, "kill", "--signal=SIGSTOP", unit) }
 
 // pauseHost freezes the cluster software and the agent. The host's clock runs on.
 func (l *lab) pauseHost(h *host.Host) {
@@ -62,13 +66,12 @@ func (l *lab) cutBetween(a, b fleet.Machine) {
 }
 
 func (l *lab) splitCluster() {
-	l.logf("split the cluster")
 	l.cutBetween(l.c1.Machine, l.c2.Machine)
 }
 
 // listServers returns the machines of the witness, or that of qnetd.
 func (l *lab) listServers() (servers []fleet.Machine) {
-	if l.Mode == stock {
+	if l.mode == stock {
 		return []fleet.Machine{l.qnetd.Machine}
 	}
 	for _, n := range l.nodes {
@@ -78,7 +81,6 @@ func (l *lab) listServers() (servers []fleet.Machine) {
 }
 
 func (l *lab) cutFromWitness(h *host.Host) {
-	l.logf("cut %s from the witness", h.Name)
 	for _, server := range l.listServers() {
 		l.cutBetween(h.Machine, server)
 	}
@@ -86,52 +88,30 @@ func (l *lab) cutFromWitness(h *host.Host) {
 
 // dropAnswers lets a host's reports through, but not the answers.
 func (l *lab) dropAnswers(h *host.Host) {
-	l.logf("drop the witness's packets to %s", h.Name)
 	for _, server := range l.listServers() {
 		l.cutToward(server, h.Machine)
 	}
 }
 
-func (l *lab) dropToPartner(h *host.Host) {
-	l.logf("drop the packets of %s to its partner", h.Name)
-	l.cutToward(h.Machine, l.partnerOf(h).Machine)
-}
-
-func (l *lab) isolateMachine(name string, m fleet.Machine) {
-	l.logf("isolate %s", name)
+func (l *lab) isolateMachine(m fleet.Machine) {
 	l.isolated[m] = true
 	l.check(m.CutAll())
 }
 
-func (l *lab) isolateHost(h *host.Host) { l.isolateMachine(h.Name, h.Machine) }
-
-func (l *lab) isolateNode(n *fleet.Node) { l.isolateMachine(n.ID, n.Machine()) }
-
-func (l *lab) killNode(n *fleet.Node) {
-	l.logf("kill %s", n.ID)
-	n.Kill()
-}
-
-func (l *lab) freezeNode(n *fleet.Node) {
-	l.logf("freeze %s", n.ID)
-	n.Freeze()
-}
-
 // killWitness kills all witness nodes, or qnetd.
 func (l *lab) killWitness() {
-	if l.Mode == stock {
-		l.killUnit(l.qnetd, host.Qnetd)
+	if l.mode == stock {
+		l.systemctl(l.qnetd, "kill", "--signal=SIGKILL", host.Qnetd)
 		return
 	}
 	for _, n := range l.nodes {
-		l.killNode(n)
+		n.Kill()
 	}
 }
 
 // repairWitness thaws, reconnects and starts all witness nodes, and qnetd.
 func (l *lab) repairWitness() {
-	l.logf("repair the witness")
-	if l.Mode == stock {
+	if l.mode == stock {
 		l.systemctl(l.qnetd, "start", host.Qnetd)
 	}
 	for _, n := range l.nodes {
@@ -151,7 +131,6 @@ func (l *lab) reconnectMachine(m fleet.Machine) {
 }
 
 func (l *lab) repairNetwork() {
-	l.logf("repair the network")
 	for cut := range l.cuts {
 		l.check(cut[0].RestoreToward(cut[1]))
 	}
@@ -162,36 +141,56 @@ func (l *lab) repairNetwork() {
 }
 
 func (l *lab) repairHost(h *host.Host) {
-	if !h.IsOn() {
-		l.powerOn(h)
-		return
-	}
+	l.powerOn(h)
 	l.thawHost(h)
 	l.startUnits(h)
 }
 
-func (l *lab) repairAll() {
-	l.repairNetwork()
+// strandWithNode cuts a host and a witness node off from the other witness nodes.
+func (l *lab) strandWithNode(args []string) {
+	for _, n := range l.nodes {
+		if n != l.namedNodes[args[1]] {
+			l.cutBetween(n.Machine(), l.findMachine(args[0]))
+			l.cutBetween(n.Machine(), l.findMachine(args[1]))
+		}
+	}
+}
+
+func (l *lab) cloneFirstHost() {
+	clone := l.addHost("clone")
+	l.hosts = append(l.hosts, clone)
+	for _, dir := range []string{"/etc/witnessd", "/var/lib"} {
+		l.run(l.c1, "cp", "-aT", dir, clone.Path(dir))
+	}
+	l.writeCorosyncConfig(clone)
+}
+
+// restoreWitness makes a witness of one node from the snapshot.
+func (l *lab) restoreWitness() {
+	l.nodes = l.nodes[:1]
+	l.check(l.nodes[0].Restore(filepath.Join(l.fleet.Dir(), "backup")))
 	l.repairWitness()
-	l.repairHost(l.c1)
-	l.repairHost(l.c2)
+	l.awaitCluster("a report to the restored witness", func(c *witnessv1.Cluster) bool {
+		return slices.ContainsFunc(c.GetNodes(), (*witnessv1.ClusterNode).GetReporting)
+	})
 }
 
-// awaitSplit splits the cluster, and waits for the decision.
-func (l *lab) awaitSplit() (holder, loser *host.Host) {
-	l.splitCluster()
-	holder = l.awaitAnyHolder()
-	l.awaitRefusal(l.partnerOf(holder))
-	return holder, l.partnerOf(holder)
-}
-
-// leaveOneNode powers c1 off, and waits until c2, which the tie breaker does not favor, has the vote.
-func (l *lab) leaveOneNode() {
-	l.powerOff(l.c1)
-	l.awaitHolder(l.c2)
-}
-
-// drawDelay returns a random duration below limit.
-func (l *lab) drawDelay(limit time.Duration) time.Duration {
-	return time.Duration(l.random.Int64N(int64(limit)))
+// sendMalformed sends a host's agent a message of random type and content, whose length may be wrong. Half of the time
+// a valid preinit message comes first.
+func (l *lab) sendMalformed(h *host.Host) {
+	const preinit = "\x00\x00\x00\x00\x00\x0f" + "\x00\x00\x00\x04\x00\x00\x00\x01" + "\x00\x01\x00\x03" + clusterName
+	size := l.random.Uint32N(64)
+	message := []byte(pick(l.random, "", preinit))
+	message = binary.BigEndian.AppendUint16(message, uint16(l.random.UintN(20)))
+	message = binary.BigEndian.AppendUint32(message, pick(l.random, size, size, size+1, size/2, math.MaxUint32))
+	for range size {
+		message = append(message, pick(l.random, 0, byte(l.random.UintN(24))))
+	}
+	conn, err := h.Dial(l.ctx, "tcp", "127.0.0.1:"+agentPort)
+	l.check(err)
+	defer conn.Close()
+	l.check(conn.SetDeadline(time.Now().Add(50 * time.Millisecond)))
+	// The agent may close the connection at any point, or wait for the rest.
+	_, _ = conn.Write(message)
+	_, _ = io.Copy(io.Discard, conn)
 }

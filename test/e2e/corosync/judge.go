@@ -1,8 +1,9 @@
+//go:build linux
+
 package main
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -10,26 +11,24 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
 	"github.com/witnessd/witnessd/test/e2e/corosync/internal/timeline"
+	"github.com/witnessd/witnessd/test/internal/check"
 )
 
-// figure names a measurement. All are in seconds, except for rowsWritten.
-type figure string
-
+// The figures.
 const (
-	decided     figure = "decided after"
-	moved       figure = "vote moved after"
-	noQuorum    figure = "no quorum for"
-	twoHolders  figure = "two holders for"
-	bothQuorate figure = "both quorate for"
-	downtime    figure = "write downtime"
-	rowsWritten figure = "rows acknowledged:"
+	decided     = "decided after"
+	moved       = "vote moved after"
+	noQuorum    = "no quorum for"
+	twoHolders  = "two holders for"
+	bothQuorate = "both quorate for"
+	downtime    = "write downtime"
 )
 
 // handoverWait is longer than handover auto needs to move the vote of a silent holder, which is about 13 s.
 const handoverWait = 20 * time.Second
 
-// leaseWait is more than twice the lease.
-const leaseWait = 10 * time.Second
+// stockEchoInterval is qdevice's default. How soon qnetd notices a loss depends on the time since the last echo.
+const stockEchoInterval = 8 * time.Second
 
 func readTimeline(h *host.Host) timeline.Timeline {
 	return timeline.Parse(h.Log(host.Corosync), time.Now())
@@ -37,39 +36,37 @@ func readTimeline(h *host.Host) timeline.Timeline {
 
 func readState(h *host.Host) timeline.State { return readTimeline(h).Last().State }
 
-func (l *lab) record(f figure, d time.Duration) { l.Figures[f] = d.Seconds() }
-
 // judgeLogs makes the checks that every row must pass.
 func (l *lab) judgeLogs(r row) {
 	var held, overlaps []timeline.Span
 	for _, h := range l.hosts {
-		own := readTimeline(h).Select(timeline.Holds, l.Began)
+		own := readTimeline(h).Select(timeline.Holds, l.At)
 		overlaps = append(overlaps, timeline.Intersect(held, own)...)
 		held = append(held, own...)
 		if exits := h.Log(host.Exits); exits != "" {
-			l.errorf("unexpected exit on %s: %s", h.Name, strings.TrimSpace(exits))
+			l.addFinding(check.Safety, "unexpected exit on %s: %s", h.Name, strings.TrimSpace(exits))
 		}
 	}
-	if strings.Contains(l.fleet.AllLogs(math.MaxInt), "\ngoroutine ") {
-		l.errorf("a witness node crashed")
+	if err := l.fleet.TakeCrashes(nil); err != nil {
+		l.addFinding(check.Safety, "%v", err)
 	}
 	if len(overlaps) > 0 {
-		l.record(twoHolders, timeline.Sum(overlaps))
+		l.Figures[twoHolders] = timeline.Sum(overlaps)
 	}
-	l.Failures = append(l.Failures, judgeOverlaps(r.overlap, l.Mode, overlaps)...)
+	l.Findings = append(l.Findings, judgeOverlaps(r.overlap, l.mode, overlaps)...)
 }
 
 // judgeOverlaps returns the failures that follow from the periods with two holders.
-func judgeOverlaps(rule overlap, m mode, overlaps []timeline.Span) []string {
+func judgeOverlaps(rule overlap, m mode, overlaps []timeline.Span) []check.Finding {
 	expected := rule == overlapWithStock && m == stock
 	switch {
 	case expected && len(overlaps) == 0:
-		return []string{"the judge did not find the two holders that qnetd is known to have"}
+		return []check.Finding{{Class: check.Progress, Text: "the judge did not find qnetd's known two holders"}}
 	case expected, len(overlaps) == 0, rule == overlapWithAuto && m == auto:
 		return nil
 	}
-	return []string{fmt.Sprintf("two nodes held the vote for %v, from %s", timeline.Sum(overlaps),
-		overlaps[0].From.Format(time.StampMilli))}
+	return []check.Finding{{Class: check.Safety, Text: fmt.Sprintf("two nodes held the vote for %v, from %s",
+		timeline.Sum(overlaps), overlaps[0].From.Format(time.StampMilli))}}
 }
 
 // awaitWhole waits until both nodes are in one ring and, with a quorum device, have its answer.
@@ -118,7 +115,7 @@ func (l *lab) expectWinner(want *host.Host, fault func()) {
 		if got := l.awaitAnyHolder(); got != want {
 			l.fatalf("%s got the vote, want %s", got.Name, want.Name)
 		}
-		l.record(decided, l.awaitHolder(want).Sub(began))
+		l.Figures[decided] = l.awaitHolder(want).Sub(began)
 	})
 }
 
@@ -135,8 +132,8 @@ func (l *lab) expectQuorum(h *host.Host, steps func()) {
 func (l *lab) measureOutage(steps func()) {
 	began := time.Now()
 	steps()
-	l.record(noQuorum, timeline.Sum(timeline.Intersect(
-		readTimeline(l.c1).Select(timeline.LacksQuorum, began), readTimeline(l.c2).Select(timeline.LacksQuorum, began))))
+	l.Figures[noQuorum] = timeline.Sum(timeline.Intersect(
+		readTimeline(l.c1).Select(timeline.LacksQuorum, began), readTimeline(l.c2).Select(timeline.LacksQuorum, began)))
 }
 
 // expectNoVote fails if a node that is alone gets the vote in the time that a handover would take.
@@ -153,11 +150,11 @@ func (l *lab) expectNoVote(h *host.Host) {
 func (l *lab) expectHandover(to *host.Host, fault func()) {
 	began := time.Now()
 	fault()
-	if l.Mode == manual {
+	if l.mode == manual {
 		l.expectNoVote(to)
 		return
 	}
-	l.record(moved, l.awaitHolder(to).Sub(began))
+	l.Figures[moved] = l.awaitHolder(to).Sub(began)
 	l.await("the former holder to lose the vote", func() bool { return !timeline.Holds(readState(l.partnerOf(to))) })
 }
 
@@ -167,5 +164,41 @@ func (l *lab) expectConnection(h *host.Host, steps func()) {
 	l.expectQuorum(h, steps)
 	if after := timeline.CountConnections(h.Log(host.Qdevice)); before == 0 || after != before {
 		l.errorf("corosync-qdevice on %s had connected %d times before, and %d times after", h.Name, before, after)
+	}
+}
+
+// timeDecision spreads the runs evenly over an echo interval, and also measures how long the loser's quorum lingers.
+func (l *lab) timeDecision(winner *host.Host, fault func()) {
+	l.observe(stockEchoInterval * time.Duration(l.number%comparedRuns) / comparedRuns)
+	began, loser := time.Now(), l.partnerOf(winner)
+	l.expectWinner(winner, fault)
+	if loser.IsOn() {
+		l.awaitRefusal(loser)
+		l.Figures[bothQuorate] = timeline.Sum(timeline.Intersect(
+			readTimeline(winner).Select(timeline.Holds, began), readTimeline(loser).Select(timeline.IsQuorate, began)))
+	}
+}
+
+// awaitRejoin waits until a witness node knows a leader.
+func (l *lab) awaitRejoin(args []string) {
+	l.await(args[0]+" to rejoin", func() bool {
+		status, err := l.namedNodes[args[0]].Status(l.ctx)
+		return err == nil && status.GetLeader() != ""
+	})
+}
+
+func (l *lab) awaitNewNack(h *host.Host) {
+	for _, vote := range []string{"", "NACK"} { // the old ring's NACK ends first
+		l.awaitEvery(20*time.Millisecond, "the NACK", func() bool { return timeline.LastVote(h.Log(host.Qdevice)) == vote })
+	}
+}
+
+// awaitRestoredHolder waits until a restored witness has a holder. Only handover auto may have moved the vote.
+func (l *lab) awaitRestoredHolder(want *host.Host) {
+	l.awaitCluster("a holder in the restored witness", func(c *witnessv1.Cluster) bool {
+		return c.GetState() == witnessv1.ClusterState_CLUSTER_STATE_ONE_NODE
+	})
+	if holder := l.awaitAnyHolder(); l.mode == manual && holder != want {
+		l.fatalf("the restore moved the vote to %s", holder.Name)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -16,6 +18,9 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // clusterName is the cluster's name in corosync and in the witness.
@@ -26,11 +31,11 @@ const stepTimeout = 2 * time.Minute
 
 // lab is one run of a row: a new cluster and a new witness. As in a test, a step that fails ends the goroutine.
 type lab struct {
-	ctx      context.Context
-	programs string
-	setup    setup
-	random   *rand.Rand
-	result
+	ctx    context.Context
+	setup  setup
+	random *rand.Rand
+	job
+	report.Record
 
 	fleet  *fleet.Fleet
 	nodes  []*fleet.Node // the witness's members
@@ -38,39 +43,46 @@ type lab struct {
 	hosts  []*host.Host // all that run corosync
 	qnetd  *host.Host   // nil unless the mode is stock
 
+	namedHosts   map[string]*host.Host
+	namedNodes   map[string]*fleet.Node
+	judgeCommand func(error)    // gets the result of each witnessctl
+	history      *check.History // nil without a database
+
 	cuts     map[[2]fleet.Machine]bool // from, to
 	isolated map[fleet.Machine]bool
 	steps    []string // with timestamps
 }
 
 // runRow runs a row, repairs what it broke, and judges the logs. If that fails, or with keep, the logs are saved.
-func runRow(ctx context.Context, o options, j job) result {
+func runRow(ctx context.Context, o options, j job) report.Record {
 	l := &lab{
-		ctx: ctx, programs: o.programs, setup: j.row.setup, random: rand.New(rand.NewPCG(o.seed, uint64(j.Number))),
-		result: result{runID: j.runID, Began: time.Now(), Figures: map[figure]float64{}},
-		cuts:   map[[2]fleet.Machine]bool{}, isolated: map[fleet.Machine]bool{},
+		ctx: ctx, job: j, setup: j.row.setup, random: rand.New(rand.NewPCG(o.seed, uint64(j.number))),
+		Record: report.Record{Name: j.String(), Seed: o.seed, At: time.Now(), Figures: map[string]time.Duration{}},
+		cuts:   map[[2]fleet.Machine]bool{}, isolated: map[fleet.Machine]bool{}, namedHosts: map[string]*host.Host{},
 	}
+	l.judgeCommand = l.check
 	runSteps(func() {
-		l.startWitness()
+		l.startWitness(o.programs)
 		l.startCluster()
-		j.row.run(l)
+		if l.play("find-leader; " + j.row.steps); j.row.run != nil {
+			j.row.run(l)
+		}
 		if !l.setup.unenrolled {
-			l.repairAll()
-			l.awaitWhole()
+			l.play(repairAll)
 		}
 	})
-	if l.fleet == nil {
-		return l.result
+	if l.Took = time.Since(l.At); l.fleet == nil {
+		return l.Record
 	}
-	defer l.fleet.Close()
 	l.judgeLogs(j.row)
-	if ctx.Err() == nil && (len(l.Failures) > 0 || o.keep) {
+	if ctx.Err() == nil && (l.Err() != nil || o.keep) {
 		runSteps(func() { l.saveLogs(filepath.Join(o.logs, j.String())) })
 	}
 	for _, h := range l.listHosts() {
-		runSteps(func() { l.check(h.PowerOff()) })
+		runSteps(func() { l.powerOff(h) })
 	}
-	return l.result
+	runSteps(func() { l.check(l.fleet.Finish()) })
+	return l.Record
 }
 
 // runSteps returns when the steps are done, or one has failed.
@@ -90,12 +102,12 @@ func (l *lab) listHosts() []*host.Host {
 	return append(slices.Clone(l.hosts), l.qnetd)
 }
 
-func (l *lab) startWitness() {
+func (l *lab) startWitness(programs string) {
 	var err error
-	l.fleet, err = fleet.Start(l.ctx, fleet.Options{Programs: l.programs, Namespaces: true, Lines: l.setup.lines})
+	l.fleet, err = fleet.Start(l.ctx, fleet.Options{Programs: programs, Namespaces: true, Lines: l.setup.lines})
 	l.check(err)
 	l.nodes = l.fleet.Nodes
-	if l.Mode == stock {
+	if l.mode == stock {
 		l.qnetd = l.addHost("qnetd")
 		l.check(l.qnetd.PowerOn())
 		l.systemctl(l.qnetd, "start", host.Qnetd)
@@ -107,8 +119,7 @@ func (l *lab) startCluster() {
 	l.c1, l.c2 = l.addHost("c1"), l.addHost("c2")
 	l.hosts = []*host.Host{l.c1, l.c2}
 	if l.hasAgents() {
-		l.ctl("cluster", "add", clusterName, "c1", "c2")
-		l.ctl("cluster", "set", clusterName, "--handover", string(l.Mode))
+		l.play("AddClusterNode, SetCluster " + l.mode)
 	}
 	for _, h := range l.hosts {
 		l.writeCorosyncConfig(h)
@@ -121,14 +132,16 @@ func (l *lab) startCluster() {
 }
 
 // hasAgents reports whether the lab itself configures and starts agents.
-func (l *lab) hasAgents() bool { return l.Mode != stock && !l.setup.unenrolled }
+func (l *lab) hasAgents() bool { return l.mode != stock && !l.setup.unenrolled }
 
 // hasDevice reports whether the lab itself configures and starts corosync-qdevice.
-func (l *lab) hasDevice() bool { return l.Mode == stock || !l.setup.unenrolled }
+func (l *lab) hasDevice() bool { return l.mode == stock || !l.setup.unenrolled }
 
 func (l *lab) addHost(name string) *host.Host {
-	h, err := host.New(l.fleet, name, l.programs)
+	h, err := host.New(l.fleet, name, filepath.Dir(l.fleet.Program(name, host.Agent)))
 	l.check(err)
+	l.namedHosts[name] = h
+	l.fleet.WatchLog(name, h.Path("/var/log/"+host.Agent+".log"))
 	return h
 }
 
@@ -143,11 +156,13 @@ func (l *lab) logf(format string, args ...any) {
 	l.steps = append(l.steps, time.Now().UTC().Format(time.StampMilli)+" "+fmt.Sprintf(format, args...))
 }
 
-// errorf records a failure, and continues.
-func (l *lab) errorf(format string, args ...any) {
+func (l *lab) addFinding(class check.Class, format string, args ...any) {
 	l.logf("FAILED: "+format, args...)
-	l.Failures = append(l.Failures, fmt.Sprintf(format, args...))
+	l.Findings = append(l.Findings, check.Finding{Class: class, Text: fmt.Sprintf(format, args...)})
 }
+
+// errorf records a failure, and continues.
+func (l *lab) errorf(format string, args ...any) { l.addFinding(check.Progress, format, args...) }
 
 // fatalf records a failure, and ends the row.
 func (l *lab) fatalf(format string, args ...any) {
@@ -167,11 +182,7 @@ func (l *lab) observe(d time.Duration) { l.check(clock.Sleep(l.ctx, d)) }
 func (l *lab) await(what string, done func() bool) { l.awaitEvery(200*time.Millisecond, what, done) }
 
 func (l *lab) awaitEvery(interval time.Duration, what string, done func() bool) {
-	for began := time.Now(); !done(); l.observe(interval) {
-		if time.Since(began) > stepTimeout {
-			l.fatalf("waited %v for %s", stepTimeout, what)
-		}
-	}
+	l.check(poll.Every(l.ctx, interval, stepTimeout, func() error { return poll.Want(done(), "waiting for %s", what) }))
 }
 
 // run runs a command that must succeed on a host, and returns its output.
@@ -188,14 +199,45 @@ func (l *lab) systemctl(h *host.Host, args ...string) {
 	l.run(h, append([]string{"systemctl"}, args...)...)
 }
 
-// ctl runs a witnessctl command that must succeed, and returns its output.
+// ctl runs a witnessctl command, and returns its output.
 func (l *lab) ctl(args ...string) string {
 	l.logf("witnessctl %s", strings.Join(args, " "))
 	out, err := l.fleet.Ctl(l.ctx, append([]string{"--timeout", stepTimeout.String()}, args...)...)
-	if err != nil {
-		l.fatalf("witnessctl %s: %v: %s", strings.Join(args, " "), err, out)
-	}
+	l.judgeCommand(poll.Want(err == nil, "witnessctl %s: %w: %s", strings.Join(args, " "), err, out))
 	return out
+}
+
+// judgeCommands runs steps whose witnessctl commands need not succeed.
+func (l *lab) judgeCommands(judge func(error), steps func()) {
+	l.judgeCommand = judge
+	steps()
+	l.judgeCommand = l.check
+}
+
+func (l *lab) findHost(name string) *host.Host {
+	l.check(poll.Want(l.namedHosts[name] != nil, "no host is named %s", name))
+	return l.namedHosts[name]
+}
+
+func (l *lab) findMachine(name string) fleet.Machine {
+	if n := l.namedNodes[name]; n != nil {
+		return n.Machine()
+	}
+	return l.findHost(name).Machine
+}
+
+func (l *lab) nameNodes() {
+	i := slices.Index(l.nodes, l.findLeader())
+	l.logf("the leader is %s", l.nodes[i].ID)
+	l.namedNodes = map[string]*fleet.Node{
+		"leader": l.nodes[i], "follower1": l.nodes[(i+1)%3], "follower2": l.nodes[(i+2)%3],
+	}
+}
+
+func (l *lab) parseDuration(text string) time.Duration {
+	d, err := time.ParseDuration(text)
+	l.check(err)
+	return d
 }
 
 func (l *lab) writeFile(h *host.Host, path, text string) {
@@ -237,6 +279,9 @@ func (l *lab) saveLogs(dir string) {
 	slices.SortStableFunc(lines, func(a, b string) int { return strings.Compare(a[:width], b[:width]) })
 	explanation, _ := l.fleet.Ctl(l.ctx, "cluster", "explain", clusterName) // an error is as informative
 	l.check(os.MkdirAll(dir, 0o755))
+	if l.history != nil {
+		l.check(l.history.Write(filepath.Join(dir, "history.jsonl")))
+	}
 	l.check(os.WriteFile(filepath.Join(dir, "summary"), []byte(strings.Join(append(lines, explanation), "\n")), 0o644))
 	l.check(os.WriteFile(filepath.Join(dir, "witness.log"), []byte(l.fleet.AllLogs(math.MaxInt)), 0o644))
 }

@@ -1,25 +1,38 @@
+//go:build linux
+
 // Command corosync measures the witness as the quorum device of real corosync and Pacemaker clusters, beside
-// corosync-qnetd. It needs root and the packages of deploy/ci/install-tools. page.md describes the method.
+// corosync-qnetd. It needs root and the packages of make tools. page.md describes the method.
 package main
 
 import (
+	"cmp"
 	"context"
+	_ "embed" // for the introduction
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/report"
+)
+
+//go:embed page.md
+var introduction string
+
+const (
+	comparedRuns   = 5
+	comparedMargin = time.Second
 )
 
 type options struct {
@@ -32,28 +45,28 @@ type options struct {
 	keep                           bool
 }
 
+// job is one run of a row.
+type job struct {
+	row    row
+	mode   mode
+	number int // from 1
+}
+
+func (j job) String() string { return fmt.Sprintf("%s.%s.%d", j.row.name, j.mode, j.number) }
+
 func main() {
 	host.RunRole()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	o, err := parseFlags()
-	if err == nil {
-		err = runMatrix(ctx, o)
-	}
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
+	report.Main(runMatrix)
 }
 
 func parseFlags() (o options, err error) {
-	rows := flag.String("rows", "*", "comma-separated names of rows; * is a wildcard")
+	names := flag.String("rows", "*", "comma-separated names of rows; * is a wildcard")
 	flag.StringVar(&o.mode, "mode", "", "only this column: manual, auto or qnetd")
 	flag.IntVar(&o.runs, "runs", 1, "runs of each row; those that are compared with qnetd get at least 5")
 	flag.IntVar(&o.random, "random", 100, "runs of the row random")
 	flag.IntVar(&o.number, "number", 0, "only the run with this number")
 	flag.IntVar(&o.parallel, "parallel", 6, "runs at a time")
-	flag.Uint64Var(&o.seed, "seed", 1, "seed of all random choices")
+	flag.Uint64Var(&o.seed, "seed", 0, report.SeedUsage)
 	flag.StringVar(&o.programs, "programs", "", "directory with the binaries to test (default: build them)")
 	flag.StringVar(&o.results, "json", "", "file to save results in, and to resume from")
 	flag.StringVar(&o.page, "doc", "", "page to write")
@@ -61,10 +74,10 @@ func parseFlags() (o options, err error) {
 	flag.StringVar(&o.logs, "logs", "bin/clusters-logs", "directory for the logs of failed runs")
 	flag.BoolVar(&o.keep, "keep", false, "also save the logs of runs that pass")
 	flag.Parse()
-	if o.rows, err = selectRows(*rows); err != nil {
+	if o.rows, err = selectRows(*names); err != nil {
 		return o, err
 	}
-	if o.parallel < 1 || len(new(results).planJobs(o)) == 0 {
+	if o.parallel < 1 || len(planJobs(o, nil)) == 0 {
 		return o, errors.New("these flags select no run; check -mode, -number, -runs and -parallel")
 	}
 	if o.programs != "" {
@@ -73,78 +86,103 @@ func parseFlags() (o options, err error) {
 	return o, err
 }
 
-func runMatrix(ctx context.Context, o options) error {
-	saved, err := loadResults(o)
-	if err != nil {
-		return err
+func runMatrix(ctx context.Context) (report.Verdict, error) {
+	o, errFlags := parseFlags()
+	machine, errMachine := describeMachine()
+	store, err := report.Open(o.results)
+	if err := errors.Join(errFlags, errMachine, err); err != nil {
+		return report.Failed, err
 	}
-	if jobs := saved.planJobs(o); len(jobs) > 0 {
-		if saved.Machine, err = describeMachine(); err != nil {
-			return err
-		}
-		if o.programs == "" {
-			if o.programs, err = os.MkdirTemp("", "programs"); err != nil {
-				return err
-			}
-			defer func() { _ = os.RemoveAll(o.programs) }()
-			if err := fleet.Build(ctx, o.programs); err != nil {
-				return err
-			}
-		}
-		err = runJobs(ctx, o, jobs, saved)
-	}
+	defer fleet.EnableCache()()
+	o.seed = store.ChooseSeed(o.seed)
+	err = runJobs(ctx, o, store)
+	records := append(store.All(), compareWithStock(store.All())...)
 	if o.page != "" {
-		err = errors.Join(err, os.WriteFile(o.page, []byte(saved.renderPage()), 0o644))
+		conditions := fmt.Sprintf("%s; up to %d runs at a time. %s", machine, o.parallel, o.note)
+		err = errors.Join(err, os.WriteFile(o.page, []byte(renderPage(conditions, records)), 0o644))
 	}
-	if failures := saved.listFailures(); len(failures) > 0 {
-		err = errors.Join(err, fmt.Errorf("FAILED, with logs in %s:\n%s", o.logs, strings.Join(failures, "\n")))
+	verdict := report.VerdictOf(records...)
+	fmt.Printf("%v; saved logs are in %s\n", verdict, o.logs)
+	records = slices.DeleteFunc(records, func(r report.Record) bool { return r.Err() == nil })
+	return verdict, errors.Join(err, report.WriteTable(os.Stdout, records))
+}
+
+// planJobs returns the runs that have no result with this seed, first runs first. A failed run is not repeated.
+func planJobs(o options, done []report.Record) (jobs []job) {
+	for _, r := range o.rows {
+		for i, m := range r.modes {
+			first, last, step := 1, o.runs, 1
+			if r.compared {
+				last = max(last, comparedRuns)
+			} else if r.name == randomRow { // the modes take turns
+				first, last, step = i+1, o.random, len(r.modes)
+			}
+			for j := (job{r, m, first}); j.number <= last; j.number += step {
+				if cmp.Or(o.mode, m) == m && cmp.Or(o.number, j.number) == j.number &&
+					!slices.ContainsFunc(done, func(d report.Record) bool { return d.Name == j.String() && d.Seed == o.seed }) {
+					jobs = append(jobs, j)
+				}
+			}
+		}
 	}
-	return err
+	slices.SortStableFunc(jobs, func(a, b job) int { return a.number - b.number })
+	return jobs
 }
 
 // runJobs runs several labs at a time, and saves each result at once. An interrupted run has no result.
-func runJobs(ctx context.Context, o options, jobs []job, saved *results) (err error) {
-	var mu sync.Mutex
+func runJobs(ctx context.Context, o options, store *report.Store) error {
 	var running sync.WaitGroup
-	slots := make(chan struct{}, o.parallel)
-	for _, j := range jobs {
+	jobs, slots := planJobs(o, store.All()), make(chan struct{}, o.parallel)
+	errs := make([]error, len(jobs))
+	for i, j := range jobs {
 		slots <- struct{}{}
 		if clock.Sleep(ctx, time.Second) != nil { // a lab needs the most CPU while it starts
 			break
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			r := runRow(ctx, o, j)
-			if ctx.Err() != nil {
-				return
+			if r := runRow(ctx, o, j); ctx.Err() == nil {
+				fmt.Printf("%-34s %4.0f s  %s\n", j, r.Took.Seconds(), report.Summarize([]report.Record{r}, nil))
+				errs[i] = store.Add(r)
 			}
-			load, loadErr := readLoad()
-			r.Load, r.Parallel = load, o.parallel
-			mu.Lock()
-			defer mu.Unlock()
-			fmt.Printf("%-34s %4.0f s  %s\n", r.runID, time.Since(r.Began).Seconds(),
-				strings.Join(append([]string{summarizeRuns([]result{r})}, r.Failures...), "; "))
-			saved.Runs = append(saved.Runs, r)
-			err = errors.Join(err, loadErr, saved.save(o.results))
 		})
 	}
 	running.Wait()
-	return errors.Join(err, ctx.Err())
+	return errors.Join(errs...)
 }
 
-func readLoad() (load float64, err error) {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &load)
+// compareWithStock returns a failure wherever the median or the slowest decision is too much slower than qnetd's.
+func compareWithStock(records []report.Record) (failures []report.Record) {
+	for _, r := range rows {
+		theirs := report.CollectFigures(report.Select(records, r.name, stock))[decided]
+		for _, m := range witnessModes {
+			// With fewer runs, corosync's own time varies by most of the margin.
+			ours := report.CollectFigures(report.Select(records, r.name, m))[decided]
+			if r.compared && min(len(ours), len(theirs)) >= comparedRuns &&
+				max(ours[len(ours)/2]-theirs[len(theirs)/2], slices.Max(ours)-slices.Max(theirs)) > comparedMargin {
+				failure := records[len(records)-1] // for its stamp
+				failure.Name = r.name + " with " + m
+				failure.Findings = []check.Finding{{Class: check.Timing, Text: fmt.Sprint("behind qnetd by over ", comparedMargin)}}
+				failures = append(failures, failure)
+			}
+		}
 	}
-	return load, err
+	return failures
+}
+
+func renderPage(conditions string, records []report.Record) string {
+	page := report.Page{Head: introduction + "\n## Conditions\n\n" + strings.TrimSpace(conditions), Columns: allModes}
+	for _, r := range rows {
+		page.Rows = append(page.Rows, report.Row{Section: r.section, Name: r.name, Text: r.text, Columns: r.modes})
+	}
+	return page.Render(records)
 }
 
 func describeMachine() (string, error) {
 	packages, err := exec.Command("dpkg-query", "-W", "-f", ", ${Package} ${source:Upstream-Version}",
 		"corosync", "corosync-qdevice", "corosync-qnetd", "pacemaker").CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("a package is missing, run deploy/ci/install-tools: %w: %s", err, packages)
+		return "", fmt.Errorf("a package is missing, run make tools: %w: %s", err, packages)
 	}
 	return fmt.Sprintf("%d CPU cores (%s)%s", runtime.NumCPU(), runtime.GOARCH, packages), nil
 }

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -58,7 +60,8 @@ func (l *lab) awaitResource(h *host.Host, id string) {
 // expectSurvivor leaves c2 alone with a resource. The steps must not cost it its connection, quorum or resource.
 func (l *lab) expectSurvivor(steps func()) {
 	l.startPacemaker(l.c2, formatResource("service", "Dummy"))
-	l.leaveOneNode()
+	l.powerOff(l.c1)
+	l.awaitHolder(l.c2)
 	l.awaitResource(l.c2, "service")
 	before := len(listOperations(l.c2))
 	l.expectConnection(l.c2, steps)

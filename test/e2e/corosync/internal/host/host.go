@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package host runs Debian's cluster software on simulated hosts.
 //
 // A host has its own network, processes, IPC, host name, boot id, /dev, /run, /etc, /var/lib and /var/log. It has no

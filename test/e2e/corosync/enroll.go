@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -11,25 +13,6 @@ import (
 	"github.com/witnessd/witnessd/test/e2e/corosync/internal/host"
 )
 
-func listEnrollRows() []row {
-	fresh := setup{unenrolled: true}
-	return []row{{
-		name: "enroll", modes: []mode{manual}, setup: fresh, run: (*lab).enrollInTurn,
-		text: "A `two_node` cluster enrolls one node after the other, and later leaves while the witness is down. " +
-			"Neither costs quorum. In between, a split is decided, and the lone holder may not leave.",
-	}, {
-		name: "enroll-together", modes: []mode{manual}, setup: fresh, run: (*lab).enrollTogether,
-		text: "Both nodes enroll at once, leave at once, and join again. Neither loses quorum.",
-	}, {
-		name: "enroll-qnetd", modes: []mode{stock}, run: (*lab).enrollFromQnetd,
-		setup: setup{unenrolled: true, heuristics: true, tieBreaker: "highest"},
-		text:  "A cluster moves from qnetd to the witness and back, without a loss of quorum. Its tie breaker still decides.",
-	}, {
-		name: "enroll-lms", modes: []mode{stock}, setup: fresh, run: (*lab).refuseLMS,
-		text: "Enrollment refuses the algorithm `lms`, changes nothing, and leaves the token valid.",
-	}}
-}
-
 func (l *lab) enrollInTurn() {
 	before := l.readCorosyncConfig(l.c1)
 	l.expectBothQuorate(func() {
@@ -37,13 +20,13 @@ func (l *lab) enrollInTurn() {
 		l.check(l.runAgent(l.c1, token, "enroll", "--dry-run"))
 		l.check(l.runAgent(l.c1, token, "enroll"))
 		l.expectCorosyncConfig(before)
-		l.killUnit(l.c1, host.Agent) // the request must survive that
+		l.play("kill c1 agent") // the request must survive that
 		l.check(l.runAgent(l.c2, l.createToken(l.c2), "enroll"))
 		l.expectEnrolled()
 		l.expectConnection(l.c1, func() { l.check(l.runAgent(l.c1, token, "enroll")) })
 		l.run(l.c1, "witness-agent", "doctor")
 	})
-	l.expectWinner(l.c1, func() { l.awaitSplit() })
+	l.play("wins c1: " + decideSplit)
 	l.expectRefusal(l.runAgent(l.c1, "", "cluster", "leave"), "the ring has 1 of 2 nodes")
 	l.rejoinNodes()
 	l.expectBothQuorate(func() {
@@ -82,7 +65,7 @@ func (l *lab) enrollFromQnetd() {
 		l.systemctl(l.qnetd, "stop", host.Qnetd)
 		l.expectEnrolled()
 	})
-	l.expectWinner(l.c2, func() { l.awaitSplit() })
+	l.play("wins c2: " + decideSplit)
 	l.rejoinNodes()
 	l.systemctl(l.qnetd, "start", host.Qnetd)
 	l.expectBothQuorate(func() {
@@ -91,7 +74,7 @@ func (l *lab) enrollFromQnetd() {
 			l.errorf("c1 has qnetd's vote while c2 has the witness's")
 		}
 		l.run(l.c2, "witness-agent", "cluster", "leave")
-		l.ctl("cluster", "remove", clusterName)
+		l.play("RemoveCluster")
 		l.await("qnetd's vote on c1", func() bool { return l.matchQuorumStatus(l.c1, threeVotes) })
 		l.expectQuorumStatus(threeVotes)
 	})

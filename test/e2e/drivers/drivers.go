@@ -45,7 +45,8 @@ func (b *builder) block(heading, language string) string {
 
 func (b *builder) run(ctx context.Context, command ...string) {
 	if out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput(); err != nil {
-		b.errs = append(b.errs, fmt.Errorf("%s: %w\n%s", strings.Join(command, " "), err, out))
+		b.errs = append(b.errs, fmt.Errorf("%s (make tools FOR=nightly installs the drivers): %w\n%s",
+			strings.Join(command, " "), err, out))
 	}
 }
 

@@ -12,14 +12,13 @@ import (
 	"flag"
 	"fmt"
 	"net"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
 	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 type options struct {
@@ -37,16 +36,14 @@ func main() {
 	flag.BoolVar(&o.gateFence, "gate-fence", false, "use fence level gate in the partitions (mariadb)")
 	slack := flag.Int("slack", 1, "multiplies the time within which clients must write again")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, o, time.Duration(*slack)*recoveryTimeout)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "FAILED:", err)
-		os.Exit(1)
-	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) {
+		var record report.Record
+		err := run(ctx, o, time.Duration(*slack)*recoveryTimeout, &record.Result)
+		return report.VerdictOf(record), err
+	})
 }
 
-func run(ctx context.Context, o options, limit time.Duration) error {
+func run(ctx context.Context, o options, limit time.Duration, result *check.Result) (err error) {
 	engine := o.engine
 	sql, ok := dialects[engine]
 	if !ok {
@@ -65,7 +62,7 @@ func run(ctx context.Context, o options, limit time.Duration) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { err = errors.Join(err, f.Finish()) }()
 	ctx, stopClients := context.WithTimeout(ctx, time.Duration(10+o.partitions)*time.Minute)
 	defer stopClients()
 	if _, err := f.WaitArmed(ctx, 3*time.Minute); err != nil {
@@ -83,7 +80,7 @@ func run(ctx context.Context, o options, limit time.Duration) error {
 		}
 	}
 	if o.partitions > 0 {
-		return runPartitions(ctx, o, f, page)
+		return runPartitions(ctx, o, f, page, result)
 	}
 	plain, errPlain := f.NewClientMachine("plain")
 	tuned, errTuned := f.NewClientMachine("tuned")

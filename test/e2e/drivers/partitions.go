@@ -16,12 +16,16 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
 	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 const (
 	partitionTimeout = 4 * time.Minute
 	writeInterval    = 50 * time.Millisecond
+	rowsPerWriter    = 10_000 // more than it can write in a partition
 	queueDelay       = 300 * time.Millisecond
 	// setQueryTimeout makes a client program cancel each statement after 1 s.
 	setQueryTimeout = "set query timeout"
@@ -33,9 +37,8 @@ type partitions struct {
 	fleet   *fleet.Fleet
 	machine *fleet.ClientMachine
 	writers map[*fleet.Host][]writer // by the host that they try first
-	lastRow atomic.Int64
-	cutting atomic.Bool    // see writer.queues
-	lost    map[string]int // acknowledged rows, by writer
+	cutting atomic.Bool              // see writer.queues
+	result  *check.Result            // of all writers
 }
 
 // writer is a client that inserts one row after the other.
@@ -48,8 +51,8 @@ type writer struct {
 	// on the commit that began to wait first.
 	queues bool
 
-	process      *process
-	acknowledged []string
+	process *process
+	history check.History
 }
 
 // listWriters returns the clients, with the page's connection strings. The first can return a query's result.
@@ -73,8 +76,8 @@ func (b *builder) listWriters(ctx context.Context, engine string) ([]writer, err
 	}, err
 }
 
-func runPartitions(ctx context.Context, o options, f *fleet.Fleet, page manual.Page) (err error) {
-	p := &partitions{options: o, fleet: f, writers: map[*fleet.Host][]writer{}, lost: map[string]int{}}
+func runPartitions(ctx context.Context, o options, f *fleet.Fleet, page manual.Page, result *check.Result) (err error) {
+	p := &partitions{options: o, fleet: f, writers: map[*fleet.Host][]writer{}, result: result}
 	if p.machine, err = f.NewClientMachine("clients"); err != nil {
 		return err
 	}
@@ -96,13 +99,7 @@ func runPartitions(ctx context.Context, o options, f *fleet.Fleet, page manual.P
 			return fmt.Errorf("partition %d: %w\n%s", n+1, err, f.AllLogs(30))
 		}
 	}
-	switch {
-	case o.withhold && len(p.lost) > 0:
-		return fmt.Errorf("acknowledged rows were lost: %v", p.lost)
-	case !o.withhold && len(p.lost) == 0:
-		return errors.New("no row was lost without withholding, so these partitions prove nothing about it")
-	}
-	return nil
+	return poll.Want(o.withhold || result.Lost > 0, "no row was lost without withholding, so this proves nothing")
 }
 
 // configureFence restarts the host's agent if the options differ from its defaults.
@@ -143,6 +140,7 @@ func (p *partitions) runPartition(ctx context.Context, n int) error {
 	}
 	writers := slices.Clone(p.writers[primary])
 	for i := range writers {
+		writers[i].history = check.History{Engine: p.engine, First: int64(1 + (n*len(writers)+i)*rowsPerWriter)}
 		if err := p.connect(ctx, &writers[i]); err != nil {
 			return fmt.Errorf("connect %s: %w", writers[i].name, err)
 		}
@@ -156,7 +154,7 @@ func (p *partitions) runPartition(ctx context.Context, n int) error {
 				if writers[i].queues && p.cutting.Load() {
 					continue
 				}
-				errs[i] = writers[i].insert(ctx, p.lastRow.Add(1))
+				errs[i] = writers[i].insert(ctx)
 			}
 		})
 	}
@@ -169,7 +167,7 @@ func (p *partitions) runPartition(ctx context.Context, n int) error {
 	}
 	fmt.Printf("partition %2d, %-9s", n+1, direction)
 	defer fmt.Println()
-	return p.countLost(ctx, mirror, writers)
+	return p.judgeWriters(ctx, mirror, writers)
 }
 
 func (p *partitions) connect(ctx context.Context, w *writer) (err error) {
@@ -182,16 +180,17 @@ func (p *partitions) connect(ctx context.Context, w *writer) (err error) {
 	return w.process.retry(ctx, setQueryTimeout)
 }
 
-// insert writes one row, and fails only if the client program does.
-func (w *writer) insert(ctx context.Context, row int64) error {
-	statement := fmt.Sprintf("INSERT INTO paid VALUES (%d)", row)
+// insert writes one row, and fails only if the client program does. The row is never marked as canceled, for which the
+// checker would permit a loss: withholding must prevent that.
+func (w *writer) insert(ctx context.Context) error {
+	op := workload.Op{Kind: workload.Insert, ID: w.history.First + int64(len(w.history.Ops)), Start: time.Now()}
+	statement := fmt.Sprintf("INSERT INTO paid VALUES (%d)", op.ID)
 	_, err := w.process.query(ctx, statement)
 	if w.retries && isStatementError(err) {
 		_, err = w.process.query(ctx, statement+" ON CONFLICT DO NOTHING")
 	}
-	if err == nil {
-		w.acknowledged = append(w.acknowledged, strconv.FormatInt(row, 10))
-	}
+	op.Finish(err)
+	w.history.Ops = append(w.history.Ops, op)
 	if isStatementError(err) {
 		return nil
 	}
@@ -228,10 +227,8 @@ func (p *partitions) failOver(ctx context.Context, primary, mirror *fleet.Host, 
 	}
 	time.Sleep(queueDelay)
 	p.cutting.Store(false)
-	for ; !mirror.Probe("/primary"); time.Sleep(100 * time.Millisecond) {
-		if ctx.Err() != nil {
-			return fmt.Errorf("%s did not take over: %w", mirror.Name, ctx.Err())
-		}
+	if !poll.True(ctx, partitionTimeout, func() bool { return mirror.Probe("/primary") }) {
+		return fmt.Errorf("%s did not take over", mirror.Name)
 	}
 	if err := forEachLink(fleet.Machine.RestoreToward); err != nil {
 		return err
@@ -240,7 +237,7 @@ func (p *partitions) failOver(ctx context.Context, primary, mirror *fleet.Host, 
 	return err
 }
 
-func (p *partitions) countLost(ctx context.Context, primary *fleet.Host, writers []writer) error {
+func (p *partitions) judgeWriters(ctx context.Context, primary *fleet.Host, writers []writer) error {
 	reader, err := startProcess(ctx, p.machine, p.writers[primary][0].command)
 	if err != nil {
 		return err
@@ -249,19 +246,24 @@ func (p *partitions) countLost(ctx context.Context, primary *fleet.Host, writers
 		return err
 	}
 	for _, w := range writers {
-		if len(w.acknowledged) == 0 {
-			return fmt.Errorf("%s could not write at all", w.name)
-		}
-		count, errQuery := reader.query(ctx, "SELECT count(*) FROM paid WHERE n IN ("+strings.Join(w.acknowledged, ",")+")")
-		found, err := strconv.Atoi(count)
-		if err := errors.Join(errQuery, err); err != nil {
+		h, rows := &w.history, map[int64]bool{}
+		list, err := reader.query(ctx, fmt.Sprintf("SELECT %s FROM paid WHERE n >= %d AND n < %d",
+			dialects[p.engine].listRows, h.First, h.First+rowsPerWriter))
+		if err != nil {
 			return err
 		}
-		lost := len(w.acknowledged) - found
-		if lost > 0 {
-			p.lost[w.name] += lost
+		for row := range strings.SplitSeq(list, ",") {
+			id, _ := strconv.ParseInt(row, 10, 64) // NULL: no rows
+			rows[id] = true
 		}
-		fmt.Printf(" | %s: lost %d of %d", w.name, lost, len(w.acknowledged))
+		if h.Copies = []workload.Copy{workload.CopyOfRows(rows, h.First)}; !p.withhold {
+			h.Permits = []check.Permit{{Why: "answers are not withheld", Until: time.Now(), Unstated: true}}
+		}
+		r := check.Judge(h)
+		p.result.Lost, p.result.Findings = p.result.Lost+r.Lost, append(p.result.Findings, r.Findings...)
+		if fmt.Printf(" | %s: lost %d of %d", w.name, r.Lost, r.Commits); r.Err() != nil {
+			fmt.Print(" ", r.Findings)
+		}
 	}
 	return nil
 }

@@ -23,17 +23,18 @@ const (
 )
 
 // dialect is an engine's SQL. sleep takes seconds; block runs for long, and countBlocked counts the sessions in it.
-type dialect struct{ sleep, block, countBlocked string }
+// listRows joins the column n with commas.
+type dialect struct{ sleep, block, countBlocked, listRows string }
 
 var dialects = map[string]dialect{
 	"postgres": {
 		"SELECT pg_sleep(%d)", "SELECT pg_sleep(600)",
-		"SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep(600)%'",
+		"SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep(600)%'", "string_agg(n::text, ',')",
 	},
 	"mariadb": {
 		// Connector/J would repeat a SELECT on the new primary by itself, and sleep again.
 		"DO SLEEP(%d)", "DO SLEEP(600)",
-		"SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'DO SLEEP(600)%'",
+		"SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'DO SLEEP(600)%'", "group_concat(n)",
 	},
 }
 

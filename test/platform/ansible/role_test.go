@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // setup creates the targets and a playbook. Its ssh runs a command with targets/NAME laid over /etc. In the role's
@@ -37,6 +39,8 @@ const (
 )
 
 func TestRoleKeepsForeignCertificates(t *testing.T) {
+	need.Root(t, "mount namespaces")
+	need.Program(t, "ansible-playbook")
 	dir := t.TempDir()
 	src, err := filepath.Abs("../../..")
 	if err != nil {

@@ -1,6 +1,9 @@
+//go:build linux
+
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // A host is one machine. Its disk is an overlay on the base image.
@@ -124,17 +127,7 @@ func (h *host) firstProcess() (int, error) {
 
 // waitForSSH waits until SSH logins succeed.
 func (h *host) waitForSSH(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	for {
-		out, err := h.run(ctx, "true")
-		if err == nil {
-			return nil
-		}
-		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
-			return fmt.Errorf("%s does not come up: %w: %s", h.name, err, out)
-		}
-	}
+	return poll.Until(ctx, 2*time.Minute, func() error { _, err := h.run(ctx, "true"); return err })
 }
 
 // reboot reboots the machine and waits for SSH.
@@ -146,14 +139,10 @@ func (h *host) reboot(ctx context.Context) error {
 	}
 	// The session may end before the command.
 	_, _ = h.run(ctx, "systemctl reboot")
-	for {
-		if now, err := h.run(ctx, boot); err == nil && now != before {
-			return nil
-		}
-		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
-	}
+	return poll.Until(ctx, 5*time.Minute, func() error {
+		now, err := h.run(ctx, boot)
+		return cmp.Or(err, poll.Want(now != before, "%s has not rebooted", h.name))
+	})
 }
 
 // readCgroupAttr reads an extended attribute that systemd has set on a control group.

@@ -1,7 +1,9 @@
+//go:build linux
+
 // Command machine tests the packages of `make release`. It installs them with apt on five Debian machines with
 // systemd (three nodes, two database hosts) while clients commit, following the quick start as an ordinary user on
-// a sixth. It then runs scenarios, called rows, such as restarts, upgrades and reboots. It prints each row's write
-// downtime, and exits with 1 if one exceeds its limit. It needs root and Linux.
+// a sixth. It then runs scenarios, called rows, such as restarts, upgrades and reboots. It judges each row's history
+// and write downtime. It needs root, Linux and the image of make tools FOR=nightly.
 //
 // The machines are systemd-nspawn containers on overlays of one image. They run in this program's namespaces, so
 // they die with it. Files and control groups are removed on exit, or by the next run after a kill.
@@ -14,17 +16,20 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"syscall"
+
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // insideOf is the variable that tells this program that it runs in its own namespaces, and where its files are.
 const insideOf = "WITNESSD_MACHINES"
 
-func main() {
+func main() { report.Main(run) }
+
+func run(ctx context.Context) (report.Verdict, error) {
 	suite := flag.String("suite", "bookworm", "Debian's `release` on the machines")
 	packages := flag.String("packages", "bin/release", "`directory` with the packages")
 	only := flag.String("rows", "", "run only `these`, as in upgrade,mirror; shutdown: the reboots and the drain; "+
@@ -34,8 +39,6 @@ func main() {
 	runs := flag.Int("runs", 1, "run each row that keeps the pair this many `times`")
 	slack := flag.Float64("slack", 1, "`factor` for the write downtime limits, on a busy machine")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
 	e, known := engines[*database]
 	chosen, err := selectRows(*only)
 	switch dir := os.Getenv(insideOf); {
@@ -48,33 +51,27 @@ func main() {
 		if len(chosen) > 0 {
 			chosen[0].gap = max(chosen[0].gap, e.setupGap) // setup is always the first row
 		}
-		err = runInside(ctx, dir, *packages, e, repeatRows(chosen, *runs), *slack, *shell)
+		return runInside(ctx, dir, *packages, e, repeatRows(chosen, *runs), *slack, *shell)
 	default:
-		err = runInNamespaces(ctx, *suite+e.image)
+		return runInNamespaces(ctx, *suite+e.image)
 	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "machine:", err)
-		stop()
-		os.Exit(1)
-	}
+	return report.Failed, err
 }
 
 // runInNamespaces re-executes this program in new namespaces, and cleans up afterwards.
-func runInNamespaces(ctx context.Context, suite string) error {
+func runInNamespaces(ctx context.Context, suite string) (report.Verdict, error) {
 	if os.Geteuid() != 0 {
-		return errors.New("only root can start machines")
+		return report.Failed, errors.New("only root can start machines")
 	}
-	build := exec.CommandContext(ctx, "deploy/ci/build-machine", suite)
-	build.Stdout, build.Stderr = os.Stdout, os.Stderr
-	if err := build.Run(); err != nil {
-		return fmt.Errorf("create the base image: %w", err)
+	if _, err := os.Stat(filepath.Join(disks, suite)); err != nil {
+		return report.Failed, fmt.Errorf("%w: run make tools FOR=nightly, or deploy/ci/build-machine %s", err, suite)
 	}
 	if err := removeLeftovers(); err != nil {
-		return err
+		return report.Failed, err
 	}
 	dir, err := createRunDir(suite)
 	if err != nil {
-		return err
+		return report.Failed, err
 	}
 	// The death signal is sent when the thread that started the process exits.
 	runtime.LockOSThread()
@@ -91,26 +88,21 @@ func runInNamespaces(ctx context.Context, suite string) error {
 		err = inside.Wait()
 		forward()
 	}
-	if _, failed := errors.AsType[*exec.ExitError](err); failed {
-		err = errors.New("a row failed")
-	}
-	return errors.Join(err, cleanUpRun(dir))
+	verdict, err := report.VerdictOfChild(err)
+	return verdict, errors.Join(err, cleanUpRun(dir))
 }
 
 // runInside is the main function inside the namespaces.
-func runInside(ctx context.Context, dir, packages string, e engine, chosen []row, slack float64, shell bool) error {
+func runInside(
+	ctx context.Context, dir, packages string, e engine, chosen []row, slack float64, shell bool,
+) (report.Verdict, error) {
 	l, err := newLaboratory(ctx, dir, packages, e)
 	if err != nil {
-		return err
+		return report.Failed, err
 	}
-	failed := l.run(ctx, chosen, slack)
-	if shell {
-		if err := l.openShell(ctx); err != nil {
-			return err
-		}
+	records := l.run(ctx, chosen, slack)
+	if err = errors.Join(report.WriteTable(os.Stdout, records), l.saveJournals(ctx)); shell {
+		err = errors.Join(err, l.openShell(ctx))
 	}
-	if len(failed) > 0 {
-		return fmt.Errorf("failed: %s", strings.Join(failed, ", "))
-	}
-	return ctx.Err()
+	return report.VerdictOf(records...), err
 }

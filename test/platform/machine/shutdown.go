@@ -1,14 +1,18 @@
+//go:build linux
+
 package main
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // The promises of docs/guides/maintenance.md.
@@ -54,20 +58,9 @@ func rebootPrimary(ctx context.Context, l *testbed) error {
 	if err := l.rebootCleanly(ctx, primary); err != nil {
 		return err
 	}
-	out, err := l.runScript(ctx, "witnessctl pair list -o json")
-	if err != nil {
-		return err
-	}
-	var list struct {
-		Pairs []struct{ Cost struct{ Kind, To string } }
-	}
-	if err := json.Unmarshal([]byte(out), &list); err != nil {
-		return fmt.Errorf("read %s: %w", out, err)
-	}
-	if cost := list.Pairs[0].Cost; cost.Kind != "PROCEDURE_KIND_SWITCHOVER" || cost.To != mirror.name {
-		return fmt.Errorf("the last change of primary is %+v, want a switchover to %s", cost, mirror.name)
-	}
-	return nil
+	now, err := l.readState(ctx)
+	return cmp.Or(err, poll.Want(now.Cost.Kind == "PROCEDURE_KIND_SWITCHOVER" && now.Cost.To == mirror.name,
+		"the last change of primary is %+v, want a switchover to %s", now.Cost, mirror.name))
 }
 
 func rebootMirror(ctx context.Context, l *testbed) error {
@@ -143,7 +136,7 @@ var (
 
 // checkReboot checks that the agent has stopped the database cleanly, and that it rejoined without a rewind or clone.
 func (l *testbed) checkReboot(ctx context.Context, h *host) error {
-	if err := l.waitArmed(ctx); err != nil {
+	if _, err := l.readArmedState(ctx); err != nil {
 		return err
 	}
 	before, err := h.run(ctx, "journalctl --boot=-1 --output=cat | sed -n '/host is shutting down; handing over/,$p'")

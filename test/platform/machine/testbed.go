@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -8,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +18,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
 // A testbed is the machines and the administrator's workstation, which is this process's mount namespace.
@@ -23,9 +30,9 @@ type testbed struct {
 	packages string // the release that is installed
 	engine   engine
 	hosts    map[string]*host
-	clients  *clients
-	ordinary *host // whose database is in no pair any more
-	spare    *host // its former mirror
+	next     check.History // how the next row's history begins
+	ordinary *host         // whose database is in no pair any more
+	spare    *host         // its former mirror
 }
 
 var (
@@ -34,9 +41,10 @@ var (
 )
 
 const (
-	bridge  = "br0"
-	network = "10.78.0."
-	pair    = "payroll"
+	bridge   = "br0"
+	network  = "10.78.0."
+	pair     = "payroll"
+	sessions = 3
 )
 
 func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbed, error) {
@@ -83,8 +91,16 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbe
 			return nil, err
 		}
 	}
-	l.clients = startClients(ctx, e)
-	return l, nil
+	l.next = check.History{Engine: e.name, First: 1}
+	clients := l.newClients()
+	return l, clients.AsOwner(ctx, databases[0], clients.Install)
+}
+
+func (l *testbed) newClients() *workload.Loop {
+	return &workload.Loop{
+		Dialect: workload.For(l.engine.name), Connect: l.engine.connect, First: l.next.First,
+		Interval: 5 * time.Millisecond, Timeout: 5 * time.Second, // commits may wait for a lost mirror
+	}
 }
 
 // caughtUp waits until every node follows again.
@@ -159,7 +175,10 @@ func (l *testbed) openShell(ctx context.Context) error {
 }
 
 // state is what the witness has recorded about the pair.
-type state struct{ Epoch, Primary, Mirror string }
+type state struct {
+	Epoch, Primary, Mirror string
+	Cost                   struct{ Kind, To string } // of the last change of primary
+}
 
 func (l *testbed) readState(ctx context.Context) (state, error) {
 	out, err := l.runScript(ctx, "witnessctl pair list -o json")
@@ -176,32 +195,32 @@ func (l *testbed) readState(ctx context.Context) (state, error) {
 	return list.Pairs[0], nil
 }
 
-func (l *testbed) waitArmed(ctx context.Context) error {
-	_, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --armed --for 3m")
-	return err
+// readArmedState waits until the pair is armed.
+func (l *testbed) readArmedState(ctx context.Context) (state, error) {
+	if _, err := l.runScript(ctx, "witnessctl pair wait "+pair+" --armed --for 3m"); err != nil {
+		return state{}, err
+	}
+	return l.readState(ctx)
 }
 
-// run runs the rows in order and returns the names of those that failed. A row begins with an armed pair.
-func (l *testbed) run(ctx context.Context, rows []row, slack float64) []string {
-	var failed []string
+// run runs the rows in order. A row begins with an armed pair.
+func (l *testbed) run(ctx context.Context, rows []row, slack float64) (records []report.Record) {
 	for _, r := range rows {
-		began := time.Now()
-		saw, err := l.runRow(ctx, r, slack)
-		word := "ok"
-		if err != nil {
-			word = "FAILED"
-			failed = append(failed, r.name)
+		h, record := l.next, report.Record{Name: r.name, At: time.Now(), Figures: map[string]time.Duration{}}
+		err := l.runRow(ctx, r, slack, &h, record.Figures)
+		err = errors.Join(err, os.MkdirAll(journals, 0o755), h.Write(filepath.Join(journals, r.name+"-history.jsonl")))
+		if ctx.Err() != nil {
+			break
+		} else if err != nil {
+			h.Add(check.Progress, "%v", err)
 		}
-		fmt.Printf("%-10s %-6s %5.1f s  %s\n", r.name, word, time.Since(began).Seconds(), saw)
-		if err != nil {
-			fmt.Println("    " + strings.ReplaceAll(err.Error(), "\n", "\n    "))
-		}
-		if ctx.Err() != nil || err != nil && r.first {
+		record.Result, record.Took = check.Judge(&h), time.Since(record.At)
+		fmt.Printf("%-10s %s\n", r.name, report.Summarize([]report.Record{record}, nil))
+		if records = append(records, record); err != nil && r.first {
 			break
 		}
 	}
-	l.keepJournals(ctx)
-	return failed
+	return records
 }
 
 // settleDelay is long enough for a lease to expire, so that all effects of a row show.
@@ -210,54 +229,77 @@ const settleDelay = 4 * time.Second
 // waitSettled waits for the effects of the last event.
 func (l *testbed) waitSettled(ctx context.Context) error { return clock.Sleep(ctx, settleDelay) }
 
-// journals is the directory where the machines' journals are saved.
+// journals is the directory where the machines' journals and the rows' histories are saved.
 const journals = "bin/machine"
 
-func (l *testbed) keepJournals(ctx context.Context) {
+// crashed matches a panic in a journal.
+var crashed = regexp.MustCompile(`witness[\w-]*\[\d+\]: (panic|fatal error): .*`)
+
+// saveJournals fails if one of the product's programs has crashed.
+func (l *testbed) saveJournals(ctx context.Context) (all error) {
 	for name, h := range l.hosts {
 		output, err := h.run(ctx, "journalctl --output=short-precise --no-hostname")
-		file := filepath.Join(journals, name+".log")
-		if err = errors.Join(err, os.MkdirAll(journals, 0o755), os.WriteFile(file, []byte(output), 0o600)); err != nil {
-			fmt.Println("cannot save the journal:", err)
-		}
+		file, crash := filepath.Join(journals, name+".log"), crashed.FindString(output)
+		all = errors.Join(all, err, os.MkdirAll(journals, 0o755), os.WriteFile(file, []byte(output), 0o600),
+			poll.Want(crash == "", "%s: %s", name, crash))
 	}
+	return all
 }
 
-// runRow runs a row and describes what clients observed.
-func (l *testbed) runRow(ctx context.Context, r row, slack float64) (string, error) {
-	var before state
+// runRow runs a row while clients commit, and fills in its history and figures.
+func (l *testbed) runRow(
+	ctx context.Context, r row, slack float64, h *check.History, figures map[string]time.Duration,
+) (err error) {
+	var before, after state
 	if !r.first && l.ordinary == nil {
-		if err := l.waitArmed(ctx); err != nil {
-			return "", err
-		}
-		var err error
-		if before, err = l.readState(ctx); err != nil {
-			return "", err
+		if before, err = l.readArmedState(ctx); err != nil {
+			return err
 		}
 	}
+	clients := l.newClients()
+	for range sessions {
+		clients.Start(ctx, databases...)
+	}
+	poll.True(ctx, time.Minute, func() bool { return len(clients.Ops()) > 10*sessions }) // or else the gap shows it
 	from := time.Now()
-	err := r.do(ctx, l)
-	if err == nil {
+	if err = r.do(ctx, l); err == nil {
 		err = l.waitSettled(ctx)
 	}
 	if err == nil && !r.last {
-		err = l.waitArmed(ctx)
+		after, err = l.readArmedState(ctx)
 	}
-	gap, began, cut := l.clients.downtimeSince(from)
-	saw := fmt.Sprintf("longest gap %4d ms, sessions cut: %d", gap.Milliseconds(), len(cut))
-	if err != nil {
-		return saw, err
+	gap, began := clients.LongestGap(from)
+	if figures["write downtime"] = gap; gap > time.Duration(float64(r.gap)*slack) {
+		h.Add(check.Timing, "write downtime of %v from %s, want at most %v", gap, began.Format("15:04:05.000"), r.gap)
 	}
-	if gap > time.Duration(float64(r.gap)*slack) {
-		err = fmt.Errorf("write downtime of %v from %s, want at most %v", gap, began.Format("15:04:05.000"), r.gap)
-	}
-	if r.quiet {
-		if len(cut) > 0 {
-			err = errors.Join(err, fmt.Errorf("sessions were cut: %v", cut))
-		}
-		if after, asked := l.readState(ctx); !r.last && !r.first && (asked != nil || after != before) {
-			err = errors.Join(err, asked, fmt.Errorf("the pair was %v and is %v", before, after))
+	for _, op := range clients.Ops() {
+		if r.quiet && op.Outcome != workload.OK {
+			h.Add(check.Progress, "a session was cut at %s: %s %s", op.End.Format("15:04:05.000"), op.Outcome, op.Error)
 		}
 	}
-	return saw, errors.Join(err, l.clients.checkRows(ctx))
+	if after.Cost = before.Cost; r.quiet && err == nil && !r.last && !r.first && after != before {
+		h.Add(check.Progress, "the pair was %v and is %v", before, after)
+	}
+	return errors.Join(err, l.completeHistory(ctx, clients, after, h))
+}
+
+// completeHistory stops the clients and reads the copies. Without an armed pair, it reads the last host that committed.
+func (l *testbed) completeHistory(ctx context.Context, clients *workload.Loop, s state, h *check.History) (err error) {
+	hosts := []string{s.Primary, s.Mirror}
+	if commits := clients.CommitsSince(time.Time{}); s.Primary == "" && len(commits) > 0 {
+		hosts = []string{commits[len(commits)-1].Host}
+	} else if s.Primary == "" {
+		hosts = nil
+	}
+	h.Copies, err = clients.ReadCopies(ctx, time.Minute, hosts...)
+	h.Ops = clients.Ops()
+	if l.next.First += int64(len(h.Ops)); len(h.Copies) > 0 {
+		l.next.Earlier = h.Copies[0].Earlier
+		for id := range h.Copies[0].Effects {
+			if h.Copies[0].Has(id) {
+				l.next.Earlier++
+			}
+		}
+	}
+	return err
 }

@@ -2,13 +2,14 @@
 // configuration and can be installed, started, queried, stopped and removed as a Windows service; that killing a
 // service's process is confirmed; and that the watchdog process fences for a dead or frozen agent. It also runs setup,
 // doctor and conformance against fake SQL Servers; -skip leaves out steps by name. It needs Debian's wine
-// (deploy/ci/install-wine), leaves nothing behind, and exits with 1 if a step failed.
+// (make tools FOR=nightly), leaves nothing behind, and exits with 1 if a step failed.
 //
 // Wine is not Windows. It has no recovery actions for services, different file locks, and its own service control
 // manager, so these tests prove nothing about real SQL Server services.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,25 +18,18 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
 	skip := flag.String("skip", "", "leave out the steps whose name contains this `text`")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, *skip)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "wine:", err)
-		os.Exit(1)
-	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) { return report.Passed, run(ctx, *skip) })
 }
 
 // commandTimeout bounds one call of a program; the first one of a prefix takes seconds.
@@ -49,7 +43,7 @@ type winePrefix struct {
 
 func run(ctx context.Context, skip string) error {
 	if _, err := exec.LookPath("wine"); err != nil {
-		return fmt.Errorf("%w: install it with deploy/ci/install-wine", err)
+		return fmt.Errorf("%w: run make tools FOR=nightly", err)
 	}
 	dir, err := os.MkdirTemp("", "wine")
 	if err != nil {
@@ -127,12 +121,7 @@ func (b *winePrefix) tearDown() {
 	if err := b.runServer(ctx, "--kill"); err != nil {
 		fmt.Fprintln(os.Stderr, "wine: kill its processes:", err)
 	}
-	for range 20 {
-		if os.RemoveAll(b.dir) == nil {
-			return
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+	_ = poll.Until(ctx, 2*time.Second, func() error { return os.RemoveAll(b.dir) }) // a temporary directory
 }
 
 // runServer runs Wine's server, which some releases of Debian keep off the path.
@@ -246,8 +235,8 @@ func (b *winePrefix) steps() []step {
 		{"a service and its dependents are stopped, killed and watched", b.runTests("service.test.exe")},
 		{"the agent is installed as a service", agent("is installed", "service", "install")},
 		{"the service starts", agent("", "service", "start")},
-		{"its health endpoint responds", b.waitForHealth},
-		{"its watchdog process runs", b.waitForGuard},
+		{"its health endpoint responds", b.waitForHealth(`"instance":"pool1"`)},
+		{"its watchdog process runs", b.waitForHealth("a watchdog process fences")},
 		{"its status is reported", agent("is running", "service", "status")},
 		{"the service stops", agent("", "service", "stop")},
 		{"the service is removed", agent("", "service", "uninstall")},
@@ -331,18 +320,16 @@ func (b *winePrefix) runTests(args ...string) func(context.Context) error {
 	}
 }
 
-// waitForHealth polls the agent's health endpoint.
-func (b *winePrefix) waitForHealth(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	for {
-		text, err := get(ctx, "http://127.0.0.1:17413/health")
-		if err == nil && strings.Contains(text, `"instance":"pool1"`) {
-			return nil
-		}
-		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
-			return fmt.Errorf("no answer: %w: %s\n%s", err, text, b.readEventLog())
-		}
+// waitForHealth returns a step that polls the agent's health endpoint until it shows the words.
+func (b *winePrefix) waitForHealth(words string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+		defer cancel()
+		err := poll.Until(ctx, 20*time.Second, func() error {
+			text, err := get(ctx, "http://127.0.0.1:17413/health")
+			return cmp.Or(err, poll.Want(strings.Contains(text, words), "no %s in %s", words, text))
+		})
+		return poll.Want(err == nil, "%w\n%s", err, b.readEventLog())
 	}
 }
 
@@ -358,19 +345,4 @@ func get(ctx context.Context, url string) (string, error) {
 	defer answer.Body.Close()
 	raw, err := io.ReadAll(answer.Body)
 	return string(raw), err
-}
-
-// waitForGuard waits for the lock that only the watchdog process can hold.
-func (b *winePrefix) waitForGuard(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	for {
-		text, err := get(ctx, "http://127.0.0.1:17413/health")
-		if err == nil && strings.Contains(text, "a watchdog process fences") {
-			return nil
-		}
-		if clock.Sleep(ctx, 200*time.Millisecond) != nil {
-			return fmt.Errorf("the agent has no watchdog process: %w: %s\n%s", err, text, b.readEventLog())
-		}
-	}
 }

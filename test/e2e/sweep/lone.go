@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -16,6 +18,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
@@ -51,11 +54,9 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 	}
 	var settings catalog
 	err := l.withServer(ctx, dir, nil, func(server *loneServer, admin workload.Session) error {
-		if err := l.db.install(ctx, admin); err != nil {
-			return err
-		}
 		var err error
 		settings, err = l.db.readCatalog(ctx, admin)
+		err = errors.Join(err, l.db.install(ctx, admin))
 		admin.Close()
 		server.stop(syscall.SIGTERM)
 		return err
@@ -102,9 +103,7 @@ func (l *loneServers) runTrial(ctx context.Context, t trial) result {
 func (l *loneServers) serveClient(ctx context.Context, at endpoint) error {
 	clients, timeout := l.newClients(time.Millisecond, map[string]endpoint{"lone": at}), scale(loneServeTimeout, l.slack)
 	clients.Start(ctx, "lone")
-	for end := time.Now().Add(timeout); len(clients.Ops()) < loneTransactions && time.Now().Before(end); {
-		time.Sleep(20 * time.Millisecond)
-	}
+	poll.True(ctx, timeout, func() bool { return len(clients.Ops()) >= loneTransactions })
 	copies, err := clients.ReadCopies(ctx, timeout, "lone")
 	if r := check.Judge(&check.History{Engine: l.engine, First: 1, Ops: clients.Ops(), Copies: copies}); r.Err() != nil {
 		return errors.Join(err, clients.LastError(), r.Err())

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Sweep tests readiness with faults that nobody picks by hand: the values of every setting in the server's catalog,
 // every directory full, read-only or unreadable, and a failure in every step of the emergency paths.
 //

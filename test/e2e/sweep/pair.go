@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -226,23 +228,6 @@ func (r *pairRun) judgeHistory(ctx context.Context, hosts ...string) bool {
 	r.checked, r.healthySince = check.Judge(&r.history), time.Now()
 	r.clients.Start(ctx, r.primary.Name)
 	return r.err == nil && len(copies) > 0 && !r.checked.Has(check.Safety) && !r.checked.Has(check.Progress)
-}
-
-// retry repeats a call that may meet a restart or a terminated session, until queryTimeout.
-func (r *pairRun) retry(ctx context.Context, call func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, scale(queryTimeout, r.slack))
-	defer cancel()
-	var earlier error
-	for {
-		err := call(ctx)
-		if err == nil {
-			return nil
-		}
-		if clock.Sleep(ctx, pollInterval) != nil {
-			return errors.Join(earlier, err)
-		}
-		earlier = err
-	}
 }
 
 // rejoin starts the lost host, which is the mirror now, and waits until the pair is ready with equal copies.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -67,7 +69,7 @@ func runSweep(ctx context.Context, o options, programs string) (verdict report.V
 	s.pairs = &pairs{options: o, fleet: f, admin: witnessv1.NewAdminServiceClient(conn), template: s.lone.template()}
 	s.catalog.printOverview()
 	s.run(ctx)
-	return printSummary(s.options, s.results), s.err
+	return printSummary(s.options, s.results), errors.Join(s.err, f.TakeCrashes(nil))
 }
 
 func (s *sweep) run(ctx context.Context) {

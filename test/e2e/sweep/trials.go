@@ -1,3 +1,5 @@
+//go:build linux
+
 package main
 
 import (
@@ -13,6 +15,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // pairs runs trials, each on a new pair, all under one witness.
@@ -40,6 +43,9 @@ func (p *pairs) runTrial(ctx context.Context, t trial) result {
 		r.trySteps(ctx)
 	}
 	r.clients.Stop()
+	if err := p.fleet.TakeCrashes(r.pair); err != nil {
+		r.checked.Findings = append(r.checked.Findings, check.Finding{Class: check.Safety, Text: err.Error()})
+	}
 	if judgeEvidence(t, r.evidence).Outcome == failed && p.logs != "" {
 		dir := logDir(p.logs, t)
 		r.err = errors.Join(r.err, p.fleet.SaveLogs(dir, r.pair), r.history.Write(filepath.Join(dir, "history.jsonl")))
@@ -106,8 +112,11 @@ func (r *pairRun) loseEachHost(ctx context.Context, prepare func() bool) {
 
 func (r *pairRun) trySettings(ctx context.Context) {
 	r.loseEachHost(ctx, func() bool {
+		timeout := 2 * scale(queryTimeout, r.slack)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 		for _, h := range r.faultyHosts() {
-			err := r.retry(ctx, func(ctx context.Context) error {
+			err := poll.Until(ctx, timeout, func() error { // it may meet a restart or a terminated session
 				admin, err := r.db.connectAdmin(ctx, r.db.hostEndpoint(h))
 				if err != nil {
 					return err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Loop runs the mixed workload for the labs that cannot use the fleet's clients. After any error a client reconnects
@@ -123,17 +124,16 @@ func (l *Loop) ReadCopies(ctx context.Context, timeout time.Duration, hosts ...s
 	l.Stop()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
+	_ = poll.Until(ctx, timeout, func() error { // the checker says how the copies differ
 		if copies, err := l.readEach(ctx, hosts); err == nil {
 			last, failure = copies, nil
 		} else if last == nil {
 			failure = cmp.Or(failure, err)
 		}
-		agree := failure == nil && !slices.ContainsFunc(last, func(c Copy) bool { return !c.Equal(last[0]) })
-		if agree || clock.Sleep(ctx, 250*time.Millisecond) != nil {
-			return last, failure
-		}
-	}
+		differ := slices.ContainsFunc(last, func(c Copy) bool { return !c.Equal(last[0]) })
+		return poll.Want(failure == nil && !differ, "no equal copies")
+	})
+	return last, failure
 }
 
 // readEach reads the primary last, because a commit that was in flight may still arrive.

@@ -304,7 +304,7 @@ func (c *Clients) runSession(ctx context.Context, client *Client, s *session) {
 	c.losses = append(c.losses, loss)
 	c.mu.Unlock()
 	if !s.parked.Load() {
-		_ = clock.Sleep(ctx, retryDelay)
+		_ = clock.Sleep(ctx, max(retryDelay, client.Interval))
 	}
 }
 

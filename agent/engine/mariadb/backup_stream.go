@@ -176,6 +176,7 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	// The server allows one backup at a time. The receiver has the header, so it waits.
 	e.backups.running.Lock()
 	defer e.backups.running.Unlock()
+	sequences, _ := e.readSequences(ctx) // After an error, all count as changed.
 	cmd, err := e.inst.ClientCommand(ctx, instance.BackupProgram,
 		append(e.inst.OptionArgs(), "--backup", "--stream=mbstream",
 			"--datadir="+e.cfg.DataDir, "--socket="+e.cfg.Socket, "--user="+e.cfg.User)...)
@@ -199,6 +200,8 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	if err = errors.Join(sent, cmd.Wait()); err != nil {
 		err = fmt.Errorf("%s: %w: %s%s", instance.BackupProgram, err, instance.LastLines(string(output)),
 			e.inheritedLimits(ctx))
+	} else {
+		err = e.relogSequences(ctx, sequences)
 	}
 	failure := ""
 	if err != nil {

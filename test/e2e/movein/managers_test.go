@@ -61,7 +61,7 @@ func TestRepmgr(t *testing.T) {
 		done
 		on db1 'initdb -N -k $DATA; cd $DATA
 			printf "listen_addresses = \047*\047\nshared_preload_libraries = repmgr\n" >>postgresql.conf
-			printf "host %s postgres samenet trust\n" all replication >>pg_hba.conf'
+			printf "host %s postgres,workload samenet trust\n" all replication >>pg_hba.conf'
 		on db1 'pg_ctl -D $DATA -l $HOME/log -o "-k $PGHOST" start'
 		on db1 'repmgr -f $HOST/repmgr.conf primary register'
 		on db2 'repmgr -f $HOST/repmgr.conf -h db1 -U postgres -d postgres standby clone --fast-checkpoint'
@@ -89,7 +89,7 @@ func TestAutoFailover(t *testing.T) {
 	l.mustRun(asPostgres + `create() {
 			on $1 'env PG_REGRESS_SOCK_DIR=$PGHOST pg_autoctl create' "${@:2}" --hostname $1 \
 				'--pgdata $DATA --pgport 5432 --pgctl $(which pg_ctl) --auth trust --no-ssl
-				printf "host all %s samenet trust\n" postgres autoctl_node >>$DATA/pg_hba.conf
+				printf "host all %s samenet trust\n" postgres workload autoctl_node >>$DATA/pg_hba.conf
 				PG_REGRESS_SOCK_DIR=$PGHOST systemctl enable --now pgautofailover'
 			until ssh $1 pg_isready; do sleep 0.2; done
 		}

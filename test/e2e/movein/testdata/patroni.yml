@@ -28,5 +28,5 @@ postgresql:
   parameters: {unix_socket_directories: $socket}
   pg_hba:
     - local all all peer
-    - host all postgres samenet trust
+    - host all postgres,workload samenet trust
     - host replication replicator samenet scram-sha-256

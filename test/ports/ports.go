@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -23,13 +24,12 @@ func Free() (string, error) {
 	claims.Lock()
 	defer claims.Unlock()
 	for range 1000 {
-		port := strconv.Itoa(10000 + rand.IntN(20000))
-		// An abstract socket, which disappears with the process.
-		claim, err := net.Listen("unix", "@witnessd-test-port-"+port)
+		port := 10000 + rand.IntN(20000)
+		claim, err := reserve(port)
 		if err != nil {
 			continue // Reserved by another test.
 		}
-		address := net.JoinHostPort("127.0.0.1", port)
+		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
 			_ = claim.Close()
@@ -42,6 +42,14 @@ func Free() (string, error) {
 		return address, nil
 	}
 	return "", errors.New("find a free port on loopback: none between 10000 and 30000")
+}
+
+// reserve opens a socket that stands for a port and disappears with the process. Only Linux has abstract sockets.
+func reserve(port int) (net.Listener, error) {
+	if runtime.GOOS == "linux" {
+		return net.Listen("unix", fmt.Sprint("@witnessd-test-port-", port))
+	}
+	return net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+20000))
 }
 
 // For is Free for a test.

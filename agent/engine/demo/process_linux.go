@@ -11,7 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 )
 
-// Package process exists only on Linux; process_other.go has stubs for these types.
+// Package process exists only on Linux; other systems have their own versions of these types.
 type (
 	serverRun = process.Run
 	watcher   = process.Watcher

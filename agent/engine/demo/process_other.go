@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !linux && !darwin
 
 package demo
 
@@ -37,7 +37,7 @@ func (*watcher) Close() error                                          { return 
 func listenerPID(string) int { return 0 }
 
 func openProcess(int) (*serverRun, error) {
-	return nil, fmt.Errorf("the demo engine needs Linux: %w", errors.ErrUnsupported)
+	return nil, fmt.Errorf("the demo engine needs Linux or macOS: %w", errors.ErrUnsupported)
 }
 
 func detachProcess(*exec.Cmd) {}

@@ -8,6 +8,6 @@ import (
 	"log/slog"
 )
 
-func open(Config, *slog.Logger) (Service, error) {
+func openService(Config, *slog.Logger) (Service, error) {
 	return nil, fmt.Errorf("SQL Server runs on Linux and Windows: %w", errors.ErrUnsupported)
 }

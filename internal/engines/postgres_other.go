@@ -1,3 +1,5 @@
+//go:build !linux
+
 package engines
 
 import "github.com/witnessd/witnessd/agent/engine/postgres"

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // uniqueCommand returns a command that runs until it is killed, and that no other test uses.
@@ -185,6 +187,7 @@ esac
 
 // TestUnit uses a fake systemctl, because systemd does not run on the test machines.
 func TestUnit(t *testing.T) {
+	need.Root(t, "Pacemaker's configuration, which RestartGate reads where it exists")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "systemctl")
 	if err := os.WriteFile(path, []byte(fakeSystemctl), 0o755); err != nil {

@@ -165,50 +165,38 @@ func Synchronized(t testing.TB, i *Instance, databases ...string) {
 	}
 }
 
-// built is the program, built once for all tests of a binary.
+const program = "github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/fakesql"
+
+// built is the program that the running tests share.
 var built struct {
-	once sync.Once
-	path string
-	err  error
+	sync.Mutex
+	dir   string
+	users int
 }
 
-// Build compiles fakesql and returns its path. The binary outlives the tests, because none is known to be the
-// last; a later Build removes it.
+// Build compiles fakesql and returns its path. The binary is removed when no running test uses it.
 func Build(t testing.TB) string {
 	t.Helper()
-	built.once.Do(func() { built.path, built.err = build() })
-	if built.err != nil {
-		t.Fatal(built.err)
-	}
-	return built.path
-}
-
-const (
-	program    = "github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/fakesql"
-	programDir = "witnessd-fakesql-"
-	// programAge is the age after which no test still uses a built binary.
-	programAge = 2 * time.Hour
-)
-
-func build() (string, error) {
-	old, err := filepath.Glob(filepath.Join(os.TempDir(), programDir+"*"))
-	if err != nil {
-		return "", err
-	}
-	for _, dir := range old {
-		if info, err := os.Stat(dir); err == nil && time.Since(info.ModTime()) > programAge {
-			if err := os.RemoveAll(dir); err != nil {
-				return "", fmt.Errorf("remove an old fakesql: %w", err)
-			}
+	built.Lock()
+	defer built.Unlock()
+	if built.users == 0 {
+		dir, err := os.MkdirTemp("", "fakesql") //nolint:usetesting // It may outlive this test.
+		if err != nil {
+			t.Fatal(err)
 		}
+		if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", dir, program).CombinedOutput(); err != nil {
+			_ = os.RemoveAll(dir)
+			t.Fatalf("build fakesql: %v\n%s", err, out)
+		}
+		built.dir = dir
 	}
-	dir, err := os.MkdirTemp("", programDir)
-	if err != nil {
-		return "", fmt.Errorf("make a directory for fakesql: %w", err)
-	}
-	path := filepath.Join(dir, "fakesql")
-	if out, err := exec.Command("go", "build", "-o", path, program).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build fakesql: %w\n%s", err, out)
-	}
-	return path, nil
+	built.users++
+	t.Cleanup(func() {
+		built.Lock()
+		defer built.Unlock()
+		if built.users--; built.users == 0 {
+			_ = os.RemoveAll(built.dir)
+		}
+	})
+	return filepath.Join(built.dir, "fakesql")
 }

@@ -22,7 +22,7 @@ var folder = flag.String("transcripts", os.Getenv("WITNESSD_TRANSCRIPTS"),
 	"absolute path of a folder of transcripts to replay (default $WITNESSD_TRANSCRIPTS)")
 
 // TestReplayFolder replays every transcript in testdata/transcripts and in the folder that -transcripts names. Each
-// takes as long as its recording did.
+// takes as long as its recording did. Without any, it tests only itself, on a recording of the fake.
 func TestReplayFolder(t *testing.T) {
 	t.Parallel()
 	paths := transcriptsIn(t, filepath.Join("testdata", "transcripts"))
@@ -34,7 +34,14 @@ func TestReplayFolder(t *testing.T) {
 		paths = append(paths, more...)
 	}
 	if len(paths) == 0 {
-		t.Skip("no transcript has been contributed yet; name a folder with -transcripts")
+		t.Log("no transcript of a real server has been contributed; replaying one of the fake")
+		path, err := recordMirroring(t).Save(filepath.Join(t.TempDir(), "mirroring.json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if paths = transcriptsIn(t, filepath.Dir(path)); len(paths) != 1 {
+			t.Fatalf("found %q, want %s", paths, path)
+		}
 	}
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) {

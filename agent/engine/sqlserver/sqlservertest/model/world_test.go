@@ -59,12 +59,14 @@ func restartInstance(t *testing.T, i *Instance) *Instance {
 // startMirrored creates a synchronized pair, with a witness or without.
 func startMirrored(t *testing.T, witness bool) *world {
 	t.Helper()
-	w := &world{t: t, p: startInstance(t, "P", "PARTNER"), m: startInstance(t, "M", "PARTNER")}
-	check(t, w.p.CreateDatabase(testDB))
-	check(t, w.p.CreateTable(t.Context(), testDB, "t"))
-	w.writeRow(w.p)
-	w.runVerb(w.m, SetPartner, "TCP://"+w.p.EndpointAddress())
+	w := &world{t: t}
 	w.waitUntil("the partner is set", func() bool {
+		// Each attempt has new instances: a mirror that has accepted an invitation too late refuses the next.
+		w.p, w.m, w.acked, w.written = startInstance(t, "P", "PARTNER"), startInstance(t, "M", "PARTNER"), nil, 0
+		check(t, w.p.CreateDatabase(testDB))
+		check(t, w.p.CreateTable(t.Context(), testDB, "t"))
+		w.writeRow(w.p)
+		w.runVerb(w.m, SetPartner, "TCP://"+w.p.EndpointAddress())
 		err := w.p.AlterMirroring(t.Context(), testDB, SetPartner, "TCP://"+w.m.EndpointAddress())
 		var e *Error
 		if err != nil && (!errors.As(err, &e) || e.Number != 1418) { // the connection timed out on a busy machine

@@ -40,6 +40,7 @@ func (w *world) setSilent(yes bool) {
 }
 
 func TestEndOfTheLeaseFences(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		time.Sleep(10 * time.Second)
@@ -66,6 +67,7 @@ func TestEndOfTheLeaseFences(t *testing.T) {
 
 // An agent that is stopped leaves the database open, and its next start takes over from the mark.
 func TestRestartWithinTheLease(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		h.stop()
@@ -82,6 +84,7 @@ func TestRestartWithinTheLease(t *testing.T) {
 }
 
 func TestRestartWithoutWitnessEndsWithTheMark(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		time.Sleep(100 * time.Millisecond) // between two heartbeats, so that no grant is on its way
@@ -97,6 +100,7 @@ func TestRestartWithoutWitnessEndsWithTheMark(t *testing.T) {
 }
 
 func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		h.stop()
@@ -113,6 +117,7 @@ func TestRestartAfterTheLeaseFencesAtOnce(t *testing.T) {
 
 // A sole primary cannot be failed over, so it survives the loss of the witness and an agent restart.
 func TestSoleRightSurvivesARestart(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		w.set(func() {
@@ -139,6 +144,7 @@ func TestSoleRightSurvivesARestart(t *testing.T) {
 
 // Stopping the agent cancels the running operation without fencing the database.
 func TestStopDuringAnOperation(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newHost("db2")
@@ -154,6 +160,7 @@ func TestStopDuringAnOperation(t *testing.T) {
 }
 
 func TestPartnerLease(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		mirror := w.newHost("db2")
@@ -178,6 +185,7 @@ func TestPartnerLease(t *testing.T) {
 
 // Immediate reports to the witness must not delay heartbeats to the partner.
 func TestNudgesDoNotStarveThePartner(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
 			w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
@@ -207,6 +215,7 @@ func TestNudgesDoNotStarveThePartner(t *testing.T) {
 }
 
 func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 3, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		time.Sleep(5 * time.Second)
@@ -241,6 +250,7 @@ func TestLateAnswerIsAskedForEverywhere(t *testing.T) {
 
 // R15: a restored witness restarts at a lower term, and acts only on reports that acknowledge that term (R5).
 func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		w.set(func() { w.nodes[0].term = 2 })
@@ -255,6 +265,7 @@ func TestQuotesTheTermOfTheNewestAnswer(t *testing.T) {
 }
 
 func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		blockWrites(t, h.state, "main.epoch")
@@ -270,6 +281,7 @@ func TestUnsafeWhenTheFileCannotBeSaved(t *testing.T) {
 
 // A clone may take hours, but the agent must exit immediately so that the next one can start.
 func TestUnsafeAgentDoesNotWaitForAnOperation(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newHost("db2")
@@ -292,6 +304,7 @@ func TestUnsafeAgentDoesNotWaitForAnOperation(t *testing.T) {
 
 // The run directory's file system is shared with the whole host. Filling it must not cause an outage.
 func TestFullRunDirectory(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newHost("db1")
@@ -309,6 +322,7 @@ func TestFullRunDirectory(t *testing.T) {
 }
 
 func TestUnknownInstance(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
 			w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
@@ -330,6 +344,7 @@ func TestUnknownInstance(t *testing.T) {
 
 // R16: an instance that is in a pair does not join another.
 func TestSecondPairOfAnInstance(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		second := leasedAnswer()
@@ -350,6 +365,7 @@ func TestSecondPairOfAnInstance(t *testing.T) {
 
 // Removing a pair leaves the database running, even after its last lease expires.
 func TestRemovedPairIsNotFencedLater(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		w.set(func() { w.pairs, w.nodes[0].removed = nil, []string{"p-1"} })
@@ -364,6 +380,7 @@ func TestRemovedPairIsNotFencedLater(t *testing.T) {
 // Another instance on the mirror's host can replace the mirror. It must not inherit the former mirror's state,
 // and the agent no longer manages the former mirror.
 func TestAnotherInstanceTakesThePlace(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newHost("db2")
@@ -389,6 +406,7 @@ func TestAnotherInstanceTakesThePlace(t *testing.T) {
 
 // A health check may find the process gone just before the kernel reports its exit.
 func TestLookDoesNotOvertakeTheExit(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		h.db.mu.Lock()
@@ -409,6 +427,7 @@ func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 
 // An engine call that ignores cancellation must not block the loop, which serves other pairs too.
 func TestBeginNeverWaits(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		h := newWorld(t, 0, nil).newHost("db1")
 		i := &instance{name: "main", engine: h.db, ops: make(chan operation, 1), log: slog.New(slog.DiscardHandler)}
@@ -424,6 +443,7 @@ func TestBeginNeverWaits(t *testing.T) {
 
 // An agent whose sessions cannot work must not appear healthy.
 func TestAgentEndsWithItsListener(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		w.set(func() { _ = w.listeners["db1:7412"].Close() })
@@ -443,6 +463,7 @@ func TestAgentEndsWithItsListener(t *testing.T) {
 }
 
 func TestSecondAgentIsRefused(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		second := *h

@@ -20,6 +20,7 @@ func (h *testHost) wantBarred(when, want string) {
 }
 
 func TestReplacedHostIsBarredUntilItKnows(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.recordEpoch("db2", "db1")
 		b := w.startCopy("db2")
@@ -36,6 +37,7 @@ func TestReplacedHostIsBarredUntilItKnows(t *testing.T) {
 }
 
 func TestLostHostIsNotBarredForever(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.recordEpoch("db2", "db1")
 		b := w.startCopy("db2")
@@ -53,6 +55,7 @@ func TestLostHostIsNotBarredForever(t *testing.T) {
 }
 
 func TestReplicaIsBarredUntilItKnowsThePrimary(t *testing.T) {
+	t.Parallel()
 	withReplica(t, func(t *testing.T, w *world, a, b, _ copyHost) {
 		a.wantBarred("all hosts report", "[]")
 		if exempt := fmt.Sprint(a.kernel.copyState().found[0].Service.Partners); exempt != "[192.0.2.2]" {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestDelaysAreReported(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		defer h.stop()

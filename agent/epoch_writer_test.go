@@ -12,6 +12,7 @@ import (
 )
 
 func TestEpochWriterOnASlowDisk(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()

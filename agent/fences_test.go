@@ -181,6 +181,7 @@ func (w *world) fencedMirror() *testHost {
 }
 
 func TestKernelFollowsTheRight(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newFencedHost("db1")
@@ -213,6 +214,7 @@ func TestKernelFollowsTheRight(t *testing.T) {
 
 // A restarted agent keeps the previous process's opening and does not extend it.
 func TestKernelIsToldWhatWasLeftOpen(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newFencedHost("db1")
@@ -235,6 +237,7 @@ func TestKernelIsToldWhatWasLeftOpen(t *testing.T) {
 }
 
 func TestKernelLetsReadersInAtAMirror(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
 		var byHand atomic.Bool
@@ -268,6 +271,7 @@ func (k *fakeKernel) set(change func()) {
 
 // An unresponsive database may have any role, so readers are admitted for at most one lease.
 func TestReadersNeedALook(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
 		h.start()
@@ -287,6 +291,7 @@ func TestReadersNeedALook(t *testing.T) {
 // A former primary that is becoming a mirror accepts writes until it reaches its partner. Readers must be kept
 // out, even if the port was open for reads before it started.
 func TestNoReadersAtAFormerPrimary(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
 		h.db.st.Writable = true
@@ -313,6 +318,7 @@ func TestNoReadersAtAFormerPrimary(t *testing.T) {
 // If a mirror changed its role while the agent was down, the first health check after the restart blocks its
 // readers.
 func TestFormerReadersAreShutOut(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.fencedMirror()
 		h.db.onFollow = untilCut
@@ -351,6 +357,7 @@ func (n *fakeNode) asked(r witnessv1.Request) bool {
 
 // R8: once a primary requests arming, its write access must expire by itself.
 func TestArmWaitsForTheKernel(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.newFencedHost("db1")
 		soleThenAutomatic(t, w, h)
@@ -375,6 +382,7 @@ func TestArmWaitsForTheKernel(t *testing.T) {
 
 // Rejected rules stay rejected until the retry, and rules installed late do not block a valid write lease.
 func TestRulesThatComeLate(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		sole := leasedAnswer()
 		sole.Right, sole.Mode = witnessv1.Right_RIGHT_SOLE, witnessv1.Mode_MODE_MANUAL
@@ -421,6 +429,7 @@ func (h *testHost) fenceLevel() (level, note string) {
 
 // An unreadable epoch file leaves the kernel's table unchanged.
 func TestDamagedFileLeavesTheKernelAlone(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.newFencedHost("db1")
 		if err := os.MkdirAll(h.state, 0o700); err != nil {
@@ -438,6 +447,7 @@ func TestDamagedFileLeavesTheKernelAlone(t *testing.T) {
 
 // The database is not fenced while its pair is forming, or after the pair is removed.
 func TestKernelOnlyWhileInAPair(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		forming := leasedAnswer()
 		forming.Stage, forming.Epoch, forming.Primary, forming.Mirror = witnessv1.Stage_STAGE_FORMING, 0, "", ""
@@ -534,6 +544,7 @@ func TestWeakerLevels(t *testing.T) {
 
 // Client routing is updated before the database is stopped.
 func TestClosingIsToldBeforeTheEnd(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		h := w.newFencedHost("db1")

@@ -34,6 +34,7 @@ func (w *world) reachesPartner(host string) bool {
 
 // TestPartnersProveTheirNames: partner leases work between two authenticated agents, without a witness.
 func TestPartnersProveTheirNames(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a, b := startPair(t, w)
 		w.setSilent(true)
@@ -48,6 +49,7 @@ func TestPartnersProveTheirNames(t *testing.T) {
 
 // TestNewPartnerIsLinkedAtOnce: both links come up as soon as a partner is announced.
 func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a, b := w.newHost("db1"), w.newHost("db2")
 		a.start()
@@ -68,6 +70,7 @@ func TestNewPartnerIsLinkedAtOnce(t *testing.T) {
 // TestPrimaryThatHasNotHeardOfItsMirror: the primary refuses the mirror's link, but the mirror still reports it
 // as alive, which contradicts an operator who claims that it is off.
 func TestPrimaryThatHasNotHeardOfItsMirror(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() {
 			w.partner = func(host string) *witnessv1.Member {
@@ -104,6 +107,7 @@ func (w *world) lastWarning(host string) string { return w.lastReport(host).GetW
 // TestCertificatesReplaced: a host gets another key and certificate while it serves, and new connections are made with
 // them. Its lease has no gap.
 func TestCertificatesReplaced(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a, b := startPair(t, w)
 		before := a.agent.cert.Identity.Expires()
@@ -128,6 +132,7 @@ func TestCertificatesReplaced(t *testing.T) {
 
 // TestBadCertificateIsTold: a running agent warns of files that would prevent its next start.
 func TestBadCertificateIsTold(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a := startPrimary(t, w)
 		if err := os.Chmod(a.tls.Key, 0o644); err != nil { // as scp leaves it
@@ -199,6 +204,7 @@ func TestInsecureIsTold(t *testing.T) {
 
 // TestCertificateNotRenewed: an approaching or past expiry is reported, and does not interrupt leases.
 func TestCertificateNotRenewed(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 		a := w.newHost("db1")
@@ -225,6 +231,7 @@ func TestCertificateNotRenewed(t *testing.T) {
 
 // TestExpiredCertificateIsAnError: the log must blame the expired certificate, not unreachable nodes.
 func TestExpiredCertificateIsAnError(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		a := w.newHost("db1")
 		w.house.Replace(a.tls, identity.Identity{Kind: identity.Host, Name: "db1"}, time.Minute)

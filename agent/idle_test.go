@@ -11,6 +11,7 @@ import (
 
 // TestIdle: an idle agent sleeps. Virtual time makes the count of wakeups independent of the machine's load.
 func TestIdle(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		defer h.stop()
@@ -53,6 +54,7 @@ func TestIdle(t *testing.T) {
 // TestWaitingCommitsAreNotIdle: blocked commits write nothing either, but the mirror timeout must be noticed
 // promptly.
 func TestWaitingCommitsAreNotIdle(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		defer h.stop()
@@ -73,6 +75,7 @@ func TestWaitingCommitsAreNotIdle(t *testing.T) {
 // TestOneLookExposesNobody: a mirror that is missing in one health check does not time out, even with the
 // shortest mirror timeout.
 func TestOneLookExposesNobody(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.policy.MirrorTimeout = w.policy.GetHeartbeat() })
 		h := startPrimary(t, w)

@@ -39,6 +39,7 @@ func (l *ownLease) takeExtensions() []time.Duration {
 }
 
 func TestExtend(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		clock := func() hold.Instant { return hold.Instant(time.Since(began)) }

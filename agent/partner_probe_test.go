@@ -17,6 +17,7 @@ import (
 )
 
 func TestReach(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		var tries atomic.Int32
 		var failure atomic.Pointer[error]

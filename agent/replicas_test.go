@@ -16,6 +16,7 @@ import (
 )
 
 func TestReplicaFollowsAndReportsItsLag(t *testing.T) {
+	t.Parallel()
 	withReplica(t, func(t *testing.T, w *world, a, b, c copyHost) {
 		got := c.engine.copyCalls()
 		if p := got.peer; p.Host != "db1" || !p.Async || !p.Verify || got.password != "for db3:5432" {
@@ -52,6 +53,7 @@ func TestReplicaFollowsAndReportsItsLag(t *testing.T) {
 }
 
 func TestReplicaFollowsANewPrimaryWithoutTheWitness(t *testing.T) {
+	t.Parallel()
 	withReplica(t, func(t *testing.T, w *world, _, b, c copyHost) {
 		w.set(func() { w.unanswered = map[string]bool{"db3": true} })
 		w.recordEpoch("db2", "db1", "db3")
@@ -98,6 +100,7 @@ func TestPrimaryServesThroughAChangeOfMirror(t *testing.T) {
 
 // Rule R22.
 func TestMirrorOpensThePrimaryOnlyInTheSameBoot(t *testing.T) {
+	t.Parallel()
 	withReplica(t, func(t *testing.T, w *world, a, _, _ copyHost) {
 		w.setSilent(true)
 		a.stop()
@@ -117,6 +120,7 @@ func TestMirrorOpensThePrimaryOnlyInTheSameBoot(t *testing.T) {
 }
 
 func TestSiteArmWaitsForTheKernel(t *testing.T) {
+	t.Parallel()
 	withReplica(t, func(t *testing.T, w *world, a, _, _ copyHost) {
 		w.recordEpoch("db1", "db2", "db3")
 		time.Sleep(time.Second)
@@ -138,6 +142,7 @@ func TestSiteArmWaitsForTheKernel(t *testing.T) {
 }
 
 func TestCapabilitiesAreReported(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := w.newFencedHost("db1")
 		h.start()
@@ -154,6 +159,7 @@ func TestCapabilitiesAreReported(t *testing.T) {
 }
 
 func TestBreakGlassNeedsEverySpareOff(t *testing.T) {
+	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.recordEpoch("db1", "db2", "db3")
 		a := w.startCopy("db1")

@@ -15,6 +15,7 @@ import (
 
 // TestNewVMGeneration: a primary that needs no lease stops, and stays closed until it is answered.
 func TestNewVMGeneration(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		record := leasedAnswer()
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{record} })
@@ -65,6 +66,7 @@ func TestNewVMGeneration(t *testing.T) {
 
 // TestOvertakenHeartbeat: a late answer names a later heartbeat, which this agent did send.
 func TestOvertakenHeartbeat(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		time.Sleep(100 * time.Millisecond)

@@ -58,6 +58,7 @@ func (r sharingRun) Close() { r.db.open.Add(-1) }
 
 // TestSharing: shared settings are applied immediately, reapplied periodically, and reported.
 func TestSharing(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		db, notified := &sharingDB{fakeDB: newDB()}, 0
 		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() { notified++ })
@@ -119,6 +120,7 @@ func TestNothingShared(t *testing.T) {
 
 // TestSharingDisconnectsWithoutPair: the session of a removed pair would block a smart shutdown.
 func TestSharingDisconnectsWithoutPair(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		db := &sharingDB{fakeDB: newDB()}
 		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() {})
@@ -137,6 +139,7 @@ func TestSharingDisconnectsWithoutPair(t *testing.T) {
 
 // A restart must not be reported as pending once the database has restarted.
 func TestRestartPendingEndsWithTheProcess(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		db := &sharingDB{fakeDB: newDB(), says: engine.SharedState{RestartPending: []string{"max_connections"}}}
 		s := newSettingsSync(db, slog.New(slog.DiscardHandler), func() {})

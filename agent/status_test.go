@@ -43,6 +43,7 @@ func TestEndingIsToldAtOnce(t *testing.T) {
 
 // TestEndpointsOfAnAgent queries a real agent: as primary, during a handover, and with a stopped database.
 func TestEndpointsOfAnAgent(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		code := func(path string) int {
@@ -73,6 +74,7 @@ func TestEndpointsOfAnAgent(t *testing.T) {
 
 // TestHTTPConnectionLimit: idle connections cannot lock out a load balancer.
 func TestHTTPConnectionLimit(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		h := startPrimary(t, w)
 		for range 600 {

@@ -27,6 +27,7 @@ func (e *checkingEngine) CheckUpgrade(ctx context.Context, u engine.Upgrade) err
 }
 
 func TestUpgradeCheckRunsOnceForEachOrder(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		e := &checkingEngine{}
 		c := upgradeCheck{engine: e, spawn: func(f func()) { go f() }, changed: func() {}}

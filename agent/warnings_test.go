@@ -32,6 +32,7 @@ func (w *world) wantNotReady(code, text string) {
 }
 
 func TestFailedHealthCheckIsNotReady(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
 		h := w.newHost("db2")
@@ -49,6 +50,7 @@ func TestFailedHealthCheckIsNotReady(t *testing.T) {
 }
 
 func TestUnwritableStateDirIsNotReady(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
 		h := w.newHost("db2")
@@ -66,6 +68,7 @@ func TestUnwritableStateDirIsNotReady(t *testing.T) {
 }
 
 func TestWarningsAreSorted(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, func(t *testing.T, w *world) {
 		w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
 		h := w.newHost("db2")

@@ -29,6 +29,7 @@ func takeBackup(t *testing.T, entries ...string) (text []byte, was raftstore.Sta
 // A restored group starts with the old state plus the restore entry, continues above the old index and term, and
 // accepts empty nodes.
 func TestRestore(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		entries := numberedEntries(20)
 		text, was := takeBackup(t, entries...)
@@ -126,6 +127,7 @@ func TestRestoredNodeAmongItsOldPeers(t *testing.T) {
 }
 
 func TestRestoreRefuses(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		text, _ := takeBackup(t, "one", "two")
 		damaged := bytes.Replace(slices.Clone(text), []byte("one"), []byte("ONE"), 1)

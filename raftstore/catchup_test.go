@@ -14,6 +14,7 @@ import (
 // A node that lags beyond the retained log gets a snapshot while proposals continue. The resulting gap in its log
 // must not count as corruption on restart.
 func TestCatchUpBySnapshot(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t)
 		first := []raftstore.Server{testServer("a"), testServer("b"), testServer("c")}

@@ -152,6 +152,7 @@ func (o *observed) checkHistory(t *testing.T, state []string) {
 
 // No accepted entry is lost while nodes restart at random and their disks fail briefly.
 func TestChaosOfDisks(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		ids := []string{"a", "b", "c"}

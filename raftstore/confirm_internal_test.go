@@ -68,6 +68,7 @@ func TestQuorum(t *testing.T) {
 
 // Confirmed must detect lost leadership before raft's notification arrives.
 func TestConfirmedChecksRaftState(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
 		defer s.Close()

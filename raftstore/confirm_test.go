@@ -22,6 +22,7 @@ func confirmedMark(t *testing.T, n *node, term uint64) uint64 {
 }
 
 func TestConfirmedByHeartbeats(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -48,6 +49,7 @@ func TestConfirmedByHeartbeats(t *testing.T) {
 
 // A single node is confirmed immediately.
 func TestConfirmedAlone(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a")
 		l := g.awaitLeader()
@@ -68,6 +70,7 @@ func TestConfirmedAlone(t *testing.T) {
 // Responses to messages sent before the mark must not confirm it, even if they arrive later. raft.VerifyLeader
 // gets this wrong.
 func TestLateAnswersDoNotConfirm(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -93,6 +96,7 @@ func TestLateAnswersDoNotConfirm(t *testing.T) {
 
 // Responses from nonvoters prove nothing, because the voters may follow another leader.
 func TestNonvotersDoNotConfirm(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -128,6 +132,7 @@ func TestNonvotersDoNotConfirm(t *testing.T) {
 
 // A partitioned leader is never confirmed again in that term, not even by responses in a later term.
 func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()
@@ -170,6 +175,7 @@ func TestDeposedLeaderIsNotConfirmed(t *testing.T) {
 
 // An asymmetric partition: the leader can send but not receive.
 func TestLeaderWithoutResponsesStepsDown(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()
@@ -186,6 +192,7 @@ func TestLeaderWithoutResponsesStepsDown(t *testing.T) {
 }
 
 func TestThousandsWait(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -207,6 +214,7 @@ func TestThousandsWait(t *testing.T) {
 }
 
 func TestReadIndex(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

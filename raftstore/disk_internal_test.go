@@ -72,6 +72,7 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 
 // watchedStable relies on the names of raft's keys. This test fails if a raft release renames them.
 func TestKeysOfRaft(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		r := newRecord()
 		s := singleNode(t, r)
@@ -177,6 +178,7 @@ func TestFaults(t *testing.T) {
 // Timers that fire late because the process was paused or starved are not a disk fault. A real hang is still
 // detected after it resumes.
 func TestStarvedProcessIsNoFault(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var faults, late atomic.Int64

@@ -46,6 +46,7 @@ func TestDiskHangs(t *testing.T) {
 }
 
 func TestSlowDiskIsNoFault(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -60,6 +61,7 @@ func TestSlowDiskIsNoFault(t *testing.T) {
 
 // A follower catches up after a transient write failure. With raft's pipeline it would lag forever.
 func TestFollowerDiskFailsForAMoment(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -80,6 +82,7 @@ func TestFollowerDiskFailsForAMoment(t *testing.T) {
 }
 
 func TestFollowerDiskFails(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -99,6 +102,7 @@ func TestFollowerDiskFails(t *testing.T) {
 }
 
 func TestDiskCannotBeRead(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -115,6 +119,7 @@ func TestDiskCannotBeRead(t *testing.T) {
 
 // Heartbeats are answered while the disk is busy, so slow followers do not depose the leader.
 func TestSlowFollowersKeepTheirLeader(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -137,6 +142,7 @@ func TestSlowFollowersKeepTheirLeader(t *testing.T) {
 
 // Accepted entries survive a rolling restart and a simultaneous restart of all nodes.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		var entries []string
@@ -162,6 +168,7 @@ func TestRestart(t *testing.T) {
 // A leader with a hung disk is still confirmed until the fault is reported, because it still leads. Databases
 // keep accepting writes.
 func TestHangingLeaderIsStillConfirmed(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

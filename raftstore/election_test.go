@@ -9,6 +9,7 @@ import (
 
 // A leader stays when all messages are delayed, as on overloaded machines. Another leader would be just as slow.
 func TestBusyLeaderStays(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -23,6 +24,7 @@ func TestBusyLeaderStays(t *testing.T) {
 
 // TestLostLeaderIsReplacedSoon fails if followers notice the loss only by raft's own timer.
 func TestLostLeaderIsReplacedSoon(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		for range 10 {

@@ -110,6 +110,7 @@ func TestEmptiedNodeDoesNotVote(t *testing.T) {
 
 // A wiped node receives no entries while it is a voter, and regains its vote only after catching up.
 func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, func(o *raftstore.Options) { o.TrailingLogs = 1 }, "a", "b", "c")
 		g.network.SetLatency(10 * time.Millisecond)
@@ -137,6 +138,7 @@ func TestEmptiedNodeRejoinsAsNonvoter(t *testing.T) {
 
 // A leader whose only response comes from a wiped node may have been deposed with that node's lost vote.
 func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		l := g.awaitLeader()
@@ -151,6 +153,7 @@ func TestEmptiedNodeFillsNoQuorum(t *testing.T) {
 }
 
 func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		g.propose(g.awaitLeader(), "kept")
@@ -171,6 +174,7 @@ func TestTwoEmptiedNodesFoundNothing(t *testing.T) {
 
 // With all disks empty there is nothing to lose. The first start waits for a node that is late, and for restarts.
 func TestFoundingWaitsForAllNodes(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		former := g.awaitAllVoters()
@@ -190,6 +194,7 @@ func TestFoundingWaitsForAllNodes(t *testing.T) {
 
 // A single-node group has grown, but the founder's bootstrap list still has only itself.
 func TestEmptiedSoleFounderRejoins(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a")
 		entries := numberedEntries(600) // its first batch ends while it is the only member
@@ -222,6 +227,7 @@ func TestEmptiedSoleFounderRejoins(t *testing.T) {
 // The initial members are wiped. The nodes that hold the data were added later, and are then stopped for a
 // recovery.
 func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		for _, id := range []string{"d", "e"} {
@@ -243,6 +249,7 @@ func TestEmptiedFoundersRememberLaterMembers(t *testing.T) {
 
 // A node of another group runs under a member's name and address, with a higher term and a longer log.
 func TestNodeOfAnotherGroup(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		other := newSupervisedGroup(t, nil, "a", "b", "c")
 		for range 3 {
@@ -274,6 +281,7 @@ func TestNodeOfAnotherGroup(t *testing.T) {
 
 // Two old nodes return after the restored group has grown, so the sole-voter rule no longer protects it.
 func TestRestoredGroupMeetsUnrestoredNodes(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, nil, "a", "b", "c")
 		former := g.awaitAllVoters()
@@ -312,6 +320,7 @@ func onDirectories(t *testing.T) func(*raftstore.Options) {
 }
 
 func TestDirectoryIdentity(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
 		g.awaitAllVoters()
@@ -350,6 +359,7 @@ func TestDirectoryIdentity(t *testing.T) {
 
 // Directories of older releases have no identity file. The group gets an identity once every member has answered.
 func TestMigration(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newSupervisedGroup(t, onDirectories(t), "a", "b", "c")
 		g.finalEntries()

@@ -57,6 +57,7 @@ func singleNode(t *testing.T, r *recordingStore) *Store {
 // LeaderCh keeps only the newest change, so losing and regaining leadership may look like winning twice. The
 // first leadership must still end, because its term may be over.
 func TestLeadershipLostAndWonUnseen(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		s := singleNode(t, newRecord())
 		ctx, cancel := context.WithCancel(t.Context())

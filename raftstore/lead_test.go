@@ -75,6 +75,7 @@ func (o *leadRecorder) heldTerms() []uint64 {
 
 // A new leader sees every acknowledged entry, and is confirmed in its own term.
 func TestLeadBeginsAfterBarrier(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		var mu sync.Mutex
@@ -115,6 +116,7 @@ func TestLeadBeginsAfterBarrier(t *testing.T) {
 
 // A term's work is canceled and awaited, even if its node is reelected first.
 func TestLeadWaitsForPreviousTerm(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -177,6 +179,7 @@ func TestLeadEnds(t *testing.T) {
 
 // After a failed leadership transfer, the node keeps leading.
 func TestTransferThatFails(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

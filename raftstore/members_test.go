@@ -14,6 +14,7 @@ import (
 
 // With a compacted log, a new node gets a snapshot, then the later entries, and only then a vote.
 func TestAddServer(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := &group{}
 		*g = *newGroup(t, "a")
@@ -58,6 +59,7 @@ func TestAddServer(t *testing.T) {
 // A member refuses to vote for a voter that it does not know. So AddServer returns only after all reachable
 // members know the new voter.
 func TestAddServerWaitsForAllMembers(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -77,6 +79,7 @@ func TestAddServerWaitsForAllMembers(t *testing.T) {
 
 // An unreachable or misnamed node is refused before anything is changed.
 func TestAddUnreachableServer(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -123,6 +126,7 @@ func TestAddUnreachableServer(t *testing.T) {
 
 // A node that responds but does not catch up gets no vote, which would only raise the quorum. It is removed again.
 func TestAddServerThatDoesNotCatchUp(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -178,6 +182,7 @@ func TestAddServerThatDoesNotCatchUp(t *testing.T) {
 }
 
 func TestChangesAreTheLeaders(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -197,6 +202,7 @@ func TestChangesAreTheLeaders(t *testing.T) {
 }
 
 func TestRemoveServer(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -233,6 +239,7 @@ func TestRemoveServer(t *testing.T) {
 }
 
 func TestTransferLeadership(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		for range 5 {
@@ -255,6 +262,7 @@ func TestTransferLeadership(t *testing.T) {
 
 // A node that lacks entries is not handed the leadership, and proposals do not wait for it.
 func TestTransferToNodeBehind(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -297,6 +305,7 @@ func TestTransferToNodeBehind(t *testing.T) {
 }
 
 func TestTransferWithoutCandidate(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
 		l := g.awaitLeader()
@@ -331,6 +340,7 @@ func TestTransferWithoutCandidate(t *testing.T) {
 
 // Only one transfer runs at a time. This one fails, because its target is up to date but cannot vote.
 func TestSecondTransfer(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -352,6 +362,7 @@ func TestSecondTransfer(t *testing.T) {
 }
 
 func TestAddressChange(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -380,6 +391,7 @@ func TestAddressChange(t *testing.T) {
 }
 
 func TestStatus(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

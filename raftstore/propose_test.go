@@ -14,6 +14,7 @@ import (
 )
 
 func TestProposeReachesEveryNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -29,6 +30,7 @@ func TestProposeReachesEveryNode(t *testing.T) {
 }
 
 func TestProposeRefused(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -56,6 +58,7 @@ func TestProposeRefused(t *testing.T) {
 // An entry in a partitioned leader's log must not be reported as rejected, because it could still have been
 // committed.
 func TestProposeOutcomeUnknown(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		old := g.awaitLeader()
@@ -72,6 +75,7 @@ func TestProposeOutcomeUnknown(t *testing.T) {
 }
 
 func TestProposeGivenUp(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -86,6 +90,7 @@ func TestProposeGivenUp(t *testing.T) {
 
 // After a failed local write, the outcome is unknown.
 func TestProposeOnFailingDisk(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -98,6 +103,7 @@ func TestProposeOnFailingDisk(t *testing.T) {
 }
 
 func TestProposeConcurrently(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -118,6 +124,7 @@ func TestProposeConcurrently(t *testing.T) {
 
 // Close completes all pending calls and leaks no goroutine, which would block the synctest bubble.
 func TestCloseWhileBusy(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

@@ -58,6 +58,7 @@ func TestChangesThatWouldLoseTheQuorum(t *testing.T) {
 
 // A node that already runs at its new address counts, although the leader has not yet replicated to it there.
 func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()
@@ -83,6 +84,7 @@ func TestMoveWhileAnotherNodeIsDown(t *testing.T) {
 
 // Of five nodes with one down, two may be removed one after the other, but not three at once.
 func TestConcurrentRemovals(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c", "d", "e")
 		g.network.SetLatency(time.Millisecond)

@@ -30,6 +30,7 @@ func onFiles(t *testing.T, dir string, change func(*raftstore.Options)) (*group,
 }
 
 func TestFilesSurvive(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "raft")
 		g, n := onFiles(t, dir, func(o *raftstore.Options) { o.TrailingLogs = 5 })
@@ -57,6 +58,7 @@ func TestFilesSurvive(t *testing.T) {
 
 // Everything is in the snapshot, and no entry comes after it: the node knows that its state is complete.
 func TestReadAfterSnapshot(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g, n := onFiles(t, t.TempDir(), nil)
 		g.propose(g.awaitLeader(), numberedEntries(10)...)
@@ -77,6 +79,7 @@ func TestReadAfterSnapshot(t *testing.T) {
 
 // The machine's error for a snapshot from a newer release must reach the user.
 func TestSnapshotThatTheMachineRefuses(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		for _, trailing := range []uint64{0, 5} { // with and without a log that reaches back
 			dir := t.TempDir()
@@ -113,6 +116,7 @@ type oldMachine struct{ *listMachine }
 func (oldMachine) Restore(io.Reader) error { return errors.New("upgrade this node") }
 
 func TestDirectoryInUse(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		g, n := onFiles(t, dir, nil)
@@ -204,6 +208,7 @@ func TestFormat(t *testing.T) {
 
 // Every node may always be started with the bootstrap list, which takes effect only once.
 func TestBootstrapCountsOnce(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")
 		l := g.awaitLeader()

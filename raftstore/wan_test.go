@@ -63,6 +63,7 @@ func TestFarLeaderStays(t *testing.T) {
 // Two followers lose their leader at about the same time. If both became candidates, the split vote would cost
 // seconds.
 func TestFarLeaderIsReplaced(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := farGroup(t, 200*time.Millisecond)
 		var took []time.Duration

@@ -375,6 +375,7 @@ func (c calls) checkRemove() {
 // TestWatchPairs: the stream sends all pairs, then changes promptly and everything every second, and survives a
 // leader change.
 func TestWatchPairs(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		node := w.anyFollower()
@@ -430,6 +431,7 @@ func TestWatchPairs(t *testing.T) {
 
 // TestWatchProcedureOverLeaders: a watch delivers the procedure's outcome across a leader change.
 func TestWatchProcedureOverLeaders(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		node, leader := w.anyFollower(), w.waitLeader()
@@ -461,6 +463,7 @@ func TestWatchProcedureOverLeaders(t *testing.T) {
 
 // TestLongAnswer: a follower forwards responses larger than any heartbeat, such as a list of thousands of pairs.
 func TestLongAnswer(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()

@@ -28,6 +28,7 @@ func (w *world) findAuditEvent(call, words string) *witnessv1.Event {
 // TestNoChangeWithoutARecord: canceling a call midway does not hide the change, even after the caller's quota of
 // audited refusals is used up.
 func TestNoChangeWithoutARecord(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		admin := w.adminClient(w.waitLeader())
@@ -77,6 +78,7 @@ func TestNoChangeWithoutARecord(t *testing.T) {
 
 // TestNoCertificateWithoutARecord: a certificate could not be revoked without its serial number in the history.
 func TestNoCertificateWithoutARecord(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		leader := w.waitLeader()
@@ -110,6 +112,7 @@ func TestNoCertificateWithoutARecord(t *testing.T) {
 
 // TestRecordIsWhole: an audit record has the base revision and the complete accepted request.
 func TestRecordIsWhole(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		before := w.getPair(w.waitLeader()).GetRevision()

@@ -50,6 +50,7 @@ func (w *world) enrollHost(host string) (named [sha256.Size]byte, certificate *x
 // TestCAReloaded: a node reloads its CA without a restart, and keeps the previous CA while the files are
 // invalid.
 func TestCAReloaded(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := &world{t: t, pki: newPKI(t, "house"), logs: slog.New(slog.NewTextHandler(logged, nil))}

@@ -57,6 +57,7 @@ func (w *world) expectClusterRisk(order *witnessv1.CampaignOrder, why string) {
 }
 
 func TestDrainOfAClusterNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, mirror := newMirrorWorld(t)
 		b, c := w.formCluster(mirror, w.startAgent("c", "n1"))
@@ -81,6 +82,7 @@ func TestDrainOfAClusterNode(t *testing.T) {
 
 // TestClusterPartnerIsDrained: a drained host may be switched off at any time, so its partner must stay.
 func TestClusterPartnerIsDrained(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, mirror := newMirrorWorld(t)
 		w.createPair("n1", "other", "d", "c")
@@ -103,6 +105,7 @@ func TestClusterPartnerIsDrained(t *testing.T) {
 
 // TestDrainOfAClusterPlace: the cluster's hosts have no pair, and so are not among the drain's hosts.
 func TestDrainOfAClusterPlace(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _ := newMirrorWorld(t)
 		_, y := w.formCluster(w.startAgent("x", "n1"), w.startAgent("y", "n1"))

@@ -16,6 +16,7 @@ import (
 
 // TestClusterOverLeaders: a lone node's leased vote, relayed by a follower, outlasts the loss of the leader.
 func TestClusterOverLeaders(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		pager, hooks := &receiver{}, pagerWebhook(t)
 		hooks[0].Events, hooks[0].Pairs = []string{"CLUSTER_VOTE_MOVED"}, []string{"pve"}
@@ -55,6 +56,7 @@ func TestClusterOverLeaders(t *testing.T) {
 
 // TestClusterAfterRestore: the backup predates the move of the vote, which must not be given out again (rule C6).
 func TestClusterAfterRestore(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()
@@ -88,6 +90,7 @@ func TestClusterAfterRestore(t *testing.T) {
 }
 
 func TestForceClusterAfterRecovery(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		a, _ := d.formCluster(d.a, d.b)
@@ -119,6 +122,7 @@ func TestForceClusterAfterRecovery(t *testing.T) {
 
 // TestClusterReports: an agent's warnings count, and an invalid report costs only the vote.
 func TestClusterReports(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, primary, mirror := armedPair(t)
 		a, b := w.formCluster(primary, mirror)
@@ -162,6 +166,7 @@ func TestClusterReports(t *testing.T) {
 
 // TestClusterPredictions: neither host has a database, and the second also runs the witness.
 func TestClusterPredictions(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.formCluster(w.startAgent("a", w.waitLeader()), w.startAgent("n1", "n1"))
@@ -192,6 +197,7 @@ func TestClusterPredictions(t *testing.T) {
 
 // TestClusterRights: a user who is limited by labels sees and changes only matching clusters, and is audited.
 func TestClusterRights(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, ctx := newTLSWorld(t), t.Context()
 		w.addCluster("pve", "a", "b", "a")
@@ -231,6 +237,7 @@ func TestClusterRights(t *testing.T) {
 }
 
 func TestAddClusterNodeRefusals(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.addCluster("pve", "x")

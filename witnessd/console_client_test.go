@@ -19,6 +19,7 @@ import (
 // TestConsoleChanges drains a host and drills a pair through the console's forms, to check that a real witness
 // accepts the console's requests.
 func TestConsoleChanges(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		for _, h := range []*host{a, b} {

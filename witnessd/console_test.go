@@ -18,6 +18,7 @@ import (
 // TestReadOnlyConsole: a follower's console shows the leader's data, is read-only, and rejects other sites. It is off
 // without http.console.
 func TestReadOnlyConsole(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		w.waitLeader()

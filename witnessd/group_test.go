@@ -13,6 +13,7 @@ import (
 )
 
 func TestNodes(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader := w.waitLeader()
@@ -85,6 +86,7 @@ func TestNodes(t *testing.T) {
 
 // TestAddNodeThatIsNotThere: the call fails immediately and changes nothing.
 func TestAddNodeThatIsNotThere(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		by, leader := w.anyFollower(), w.waitLeader()
@@ -147,6 +149,7 @@ func TestAddNodeThatIsNotThere(t *testing.T) {
 
 // TestTransferToNodeBehind: a transfer that cannot succeed is refused, and no change of a pair waits for it.
 func TestTransferToNodeBehind(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		leader, behind := w.waitLeader(), w.anyFollower()
@@ -192,6 +195,7 @@ func (w *world) listPairs(by string) []*witnessv1.Pair {
 
 // TestRestartedNode: a restarted node keeps its state and catches up.
 func TestRestartedNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()

@@ -50,6 +50,7 @@ func (w *world) hookEvents() []*witnessv1.Event {
 // TestHooksAreInTheHistory: a hook result that is resent until acknowledged is recorded once, and at least once
 // across a leader change.
 func TestHooksAreInTheHistory(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.createSales(w.waitLeader())
@@ -89,6 +90,7 @@ func TestHooksAreInTheHistory(t *testing.T) {
 
 // TestEndlessHooks: an agent that constantly reports hooks causes one log entry a second, and still gets leases.
 func TestEndlessHooks(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		before := w.commitIndex()

@@ -97,6 +97,7 @@ func runAlone(t testing.TB, network *raftstoretest.Network, web net.Listener) {
 
 // TestHTTPConnectionFlood: held HTTP connections block neither Prometheus nor agents.
 func TestHTTPConnectionFlood(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		w.waitLeader()

@@ -98,6 +98,7 @@ func (w *world) dialAs(id string, who identity.Identity, of *testPKI) *grpc.Clie
 
 // TestCertificateMetrics: the certificate problems in the status are also exported as metrics.
 func TestCertificateMetrics(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		p := newPKI(t, "house")
 		w := (&world{t: t, pki: p}).startNodes("n1", "n2", "n3")
@@ -122,6 +123,7 @@ func TestCertificateMetrics(t *testing.T) {
 
 // TestIdentities checks the rights of each kind of identity on real nodes with TLS, including forwarded calls.
 func TestIdentities(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		pair := w.createSales(w.waitLeader())

@@ -68,6 +68,7 @@ func TestFromInsecureToTLS(t *testing.T) {
 // TestStatusNamesInsecureNode: a node without TLS is unreachable for nodes with TLS, but needs a different fix
 // than a node that is down.
 func TestStatusNamesInsecureNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		one := w.anyFollower()

@@ -42,6 +42,7 @@ func (l *lines) linesWith(words ...string) (found []string) {
 // TestMissingNodeIsNamed: until a node supports the new log format, the leader logs its name and the disabled
 // features, even without webhooks.
 func TestMissingNodeIsNamed(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := (&world{t: t, logs: slog.New(slog.NewTextHandler(logged, nil))}).startNodes("n1", "n2", "n3")

@@ -43,6 +43,7 @@ func sessionError(s witnessv1.AgentService_SessionClient) error {
 
 // TestFloodOfHeartbeats: a flooding host is refused, and a new session does not reset its quota.
 func TestFloodOfHeartbeats(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		c := w.dialAs(w.anyFollower(), identity.Identity{Kind: identity.Host, Name: "a"}, w.pki)
@@ -66,6 +67,7 @@ func TestFloodOfHeartbeats(t *testing.T) {
 // TestLargeHeartbeats: a host that floods many sessions with 1 MiB heartbeats is throttled. Another agent on the
 // same follower loses no answer and no lease.
 func TestLargeHeartbeats(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		good := w.startAgent("a", w.anyFollower())
@@ -115,6 +117,7 @@ func TestLargeHeartbeats(t *testing.T) {
 
 // TestSessionsOfOneHost: sessions per host and node are limited, without affecting other hosts.
 func TestSessionsOfOneHost(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
@@ -149,6 +152,7 @@ func TestSessionsOfOneHost(t *testing.T) {
 
 // TestEnrolmentRate: enrollments above the rate limit must retry, and their tokens stay valid.
 func TestEnrolmentRate(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		const hosts = 30

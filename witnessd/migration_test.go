@@ -13,6 +13,7 @@ import (
 // testdata/three-nodes holds the data directories that release 99bc989, which predates witness identities, wrote
 // for a witness with two pairs. Each node is named after its address.
 func TestWitnessOfOlderReleaseGetsIdentity(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		root := t.TempDir()
 		unpackDir(t, filepath.Join("testdata", "three-nodes", "directories.bin"), root)

@@ -19,6 +19,7 @@ import (
 // TestLostLeader checks guarantee G3: losing the leader changes no pair, and agents see only a brief gap in
 // answers.
 func TestLostLeader(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
 		leader := w.waitLeader()
@@ -46,6 +47,7 @@ func TestLostLeader(t *testing.T) {
 
 // TestStoppedLeader: a stopping leader transfers the leadership, and its agents move to other nodes.
 func TestStoppedLeader(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t) // b's session is with the leader
 		leader := w.waitLeader()
@@ -64,6 +66,7 @@ func TestStoppedLeader(t *testing.T) {
 
 // TestNoLeader: without a quorum heartbeats go unanswered and calls fail promptly. Service resumes afterwards.
 func TestNoLeader(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, _ := armedPair(t)
 		for _, id := range w.ids {
@@ -123,6 +126,7 @@ func (w *world) healthStatus(id, service string) healthv1.HealthCheckResponse_Se
 
 // TestForwardedOnce: a forwarded call is not forwarded again.
 func TestForwardedOnce(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1", "n2", "n3")
 		ctx := metadata.AppendToOutgoingContext(t.Context(), "witness-passed-on-by", "n9")
@@ -138,6 +142,7 @@ func TestForwardedOnce(t *testing.T) {
 
 // TestFailover covers the scenario "primary host lost", with both agents on followers.
 func TestFailover(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		watch := w.watchEvents(w.anyFollower())
@@ -195,6 +200,7 @@ func (w *world) watchEvents(by string) func() []string {
 
 // TestHostClaimed: of two agents with one host name the second is refused, also over a relay, and counted once.
 func TestHostClaimed(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, _, _ := armedPair(t)
 		conn := w.dial(w.anyFollower(), "impostor")
@@ -223,6 +229,7 @@ func TestHostClaimed(t *testing.T) {
 
 // TestBadSession: an invalid message ends the session with a reason.
 func TestBadSession(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
@@ -266,6 +273,7 @@ func TestBadSession(t *testing.T) {
 
 // TestSingleNode: a single node works as a witness, for a trial or after a restore.
 func TestSingleNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		w.waitLeader()
@@ -280,6 +288,7 @@ func TestSingleNode(t *testing.T) {
 // TestManyPairs: with many pairs and agents on all nodes, losing the leader causes no failover. Then all
 // primaries of one location fail at once.
 func TestManyPairs(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		const pairs = 60
 		w := newWorld(t, "n1", "n2", "n3")

@@ -112,6 +112,7 @@ func TestLeaderStays(t *testing.T) {
 }
 
 func TestTransferToUnreachableNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		w.net.BlockPort(followers[0] + ":7401")
@@ -126,6 +127,7 @@ func TestTransferToUnreachableNode(t *testing.T) {
 }
 
 func TestChangesKeepTheQuorum(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		w.net.BlockPort(followers[1] + ":7400") // its API still answers
@@ -151,6 +153,7 @@ func TestChangesKeepTheQuorum(t *testing.T) {
 
 // The entries with which a term begins are never applied, and must not count as missing.
 func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, _ := threeNodes(t)
 		w.stop(leader)
@@ -167,6 +170,7 @@ func TestCaughtUpAfterChangeOfLeader(t *testing.T) {
 
 // The leader's last contacts are recent, and it steps down while it waits for new ones.
 func TestStatusOfLeaderThatJustLostItsQuorum(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		for _, id := range followers {
@@ -179,6 +183,7 @@ func TestStatusOfLeaderThatJustLostItsQuorum(t *testing.T) {
 }
 
 func TestEmptyDisk(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		stale, emptied := followers[0], followers[1]
@@ -203,6 +208,7 @@ func TestEmptyDisk(t *testing.T) {
 }
 
 func TestStatusNamesNodeOfAnotherWitness(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, leader, followers := threeNodes(t)
 		other, _, _ := threeNodes(t)

@@ -14,6 +14,7 @@ import (
 // TestPredictions requests predictions for lost hosts, nodes and places through every node, including hosts that
 // have never reported.
 func TestPredictions(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		ask := func(lost ...string) *witnessv1.ListPredictionsResponse {
@@ -77,6 +78,7 @@ func TestPredictions(t *testing.T) {
 
 // TestPredictionsByLabel: a user limited by labels sees no other pairs or their hosts.
 func TestPredictionsByLabel(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		c := witnessv1.NewAdminServiceClient(w.dialAs("n1", identity.Identity{

@@ -60,6 +60,7 @@ func waitClosed(c net.Conn, within time.Duration) error {
 
 // TestRaftTakesOnlyNodes: the Raft port accepts only nodes of this witness.
 func TestRaftTakesOnlyNodes(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1")
 		w.waitLeader()
@@ -108,6 +109,7 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 // TestRaftConnectionFlood: of thousands of idle clients and a hundred connections with one node certificate, few
 // stay open. Elections and replication continue.
 func TestRaftConnectionFlood(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		leader := w.waitLeader()
@@ -188,6 +190,7 @@ func (w *world) leaderOtherThan(not string) string {
 // TestLaggardHearsNewNode shows why the Raft port requires a node certificate, not membership: a node that missed
 // a membership change learns of it from an unknown leader.
 func TestLaggardHearsNewNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		by := w.waitLeader()

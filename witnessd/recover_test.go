@@ -68,6 +68,7 @@ func (d *onDisk) mustRefuse(id, want string) {
 }
 
 func TestRecoverAfterTwoNodesAreLost(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		c := d.configOf("n1")
@@ -218,6 +219,7 @@ func TestRecoveredTwiceLeavesOneWitness(t *testing.T) {
 }
 
 func TestNodesWriteBackups(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)
@@ -240,6 +242,7 @@ func TestNodesWriteBackups(t *testing.T) {
 
 // Raft takes no snapshot on a node that has applied nothing since it started.
 func TestBackupAfterRestartOfAQuietNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		d := newOnDisk(t)
 		time.Sleep(15 * time.Second)

@@ -15,6 +15,7 @@ import (
 
 // TestOnlyMembersRelay: a relay can report for any host, so a node certificate alone is not enough.
 func TestOnlyMembersRelay(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")
 		leader, other := w.waitLeader(), w.anyFollower()

@@ -95,6 +95,7 @@ func (w *twoSites) waitForProcedure(id string) {
 
 // TestExchangeAndRemoveReplica also repeats the pair's creation, as configuration management does.
 func TestExchangeAndRemoveReplica(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		request := &witnessv1.ReplaceMirrorRequest{Pair: "sales", Member: &witnessv1.Member{Host: "c", Instance: "other"}}
@@ -129,6 +130,7 @@ func TestExchangeAndRemoveReplica(t *testing.T) {
 }
 
 func TestPromoteReplica(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		dryRun := &witnessv1.ExplainPromotionRequest{Pair: "sales", Target: "s"}
@@ -164,6 +166,7 @@ func TestPromoteReplica(t *testing.T) {
 }
 
 func TestSiteFailoverAsPredicted(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		moveSpare := func(site string) {

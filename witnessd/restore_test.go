@@ -69,6 +69,7 @@ func checkRestoredNode(t *testing.T, c witnessd.Config) {
 // TestRestoredAmongOldNodes: nodes on their old directories and a restored node reject each other, and the error
 // explains why.
 func TestRestoredAmongOldNodes(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)
 		backup := w.takeBackup()

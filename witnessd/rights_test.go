@@ -104,6 +104,7 @@ func newKey(t *testing.T) crypto.Signer {
 // TestGuessedTokens: guessed tokens leave no events and block no enrollment. Each guess is counted, and the
 // source address is logged at a limited rate.
 func TestGuessedTokens(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
@@ -148,6 +149,7 @@ func TestGuessedTokens(t *testing.T) {
 // TestRenewal: a host can renew only its own key, at a limited rate. A request for another key may be theft, and
 // is logged.
 func TestRenewal(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
@@ -195,6 +197,7 @@ func TestRenewal(t *testing.T) {
 // TestRefusalsAreBounded: one user's repeated refusals do not evict the rest of the history. Unrecorded refusals
 // are counted, and the log names the user.
 func TestRefusalsAreBounded(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		logged := &lines{}
 		w := newTLSWorldWithLogs(t, slog.New(slog.NewTextHandler(logged, nil)))
@@ -224,6 +227,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 
 // TestExpiredUser: an expired user certificate is refused, even on an existing connection.
 func TestExpiredUser(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.pki.valid = time.Minute
@@ -256,6 +260,7 @@ func TestExpiredUser(t *testing.T) {
 
 // TestLabelledHistory: a user limited by labels gets the requested number of events, and no other pairs' names.
 func TestLabelledHistory(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.createPair("n1", "stock", "c", "d")
@@ -290,6 +295,7 @@ func TestLabelledHistory(t *testing.T) {
 
 // TestStatusNamesHostsByLabel: the status lists hosts with certificate problems, filtered by the user's labels.
 func TestStatusNamesHostsByLabel(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.createPair("n1", "stock", "c", "d")
@@ -324,6 +330,7 @@ func TestStatusNamesHostsByLabel(t *testing.T) {
 // TestWatchOutlivesNoLabel: once the label that allowed an event watch is removed, the watch fails as for an
 // unknown pair.
 func TestWatchOutlivesNoLabel(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		label := func(labels ...string) {
@@ -366,6 +373,7 @@ func TestWatchOutlivesNoLabel(t *testing.T) {
 
 // TestTransferIsRecorded: a transfer is audited although the node loses the leadership by it.
 func TestTransferIsRecorded(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		if _, err := w.witnessClient("n1").TransferLeadership(t.Context(), &witnessv1.TransferLeadershipRequest{}); err != nil {
@@ -382,6 +390,7 @@ func TestTransferIsRecorded(t *testing.T) {
 
 // TestTransfersAtOnce: two concurrent transfers move the leadership only once.
 func TestTransfersAtOnce(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		w.net.SetLatency(20 * time.Millisecond)
@@ -402,6 +411,7 @@ func TestTransfersAtOnce(t *testing.T) {
 
 // TestNodeReadRights: a node may read through another node, and a removed node cannot forward users' calls.
 func TestNodeReadRights(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)
 		leader, follower := w.waitLeader(), w.anyFollower()

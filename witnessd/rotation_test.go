@@ -47,6 +47,7 @@ func (w *world) certSerial(id string) string {
 // Meanwhile agents hold leases, one of them through a follower. No lease is lost, and new certificates alone end
 // no session.
 func TestRotation(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		p := newPKI(t, "house")
 		w := (&world{t: t, pki: p}).startNodes("n1", "n2", "n3")

@@ -84,6 +84,7 @@ func pagerWebhook(t *testing.T) []witnessd.Webhook {
 // TestWebhooksOverLeaders: a receiver gets all events in order, across a leader change, its own outage and a
 // restart of all nodes. Each event matches the API's.
 func TestWebhooksOverLeaders(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &receiver{}
 		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")
@@ -150,6 +151,7 @@ func TestWebhooksOverLeaders(t *testing.T) {
 // TestWebhooksWaitForEveryNode: no new entry type is written until every node supports it. An unreachable node
 // counts as an older one.
 func TestWebhooksWaitForEveryNode(t *testing.T) {
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &receiver{}
 		w := newWorldWith(t, pagerWebhook(t), r, "n1", "n2", "n3")

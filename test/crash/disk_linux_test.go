@@ -28,7 +28,7 @@ type stopped struct {
 func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
 	ended := make(chan stopped, 1)
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
-	cmd := exec.CommandContext(ctx, filepath.Join(w.Dir(), "bin", "witnessd"), "run", "--config",
+	cmd := exec.CommandContext(ctx, w.Program(n.ID, "witnessd"), "run", "--config",
 		filepath.Join(w.Dir(), n.ID, "witnessd.yaml"))
 	go func() {
 		defer cancel()
@@ -230,6 +230,7 @@ func (w *witness) checkFullDisk(ctx context.Context, t *testing.T, victim client
 // noRoomForSnapshot checks that a failed backup leaves the node running and no files behind. No client writes,
 // but an election may stop the node; the attempt is then repeated.
 func (w *witness) noRoomForSnapshot(ctx context.Context, t *testing.T, victim client, disk *smallDisk, l *load) {
+	defer w.ExpectExit(victim.node.ID, "no space left on device")()
 	for range 5 {
 		if err := w.makeLeader(ctx, l, victim); err != nil {
 			t.Fatal(err)

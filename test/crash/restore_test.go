@@ -72,7 +72,7 @@ func (w *witness) configPath(n *fleet.Node) string {
 }
 
 func (w *witness) restore(ctx context.Context, n *fleet.Node, backup string) (string, error) {
-	out, err := exec.CommandContext(ctx, filepath.Join(w.Dir(), "bin", "witnessd"), "restore",
+	out, err := exec.CommandContext(ctx, w.Program(n.ID, "witnessd"), "restore",
 		"--config", w.configPath(n), "--snapshot", backup).CombinedOutput()
 	return string(out), err
 }

@@ -1,0 +1,60 @@
+# Runs each job of make nightly on a machine of its own, because GitHub ends a job after six hours.
+# This workflow has been linted but never run.
+name: Nightly
+
+on:
+  workflow_dispatch:
+  schedule:
+    - cron: "23 1 * * *"
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - id: list
+        shell: bash
+        run: make nightly LIST=1 | jq -Rnr '"jobs=\([inputs | split(" ")[0]] | unique)"' >>"$GITHUB_OUTPUT"
+
+  run:
+    name: ${{ matrix.job }}
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init --volume /dev:/dev
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.list.outputs.jobs) }}
+    env:
+      JOB: ${{ matrix.job }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # compat builds the releases
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$PWD"
+      - if: matrix.job == 'versions' # PostgreSQL 16 comes from conda-forge
+        uses: mamba-org/setup-micromamba@v2
+      - run: make tools FOR="$JOB"
+      - run: make nightly RUN="$JOB"
+      - if: always()
+        run: sed 's/^/    /' bin/nightly-*/table.txt >>"$GITHUB_STEP_SUMMARY"
+      - if: always()
+        uses: actions/upload-artifact@v5
+        with:
+          name: ${{ matrix.job }}
+          path: bin/nightly-*/

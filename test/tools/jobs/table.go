@@ -1,0 +1,99 @@
+package main
+
+import (
+	"slices"
+	"time"
+)
+
+// prelude precedes every script. Its function run is `go run` for a program below test/, but keeps the exit code.
+const prelude = `run() { go build -o "$OUT.bin" "./test/$1"; "$OUT.bin" "${@:2}"; }
+gotest() { go test -count=1 -timeout=0 "$@"; }
+`
+
+// job is a bash script that depends on no other job. It exits with 0, with 3 if it is inconclusive, or has failed.
+// Its variables are SEED, SLACK, ENGINE, and OUT, the prefix of the files that it may write.
+type job struct {
+	name    string
+	budget  time.Duration
+	engines [][]string // it runs once for each; those of an inner list run side by side
+	script  string
+}
+
+var (
+	once       = [][]string{{""}}
+	postgres   = [][]string{{"postgres"}}
+	mariadb    = [][]string{{"mariadb"}}
+	inTurn     = slices.Concat(postgres, mariadb)
+	sideBySide = [][]string{{"postgres", "mariadb"}}
+)
+
+const (
+	explore = `run e2e/explore -engine $ENGINE -slack $SLACK -results "$OUT.jsonl" -logs "$OUT-logs" `
+	sweep   = `run e2e/sweep -engine $ENGINE -slack $SLACK -logs "$OUT-logs" `
+	e2e     = "run tools/gotest -tier e2e "
+	long    = "run tools/gotest -tier long "
+	minute  = time.Minute
+)
+
+// e2eJobs have budgets that only a hang exceeds, even with an empty build cache.
+var e2eJobs = []job{
+	{"faults", 20 * minute, sideBySide, explore + "-run short"},
+	{"explore", 20 * minute, sideBySide, explore + "-seed $SEED -seeds 1"},
+	{"site", 10 * minute, postgres, explore + "-run site-forced"},
+	{"demo", 10 * minute, [][]string{{"demo"}}, "make demo"},
+	{"release", 10 * minute, once, "go test -C deploy/tools/release -count=1 ."},
+	{"tests", 35 * minute, once, e2e + "-except './agent/engine/postgres ./agent/engine/mariadb'"},
+	{"corosync", 10 * minute, once, `run e2e/corosync -rows 'short*' -seed $SEED -logs "$OUT-logs"`},
+	{"sweep-sample", 15 * minute, sideBySide, sweep + "-sample -seed 1"}, // the seed whose outcomes are recorded
+	{"engine", 35 * minute, inTurn, e2e + "./agent/engine/$ENGINE"},
+}
+
+// nightlyJobs write nothing that git tracks: results resume only while the checkout is unchanged.
+var nightlyJobs = []job{
+	{"exploration", 30 * minute, sideBySide, explore + "-seed $SEED -for 20m"},
+	{"matrix", 75 * minute, sideBySide, explore + "-run pairs,states"},
+	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},
+	{"matrix-soaks", 25 * minute, sideBySide, explore + "-run soaks -soak 5m"},
+	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -json "$OUT.jsonl" -doc "$OUT.md" -logs "$OUT-logs"`},
+	{"sweep", 25 * minute, inTurn, sweep + `-seed $SEED -results "$OUT.jsonl"`},
+	{"versions", 20 * minute, postgres, "for v in 16 17 18; do POSTGRES_MAJOR=$v " + e2e + "./agent/engine/postgres; done"},
+	{"versions", 10 * minute, mariadb, "MARIADB_VERSION=11.8 " + e2e + "./agent/engine/mariadb"},
+	{"demos", 5 * minute, slices.Concat(inTurn, [][]string{{"sqlserver-mirroring"}, {"sqlserver-ag"}}), "make demo"},
+	{"demo-sites", 5 * minute, [][]string{{"demo"}}, "make demo-sites"},
+	{"drivers", 5 * minute, inTurn, "run e2e/drivers -engine $ENGINE -slack $SLACK"},
+	{"timeouts", 15 * minute, sideBySide, `run e2e/drivers -engine $ENGINE -partitions 4 -withhold=false
+		run e2e/drivers -engine $ENGINE -partitions 20
+		[ $ENGINE != mariadb ] || run e2e/drivers -engine $ENGINE -partitions 4 -gate-fence`},
+	{"compat", 15 * minute, once, "make compat"},
+	{"power-cuts", 10 * minute, once, "gotest -tags long ./test/fleet -v -run '^TestPowerCuts$' -all-power-cuts"},
+	{"backups", 15 * minute, postgres, long + "./test/backups"},
+	{"upgrades", 20 * minute, postgres, long + "./test/upgrade"},
+	{"upgrades", 10 * minute, mariadb, long + "./test/mariadbupgrade"},
+	{"logical", 10 * minute, postgres, long + "./test/logical"},
+	{"patroni", 10 * minute, postgres, long + "./test/e2e/movein"},
+	{"ansible", 10 * minute, once, long + "./test/platform/ansible"},
+	{"long", 35 * minute, once, long + `-except './test/backups ./test/upgrade ./test/mariadbupgrade ./test/logical
+		./test/e2e/movein ./test/platform/ansible'`},
+
+	{"model", 50 * minute, once, "run sim/model"},
+	{"sim", 30 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \
+		-run '^Test(Explore|Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'`},
+	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
+	{"whole", 30 * minute, once, "gotest ./test/whole -hours 6 -pairs 1000 -seed $SEED"},
+	{"histories", 15 * minute, once, `gotest ./witnessd -run TestHistories -histories 200 -history-seed $SEED
+		gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
+	{"kills", 15 * minute, once, "gotest ./test/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
+	{"damaged-log", 10 * minute, once, "gotest ./raftstore -run TestDamagedLog -flips 20000"},
+	{"mutants", 30 * minute, once, "run tools/mutants"},
+	{"fuzz", 25 * minute, once, "run tools/fuzz -each 20s"},
+
+	{"replay", 10 * minute, once,
+		"gotest ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$' -all-checks"},
+	{"browser", 5 * minute, once, "go test -C test/platform/browser -count=1 -v ."},
+	{"repositories", 10 * minute, once, "go test -C deploy/tools/release -tags long -count=1 ."},
+	{"systemd", 20 * minute, postgres, "make systemd"},
+	{"sqlserver-systemd", 5 * minute, once, "deploy/ci/test-sqlserver-systemd"},
+	{"reproducible", 20 * minute, once, `make release; cp bin/release/SHA256SUMS "$OUT.sums"
+		make release; cmp bin/release/SHA256SUMS "$OUT.sums"`},
+	{"wine", 10 * minute, once, "run platform/wine"},
+}

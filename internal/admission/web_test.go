@@ -33,6 +33,7 @@ func TestWeb(t *testing.T) {
 		}
 		turned.Add(1)
 	}, nil)
+	server.ReadTimeout, server.WriteTimeout = time.Minute, time.Minute // only the limit may close a connection
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

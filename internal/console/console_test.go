@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -306,6 +307,7 @@ func TestChanges(t *testing.T) {
 // until then.
 func TestFrozen(t *testing.T) {
 	withBrowser(t, console.Options{}, nodetest.Many(10), func(b *browser) {
+		synctest.Wait() // for the first sample, whose stream must not choose the frozen node
 		watch, frozen := b.Answering("WatchPairs"), ""
 		b.Do("WatchPairs", func(c nodetest.Call, send func(proto.Message) error) error {
 			if frozen == "" {

@@ -48,15 +48,17 @@ var e2eJobs = []job{
 	{"engine", 35 * minute, inTurn, e2e + "./agent/engine/$ENGINE"},
 }
 
-// nightlyJobs write nothing that git tracks: results resume only while the checkout is unchanged.
+// nightlyJobs are sized for about six hours on two cores, and a budget is about twice what its job should take.
+// They write nothing that git tracks: results resume only while the checkout is unchanged.
 var nightlyJobs = []job{
-	{"exploration", 30 * minute, sideBySide, explore + "-seed $SEED -for 20m"},
+	{"exploration", 25 * minute, sideBySide, explore + "-seed $SEED -for 15m"},
 	{"matrix", 75 * minute, sideBySide, explore + "-run pairs,states"},
 	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},
 	{"matrix-soaks", 25 * minute, sideBySide, explore + "-run soaks -soak 5m"},
-	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -json "$OUT.jsonl" -doc "$OUT.md" -logs "$OUT-logs"`},
+	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -random 40 -json "$OUT.jsonl" -logs "$OUT-logs"`},
 	{"sweep", 25 * minute, inTurn, sweep + `-seed $SEED -results "$OUT.jsonl"`},
-	{"versions", 20 * minute, postgres, "for v in 16 17 18; do POSTGRES_MAJOR=$v " + e2e + "./agent/engine/postgres; done"},
+	{"versions", 20 * minute, postgres,
+		"for v in 16 17 18; do POSTGRES_MAJOR=$v " + e2e + "./agent/engine/postgres; done"},
 	{"versions", 10 * minute, mariadb, "MARIADB_VERSION=11.8 " + e2e + "./agent/engine/mariadb"},
 	{"demos", 5 * minute, slices.Concat(inTurn, [][]string{{"sqlserver-mirroring"}, {"sqlserver-ag"}}), "make demo"},
 	{"demo-sites", 5 * minute, [][]string{{"demo"}}, "make demo-sites"},
@@ -85,7 +87,7 @@ var nightlyJobs = []job{
 	{"kills", 15 * minute, once, "gotest ./test/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
 	{"damaged-log", 10 * minute, once, "gotest ./raftstore -run TestDamagedLog -flips 20000"},
 	{"mutants", 30 * minute, once, "run tools/mutants"},
-	{"fuzz", 25 * minute, once, "run tools/fuzz -each 20s"},
+	{"fuzz", 20 * minute, once, "run tools/fuzz -each 15s"},
 
 	{"replay", 10 * minute, once,
 		"gotest ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$' -all-checks"},

@@ -79,8 +79,8 @@ func (t *trial) expectNoLoss(counts func(fleet.Loss) bool) {
 // checkGates requires that every gate leads to the primary, and that no connection to the target's gates failed, except
 // those in progress when the gate closed all sessions to the old primary.
 func (t *trial) checkGates(c *action.Call) {
-	t.expect(!slices.ContainsFunc(t.Clients.Answers(), func(a fleet.Answer) bool { return a.Client.ByGate() && !a.Primary }),
-		"a gate led to the mirror")
+	isMisled := func(a fleet.Answer) bool { return a.Client.ByGate() && !a.Primary }
+	t.expect(!slices.ContainsFunc(t.Clients.Answers(), isMisled), "a gate led to the mirror")
 	for _, one := range t.List {
 		t.expect(!one.ByGate() || t.Clients.Refusals(one) == 0, "%s led to a server that refused a commit", one.Name)
 	}
@@ -217,7 +217,8 @@ func (t *trial) importAndRestartNodes(c *action.Call) {
 		}
 	}
 	_, fenced := c.Host.LogTime(t.began, "fenced")
-	t.expect(!fenced && ctx.Err() == nil, "the primary was fenced (%t), or the import failed: %v", fenced, context.Cause(ctx))
+	t.expect(!fenced, "the primary was fenced")
+	t.expect(ctx.Err() == nil, "the import failed: %v", context.Cause(ctx))
 	t.Expect(check.Inconclusive, imported.Load() > 0 && 2*armed >= seconds, "the profile was not tested")
 	fmt.Printf("%s    %.1f GB imported, armed in %d of %d samples\n", c.Ctl("pair show sales --verbose"),
 		float64(imported.Load())/1e9, armed, seconds)

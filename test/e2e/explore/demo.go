@@ -43,7 +43,7 @@ func pairScenes(engine string) []scene {
 }
 
 var siteScenes = []scene{
-	{text: "The pair of north1 and north2 has three spares. A client tries to write to every host.", plan: "lead@w1 healthy"},
+	{text: "north1 and north2 have three spares. A client tries to write to every host.", plan: "lead@w1 healthy"},
 	{text: "The mirror's host is lost. After 5 s the spare in its site steps in, without a clone.", plan: loseMirror},
 	{
 		text: "The whole north is lost, with the witness's leader. An operator promotes a replica in the south.",
@@ -57,8 +57,8 @@ var siteScenes = []scene{
 var sqlServerLayouts = map[string]string{
 	"sqlserver-ag": "sales has three basic availability groups, orders one group of three databases. Every group has " +
 		"a write lease,\ntwo data replicas and a configuration-only replica on a third host (Express).",
-	"sqlserver-mirroring": "Microsoft supports mirroring on Windows only, so the hosts are laid out as there: the server " +
-		"listens on the loopback\nand the agent's exclusive gate is the fence. The agents are the Linux build.",
+	"sqlserver-mirroring": "Microsoft supports mirroring on Windows only, so the hosts are laid out as there: the " +
+		"server listens on the loopback\nand the agent's exclusive gate is the fence. The agents are Linux builds.",
 }
 
 // showDemo shows the product at work: it prints what happened and when.
@@ -166,10 +166,12 @@ func (t *trial) showPairs(ctx context.Context) []report.Record {
 		t.showCommand("pair switchover orders")
 		t.do("switchover done settle/1s")
 	}
-	return []report.Record{{Name: fleet.PairName, Result: t.Check(ctx)}, {Name: orders.Name, Result: bystanders.Check(ctx)}}
+	return []report.Record{
+		{Name: fleet.PairName, Result: t.Check(ctx)}, {Name: orders.Name, Result: bystanders.Check(ctx)},
+	}
 }
 
-// printTakeover prints the moments of a change of primary, from the agents' logs, the witness's history and the clients.
+// printTakeover prints the moments of a change of primary, from the agents' logs, the events and the clients.
 func (t *trial) printTakeover() {
 	moment := func(at time.Time, text string) {
 		if !at.Before(t.began.Truncate(time.Millisecond)) {

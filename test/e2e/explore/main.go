@@ -7,7 +7,7 @@
 //	go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
 //
 // Except in the demonstration, each machine is a network namespace, which needs Linux and root. The exit code is 0 if
-// all runs passed, 1 if one failed, 2 for a usage error, and 3 if one was inconclusive.
+// all runs passed, 1 if one failed, 2 for an invalid flag, and 3 if one was inconclusive.
 package main
 
 import (
@@ -16,10 +16,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/witnessd/witnessd/test/fleet"
@@ -83,15 +81,10 @@ func parseFlags(args []string) (o options) {
 }
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	removeCache := fleet.EnableCache()
-	verdict, err := run(ctx, parseFlags(os.Args[1:]))
-	removeCache()
-	if stop(); err != nil {
-		fmt.Fprintln(os.Stderr, "explore:", err)
-		os.Exit(2)
-	}
-	os.Exit(int(verdict))
+	report.Main(func(ctx context.Context) (report.Verdict, error) {
+		defer fleet.EnableCache()()
+		return run(ctx, parseFlags(os.Args[1:]))
+	})
 }
 
 func run(ctx context.Context, o options) (report.Verdict, error) {

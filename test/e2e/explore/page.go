@@ -2,7 +2,6 @@ package main
 
 import (
 	_ "embed" // for the texts
-	"fmt"
 	"path/filepath"
 	"strings"
 
@@ -26,7 +25,7 @@ func (s suite) renderPage() string {
 	} else if s.config.Engine == mariadb {
 		title = " of MariaDB"
 	}
-	page.Head = fmt.Sprintf("# Failure matrix%s\n\n<!-- written by test/e2e/explore; edit that, not this file -->\n", title)
+	page.Head = "# Failure matrix" + title + "\n\n<!-- written by test/e2e/explore; edit that, not this file -->\n"
 	var records []report.Record
 	for _, w := range append(allRows(s.options), row{name: randomRow, text: "plans drawn from seeds"}) {
 		if (w.group == "sites") != sites {

@@ -132,7 +132,9 @@ func adaptToMariaDB(w row) row {
 		w.unfit = "these are PostgreSQL's settings"
 	}
 	w.text = strings.NewReplacer("postmaster", "server", "pg_ctl", "mariadb-admin").Replace(w.text)
-	longer := map[time.Duration]time.Duration{crashLimit: time.Second, hostLimit: 4 * time.Second, switchLimit: time.Second}
+	longer := map[time.Duration]time.Duration{
+		crashLimit: time.Second, hostLimit: 4 * time.Second, switchLimit: time.Second,
+	}
 	if limit, ok := longer[w.limits[downtime].Median]; ok {
 		w = w.withLimit(downtime, limit, w.limits[downtime].Longest)
 	}

@@ -61,7 +61,8 @@ func (w row) withClientsOn(work fleet.Work, hosts ...int) row {
 
 // spareRows returns the ways in which north3 becomes the mirror.
 func spareRows() []row {
-	exchange := newSiteRow("exchange", "`pair replace-mirror` names a replica. No session is cut, and `/primary` stays 200.",
+	exchange := newSiteRow("exchange",
+		"`pair replace-mirror` names a replica. No session is cut, and `/primary` stays 200.",
 		"+sites=spare +gates stays-primary@north1 exchange@north3 done armed@north1,north3 healthy "+
 			"exchange@north2 done armed@north1,north2 healthy downtime=pause not-cloned@hosts")
 	exchange.clients = func(p *fleet.Pair) []*fleet.Client {
@@ -74,7 +75,8 @@ func spareRows() []row {
 	return []row{
 		newSiteRow("spare", "The mirror is lost. The spare replaces it without a clone.", withSpare+loseMirror),
 		newSiteRow("spare-takes-over", "The primary is lost, and later its successor. The spare takes over.",
-			withSpare+"power-cut@north1 commit@north2 armed@north2,north3 mark power-cut@north2 commit@north3 downtime=failover"),
+			withSpare+"power-cut@north1 commit@north2 armed@north2,north3 "+
+				"mark power-cut@north2 commit@north3 downtime=failover"),
 		newSiteRow("strict", "A strict pair loses its mirror. Commits wait for the spare, which later takes over.",
 			withSpare+"+strict power-cut@north2 mark commits-wait@north1 replaced-first@north3 elapsed=until_replaced "+
 				"armed@north1,north3 power-cut@north1 commits-wait@north3 3s no-commit@north3"),
@@ -90,7 +92,8 @@ func spareRows() []row {
 
 // siteRows returns moves between the sites, and the loss of one.
 func siteRows() []row {
-	const switches = "mark switch-to@south1 done healthy moved@south1 downtime=switch_there" + switchBack + "not-cloned@hosts"
+	const switches = "mark switch-to@south1 done healthy moved@south1 downtime=switch_there" + switchBack +
+		"not-cloned@hosts"
 	const automatic = "+sites +site-failover=15s "
 	failOver := func(name, text, before, fault string, loses bool) row {
 		// The old primary must stay closed without being told.
@@ -136,8 +139,10 @@ func replicaRows() []row {
 			"armed@north1,north2 mark power-cut@north1 commit@north2 downtime=failover rotate@north2"
 	}
 	return []row{
-		moveTwice("replica-healthy", "A switchover, then the loss of the primary's host, with healthy replicas.", "", "healthy"),
-		moveTwice("replica-frozen", "The same while a replica's host is frozen.", "+no-watchdog", "repair healthy freeze@north3"),
+		moveTwice("replica-healthy", "A switchover, then the loss of the primary's host, with healthy replicas.", "",
+			"healthy"),
+		moveTwice("replica-frozen", "The same while a replica's host is frozen.", "+no-watchdog",
+			"repair healthy freeze@north3"),
 		moveTwice("replica-lagging", "The same while a replica's link has a round-trip time of 2 s.", "",
 			"repair healthy line=far@north3"),
 		moveTwice("replica-cloning", "The same while a replica is being cloned.", "",

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/test/internal/check"
@@ -58,9 +59,21 @@ type Action struct {
 	Stops  bool   // the state blocks writes by design
 }
 
+// catalog cannot have an initializer, because some actions play others.
+var catalog struct {
+	once sync.Once
+	list []Action
+}
+
+func loadCatalog() []Action {
+	catalog.once.Do(func() { catalog.list = slices.Clip(buildCatalog()) })
+	return catalog.list
+}
+
 // All returns every action.
-func All() []Action {
-	var all []Action
+func All() []Action { return slices.Clone(loadCatalog()) }
+
+func buildCatalog() (all []Action) {
 	add := func(kind Kind, lists ...[]Action) {
 		for _, a := range slices.Concat(lists...) {
 			a.Kind = kind
@@ -85,7 +98,7 @@ type Step struct {
 // Parse reads a plan, which may also use the caller's own actions.
 func Parse(plan string, own ...Action) ([]Step, error) {
 	var steps []Step
-	known := append(All(), own...)
+	known := append(loadCatalog(), own...)
 	for word := range strings.FieldsSeq(plan) {
 		s := Step{Text: word}
 		if _, err := time.ParseDuration(word); err == nil {

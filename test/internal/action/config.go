@@ -95,6 +95,10 @@ func features() []Action {
 		with("+debian", func(c *Config) { c.Setup.Outside = isPostgres(c) }),
 		with("+slow-archive", func(c *Config) { c.Setup.Archive, c.Setup.ArchiveTakes = true, time.Second }),
 		with("+sync-disk", func(c *Config) { c.Setup.MirrorSync = "disk" }),
+		with("+small-relay", func(c *Config) { // transactions span MariaDB's relay logs
+			lines := []string{"[mariadbd]", "max_relay_log_size=4096"}
+			c.Setup.Lines = [2][]string{lines, lines}
+		}),
 		with("+timeouts", func(c *Config) { c.clientTimeout = time.Second }),
 		with("+mixed", func(c *Config) { c.mixed = true }), // it begins with Config.Release, if there is one
 		with("+next-major", func(c *Config) { c.nextMajor = isPostgres(c) }),

@@ -152,7 +152,7 @@ func settle(c *Call) {
 			operate(c)
 			operated = time.Now()
 		}
-		return fmt.Errorf("%w (%s)", errors.Join(errors.New("it is not"), c.checkRecovered(c.Seen())), formatReasons(c.Seen()))
+		return errors.Join(c.checkRecovered(c.Seen()), fmt.Errorf("stable for %v; %s", stable, formatReasons(c.Seen())))
 	})
 	for _, one := range c.calls {
 		if one.settled.IsZero() {
@@ -203,7 +203,8 @@ func operate(c *Call) {
 	for _, command := range c.listLeftovers(p) {
 		c.Ctl("%s", command)
 	}
-	if !c.hasRun("revert") || time.Since(c.Repaired) < operatorDelay || p.GetProcedure() != nil || len(p.GetCopies()) == 0 {
+	if !c.hasRun("revert") || time.Since(c.Repaired) < operatorDelay || p.GetProcedure() != nil ||
+		len(p.GetCopies()) == 0 {
 		return
 	}
 	best, text := p.GetCopies()[0], c.Ctl("pair show sales")

@@ -17,7 +17,7 @@ const (
 	labForm = hostsForm + " {+power|+power|+power|+power|+power|+power|{+small-disks|+small-disks|+clocks}} " +
 		"{||||+gates} {|||||+strict} {|||+timeouts} "
 	postgresForm = "+small-wal {||+debian} {|||||||||+next-major}"
-	mariadbForm  = "{|+sync-disk}"
+	mariadbForm  = "{|+sync-disk|+small-relay|+sync-disk +small-relay}"
 )
 
 const (

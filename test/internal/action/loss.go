@@ -142,7 +142,8 @@ func permitRevert(c *Call) []check.Permit {
 	}
 	var copies []map[int64]bool
 	for _, h := range without(c.Lab.Pair.AllHosts(), c.Host) {
-		if FindReplica(c.Prior, h.Name).GetReplica().GetDelay().AsDuration() > 0 || // it is never promoted
+		state, replica := sample{Pair: c.Prior}.findHost(h.Name)
+		if state == nil || replica.GetReplica().GetDelay().AsDuration() > 0 || // it cannot be promoted
 			slices.ContainsFunc(c.setbacks, func(s setback) bool {
 				return s.host == h.Name && s.at.After(c.began) && s.at.Before(until)
 			}) {

@@ -139,15 +139,16 @@ func liveStates() []Action {
 			c.Host.RestartAgent()
 			c.Sleep(3 * time.Second)
 		}},
-		{Name: "connections-taken", Form: "%@{a|b}", Uses: "readers", Excuse: "connection", Stops: true, Start: func(c *Call) {
-			for {
-				session, err := c.Host.Session(c.Ctx)
-				if err != nil {
-					return // all are taken
+		{Name: "connections-taken", Form: "%@{a|b}", Uses: "readers", Excuse: "connection",
+			Stops: true, Start: func(c *Call) {
+				for {
+					session, err := c.Host.Session(c.Ctx)
+					if err != nil {
+						return // all are taken
+					}
+					c.Defer(func() { _ = session.Conn().Close() })
 				}
-				c.Defer(func() { _ = session.Conn().Close() })
-			}
-		}},
+			}},
 	}
 }
 

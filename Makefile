@@ -123,10 +123,10 @@ alerts:
 PAGE = $(EXPLORE) -results bin/$@.jsonl -logs bin/$@-logs -doc docs/reference/failure-$@.md
 
 matrix:
-	$(PAGE) -engine postgres -run pairs,states,soaks -runs $(RUNS)
+	$(PAGE) -engine postgres -run pairs,states,soaks -runs $(RUNS) -seeds 100
 
 matrix-mariadb:
-	$(PAGE) -engine mariadb -run pairs,states,soaks -runs $(RUNS)
+	$(PAGE) -engine mariadb -run pairs,states,soaks -runs $(RUNS) -seeds 100
 
 matrix-replicas:
 	$(PAGE) -engine postgres -run sites; postgres=$$?; $(PAGE) -engine mariadb -run sites && exit $$postgres

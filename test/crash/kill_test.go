@@ -33,7 +33,7 @@ func TestKills(t *testing.T) {
 		*seed = rand.Uint64()
 	}
 	t.Logf("seed %d", *seed)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Duration(*kills)*5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute+time.Duration(*kills)*5*time.Second) // with the build
 	defer cancel()
 	var agents []string
 	for i := range *live {

@@ -26,7 +26,10 @@ import (
 const module = "github.com/witnessd/witnessd/"
 
 // slowest lists the packages that start first, so that the others run beside them.
-var slowest = []string{"witnessd", "agent/engine/sqlserver/availability", "agent/engine/sqlserver/mirroring", "agent"}
+var slowest = []string{
+	"witnessd", "internal/sqlserver/conformance", "agent/engine/sqlserver/availability", "test/protocol",
+	"agent/engine/sqlserver/mirroring", "test/whole", "agent", "test/fleet", "test/crash",
+}
 
 type options struct {
 	tier, run, except string
@@ -109,7 +112,7 @@ func (o options) planCommands(packages []*goPackage) ([][]string, error) {
 		add(all, fmt.Sprint("-p=", cores+2))
 	case "race":
 		// Under the detector, virtual time uses one core of each process, so the slowest package gets two processes.
-		split := func(p *goPackage) bool { return p.rank() == 0 }
+		split := func(p *goPackage) bool { return p.path() == "witnessd" }
 		add(split, "-race", "-skip=^Test[A-L]")
 		add(split, "-race", "-skip=^Test[^A-L]")
 		add(func(p *goPackage) bool { return p.isConcurrent() && !split(p) }, "-race", fmt.Sprint("-p=", cores))

@@ -111,7 +111,7 @@ func (s *summary) finish(inCI bool) report.Verdict {
 	for _, p := range s.packages {
 		long += len(p.tests["long"])
 	}
-	s.printf("%v: %d tests passed, %d skipped; %d are %s, and %d belong to make nightly\n", verdict, s.passed,
-		len(s.skipped), s.left, need.OtherTier, long)
+	s.printf("%v: %d tests passed, %d skipped; %d are %s, and %d belong to make nightly\n",
+		verdict, s.passed, len(s.skipped), s.left, need.OtherTier, long)
 	return verdict
 }

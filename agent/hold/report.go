@@ -45,7 +45,7 @@ type Report struct {
 	// Calm is the opposite of [State.Urgent].
 	Calm bool
 
-	// Hosts and Followed are as in File. Mirror is as in PartnerMessage.
+	// Hosts, Mirror and Followed are as in File.
 	Hosts           *Roster
 	Mirror          string
 	Followed        Epoch
@@ -84,7 +84,7 @@ func (s State) Report(now Instant) Report {
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
 		HungFor: s.hung.silence, Task: s.task.result,
-		Hosts: s.File.Hosts, Mirror: s.File.statedMirror(), Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
+		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
 		OnlyMarksChecked: s.followSeen == 0 && s.data.own.IsZero() && s.File.Primary != s.Self &&

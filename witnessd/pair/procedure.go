@@ -205,6 +205,10 @@ func planRemoval(r Record, w Watch, req RemoveRequest, now Instant) (Body, *Refu
 // waiveEpochFile lets a restored pair proceed without an epoch file that an operator confirms to be permanently
 // lost.
 func waiveEpochFile(r Record, w Watch, token uint64, req WaiveEpochFileRequest) (Watch, []Action) {
+	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror && awaitsAdoption(r, w) {
+		w.waivedMirror = req.Host
+		return w, []Action{Reply{Token: token}}
+	}
 	switch {
 	case !r.hasHost(req.Host):
 		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec,

@@ -144,7 +144,8 @@ type Report struct {
 	CommitsWait   bool // primary of a strict pair: no mirror acknowledges commits
 	Drained       bool // replica: its host is drained; the leader fills this in
 
-	// The epoch file of a pair with replicas. EpochHosts lists all hosts, in any role (rule R25).
+	// The epoch file of a pair with replicas. EpochHosts lists all hosts, in any role (rule R25). EpochMirror is also
+	// set without replicas, except by earlier releases.
 	EpochMirror HostID
 	EpochHosts  *Replicas
 	Followed    Epoch // the latest epoch in which the copy was the primary, or was compared with it and replicated

@@ -110,12 +110,33 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 		return fmt.Sprintf("the primary of epoch %d is %s, but the restored pair consists of %s and %s", epoch, primary,
 			r.Members[0].Host, r.Members[1].Host)
 	})
+	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) {
+		q.checkUnlistedMirror(rep, w.waivedMirror == rep.EpochMirror)
+	}
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
 	a := Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}
 	if rep := newestFile(&w); rep.Epoch == epoch && rep.EpochHosts != nil {
 		a.Mirror, a.Replicas = rep.EpochMirror, rep.EpochHosts.withoutHost(primary).withoutHost(rep.EpochMirror)
 	}
 	return a, q.verdict
+}
+
+// namesUnlistedMirror reports whether the mirror of a pair without replicas was replaced after the backup. The record
+// cannot add the new mirror as unlistedHost does, because the report does not name its instance.
+func namesUnlistedMirror(r *Record, rep *Report) bool {
+	return rep.EpochHosts == nil && rep.Epoch > r.Epoch && rep.EpochMirror != "" && !r.hasHost(rep.EpochMirror)
+}
+
+// checkUnlistedMirror requires proof that such a mirror has not taken over, or it would accept writes beside the
+// adopted primary (rule R25). A primary that still serves was not replaced, and one that reaches the mirror would have
+// learned of a later epoch.
+func (q *checklist) checkUnlistedMirror(primary *Report, waived bool) {
+	ok := primary.Serving || primary.HearsPartner || waived
+	q.require(ok, string(primary.EpochMirror)+" has not taken over", ReasonFileMissing, func() string {
+		return fmt.Sprintf("%s became the mirror after the backup", primary.EpochMirror) + either(ok, "", fmt.Sprintf(
+			", and %s cannot reach it; bring it back, or keep it off and proceed without it: witnessctl pair adopt",
+			primary.Host))
+	})
 }
 
 // newestFile returns the report of the epoch file with the highest epoch and revision.

@@ -38,6 +38,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	if e.Running && e.Role != RoleNone {
 		s.lastRunning, s.stopped = e, false
 	}
+	s.task.checked = s.task.checked || e.UpgradePending || e.Running && e.Role == RolePrimary
 	s.trackResponsive(e)
 	s.compareWithMarks(&e, former.Running && former.Role == RolePrimary, now)
 	if e.SystemID != former.SystemID {

@@ -233,6 +233,18 @@ func (s *State) checkOpenPrimary() {
 	}
 }
 
+// checkSeries refuses a primary whose disks went back to before a major upgrade. The engine cannot compare its
+// positions with the mark, but it lacks every commit of the new version.
+func (s *State) checkSeries() {
+	e, mark := &s.engine, s.data.marks.Acknowledged
+	if !s.isPrimary() || e.Role == RolePrimary && e.Commits == CommitsAlone {
+		return // see checkOpenPrimary
+	}
+	if end := e.History.End(); !end.IsZero() && end.Series < mark.Series && !e.History.LossAccepted {
+		s.data.refused = mark
+	}
+}
+
 // olderText explains why a host that is older than the pair stays closed, or returns "".
 func (s *State) olderText() string {
 	if !s.lacksMark() || s.File.Primary != s.Self {

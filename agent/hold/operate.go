@@ -18,11 +18,13 @@ const reattachTimeout = 5 * time.Second
 
 // driveEngine chooses the next engine operation and starts it.
 func (s *State) driveEngine(now Instant, o *out) {
+	s.checkSeries()
 	s.considerRelease(now, o)
 	s.considerShutdown(now, o)
 	s.considerRestart(now, o)
 	s.updateFence(now, o)
 	s.failInterruptedReclone()
+	s.failUncheckedConversion()
 	s.advanceMarks(now, o)
 	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
 	// OpLetGo does that for a serving database. A database that fails to start is left as it is.

@@ -9,6 +9,8 @@ type taskState struct {
 	order   task.Order
 	running task.Order  // of the latest OpTask
 	result  task.Result // of order
+	// checked means that this start has observed a running primary, or the conversion of one.
+	checked bool
 }
 
 // Task returns the witness's current order.
@@ -52,7 +54,7 @@ func (s *State) taskIsDue(now Instant) bool {
 	case task.Revert:
 		return true
 	case task.Convert, task.Commit:
-		return s.isPrimary() && s.allowed && s.trustedSole()
+		return s.isPrimary() && s.allowed && s.trustedSole() && s.engineObserved
 	case task.Reclone, task.Follow:
 		dispensable := s.File.Mirror == s.Self && s.right == RightSole || s.IsReplica() && s.primaryAdmitsReplica(now)
 		recent := now.Sub(s.orderAt) <= s.File.Timing.Lease // an old order may have been withdrawn since
@@ -102,5 +104,13 @@ func (s *State) failInterruptedReclone() {
 	if next := s.nextTask(); next.Kind == task.Reclone && s.op != OpTask && s.File.Recloned == next.Procedure {
 		s.task.result = task.Result{Order: next, Err: "the clone was interrupted, as by a restart of the agent, " +
 			"and may not have replaced the data; repeat the command"}
+	}
+}
+
+// failUncheckedConversion lets a conversion begin only on a running primary, whose promotion has checked the marks
+// (rule R27). The disks of a stopped one may have gone back, which no mark reveals once the data is converted.
+func (s *State) failUncheckedConversion() {
+	if next := s.nextTask(); next.Kind == task.Convert && s.op != OpTask && s.engineObserved && !s.task.checked {
+		s.task.result = task.Result{Order: next, Err: "the database stopped before its conversion began; repeat the command"}
 	}
 }

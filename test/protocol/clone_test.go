@@ -1,7 +1,6 @@
 package protocol
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -52,29 +51,27 @@ func (a *agent) isRecognizable() bool {
 
 // cloneHost runs a copy of a host for a while, and reboots it once. An undetected copy is switched off as soon as
 // detection becomes impossible. A detected copy must always stay fenced.
-func cloneHost(s *schedule, r *rand.Rand) fault {
+func cloneHost(s *schedule, r *rand.Rand) {
 	a, length := s.anyAgent(r), randomMillis(r, 1000, 20_000)
-	return fault{what: fmt.Sprintf("a copy of %s runs for %v", a.name, length), do: func(s *schedule) {
-		if !a.isRecognizable() {
+	if !a.isRecognizable() {
+		return
+	}
+	c, end := a.bootClone(), s.now+length
+	s.after(length/2, func() {
+		if c.alive {
+			c.powerOff()
+			c.boot()
+		}
+	})
+	var watch func()
+	watch = func() {
+		if s.now >= end || !c.knowsItIsCopy() && !a.isRecognizable() {
+			c.powerOff()
 			return
 		}
-		c, end := a.bootClone(), s.now+length
-		s.after(length/2, func() {
-			if c.alive {
-				c.powerOff()
-				c.boot()
-			}
-		})
-		var watch func()
-		watch = func() {
-			if s.now >= end || !c.knowsItIsCopy() && !a.isRecognizable() {
-				c.powerOff()
-				return
-			}
-			s.after(tick, watch)
-		}
-		watch()
-	}}
+		s.after(tick, watch)
+	}
+	watch()
 }
 
 // checkCopies checks that no copy of a host accepts writes while another primary does.

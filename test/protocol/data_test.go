@@ -30,10 +30,13 @@ func (d *database) history() *lineage.History {
 	if !d.data || len(d.log) == 0 || d.primary && branchAt(len(d.log)-1) != d.branch {
 		return nil
 	}
-	h := &lineage.History{Exact: true}
+	h, series := &lineage.History{Exact: true}, uint64(0)
+	if d.system == upgradedSystem {
+		series = 1
+	}
 	for n := len(d.log); n > 0; {
 		b := branchAt(n - 1)
-		h.Ends = append(h.Ends, lineage.Point{Branch: b, Offset: uint64(n)})
+		h.Ends = append(h.Ends, lineage.Point{Series: series, Branch: b, Offset: uint64(n)})
 		n = sort.Search(n, func(i int) bool { return branchAt(i) == b })
 	}
 	slices.Reverse(h.Ends)
@@ -144,6 +147,7 @@ func (a *agent) snapshotDisks() (revert func()) {
 			h, db := a.parts[i], &databases[i]
 			h.file, h.known, h.w.reverted = was.file, was.known, true
 			h.db.log, h.db.data, h.db.branch, h.db.done = slices.Clip(db.log), db.data, db.branch, len(db.log)
+			h.db.system, h.db.pending, h.db.timeline = db.system, db.pending, db.timeline
 			h.w.acceptLoss(slices.DeleteFunc(h.w.missingWrites(h.db), func(id int) bool { // no copy has them any more
 				return slices.ContainsFunc(h.w.parts, func(other *host) bool { return other.db.hasWrite(id) })
 			}))

@@ -2,7 +2,7 @@
 // Record.Apply on the witness, and hold.Step on the hosts. It simulates pairs, agents, replicated databases,
 // leader changes, and a network whose links can be cut in each direction.
 //
-// Scenarios use one pair and exact times, with one file per topic. TestRandomFaults runs random fault schedules
-// on several pairs, and TestRandomSiteFaults on a pair with five hosts in two sites. The production code makes every
+// Scenarios use one pair and exact times, with one file per topic. TestExplore runs random schedules, which one
+// generator draws from all features; the other random tests restrict that generator. The production code makes every
 // decision; the simulation only delivers messages, advances time and checks the guarantees.
 package protocol

@@ -40,7 +40,9 @@ type env struct {
 	chance
 	tracing bool // a trace is wanted
 	trace   []string
-	faults  []string // violations
+	faults  []string // violations of safety
+	stalls  []progressFailure
+	counts  map[string]int // events, by which a random test shows that it has covered something
 }
 
 // chance holds the random decisions of a schedule. A nil or zero field gives the exact behavior of a scenario.
@@ -66,7 +68,9 @@ type chance struct {
 	pace    float64              // slowdown factor of database operations
 }
 
-func newEnv() *env { return &env{cuts: map[string]bool{}, slots: math.MaxInt} }
+func newEnv() *env {
+	return &env{cuts: map[string]bool{}, counts: map[string]int{}, slots: math.MaxInt}
+}
 
 func (e *env) after(d time.Duration, do func()) {
 	e.seq++

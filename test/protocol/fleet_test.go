@@ -14,8 +14,8 @@ type fleet struct {
 	all   []campaign.Campaign
 	entry *entry // proposed, and not applied yet
 	begun int
-	// How many campaigns have ended, and how many drills and campaigns succeeded.
-	ended, drilled, done int
+	// How many campaigns have ended, and how many of them succeeded.
+	ended, done int
 }
 
 // entry is a log entry about a campaign.
@@ -118,11 +118,12 @@ func (f *fleet) putCampaign(i int, c campaign.Campaign) {
 	}
 	if f.ended++; c.Outcome.Done {
 		f.done++
+		f.s.counts["campaign done"]++
 	}
 }
 
 func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Campaign) campaign.FleetView {
-	s := campaign.FleetView{Now: r.instant(), Programs: map[pair.HostID]campaign.Program{}}
+	s := campaign.FleetView{Now: r.instant(), Wall: f.s.now.Milliseconds(), Programs: map[pair.HostID]campaign.Program{}}
 	drained := campaign.Drained(all)
 	for i, w := range f.s.pairs {
 		record := w.recordOf(r.leaders[i])
@@ -163,7 +164,7 @@ func (f *fleet) trackChange(before, after pair.Record) {
 		}
 	}
 	if before.Drill != nil && after.Drill == nil && after.DrillDone {
-		f.drilled++
+		f.s.counts["drill done"]++
 	}
 	if before.Drill != nil || after.Drill == nil {
 		return
@@ -190,8 +191,8 @@ func (f *fleet) mayDrill(w *world) bool {
 	return true
 }
 
-// startCampaign starts a campaign unless it is refused.
-func (f *fleet) startCampaign(o campaign.Order) {
+// startCampaign starts a campaign and reports whether it was accepted.
+func (f *fleet) startCampaign(o campaign.Order) bool {
 	var records []pair.Record
 	for _, w := range f.s.pairs {
 		records = append(records, w.record)
@@ -201,9 +202,25 @@ func (f *fleet) startCampaign(o campaign.Order) {
 		bad = c.Conflict(f.all)
 	}
 	if bad != nil || f.s.leadership == nil {
-		return
+		return false
 	}
 	f.begun++
 	c.ID = fmt.Sprintf("%v-%d", c.Kind, f.begun)
 	f.all = append(slices.Clip(f.all), c)
+	f.s.logf("%s begins: %+v", c.ID, o)
+	return true
+}
+
+func (f *fleet) endAll(reason pair.Reason) {
+	for i, c := range f.all {
+		if c.UnderWay() {
+			f.putCampaign(i, c.End(campaign.Outcome{Reason: reason}, nil))
+		}
+	}
+}
+
+// isIdle reports whether no campaign and no drill is under way.
+func (f *fleet) isIdle() bool {
+	return !slices.ContainsFunc(f.all, campaign.Campaign.UnderWay) &&
+		!slices.ContainsFunc(f.s.pairs, func(w *world) bool { return w.record.Drill != nil })
 }

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,7 +37,8 @@ type host struct {
 	promise   grant // the longest lease that it has granted as a mirror
 	part      part
 	meter     lagMeter
-	idleUntil hold.Instant // see checkNext
+	settings  pair.Revision // of the shared settings that it has applied
+	idleUntil hold.Instant  // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
@@ -112,6 +114,9 @@ func (h *host) handleAnswer(a answer) {
 	}
 	h.witnessAnswered = max(h.witnessAnswered, h.w.now-h.toWorldTime(h.now().Sub(a.response.Sent)))
 	h.step(a.response)
+	if a.shared != nil {
+		h.settings = a.shared.Revision
+	}
 	if a.drilled != nil {
 		h.runDrillTask(*a.drilled)
 	}
@@ -267,6 +272,9 @@ func (h *host) startOp(do hold.Do) {
 			h.db.beginOp(do)
 		}
 	})
+	if do.Task.Kind == task.Reclone {
+		length += h.db.cloneTime
+	}
 	h.w.after(length, finish)
 }
 
@@ -302,7 +310,7 @@ func (h *host) cancelOp() {
 
 func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.WitnessResponse {
 	msg := wire.Answer(h.name, *r, l.term, a, l.watch.Released)
-	msg.MirrorDrained = h.w.mirrorDrained(r)
+	msg.MirrorDrained, msg.Restart = h.w.mirrorDrained(r), r.RestartOf(h.id())
 	return msg
 }
 
@@ -315,12 +323,15 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 		from.TermHeard = h.state.TermHeard
 	}
 	report := wire.Report(from, r)
-	report.Address = h.address
+	report.Address, report.Shared.Revision = h.address, h.settings
+	if h.w.fleet != nil && r.Engine.Running { // for restarts
+		report.Engine.Run = r.Engine.Run
+	}
 	if o := h.state.Task(); (o.Kind == task.Check || o.Kind == task.Prepare) && !h.db.checkHangs {
 		report.Task = task.Result{Order: o, Err: h.db.taskFailures[task.Check]}
 	}
 	if h.w.fleet != nil {
-		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+h.name)
+		report.Drill, report.Member.Place = h.part.report, pair.Place("site="+cmp.Or(h.site, h.name))
 		report.Drill.Knows = true
 	}
 	if h.w.sites {

@@ -46,18 +46,18 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 	w.trackStrict()
 	switch b := body.(type) {
 	case pair.Arm:
-		if db := w.hosts[string(before.Mirror)].db; db.data && len(w.missingWrites(db)) > 0 {
+		if db := w.hosts[string(before.Mirror)].db; db.data && !w.reverted && len(w.missingWrites(db)) > 0 {
 			w.violate("I2: armed although %s lacks acknowledged writes", before.Mirror)
 		}
 	case pair.ExchangeMirror:
-		w.moves[moveCause(before)]++
+		w.counts["member by "+moveCause(before)]++
 		c, _ := before.Replicas.Find(b.Host)
 		local := c.Place.Site() == before.SiteOf(before.Primary) || c.Place.Site() == before.SiteOf(before.Mirror)
 		if c.Delay > 0 || before.Procedure == nil && !(c.Spare && local && before.Mode == pair.ModeAutomatic) {
 			w.violate("R20: %s must not become the mirror", b.Host)
 		}
 	case pair.PromoteReplica:
-		w.moves[moveCause(before)]++
+		w.counts["member by "+moveCause(before)]++
 		db := w.hosts[string(b.To)].db
 		lost := w.missingWrites(db)
 		if before.Procedure.Kind == pair.KindSiteFailover && len(lost) > 0 && db.data {
@@ -68,9 +68,6 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 		w.acceptLoss(lost)
 	}
 }
-
-// moveCauses is the number of different results of moveCause.
-const moveCauses = 4
 
 func moveCause(r *pair.Record) string {
 	if r.Procedure == nil {

@@ -333,6 +333,7 @@ type answer struct {
 	refusal  *hold.Contested // instead of response
 	// drilled is the pair while it is being drilled.
 	drilled *pair.Record
+	shared  *pair.Shared
 }
 
 // deliverHeartbeat carries a host's reports to the leader, and the answer back.
@@ -425,9 +426,9 @@ func (w *world) answerReport(l *leader, s *hostReport, receipt pair.Instant, sen
 		}
 		if ok && !a.Mute {
 			t.response = s.h.witnessResponse(&record, l, a)
-			t.response.Sent, t.response.ReportInterval = sent, w.reportInterval
+			t.response.Sent, t.response.ReportInterval, t.shared = sent, w.reportInterval, record.Shared
 			if record.Drill != nil {
-				t.drilled = &record
+				t.drilled = new(record)
 			}
 			if a.Lease > 0 {
 				left := float64(receipt.Add(a.Lease).Sub(l.instant())) / l.rate

@@ -20,7 +20,6 @@ type ledger struct {
 	released      map[pair.Epoch]bool // by its primary; true: with everything on the mirror
 	lease         grant               // the longest that the witness has granted for the newest epoch
 	strictInForce bool                // see trackStrict
-	moves         map[string]int      // how often a replica became a member, by cause
 	branches      []branch
 	branchOf      []uint64 // for each write
 	reverted      bool     // a host's disks went back, so it may open before a mark reaches it
@@ -122,8 +121,15 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 		if db := w.hosts[string(after.Primary)].db; b.Forced || accepted && db.strict {
 			w.acceptLoss(w.missingWrites(db))
 		}
+	case pair.EndProcedure:
+		if b.Done && before.Procedure != nil {
+			w.counts[before.Procedure.Kind.String()+" done"]++
+		}
 	case pair.Adopt:
 		for _, m := range after.Hosts() {
+			if w.reverted && !w.hosts[string(m.Host)].known { // a restore voids the marks if an epoch file is lost
+				w.acceptLoss(w.missingWrites(w.primary().db))
+			}
 			if f := w.hosts[string(m.Host)].file; pair.Epoch(f.Epoch) >= after.Epoch {
 				w.violate("epoch %d was adopted, and %s remembers epoch %d", after.Epoch, m.Host, f.Epoch)
 			}

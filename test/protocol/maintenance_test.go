@@ -17,8 +17,9 @@ const upgradedSystem = "upgraded"
 
 // maintenance is the part of a database that reclones and upgrades use.
 type maintenance struct {
-	pending      bool // see engine.Upgrader
-	reclones     int  // started
+	pending      bool          // see engine.Upgrader
+	reclones     int           // started
+	cloneTime    time.Duration // what a reclone takes beyond other tasks
 	checkHangs   bool
 	taskFailures map[task.Kind]string
 }

@@ -25,8 +25,8 @@ func newTracedWorld(t *testing.T) *world {
 	t.Helper()
 	w := newWorld()
 	t.Cleanup(func() {
-		if len(w.faults) > 0 {
-			t.Errorf("violations: %v", w.faults)
+		if len(w.faults)+len(w.stalls) > 0 {
+			t.Errorf("violations: %v; failures of progress: %v", w.faults, w.stalls)
 		}
 		if t.Failed() {
 			t.Logf("trace:\n%s", w)

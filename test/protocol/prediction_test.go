@@ -3,71 +3,26 @@ package protocol
 import (
 	"cmp"
 	"math/rand/v2"
-	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestPredictions puts pairs into random states, predicts the effect of losing hosts, the leader or the whole
-// witness, injects that loss, and compares the prediction with the outcome.
-func TestPredictions(t *testing.T) { checkPredictions(t, max(1, *seeds/5), newSchedule) }
-
-func checkPredictions(t *testing.T, many int, draw func(seed uint64, traced bool) *schedule) {
-	t.Helper()
-	var predicted [pair.FateServes + 1]atomic.Int64
-	failOnViolation(t, playAll(t, many, func(seed uint64, trace bool) Outcome {
-		s := draw(seed, trace)
-		return s.outcomeOf(seed, func() {
-			for _, p := range s.predictAndLose(rand.New(rand.NewPCG(seed, 3))) {
-				predicted[p.Fate].Add(1)
-			}
-		})
-	}), func(Outcome) string { return "" })
-	down, unknown, moves, serves := predicted[pair.FateDown].Load(), predicted[pair.FateUnknown].Load(),
-		predicted[pair.FateMoves].Load(), predicted[pair.FateServes].Load()
-	t.Logf("predicted: %d down, %d move, %d keep serving, %d unknown", down, moves, serves, unknown)
-	if known := down + moves + serves; *seed == 0 && (min(down, moves, serves) == 0 || unknown > known/3) {
-		t.Error("too little was predicted")
-	}
-}
-
-// playPartOfPlan leaves the pairs in a random state, with working links and nodes. Hosts that are lost stay so.
-func (s *schedule) playPartOfPlan(r *rand.Rand) {
-	s.chance = chance{rhythm: s.rhythm, ticks: s.ticks, turns: s.turns}
-	s.startAll()
-	s.runUntil(20*time.Second, s.isSettled)
-	s.addReplicas()
-	s.backUp()
-	for _, f := range s.plan[:r.IntN(len(s.plan))] {
-		s.logf("*** %s", f.what)
-		f.do(s)
-		s.done++
-		s.run(f.wait)
-	}
-	s.endTransientFaults()
-	for _, a := range s.agents {
-		a.thaw()
-	}
-	s.run(7*time.Second + s.reportInterval + randomMillis(r, 0, 20_000)) // three heartbeats of any profile, and a new leader
-}
-
-// predictAndLose plays a part of the plan, predicts what a loss would do, and lets it happen.
-func (s *schedule) predictAndLose(r *rand.Rand) []pair.Prediction {
-	s.playPartOfPlan(r)
-	loss, at := s.anyLoss(r), s.now
+// predictAndLose predicts what a loss would do, and lets it happen.
+func (s *schedule) predictAndLose() {
+	s.waitForReports()
+	loss, at := s.anyLoss(s.r), s.now
 	predicted, before := make([]pair.Prediction, len(s.pairs)), make([]pair.Record, len(s.pairs))
 	for i, w := range s.pairs {
 		before[i], predicted[i] = w.record, pair.Predict(w.record, w.leader.watch, w.leader.instant(), loss)
 		w.logf("%s; lost: %+v; predicted: %+v", w.summary(), loss, predicted[i])
 	}
 	s.applyLoss(loss)
-	s.run(time.Minute)
+	s.run(max(time.Minute, before[0].Policy.SiteLimit+30*time.Second))
 	for i, w := range s.pairs {
 		w.checkPrediction(before[i], predicted[i], at)
+		s.counts["predicted "+[]string{"down", "unknown", "moves", "serves"}[predicted[i].Fate-pair.FateDown]]++
 	}
-	return predicted
 }
 
 // anyLoss draws hosts, the leader, the whole witness, or several of these.
@@ -113,11 +68,11 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 	}
 	for _, h := range w.parts {
 		if serves := w.firstAck(h.name, w.now-2*time.Second) >= 0; serves != (h.name == want) {
-			w.violate("predicted: %+v; %s serves: %t", predicted, h.name, serves)
+			w.stall("wrong prediction", "%+v; %s serves: %t", predicted, h.name, serves)
 			return
 		}
 	}
 	if took := w.firstAck(want, at) - at; predicted.Fate == pair.FateMoves && (took-predicted.Outage).Abs() > r.Policy.Lease {
-		w.violate("predicted: %+v; it took %v, and a lease is %v", predicted, took, r.Policy.Lease)
+		w.stall("wrong prediction", "%+v; it took %v, and a lease is %v", predicted, took, r.Policy.Lease)
 	}
 }

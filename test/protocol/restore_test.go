@@ -166,3 +166,43 @@ func TestRestoredWhileForming(t *testing.T) {
 	}
 	w.armedAgain(t)
 }
+
+// TestRestoredBeforeReplacement restores a backup of a and b after c has replaced b, and a was lost. The epoch files of
+// a and b cannot show whether c has taken over (rule R25).
+func TestRestoredBeforeReplacement(t *testing.T) {
+	restore := func(t *testing.T, w *world, lost ...string) {
+		t.Helper()
+		backup := w.record
+		w.loseMirror(t)
+		newHost(w, "c").boot()
+		w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
+		w.armedAgain(t)
+		w.powerOffHosts(lost...)
+		w.run(10 * time.Second)
+		w.cut("a", "c")
+		w.restore(backup, 0)
+		w.bootHosts("a", "b")
+		if w.run(20 * time.Second); w.record.Stage != pair.StageRestored {
+			t.Fatalf("adopted without news of c: %s", w.summary())
+		}
+	}
+	runScenarios(t, []scenario{
+		{"the new mirror has taken over, and keeps serving", func(t *testing.T, w *world) {
+			restore(t, w, "a")
+			w.heal("a", "c")
+			w.run(10 * time.Second)
+			w.servedBy(t, "c", w.now-time.Second, time.Second)
+		}},
+		{"it has not, and the primary reaches it", func(t *testing.T, w *world) {
+			restore(t, w, "a", "c")
+			w.heal("a", "c")
+			w.bootHosts("c")
+			w.armedAgain(t)
+		}},
+		{"an operator gives it up", func(t *testing.T, w *world) {
+			restore(t, w, "a", "c")
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "c"})
+			w.armedAgain(t)
+		}},
+	})
+}

@@ -1,7 +1,6 @@
 package protocol
 
 import (
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -9,33 +8,6 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
-
-// TestRandomReverts adds to random schedules a host whose disks go back to a snapshot that is older than the lag of
-// the marks. Nothing automatic may discard an acknowledged write that any copy still has.
-func TestRandomReverts(t *testing.T) {
-	failOnViolation(t, playAll(t, *seeds/4, func(seed uint64, traced bool) Outcome {
-		r := rand.New(rand.NewPCG(seed, 3))
-		s := newEmptySchedule(seed, traced)
-		s.about = plain
-		s.layOut(r)
-		s.randomizeTiming(r)
-		s.drawPlan(r)
-		a := s.anyPart(r).agent
-		for _, h := range a.parts {
-			h.db.opaque = r.IntN(2) == 0
-		}
-		var revert func()
-		for range 1 + r.IntN(2) {
-			s.plan = slices.Insert(s.plan, r.IntN(len(s.plan)), fault{
-				what: "revert " + a.name, wait: randomMillis(r, 0, 8000), do: func(*schedule) { revert(); a.boot() },
-			})
-		}
-		s.plan = slices.Insert(s.plan, 0, fault{
-			what: "snapshot " + a.name, wait: 25 * time.Second, do: func(*schedule) { revert = a.snapshotDisks() },
-		})
-		return s.runPlan(seed, nil)
-	}), func(Outcome) string { return "" })
-}
 
 // wantClosed checks that nobody acknowledges a write for a minute, and that the host reports why.
 func (w *world) wantClosed(t *testing.T, older string) {
@@ -258,4 +230,38 @@ func TestTimelinesAreUnique(t *testing.T) {
 			cutAtPromotion(t, w, "b", "a")
 		}},
 	})
+}
+
+// TestRevertedUpgrade checks rule R27 across a major upgrade, whose positions cannot be compared with earlier marks.
+func TestRevertedUpgrade(t *testing.T) {
+	for _, opaque := range []bool{false, true} {
+		revert := func(t *testing.T, w *world, meanwhile func()) {
+			t.Helper()
+			w.hosts["a"].db.opaque = opaque
+			back := w.snapshotAfterBatch("a")
+			w.mustSubmit(t, upgradeRequest(false))
+			meanwhile()
+			back()
+			w.hosts["a"].boot()
+			w.wantClosed(t, "a")
+			w.waitFor(t, time.Minute, "the upgrade ends", func() bool { return w.record.Procedure == nil })
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true})
+			w.run(10 * time.Second)
+			if w.servedBy(t, "b", w.now-time.Second, time.Second); len(w.forgiven) > 0 {
+				t.Errorf("%d writes were lost", len(w.forgiven))
+			}
+		}
+		runScenarios(t, []scenario{
+			{"during it: the older data is not converted", func(t *testing.T, w *world) {
+				revert(t, w, func() { w.waitForStep(t, pair.StepConvert) })
+			}},
+			{"after it: the old version does not open", func(t *testing.T, w *world) {
+				revert(t, w, func() {
+					w.wantOutcome(t, "", "armed")
+					w.setMode(t, pair.ModeManual)
+					w.run(2 * time.Second)
+				})
+			}},
+		})
+	}
 }

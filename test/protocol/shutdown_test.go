@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -38,24 +37,6 @@ func (a *agent) shutDown(off func()) {
 	check()
 }
 
-// rebootHost draws an orderly reboot as a random fault.
-func rebootHost(s *schedule, r *rand.Rand) fault {
-	a, length := s.anyAgent(r), randomMillis(r, 100, 8000)
-	return fault{what: fmt.Sprintf("host %s shuts down, and is off for %v", a.name, length), do: func(s *schedule) {
-		if !a.alive || a.frozen {
-			return
-		}
-		a.shutDown(func() {
-			start := a.start
-			s.after(length, func() {
-				if a.start == start && !s.keepOff(a) {
-					a.boot()
-				}
-			})
-		})
-	}}
-}
-
 // releaseTimeout stands in for campaign.CommitReleaseTimeout. No schedule lasts an hour, so drains are backdated.
 const releaseTimeout = 40 * time.Second
 
@@ -80,7 +61,7 @@ func (w *world) shutDown(t *testing.T, limit time.Duration, names ...string) {
 	for _, name := range names {
 		for _, h := range w.hosts[name].parts {
 			if h.killedByShutdown {
-				t.Errorf("the database of %s was still running", databaseName(h))
+				t.Errorf("the database of %s on %s was still running", h.w.record.Name, h.name)
 			}
 		}
 	}

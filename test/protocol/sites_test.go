@@ -22,7 +22,7 @@ const (
 
 // layOutSites adds the hosts to a pair of a and b that has not started yet. They are not its replicas yet.
 func (w *world) layOutSites() {
-	w.sites, w.moves = true, map[string]int{}
+	w.sites = true
 	for _, name := range slices.Concat(north, south) {
 		if w.hosts[name] == nil {
 			newHost(w, name)

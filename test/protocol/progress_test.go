@@ -1,0 +1,220 @@
+package protocol
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// This file has the rules of progress. The rules of safety are in ledger_test.go and invariants_test.go.
+
+// progressFailure means that no data is at risk, but a pair lacks service or protection that it should have.
+type progressFailure struct {
+	reason string // the same for each occurrence; see knownFailuresFile
+	detail string
+}
+
+func (w *world) stall(reason, format string, args ...any) {
+	w.stalls = append(w.stalls, progressFailure{reason, w.logPrefix() + fmt.Sprintf(format, args...)})
+	w.logf("NO PROGRESS %v", w.stalls[len(w.stalls)-1])
+	for _, h := range w.parts {
+		w.logf("%s has %d writes of system %s, and reports %q", h.name, len(h.db.log), h.db.system, h.report().Complaint)
+	}
+}
+
+// yieldSeconds is how long planned work may take to get out of the way, beyond the lease that detects a fault.
+const yieldSeconds = 10
+
+// watchPriority checks each second that whatever restores service or protection does not wait for planned work.
+func (w *world) watchPriority(before string, seconds int) {
+	blocked := w.blockedRepair()
+	if seconds++; blocked == "" || blocked != before {
+		seconds = 0
+	}
+	if seconds == yieldSeconds+int(w.record.LongestLease.Seconds()) {
+		w.stall(blocked, "for %d s, at %s; %s", seconds, w.currentStep(), w.summary())
+	}
+	w.after(time.Second, func() { w.watchPriority(blocked, seconds) })
+}
+
+// blockedRepair names a repair that the leader would begin now, by itself or on request, if it were not for planned
+// work. It asks the production code twice, with and without that work, and so knows nothing of who yields to whom.
+func (w *world) blockedRepair() string {
+	free, work := withoutPlannedWork(w.record)
+	if work == "" || w.leader == nil || w.leader.frozen {
+		return ""
+	}
+	if repair := w.proposedRepair(free, pair.Tick{}); repair != "" && w.proposedRepair(w.record, pair.Tick{}) == "" {
+		return work + " blocks " + repair
+	}
+	var requests []pair.AdminRequest
+	if !w.primary().alive && !w.primary().db.running {
+		requests = append(requests, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: free.Primary})
+	}
+	if m := w.hosts[string(free.Mirror)]; !m.alive && !m.db.running {
+		for _, c := range free.Replicas.All() {
+			requests = append(requests, pair.ExchangeRequest{Host: c.Host}, promotionRequest(c.Host, free.Primary, free.Mirror))
+		}
+	}
+	for _, req := range requests {
+		call := pair.AdminCall{Wish: req}
+		if repair := w.proposedRepair(free, call); repair != "" && w.proposedRepair(w.record, call) == "" {
+			return work + " blocks " + repair
+		}
+	}
+	return ""
+}
+
+// withoutPlannedWork also returns the name of what it has removed. A promotion is no longer optional once it has begun.
+func withoutPlannedWork(r pair.Record) (_ pair.Record, work string) {
+	planned := []pair.ProcedureKind{pair.KindSwitchover, pair.KindRestart, pair.KindExchange, pair.KindReclone, pair.KindUpgrade}
+	if r.Former != nil {
+		r.Former, work = nil, "configure"
+	}
+	if r.Drill != nil {
+		r.Drill, work = nil, "drill"
+	}
+	if p := r.Procedure; p != nil && p.Step != pair.StepPromote && slices.Contains(planned, p.Kind) {
+		r.Procedure, work = nil, p.Kind.String()
+	}
+	return r, work
+}
+
+// proposedRepair names the change of roles with which the leader would answer an event, or returns "".
+func (w *world) proposedRepair(r pair.Record, ev pair.Event) string {
+	_, acts := pair.Step(r, w.leader.watch, ev, w.leader.instant())
+	for _, a := range acts {
+		p, _ := a.(pair.Propose)
+		switch b := p.Command.Body.(type) {
+		case pair.Promote:
+			return "failover"
+		case pair.Reinstate:
+			return "reinstatement"
+		case pair.ExchangeMirror:
+			return "spare"
+		case pair.StartProcedure:
+			return b.Procedure.Kind.String()
+		default:
+		}
+	}
+	return ""
+}
+
+// recoverAll starts all hosts. With only routine help from an operator, every campaign and drill must then end, and
+// every pair must arm with all of its commits and replicas.
+func (s *schedule) recoverAll() {
+	first := s.pairs[0]
+	allAlive := func() bool {
+		for _, a := range s.agents {
+			s.revive(a)
+		}
+		return !slices.ContainsFunc(s.agents, s.isKeptOff)
+	}
+	if !s.runUntil(4*time.Minute, allAlive) {
+		first.stall("dead end", "what an operator keeps a host off for does not end")
+		return
+	}
+	if first.sites && s.fleet.isIdle() && !s.recoverMembers(first) {
+		first.stall("I3", "the members do not recover without their replicas: %s", first.summary())
+	}
+	s.run(4 * time.Second)
+	if !s.assistUntil(30*time.Minute, s.fleet.isIdle) { // a drain keeps pairs exposed while it waits
+		first.stall("dead end", "a drill or a campaign does not end: %+v", s.fleet.all)
+	}
+	s.assistUntil(recoveryTimeout, s.isSettled)
+	for _, w := range s.pairs {
+		if !w.isSettled() {
+			w.stall(w.deadEndReason(), "long after the last fault it does not serve, armed: %s", w.summary())
+			return
+		}
+	}
+	if first.sites && !s.assistUntil(2*time.Minute, first.hasRecovered) {
+		first.stall("I6", "%s; %s", first.recoveryBlocker(), first.summary())
+	}
+	s.run(3 * time.Second)
+	for _, w := range s.pairs {
+		if lost := w.missingWrites(w.primary().db); len(lost) > 0 {
+			a := w.firstLost(lost)
+			w.violate("G2: %d acknowledged writes are lost, the first by %s at %v", len(lost), a.host, a.at)
+		}
+	}
+}
+
+const recoveryTimeout = 150 * time.Second
+
+// deadEndReason tells known dead ends apart, so that listing one of them excuses no other.
+func (w *world) deadEndReason() string {
+	for _, h := range w.parts {
+		if _, listed := w.record.Host(pair.HostID(h.file.Primary)); w.record.Stage == pair.StageRestored && h.known && !listed {
+			return "restored pair lacks its primary"
+		}
+	}
+	return "dead end"
+}
+
+// assistUntil is runUntil with an operator.
+func (s *schedule) assistUntil(limit time.Duration, ok func() bool) bool {
+	for end := s.now + limit; !ok(); s.run(2 * time.Second) {
+		if s.now >= end || len(s.faults) > 0 {
+			return false
+		}
+		for _, w := range s.pairs {
+			s.actAsOperator(w)
+		}
+	}
+	return true
+}
+
+// recoverMembers checks invariant I3: the two members recover by themselves while no replica can be reached.
+func (s *schedule) recoverMembers(w *world) bool {
+	s.assistUntil(2*time.Minute, func() bool { return w.record.Procedure == nil })
+	defer clear(s.cuts)
+	return s.assistUntil(recoveryTimeout, func() bool {
+		clear(s.cuts)
+		for _, c := range w.record.Replicas.All() {
+			s.isolateHosts(string(c.Host))
+		}
+		return w.isSettled() || w.record.Stage != pair.StageReady || w.membersLackData()
+	})
+}
+
+// lacksData reports whether the host's data is gone, or older than the pair after a revert.
+func (h *host) lacksData() bool { return !h.db.data || h.w.reverted && h.report().LacksMark }
+
+// membersLackData reports whether only replicas are left to take over.
+func (w *world) membersLackData() bool {
+	return w.primary().lacksData() && w.hosts[string(w.record.Mirror)].lacksData()
+}
+
+// actAsOperator makes the decisions that the product leaves to an operator.
+func (s *schedule) actAsOperator(w *world) {
+	s.decideUpgrade(w, s.r)
+	for _, h := range w.parts {
+		if w.record.Stage == pair.StageRestored && !h.known {
+			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})
+		}
+	}
+	p, intact := w.primary(), false
+	for _, m := range w.record.Hosts() {
+		intact = intact || !w.hosts[string(m.Host)].lacksData()
+		switch h := w.hosts[string(m.Host)]; {
+		case w.membersLackData() && !h.lacksData():
+			s.submitRequest(w, promotionRequest(m.Host))
+		case (w.reverted || s.group > 0) && p.db.isOpen() && h.db.isForeign(p.db):
+			h.wipe() // a host or the witness went back to before an upgrade
+			h.restart()
+		}
+	}
+	switch {
+	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
+	case !intact && p.db.data:
+		w.acceptLoss(w.missingWrites(p.db))
+		s.submitRequest(w, promotionRequest(p.id()))
+	case w.record.Right == pair.RightSole && p.lacksData():
+		s.submitRequest(w, pair.ForcedFailoverRequest{By: "operator", AcceptLoss: true, Target: w.record.Mirror})
+	default:
+		s.resume(w)
+	}
+}

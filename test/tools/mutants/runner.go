@@ -105,22 +105,13 @@ func (r *runner) planCommands(m mutant) []command {
 	return plan
 }
 
-// checkBaselines checks that every command that is certain to run passes on the unmodified code.
+// checkBaselines checks that each mutant's first command passes on the unmodified code. Any other command is checked
+// once it has caught a mutant.
 func (r *runner) checkBaselines(ctx context.Context, chosen []mutant) error {
 	var first []command
-	add := func(c command) {
-		if r.isSelected(c.suite) && !slices.ContainsFunc(first, c.equal) {
-			first = append(first, c)
-		}
-	}
 	for _, m := range chosen {
-		for k, c := range m.commands {
-			switch {
-			case c.inQuickRun:
-				add(command{suite: c.suite, args: findSuite(c.suite).quick})
-			case k == 0 || r.options.all:
-				add(c)
-			}
+		if c := m.commands[0]; r.isSelected(c.suite) && !slices.ContainsFunc(first, c.equal) {
+			first = append(first, c)
 		}
 	}
 	errs := make([]error, len(first))
@@ -130,9 +121,6 @@ func (r *runner) checkBaselines(ctx context.Context, chosen []mutant) error {
 
 // checkBaseline checks that a command passes on the unmodified code. The result is cached.
 func (r *runner) checkBaseline(ctx context.Context, c command, pkg string) error {
-	if c.inQuickRun {
-		c = command{suite: c.suite, args: findSuite(c.suite).quick}
-	}
 	s := findSuite(c.suite)
 	key := pkg + " " + strings.Join(c.args, " ")
 	r.mu.Lock()

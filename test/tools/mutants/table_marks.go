@@ -31,5 +31,9 @@ func markMutants() []mutant {
 			oneEdit(markFile, "		m.Timeline.Number++\n", ""), timelines},
 		{"standby-gives-up-received-commits", "R28", "The primary is always right.",
 			oneEdit(dataFile, "s.File.Data.Received.WholeBranch()", "{}"), primary},
+		{"stopped-primary-converted", "R27", "The promotion after an upgrade checks the marks.",
+			oneEdit(operateFile, "s.failUncheckedConversion()", ""), []command{scenario("TestRevertedUpgrade")}},
+		{"old-version-opens", "R27", "A mark of another version proves nothing.",
+			oneEdit(operateFile, "s.checkSeries()", ""), []command{scenario("TestRevertedUpgrade")}},
 	}
 }

@@ -6,7 +6,7 @@ const postgresDir = "agent/engine/postgres/"
 const postgresTests = "^Test(OlderThanMark|SkippedTimelines|KeepsCommits|CanceledWait)$"
 
 func postgres(name string) []command {
-	return []command{{suite: postgresSuite, args: []string{"-test.run=^" + name + "$"}, inQuickRun: true}}
+	return []command{{suite: postgresSuite, args: []string{"-test.run=^" + name + "$"}}}
 }
 
 // postgresMutants returns bugs in how the PostgreSQL engine enforces the marks.

@@ -50,7 +50,7 @@ func promotionMutants() []mutant {
 			[]command{scenario("TestTextScenarios")}},
 		{"prediction-ignores-leases", "R5", "A surviving primary keeps accepting writes, whatever else fails.",
 			oneEdit("witnessd/pair/prediction.go", "	case mirror:\n", "	case mirror || true:\n"),
-			[]command{scenario("TestPredictions")}},
+			[]command{random("TestPredictions")}},
 		{"promoted-while-sole", "R5 R8", "An outdated copy is better than none.",
 			oneEdit(verdictFile,
 				"r.Right == RightLeased || everything || accepted,",

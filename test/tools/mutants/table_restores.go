@@ -37,6 +37,9 @@ func restoreMutants() []mutant {
 				"if s.Report.Epoch > r.Epoch || s.Report.Revision > r.Revision {",
 				"if s.Report.Epoch > r.Epoch+1<<40 {"),
 			[]command{scenario("TestRestoredWitness")}},
+		{"replaced-mirror-not-awaited", "R25", "Without replicas, the backup names every host that can be the primary.",
+			oneEdit(formFile, "ok := primary.Serving || primary.HearsPartner || waived", "ok := true"),
+			[]command{scenario("TestRestoredBeforeReplacement")}},
 		{"no-epoch-gap-for-waived-host", "R15", "An operator declared the host lost, so it will not return.",
 			oneEdit(formFile, `			gap = waivedEpochGap
 `, ""),

@@ -44,6 +44,9 @@ func runSuite(ctx context.Context, s suite, binary, dir string, args []string) t
 	defer cancel()
 	cmd := exec.CommandContext(limited, binary, args...)
 	cmd.Dir = dir
+	if s.name == postgresSuite {
+		cmd.Env = append(cmd.Environ(), "WITNESSD_E2E=1") // its tests are skipped otherwise
+	}
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.WaitDelay = 5 * time.Second
@@ -71,6 +74,8 @@ func classifyExit(s suite, err error, late bool, output string) (verdict, string
 		return missed, ""
 	case !errors.As(err, &exit):
 		return broken, err.Error()
+	case exit.ExitCode() == 3 && s.name == modelSuite:
+		return missed, "the search was inconclusive"
 	case strings.Contains(output, "panic: test timed out after"):
 		return timedOut, "-test.timeout expired"
 	case exit.ExitCode() == 2 && panicLine.MatchString(output):
@@ -119,12 +124,12 @@ func lastLines(s string, lines int) string {
 func buildSuite(ctx context.Context, s suite, pkg, overlay, binary string) error {
 	args := []string{"build", "-buildvcs=false"}
 	if s.test {
-		args = []string{"test", "-c"}
+		args = []string{"test", "-c", "-vet=off"}
 	}
 	if overlay != "" {
 		args = append(args, "-overlay="+overlay)
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, "-o", binary, pkg)...)
+	cmd := exec.CommandContext(ctx, "go", append(args, "-ldflags=-s -w", "-o", binary, pkg)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets go stop its compilers
 	out, err := cmd.CombinedOutput()
 	if err != nil {

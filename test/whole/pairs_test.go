@@ -13,9 +13,9 @@ import (
 
 // The sizes of the long tests; a nightly run asks for more.
 var (
-	hoursFlag = flag.Float64("hours", 0.2, "hours of random faults in TestHours")
+	hoursFlag = flag.Float64("hours", 0.06, "hours of random faults in TestHours")
 	seedFlag  = flag.Uint64("seed", 1, "seed of the random faults in TestHours")
-	pairsFlag = flag.Int("pairs", 150, "pairs in TestHundredsOfPairs")
+	pairsFlag = flag.Int("pairs", 30, "pairs in TestHundredsOfPairs")
 )
 
 const (

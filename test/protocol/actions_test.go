@@ -89,7 +89,7 @@ func allActions() []action {
 		{"exchange", operation, replicas, 8, askExchange},
 		{"promote", operation, replicas, 5, forceReplica},
 		{"set", command, replicas, 4, changeProtection},
-		{"set-replica", command, replicas, 6, func(s *schedule, r *rand.Rand) { s.drawRole(pick(r, s.pairs[0].parts...), r) }},
+		{"set-replica", command, replicas, 6, changeReplica},
 
 		{"drain", operation, campaigns, 6, askCampaign(campaign.Drain)},
 		{"undrain", operation, campaigns, 5, askCampaign(campaign.Undrain)},

@@ -36,7 +36,8 @@ func askSwitchover(s *schedule, r *rand.Rand) {
 }
 
 func askMode(s *schedule, r *rand.Rand) {
-	s.submitCommand(s.anyPair(r), pair.SetMode{Mode: pick(r, pair.ModeAutomatic, pick(r, pair.ModeManual, pair.ModeObserve))})
+	w, paused := s.anyPair(r), pick(r, pair.ModeManual, pair.ModeObserve)
+	s.submitCommand(w, pair.SetMode{Mode: pick(r, pair.ModeAutomatic, paused)})
 }
 
 func askForced(s *schedule, r *rand.Rand) {
@@ -120,6 +121,8 @@ func changeProtection(s *schedule, r *rand.Rand) {
 		SiteLimit: pick(r, 0, limit, limit, limit, 2*limit),
 	}))
 }
+
+func changeReplica(s *schedule, r *rand.Rand) { s.drawRole(pick(r, s.pairs[0].parts...), r) }
 
 // drawRole makes a host a spare, a read replica, a delayed replica, or no replica.
 func (s *schedule) drawRole(h *host, r *rand.Rand) {

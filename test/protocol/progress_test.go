@@ -69,7 +69,9 @@ func (w *world) blockedRepair() string {
 
 // withoutPlannedWork also returns the name of what it has removed. A promotion is no longer optional once it has begun.
 func withoutPlannedWork(r pair.Record) (_ pair.Record, work string) {
-	planned := []pair.ProcedureKind{pair.KindSwitchover, pair.KindRestart, pair.KindExchange, pair.KindReclone, pair.KindUpgrade}
+	planned := []pair.ProcedureKind{
+		pair.KindSwitchover, pair.KindRestart, pair.KindExchange, pair.KindReclone, pair.KindUpgrade,
+	}
 	if r.Former != nil {
 		r.Former, work = nil, "configure"
 	}
@@ -147,7 +149,8 @@ const recoveryTimeout = 150 * time.Second
 // deadEndReason tells known dead ends apart, so that listing one of them excuses no other.
 func (w *world) deadEndReason() string {
 	for _, h := range w.parts {
-		if _, listed := w.record.Host(pair.HostID(h.file.Primary)); w.record.Stage == pair.StageRestored && h.known && !listed {
+		_, listed := w.record.Host(pair.HostID(h.file.Primary))
+		if w.record.Stage == pair.StageRestored && h.known && !listed {
 			return "restored pair lacks its primary"
 		}
 	}

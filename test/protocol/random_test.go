@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	seeds   = flag.Int("seeds", defaultSeeds, "number of schedules of TestExplore; the other random tests play a share of it")
+	seeds   = flag.Int("seeds", defaultSeeds, "number of schedules of TestExplore; other random tests play fewer")
 	first   = flag.Uint64("first", 1, "seed of the first schedule")
 	seed    = flag.Uint64("seed", 0, "run only this schedule and print its trace")
 	reduced = flag.Bool("reduce", false, "with -seed: leave out the actions that its failure does not need")
@@ -47,15 +47,16 @@ func TestMain(m *testing.M) {
 
 // TestExplore combines all features. The tests below restrict it.
 func TestExplore(t *testing.T) {
-	explore(t, *seeds, "fault at drill/return", "fault at reclone/clone", "fault at upgrade/convert", "fault at restart/restart",
-		"restart done", "upgrade done", "reclone done", "break glass")
+	explore(t, *seeds, "fault at drill/return", "fault at reclone/clone", "fault at upgrade/convert",
+		"fault at restart/restart", "restart done", "upgrade done", "reclone done", "break glass")
 }
 
 func TestRandomFaults(t *testing.T) { explore(t, *seeds/2, "failover done", "switchover done") }
 
 // TestRandomSiteFaults requires each of the ways in which a replica becomes a member.
 func TestRandomSiteFaults(t *testing.T) {
-	explore(t, *seeds/8, "member by spare", "member by mirror exchange", "member by forced promotion", "member by site failover")
+	explore(t, *seeds/8, "member by spare", "member by mirror exchange", "member by forced promotion",
+		"member by site failover")
 }
 
 // TestRandomReverts checks that nothing automatic discards an acknowledged write that any copy still has.

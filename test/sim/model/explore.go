@@ -97,10 +97,12 @@ type result struct {
 
 func (r result) String() string {
 	how := "complete"
-	if !r.complete {
-		how = "bounded"
+	if r.violation != "" {
+		how = "failed"
+	} else if !r.complete {
+		how = "inconclusive"
 	}
-	return fmt.Sprintf("%-10s from %-14s %d faults  %9d states  %10d moves  depth %4d  %-8s %6.1f s", r.family, r.start,
+	return fmt.Sprintf("%-10s from %-21s %d faults  %9d states  %10d moves  depth %4d  %-8s %6.1f s", r.family, r.start,
 		r.budget, r.states, r.moves, r.depth, how, r.took.Seconds())
 }
 

@@ -6,6 +6,9 @@
 // It checks for two primaries (G1), a promotion without every acknowledged commit (G2), decreasing epochs, a sole
 // right superseded without an operator, and dead ends: states from which the pair does not recover once all
 // faults end.
+//
+// The exit code is 0 if every search has finished, 1 for a violation, 2 for a usage error, and 3 if the result is
+// inconclusive because a search reached the limit on states.
 package main
 
 import (
@@ -23,21 +26,26 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
 // settings selects the searches to run.
 type settings struct {
-	more    int // faults in addition to each family's budget
+	more    int  // faults in addition to each family's budget
+	wide    bool // see family.narrow
 	limit   int
 	family  string
 	start   string
 	workers int
-	subset  map[string][]string // nil: every family from all of its states
+	subset  map[string][]string // these searches, all narrow; nil: every family from all of its states
 }
 
-// run returns the exit code: 0 for no violation, 1 for a violation, 2 for a usage error.
+// stateLimit is the number of states within which every search must finish, unless flags enlarge it.
+const stateLimit = 4_000_000
+
+// run returns the exit code.
 func run(args []string, out, errs io.Writer) int {
 	flags := flag.NewFlagSet("model", flag.ContinueOnError)
 	flags.SetOutput(errs)
 	var c settings
 	flags.IntVar(&c.more, "more", 0, "number of faults to add to each family's budget")
-	flags.IntVar(&c.limit, "states", 0, "stop a search after this many states (0: no limit)")
+	flags.BoolVar(&c.wide, "wide", false, "let faults end one by one in every family; most searches do not finish")
+	flags.IntVar(&c.limit, "states", stateLimit, "stop a search after this many states (0: no limit)")
 	flags.StringVar(&c.family, "family", "", "comma-separated fault families to explore (default all)")
 	flags.StringVar(&c.start, "start", "", "comma-separated start states to explore (default all)")
 	flags.IntVar(&c.workers, "workers", runtime.NumCPU(), "number of parallel workers")
@@ -63,12 +71,20 @@ func run(args []string, out, errs io.Writer) int {
 		_, _ = fmt.Fprintln(errs, "model: no such family or start state; see -list")
 		return 2
 	}
-	states := 0
+	states, unfinished := 0, 0
 	for _, r := range results {
 		states += r.states
 		if r.violation != "" {
 			return 1
 		}
+		if !r.complete {
+			unfinished++
+		}
+	}
+	if unfinished > 0 {
+		_, _ = fmt.Fprintf(out, "inconclusive: %d of %d searches did not finish within %d states\n", unfinished,
+			len(results), c.limit)
+		return 3
 	}
 	_, _ = fmt.Fprintf(out, "%d states in %d searches; nothing found\n", states, len(results))
 	return 0
@@ -108,17 +124,20 @@ func runSearches(c settings, out, progress io.Writer) []result {
 			continue
 		}
 		f.budget += c.more
+		narrow := f.narrow || c.subset != nil
 		for _, start := range f.starts {
 			if !named(c.start, start) || c.subset != nil && !slices.Contains(c.subset[f.name], start) {
 				continue
 			}
+			f.narrow = (narrow || isLargeStart(start)) && !c.wide
 			q := &search{family: f, limit: c.limit, workers: c.workers, good: newVisited()}
 			r := q.run(startState(start), start, progress)
 			results = append(results, r)
 			_, _ = fmt.Fprintln(out, r)
 			if r.violation != "" {
-				_, _ = fmt.Fprintf(out, "\n%s\nfound again by: go run ./test/sim/model -family %s -start %s -more %d\n",
-					r.trace, f.name, start, c.more)
+				_, _ = fmt.Fprintf(out,
+					"\n%s\nfound again by: go run ./test/sim/model -family %s -start %s -more %d -wide=%t -states 0\n",
+					r.trace, f.name, start, c.more, c.wide)
 				return results
 			}
 		}

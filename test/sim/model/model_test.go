@@ -130,3 +130,11 @@ func TestPolicyChangesApply(t *testing.T) {
 		t.Errorf("lease %v, longest lease %v", r.Policy.Lease, r.LongestLease)
 	}
 }
+
+func TestUnfinishedSearchIsInconclusive(t *testing.T) {
+	var out, errs bytes.Buffer
+	code := run([]string{"-family", "all", "-start", "armed", "-states", "100"}, &out, &errs)
+	if code != 3 || !strings.Contains(out.String(), "inconclusive") || strings.Contains(out.String(), "nothing found") {
+		t.Errorf("exit status %d, want 3; output %q", code, out.String())
+	}
+}

@@ -69,6 +69,9 @@ type family struct {
 	budget int
 	verbs  []verb
 	cuts   []uint8
+	// narrow keeps a search of several faults small enough to finish. Its faults end all together, at any step (see
+	// findDeadEnd), and only the first of them may hit a single message or operation.
+	narrow bool
 	// onlyReplica limits faults to the third host, and requires that the pair does not notice them.
 	onlyReplica bool
 }
@@ -140,13 +143,15 @@ func (f *family) appendMoves(s *state, out []move) []move {
 	}
 	if len(s.queue) > 0 {
 		out = append(out, move{what: proceed})
-		if s.faults > 0 {
+		if s.faults > 0 && (!f.narrow || s.faults == f.budget) {
 			out = f.appendItemFaults(s, out)
 		}
 		return out
 	}
 	out = append(out, move{what: tick})
-	out = s.appendRecoveries(out)
+	if !f.narrow {
+		out = s.appendRecoveries(out)
+	}
 	if s.faults == 0 {
 		return out
 	}

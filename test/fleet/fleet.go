@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -429,9 +430,15 @@ func (f *Fleet) Host(name string) *Host {
 	return nil
 }
 
-// Close is Finish for callers that cannot report an error. It panics instead, so that no crash goes unnoticed.
+// Close is Finish for callers that cannot report an error. In this module's suites it panics instead, so that no crash
+// goes unnoticed. Other modules get only a log message, because they may end programs without declaring it.
 func (f *Fleet) Close() {
-	if err := f.Finish(); err != nil {
+	err := f.Finish()
+	switch build, ok := debug.ReadBuildInfo(); {
+	case err == nil:
+	case !ok || build.Main.Path != "github.com/witnessd/witnessd":
+		f.logf("%v", err)
+	default:
 		panic(fmt.Sprintf("a program of the fleet has crashed (Fleet.ExpectExit declares an intended exit):\n%v", err))
 	}
 }

@@ -50,6 +50,7 @@ test: ## the tests that need only Go; no root (RUN=regexp PKG=./agent/...)
 	@$(GOTEST) $(PKG)
 
 race: ## the same for concurrent code, with the race detector; needs cc
+	@go list -race -export -test $(or $(PKG),./witnessd) >/dev/null # compiles once what several processes need
 	@$(GOTEST) -tier race $(PKG)
 
 e2e: ## real servers; needs root (RUN=job|test|row ENGINE= SEED= LIST=1)

@@ -165,3 +165,14 @@ func TestRelease(t *testing.T) {
 		}},
 	})
 }
+
+// TestStepTimesOutUnderNewLeader checks rule R13: a new leader times the step that it finds in the record.
+func TestStepTimesOutUnderNewLeader(t *testing.T) {
+	w := armedWorld(t)
+	w.setMode(t, pair.ModeManual)
+	w.run(2 * time.Second)
+	w.isolateHosts("a")
+	w.mustSubmit(t, pair.SwitchoverRequest{})
+	w.electLeader(0)
+	w.waitFor(t, 2*w.record.Policy.ReleaseTimeout, "the switchover ends", func() bool { return w.record.Procedure == nil })
+}

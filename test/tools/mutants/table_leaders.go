@@ -87,6 +87,6 @@ func leaderMutants() []mutant {
 				{procedureFile, "late := now.Sub(w.step.Since) >= p.Timeout",
 					"late := w.step.ID == p.ID && now.Sub(w.step.Since) >= p.Timeout"},
 			},
-			[]command{sim()}},
+			[]command{scenario("TestStepTimesOutUnderNewLeader")}},
 	}
 }

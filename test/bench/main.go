@@ -12,15 +12,14 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/signal"
 	"slices"
-	"syscall"
 
 	"github.com/witnessd/witnessd/test/bench/internal/drain"
 	"github.com/witnessd/witnessd/test/bench/internal/drills"
 	"github.com/witnessd/witnessd/test/bench/internal/idle"
 	"github.com/witnessd/witnessd/test/bench/internal/sites"
 	"github.com/witnessd/witnessd/test/bench/internal/speed"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
@@ -31,11 +30,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "bench: name one of", slices.Sorted(maps.Keys(measurements)))
 		os.Exit(2)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := measurements[os.Args[1]](ctx, os.Args[2:])
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) {
+		return report.Passed, measurements[os.Args[1]](ctx, os.Args[2:])
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,8 +29,7 @@ type stopped struct {
 func (w *witness) run(ctx context.Context, n *fleet.Node) <-chan stopped {
 	ended := make(chan stopped, 1)
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
-	cmd := exec.CommandContext(ctx, w.Program(n.ID, "witnessd"), "run", "--config",
-		filepath.Join(w.Dir(), n.ID, "witnessd.yaml"))
+	cmd := exec.CommandContext(ctx, w.Program(n.ID, "witnessd"), "run", "--config", w.configPath(n))
 	go func() {
 		defer cancel()
 		out, err := cmd.CombinedOutput()
@@ -49,10 +49,7 @@ func (s stopped) expectExit(t *testing.T, codes []int, words ...string) {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(s.output), "\n")
 	last := lines[len(lines)-1]
-	right := false
-	for _, code := range codes {
-		right = right || s.code == code
-	}
+	right := slices.Contains(codes, s.code)
 	for _, word := range words {
 		right = right && strings.Contains(last, word)
 	}

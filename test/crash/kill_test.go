@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 var (
@@ -126,24 +127,16 @@ func (w *witness) checkFinalState(ctx context.Context, l *load) (problems []stri
 // waitConverged waits until all nodes are at the same index, and checks that their states are equal.
 func (w *witness) waitConverged(ctx context.Context) ([]view, error) {
 	views := make([]view, len(w.clients))
-	same := func() (yes bool, err error) {
+	err := poll.Every(ctx, 20*time.Millisecond, recoveryTimeout, func() (err error) {
 		for i, c := range w.clients {
 			if views[i], err = c.readView(ctx); err != nil || views[i].index != views[0].index {
-				return false, err
+				return errors.Join(fmt.Errorf("indexes %d, %d, %d", views[0].index, views[1].index, views[2].index), err)
 			}
 		}
-		return true, nil
-	}
-	var last error
-	for end := time.Now().Add(recoveryTimeout); ; time.Sleep(20 * time.Millisecond) {
-		yes, err := same()
-		if yes {
-			break
-		}
-		if last = err; time.Now().After(end) {
-			return views, fmt.Errorf("the nodes do not converge on the same index: %d, %d, %d: %w",
-				views[0].index, views[1].index, views[2].index, last)
-		}
+		return nil
+	})
+	if err != nil {
+		return views, fmt.Errorf("the nodes do not converge: %w", err)
 	}
 	var problems []error
 	for i, v := range views {

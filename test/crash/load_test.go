@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -69,12 +70,9 @@ func (l *load) stop() {
 func (l *load) makesProgress() bool {
 	const more = 60
 	had := l.acknowledged.Load()
-	for end := time.Now().Add(recoveryTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if l.acknowledged.Load() >= had+more {
-			return true
-		}
-	}
-	return false
+	return poll.Every(l.t.Context(), 20*time.Millisecond, recoveryTimeout, func() error {
+		return poll.Want(l.acknowledged.Load() >= had+more, "too few changes")
+	}) == nil
 }
 
 // allPairs returns every pair that a client has begun to create.

@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -118,16 +118,9 @@ func (w *witness) joinNodes(ctx context.Context, t *testing.T) {
 		}
 	}
 	for _, n := range w.Nodes[1:] {
-		var out string
-		var err error
-		for end := time.Now().Add(recoveryTimeout); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-			out, err = w.Ctl(ctx, "node", "add", n.ID+"-new", "--raft", n.Raft, "--api", n.API)
-			if err == nil {
-				break
-			}
-		}
-		if err != nil {
-			t.Fatalf("%v: %s", err, out)
+		add := func() error { return w.Command(ctx, "node", "add", n.ID+"-new", "--raft", n.Raft, "--api", n.API) }
+		if err := poll.Until(ctx, recoveryTimeout, add); err != nil {
+			t.Fatal(err)
 		}
 	}
 	if _, err := w.waitConverged(ctx); err != nil {

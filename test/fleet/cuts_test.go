@@ -26,9 +26,7 @@ func trioOf(t *testing.T, lines bool) *trio {
 
 func (l *trio) must(err error) {
 	l.t.Helper()
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	must(l.t, err)
 }
 
 func (l *trio) expectReach(when string, from *namespace, address string, reached bool) {

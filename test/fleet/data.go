@@ -3,7 +3,6 @@ package fleet
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -77,10 +76,5 @@ func (h *Host) RotateLog(ctx context.Context, expire bool) error {
 	if expire {
 		sql += "; PURGE BINARY LOGS BEFORE NOW()"
 	}
-	out, err := exec.CommandContext(ctx, filepath.Join(k.base, "bin", "mariadb"), "--no-defaults",
-		"--socket="+k.socketPath(), "--execute="+sql).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("rotate the binlog of %s: %w: %s", h.Name, err, out)
-	}
-	return nil
+	return runCommand(k.clientCommand(ctx, "mariadb", "--execute="+sql))
 }

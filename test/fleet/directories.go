@@ -81,7 +81,5 @@ func (h *Host) makeSeparateDirs() error {
 
 // Dial connects to the host's database from where outside clients are.
 func (h *Host) Dial(ctx context.Context) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	return h.fleet.outside.dial(ctx, "tcp", h.Database)
+	return namespaceDialer{h.fleet.outside}.DialContext(ctx, "tcp", h.Database)
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // disk is a file system of its own, in a file.
@@ -60,11 +62,12 @@ func (d *disk) mount() error {
 }
 
 // run runs a short command.
-func run(name string, args ...string) error {
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
-	}
-	return nil
+func run(name string, args ...string) error { return runCommand(exec.Command(name, args...)) }
+
+// runCommand includes the command's output in an error.
+func runCommand(cmd *exec.Cmd) error {
+	out, err := cmd.CombinedOutput()
+	return poll.Want(err == nil, "%s: %w: %s", strings.Join(cmd.Args, " "), err, strings.TrimSpace(string(out)))
 }
 
 // listUsers returns the processes with an open file or working directory on the disk.

@@ -62,11 +62,9 @@ func TestFullDisk(t *testing.T) {
 	must(t, os.Remove(filepath.Join(d.at, "old")))
 	// Writing earlier would race with the filler. The margin is for blocks that ext4 uses for metadata.
 	const margin = 10
-	for start := time.Now(); fillerSize(t, d) < before+(100-margin)*8192; time.Sleep(fillInterval) {
-		if time.Since(start) > time.Minute {
-			t.Fatal("the filler did not take the space of a removed file")
-		}
-	}
+	await(t, "the filler to take the removed file's space", func() bool {
+		return fillerSize(t, d) >= before+(100-margin)*8192
+	})
 	var err error
 	for i := 0; i < 2*margin && err == nil; i++ {
 		err = d.writeBlock("new")

@@ -11,12 +11,9 @@ import (
 // clockOf returns the wall clock of the host's database.
 func clockOf(t *testing.T, h *Host) time.Time {
 	t.Helper()
-	c, err := h.engine.(queryKit).openOwnerSession(t.Context())
+	text, err := h.SQL(t.Context(), "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')")
 	must(t, err)
-	defer c.Close()
-	row, err := c.Query(t.Context(), "select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')")
-	must(t, err)
-	at, err := time.Parse("2006-01-02 15:04:05.999999", row[0][0])
+	at, err := time.Parse("2006-01-02 15:04:05.999999", text)
 	must(t, err)
 	return at
 }

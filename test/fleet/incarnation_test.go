@@ -43,7 +43,7 @@ func copyStaysFenced(ctx context.Context, t *testing.T, f *Fleet, original *Host
 			if c.Probe("/primary") {
 				t.Fatal("the copy serves")
 			}
-			out, _ = runCtl(ctx, f, command...)
+			out, _ = f.Ctl(ctx, command...)
 			return strings.Contains(out, sentence)
 		}) {
 			t.Errorf("%v does not name both addresses:\n%s", command, out)
@@ -92,7 +92,7 @@ func mirrorServesAlone(ctx context.Context, t *testing.T, f *Fleet, lost, surviv
 	for _, n := range f.Nodes {
 		must(t, n.Start())
 	}
-	if !poll.True(ctx, time.Minute, func() bool { out, _ = runCtl(ctx, f, "events"); return strings.Contains(out, "BREAK_GLASS") }) {
+	if !poll.True(ctx, time.Minute, func() bool { out, _ = f.Ctl(ctx, "events"); return strings.Contains(out, "BREAK_GLASS") }) {
 		t.Fatalf("the witness was not notified:\n%s", out)
 	}
 	must(t, lost.Start())

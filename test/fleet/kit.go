@@ -106,12 +106,7 @@ type demoKit struct{ h *Host }
 func (k *demoKit) dataDir() string { return filepath.Join(k.h.dir, "data") }
 
 func (k *demoKit) initDatabase(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(k.h.fleet.bin, "demodb"), "init", "--dir", k.dataDir())
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
+	return runCommand(exec.CommandContext(ctx, filepath.Join(k.h.fleet.bin, "demodb"), "init", "--dir", k.dataDir()))
 }
 
 func (k *demoKit) configSection() string {
@@ -202,12 +197,8 @@ func (k *postgresKit) initDatabase(ctx context.Context) error {
 		return err
 	}
 	// The mirror's database is a clone and has the same file.
-	rules, err := os.OpenFile(filepath.Join(k.dataDir(), "pg_hba.conf"), os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(rules, "host all all %s trust\nhost replication all %s trust\n", subnet, subnet)
-	return errors.Join(err, rules.Close())
+	rules := []string{"host all all " + subnet + " trust", "host replication all " + subnet + " trust"}
+	return appendLines(filepath.Join(k.dataDir(), "pg_hba.conf"), rules)
 }
 
 // initOptions returns the options for a new database. On a small disk, WAL segments are small and never recycled;
@@ -299,11 +290,7 @@ func postgresConfig(from *namespace, addresses ...string) (*pgconn.Config, error
 	if err != nil {
 		return nil, err
 	}
-	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-		defer cancel()
-		return from.dial(ctx, network, address)
-	}
+	config.DialFunc = namespaceDialer{from}.DialContext
 	return config, nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -100,14 +99,10 @@ func (k *mariadbKit) configSection() string {
 
 func (k *mariadbKit) serverPID() (int, error) { return programBelow(k.h.dir, "mariadbd") }
 
-// stop shuts down the server as an administrator does.
-func (k *mariadbKit) stop(ctx context.Context) error {
-	out, err := exec.CommandContext(ctx, filepath.Join(k.base, "bin", "mariadb-admin"), "--no-defaults",
-		"--socket="+k.socketPath(), "shutdown").CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("stop the server of %s: %w: %s", k.h.Name, err, out)
-	}
-	return nil
+// clientCommand prepares one of MariaDB's client programs, as an administrator runs it on the host.
+func (k *mariadbKit) clientCommand(ctx context.Context, program, arg string) *exec.Cmd {
+	path := filepath.Join(k.base, "bin", program)
+	return exec.CommandContext(ctx, path, "--no-defaults", "--socket="+k.socketPath(), arg)
 }
 
 func (k *mariadbKit) openOwnerSession(ctx context.Context) (workload.Session, error) {
@@ -138,9 +133,7 @@ func (k *mariadbKit) openSession(ctx context.Context, client *Client) (workload.
 func dialMariaDB(ctx context.Context, from *namespace, address string) (workload.Session, error) {
 	config := mysql.NewConfig()
 	config.User, config.DBName, config.Net, config.Addr = mariadbtest.Client, mariadbtest.Client, "tcp", address
-	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		return namespaceDialer{from}.DialContext(ctx, network, address)
-	}
+	config.DialFunc = namespaceDialer{from}.DialContext
 	return workload.ConnectMariaDB(ctx, config)
 }
 

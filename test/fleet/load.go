@@ -2,13 +2,13 @@ package fleet
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -82,10 +82,7 @@ func (p *Pair) benchTables(ctx context.Context) error {
 	if p.benched {
 		return nil
 	}
-	scale := p.Scale
-	if scale == 0 {
-		scale = benchScale
-	}
+	scale := cmp.Or(p.Scale, benchScale)
 	args := []string{"--init-steps=dtGvp"}
 	if p.Sparse {
 		args = []string{"--init-steps=dtgp", "--fillfactor=10"} // COPY freezes the rows, so no page is written twice
@@ -94,13 +91,8 @@ func (p *Pair) benchTables(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create pgbench's tables: %w", err)
 	}
-	var reply strings.Builder
-	cmd.Stdout, cmd.Stderr = &reply, &reply
-	if err := p.Hosts[0].fleet.outside.runInside(cmd.Start); err != nil {
+	if err := p.Hosts[0].fleet.outside.runInside(func() error { return runCommand(cmd) }); err != nil {
 		return fmt.Errorf("create pgbench's tables: %w", err)
-	}
-	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("create pgbench's tables: %w: %s", err, reply.String())
 	}
 	p.benched = true
 	return nil

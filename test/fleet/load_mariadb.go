@@ -63,15 +63,8 @@ func (p *Pair) benchMariaDB(ctx context.Context, sessions int) (stop func() (tps
 
 // connectPrimary returns a session with the host that accepts writes.
 func (p *Pair) connectPrimary(ctx context.Context) (workload.Session, error) {
-	var errs []error
-	for _, h := range p.Hosts {
-		s, err := writableMariaDB(ctx, h.fleet.outside, h.Database)
-		if err == nil {
-			return s, nil
-		}
-		errs = append(errs, err)
-	}
-	return nil, errors.Join(errs...)
+	a, b := p.Hosts[0], p.Hosts[1]
+	return a.engine.(queryKit).openSession(ctx, &Client{To: []string{a.Database, b.Database}, outside: a.fleet.outside})
 }
 
 // benchMariaDBTables creates the tables unless this was done before.

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -150,13 +149,7 @@ func (s *namespace) runIP(commands ...string) error {
 	return nil
 }
 
-func runIP(command string) error {
-	out, err := exec.Command("ip", strings.Fields(command)...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("ip %s: %w: %s", command, err, strings.TrimSpace(string(out)))
-	}
-	return nil
-}
+func runIP(command string) error { return run("ip", strings.Fields(command)...) }
 
 // runInside calls do on a thread that is in the namespace. Sockets opened there stay there, and processes started there
 // live there.

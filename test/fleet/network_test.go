@@ -19,12 +19,6 @@ import (
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
-// newTestNetwork creates a network with a few machines, which is removed with the test.
-func newTestNetwork(t *testing.T, machines ...string) (*network, map[string]*namespace) {
-	t.Helper()
-	return newWiredNetwork(t, false, machines...)
-}
-
 // newWiredNetwork creates a network whose links can be degraded if lines is true.
 func newWiredNetwork(t *testing.T, lines bool, machines ...string) (*network, map[string]*namespace) {
 	t.Helper()
@@ -91,7 +85,7 @@ func tryConnect(t *testing.T, from *namespace, address string) string {
 
 // A process that is started in a namespace has the pid that the fleet recorded, and is found there.
 func TestProcessesLiveInTheirNamespace(t *testing.T) {
-	_, at := newTestNetwork(t, "a", "b")
+	_, at := newWiredNetwork(t, false, "a", "b")
 	p, err := startProcess(program{
 		space: at["a"], log: filepath.Join(t.TempDir(), "log"), path: "sleep", args: []string{"60"},
 		before: []string{"nice", "-n", "5"},
@@ -110,7 +104,7 @@ func TestProcessesLiveInTheirNamespace(t *testing.T) {
 
 // A new fleet removes the leftovers of a killed fleet, and leaves a running fleet alone.
 func TestLeftoversOfDeadFleets(t *testing.T) {
-	n, _ := newTestNetwork(t, "a")
+	n, _ := newWiredNetwork(t, false, "a")
 	dead := exec.Command("true")
 	must(t, dead.Run())
 	left := fmt.Sprintf("%s%d-host", namespacePrefix, dead.Process.Pid)

@@ -7,8 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/witnessd/witnessd/test/internal/poll"
@@ -115,12 +113,7 @@ func (n *Node) Replace(ctx context.Context) error {
 		return err
 	}
 	n.Kill()
-	joining, _, _ := strings.Cut(string(usual), "\nnodes:\n")
-	for _, address := range []string{n.Raft, n.API} {
-		joining = strings.Replace(joining, strconv.Quote(address), fmt.Sprintf("%q, advertise: %[1]q", address), 1)
-	}
-	err = errors.Join(os.RemoveAll(filepath.Join(n.dir, "data")),
-		os.WriteFile(n.config, []byte(joining+"\njoin: true\n"), 0o600), n.system.sync(), n.Start())
+	err = errors.Join(n.Empty(), n.Start())
 	if err == nil {
 		err = poll.Until(ctx, waitTimeout, func() error {
 			return n.fleet.Command(ctx, "node", "add", n.ID, "--raft", n.Raft, "--api", n.API)

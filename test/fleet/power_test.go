@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,7 +22,7 @@ var allPowerCuts = flag.Bool("all-power-cuts", false, "TestPowerCuts runs every 
 
 func TestMachineDisk(t *testing.T) {
 	need.Program(t, "mkfs.xfs")
-	_, machines := newTestNetwork(t, "m")
+	_, machines := newWiredNetwork(t, false, "m")
 	f := &Fleet{dir: t.TempDir(), opts: Options{Namespaces: true, MachineDisks: true}}
 	d, err := f.newMachineDisk(filepath.Join(f.dir, "m"))
 	must(t, err)
@@ -139,8 +138,7 @@ func (l *powerLab) bootReplacedNodes() {
 // applied the last rows.
 func (l *powerLab) cutBothAfterAttach() {
 	if k, ok := l.mirror.engine.(*mariadbKit); ok {
-		backup := exec.CommandContext(l.t.Context(), filepath.Join(k.base, "bin", "mariadb"), "--no-defaults",
-			"--socket="+k.socketPath(), "--execute=FLUSH TABLES WITH READ LOCK; DO SLEEP(60)")
+		backup := k.clientCommand(l.t.Context(), "mariadb", "--execute=FLUSH TABLES WITH READ LOCK; DO SLEEP(60)")
 		l.must(l.mirror.space.runInside(backup.Start))
 		go func() { _ = backup.Wait() }() // the power cut kills it
 	} else {

@@ -1,9 +1,6 @@
 package fleet
 
 import (
-	"context"
-	"errors"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -17,9 +14,9 @@ func TestBadInput(t *testing.T) {
 	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
 	f, ctx := startLab(t, Spec{Options: Options{Engine: "demo"}}).Fleet, t.Context()
 	t.Run("a pair that names one host twice", func(t *testing.T) {
-		out, code := runCtl(ctx, f, "pair", "create", "twice", "--host", "x", "--host", "x", "--primary", "x")
-		if code == 0 || !strings.Contains(out, "two different hosts") {
-			t.Errorf("exit %d: %s", code, out)
+		out, err := f.Ctl(ctx, "pair", "create", "twice", "--host", "x", "--host", "x", "--primary", "x")
+		if err == nil || !strings.Contains(out, "two different hosts") {
+			t.Errorf("%v: %s", err, out)
 		}
 	})
 	t.Run("an agent whose host is in no pair", func(t *testing.T) {
@@ -51,13 +48,11 @@ func TestBadInput(t *testing.T) {
 			must(t, h.Initialize(ctx))
 			must(t, h.Start())
 		}
-		out, code := runCtl(ctx, f, "pair", "create", "foreign", "--host", "foreign-a=db", "--host", "foreign-b=db",
-			"--primary", "foreign-a")
-		if code != 0 {
-			t.Fatalf("exit %d: %s", code, out)
-		}
+		must(t, f.Command(ctx, "pair", "create", "foreign", "--host", "foreign-a=db", "--host", "foreign-b=db",
+			"--primary", "foreign-a"))
+		var out string
 		explained := func() bool {
-			out, _ = runCtl(ctx, f, "pair", "explain", "foreign", "-o", "json")
+			out, _ = f.Ctl(ctx, "pair", "explain", "foreign", "-o", "json")
 			return strings.Contains(out, "DATA_OF_ANOTHER_DATABASE")
 		}
 		if !poll.True(ctx, time.Minute, explained) {
@@ -66,13 +61,11 @@ func TestBadInput(t *testing.T) {
 	})
 	t.Run("an instance that the agent does not have", func(t *testing.T) {
 		startHost(t, f, "misnamed")
-		out, code := runCtl(ctx, f, "pair", "create", "misnamed", "--host", "misnamed=other", "--host", "lonely=db",
-			"--primary", "lonely")
-		if code != 0 {
-			t.Fatalf("exit %d: %s", code, out)
-		}
+		must(t, f.Command(ctx, "pair", "create", "misnamed", "--host", "misnamed=other", "--host", "lonely=db",
+			"--primary", "lonely"))
+		var out string
 		explained := func() bool {
-			out, _ = runCtl(ctx, f, "pair", "explain", "misnamed")
+			out, _ = f.Ctl(ctx, "pair", "explain", "misnamed")
 			return strings.Contains(out, "has no instance named other")
 		}
 		if !poll.True(ctx, time.Minute, explained) {
@@ -80,9 +73,9 @@ func TestBadInput(t *testing.T) {
 		}
 	})
 	t.Run("an instance that belongs to another pair", func(t *testing.T) {
-		out, code := runCtl(ctx, f, "pair", "create", "greedy", "--host", "db1=db", "--host", "lonely=db",
+		out, err := f.Ctl(ctx, "pair", "create", "greedy", "--host", "db1=db", "--host", "lonely=db",
 			"--primary", "db1")
-		if code == 0 {
+		if err == nil {
 			t.Errorf("not refused: %s", out)
 		}
 	})
@@ -94,15 +87,4 @@ func startHost(t *testing.T, f *Fleet, name string) *Host {
 	must(t, err)
 	must(t, h.Start())
 	return h
-}
-
-func runCtl(ctx context.Context, f *Fleet, args ...string) (string, int) {
-	out, err := f.Ctl(ctx, args...)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return out, exit.ExitCode()
-	}
-	if err != nil {
-		return out + err.Error(), -1
-	}
-	return out, 0
 }

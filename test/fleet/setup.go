@@ -174,7 +174,7 @@ func (h *Host) StartServer(ctx context.Context, settings ...string) error {
 // StopServer stops the host's PostgreSQL or MariaDB as an administrator does, behind the agent's back.
 func (h *Host) StopServer(ctx context.Context) error {
 	if k, ok := h.engine.(*mariadbKit); ok {
-		return k.stop(ctx)
+		return runCommand(k.clientCommand(ctx, "mariadb-admin", "shutdown"))
 	}
 	k, err := h.requirePostgres()
 	if err != nil {

@@ -136,7 +136,7 @@ func (r *refusalRun) checkStable(ctx context.Context, cause string) {
 	} else {
 		must(r.t, r.writeRow(ctx))
 	}
-	out, _ := runCtl(ctx, r.fleet, "pair", "show", PairName)
+	out, _ := r.fleet.Ctl(ctx, "pair", "show", PairName)
 	if !strings.Contains(strings.Join(strings.Fields(out), " "), cause) {
 		r.t.Errorf("pair show does not say %q:\n%s", cause, out)
 	}

@@ -21,8 +21,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
@@ -178,13 +176,7 @@ func (r *run) nodesWithWebhook() {
 
 func (r *run) editFile(path string, change func(string) string) {
 	r.t.Helper()
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(change(string(raw))), 0o600); err != nil {
-		r.t.Fatal(err)
-	}
+	r.writeFile(path, change(r.readFile(path)))
 }
 
 // newHost creates a host whose replication needs a password, and has the wrong one.
@@ -195,13 +187,9 @@ func (r *run) newHost(name string) *fleet.Host {
 		r.t.Fatal(err)
 	}
 	r.writePassfile(h, r.wrong)
-	line := fmt.Sprintf("      os_user: %s\n", postgrestest.OSUser())
-	r.editFile(r.path(name, "witness-agent.yaml"), func(text string) string {
-		if !strings.Contains(text, line) {
-			r.t.Fatalf("no line %q in\n%s", line, text)
-		}
-		return strings.Replace(text, line, line+"      replication_passfile: "+r.path(name, "passfile")+"\n", 1)
-	})
+	if err := h.AddEngineConfig("replication_passfile: " + r.path(name, "passfile")); err != nil {
+		r.t.Fatal(err)
+	}
 	return h
 }
 
@@ -230,16 +218,10 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 	if err := a.Initialize(ctx); err != nil {
 		r.t.Fatal(err)
 	}
-	rules := r.path(a.Name, "pg", "data", "pg_hba.conf")
-	raw, err := os.ReadFile(rules)
-	if err != nil {
-		r.t.Fatal(err)
-	}
 	// Into the same file, whose owner is the database's user.
-	raw = append([]byte("host all,replication witness_replication all scram-sha-256\n"), raw...)
-	if err := os.WriteFile(rules, raw, 0o600); err != nil {
-		r.t.Fatal(err)
-	}
+	r.editFile(r.path(a.Name, "pg", "data", "pg_hba.conf"), func(rules string) string {
+		return "host all,replication witness_replication all scram-sha-256\n" + rules
+	})
 	if err := errors.Join(a.Start(), b.Start()); err != nil {
 		r.t.Fatal(err)
 	}
@@ -249,7 +231,7 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 	})
 	r.waitFor(ctx, "a serves", func() bool { return a.Probe("/primary") })
 	r.waitFor(ctx, "the role has a password", func() bool {
-		c, err := pgconn.Connect(ctx, fmt.Sprintf("postgres://postgres@%s/postgres?sslmode=disable", a.Database))
+		c, err := a.Session(ctx)
 		if err != nil {
 			return false
 		}

@@ -154,7 +154,7 @@ func (b *bench) printLastDecision(ctx context.Context, since time.Time) error {
 	if err != nil {
 		return err
 	}
-	conn, err := b.dial(leader)
+	conn, err := leader.Connect()
 	if err != nil {
 		return err
 	}

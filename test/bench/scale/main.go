@@ -18,11 +18,11 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-	"google.golang.org/grpc"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 func main() {
@@ -156,13 +156,9 @@ func (b *bench) checkOutcome() error {
 	return errors.Join(err, b.workers.forEach(func(_ int, c worker) error { return c.close() }))
 }
 
-func (b *bench) dial(n *fleet.Node) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+n.API, grpc.WithTransportCredentials(b.fleet.Credentials()))
-}
-
 // createPairs creates pairs up to the given total.
 func (b *bench) createPairs(ctx context.Context, pairs int) error {
-	conn, err := b.dial(b.fleet.Nodes[0])
+	conn, err := b.fleet.Nodes[0].Connect()
 	if err != nil {
 		return err
 	}
@@ -198,19 +194,14 @@ func (b *bench) createPairs(ctx context.Context, pairs int) error {
 // createPair tries again while there is no leader yet.
 func (b *bench) createPair(ctx context.Context, admin witnessv1.AdminServiceClient, n int) error {
 	hosts, instance := b.hosts[n/b.instances*2:], instanceName(n%b.instances)
-	var err error
-	for range 100 {
-		_, err = admin.CreatePair(ctx, &witnessv1.CreatePairRequest{
+	return poll.Until(ctx, b.timeout, func() error {
+		_, err := admin.CreatePair(ctx, &witnessv1.CreatePairRequest{
 			Name: fmt.Sprintf("pair%05d", n), Primary: hosts[0].Name, Members: []*witnessv1.Member{
 				{Host: hosts[0].Name, Instance: instance}, {Host: hosts[1].Name, Instance: instance},
 			},
 		})
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	return err
+		return err
+	})
 }
 
 func (b *bench) stopHosts(who hostSet) error { return b.workers.callAll("Worker.Stop", who) }

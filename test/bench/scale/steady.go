@@ -136,7 +136,7 @@ func (b *bench) measureMonitored(ctx context.Context) error {
 }
 
 func (b *bench) watchPairs(ctx context.Context, n *fleet.Node) error {
-	conn, err := b.dial(n)
+	conn, err := n.Connect()
 	if err != nil {
 		return err
 	}

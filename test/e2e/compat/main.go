@@ -11,9 +11,9 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
+
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
@@ -23,13 +23,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: compat [-to COMMIT] RELEASED_COMMIT...")
 		os.Exit(2)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, flag.Args(), *to)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "FAILED:", err)
-		os.Exit(1)
-	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) { return report.Passed, run(ctx, flag.Args(), *to) })
 }
 
 func run(ctx context.Context, commits []string, to string) error {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
 )
 
@@ -84,13 +85,8 @@ func (p *process) query(ctx context.Context, statement string) (string, error) {
 func (p *process) retry(ctx context.Context, statement string) error {
 	for {
 		_, err := p.query(ctx, statement)
-		if !isStatementError(err) {
+		if !isStatementError(err) || clock.Sleep(ctx, 100*time.Millisecond) != nil {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

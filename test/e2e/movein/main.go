@@ -10,8 +10,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
-	"syscall"
+
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
@@ -24,21 +24,19 @@ func main() {
 		fmt.Fprintln(os.Stderr, "-runs and -seconds must be positive, and -throughput needs at least 2 runs")
 		os.Exit(2)
 	}
-	if err := measure(*programs, func(ctx context.Context, l *lab) error {
+	compare := func(ctx context.Context, l *lab) error {
 		if *throughput {
 			return l.compareThroughput(ctx, *runs, *seconds)
 		}
 		return l.compareDowntime(ctx, *runs)
-	}); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
 	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) {
+		return report.Passed, measure(ctx, *programs, compare)
+	})
 }
 
 // measure runs a comparison on a new Patroni cluster of two members.
-func measure(programs string, compare func(context.Context, *lab) error) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+func measure(ctx context.Context, programs string, compare func(context.Context, *lab) error) error {
 	l, err := newLab(ctx, programs, 2)
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/fleet"
 )
 
 // The sweep gives servers absurd settings, so it runs in namespaces of its own: no traffic can leave them, and all
@@ -115,8 +116,6 @@ func sandboxProcesses() []int {
 
 // residentBytes returns 0 for a process that has exited.
 func residentBytes(pid int) int64 {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
-	var size, resident int64
-	_, _ = fmt.Sscan(string(text), &size, &resident)
-	return resident * int64(os.Getpagesize())
+	resident, _, _ := fleet.Memory(pid)
+	return int64(resident)
 }

@@ -111,11 +111,11 @@ func (l *testbed) run(ctx context.Context, run int, kill bool, order []string) (
 	if kill {
 		killer.Go(func() { killed, notKilled = l.killLeader(ctx) })
 	}
-	out, err := l.Ctl(ctx, append(order, "--reason", "measured")...)
+	err := l.Command(ctx, append(order, "--reason", "measured")...)
 	took := time.Since(began)
 	killer.Wait()
 	if err := errors.Join(err, notKilled); err != nil {
-		return nil, fmt.Errorf("%s: %w\n%s", strings.Join(order, " "), err, out)
+		return nil, err
 	}
 	gaps := l.listGaps(began)
 	load, _ := os.ReadFile("/proc/loadavg")
@@ -128,8 +128,8 @@ func (l *testbed) run(ctx context.Context, run int, kill bool, order []string) (
 		return nil, err
 	}
 	if order[0] == "host" { // the pairs of a drained host arm only after this
-		if out, err := l.Ctl(ctx, "host", "undrain", full); err != nil {
-			return nil, fmt.Errorf("undrain: %w\n%s", err, out)
+		if err := l.Command(ctx, "host", "undrain", full); err != nil {
+			return nil, err
 		}
 	}
 	return gaps, l.untilArmed(ctx)

@@ -130,6 +130,7 @@ func TestLeftDisks(t *testing.T) {
 
 // An unmounted disk has no users; otherwise killing them would kill unrelated processes.
 func TestUnmountedDiskHasNoUsers(t *testing.T) {
+	requireRoot(t)
 	d := &disk{at: t.TempDir()}
 	if got := d.listUsers(); len(got) > 0 {
 		t.Errorf("users: %v", got)

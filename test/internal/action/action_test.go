@@ -91,6 +91,17 @@ func TestExplainsReasons(t *testing.T) {
 	}
 }
 
+func TestRepairKeepsOtherTargets(t *testing.T) {
+	var r Run
+	steps, _ := Parse("power-cut@nodes power-cut@mirror repair=power-cut@nodes")
+	for _, s := range steps[:2] {
+		r.calls = append(r.calls, &Call{Step: s, ended: time.Now()})
+	}
+	if steps[2].Start(&Call{Run: &r, Step: steps[2]}); !r.calls[0].due || r.calls[1].due {
+		t.Errorf("repaired the nodes: %t, and the mirror: %t", r.calls[0].due, r.calls[1].due)
+	}
+}
+
 func TestPermitsAreNarrow(t *testing.T) {
 	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
 	r := Run{watcher: &watcher{}}

@@ -41,10 +41,18 @@ func controls() []Action {
 		{Name: "served", Start: func(c *Call) { // It puts a claim to the test, if there is one.
 			c.Within(takeoverTimeout, func() bool { return c.claim == nil || !c.findCommit(nil, c.claim.From).IsZero() })
 		}},
-		{Name: "repair", Start: func(c *Call) { c.repair(c.Arg) }},
+		{Name: "repair", Start: repairNamed},
 		{Name: "settle", Start: settle},
 		{Name: "lose-if-ready", Start: loseIfReady, Can: func(c *Call) bool { return len(c.calls) > 0 }},
 	}
+}
+
+// repairNamed repairs everything, or the steps that begin with the rest of its text, as in repair=power-cut@nodes.
+func repairNamed(c *Call) {
+	_, prefix, _ := strings.Cut(c.Text, "=")
+	found := slices.ContainsFunc(c.calls, func(other *Call) bool { return strings.HasPrefix(other.Text, prefix) })
+	c.Must(poll.Want(found || prefix == "", "step %s: no such step has run", c.Text))
+	c.repair(prefix)
 }
 
 // awaitCommands waits until all commands have returned, and returns the error of the last.
@@ -85,7 +93,7 @@ func awaitMoment(c *Call) {
 		default:
 		}
 	}
-	c.Logf("missed %s", c.Text)
+	c.recordOmission("missed", c.Step)
 }
 
 func (r *Run) isReadyFor(d time.Duration) bool {

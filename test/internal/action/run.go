@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -34,6 +35,7 @@ type Run struct {
 
 	Figures  map[string]time.Duration
 	Repaired time.Time // when the last repair ended
+	Omitted  []string  // the steps that were skipped or refused, or missed their moment
 
 	*watcher
 	turn     sync.Mutex
@@ -130,11 +132,16 @@ func (r *Run) Play(plan string, own ...Action) {
 			r.Logf("%s %s", s.Text, strings.Join(listNames(c.Site), " "))
 			c.launch()
 		case r.Config.Drawn:
-			r.Logf("skipped %s", s.Text)
+			r.recordOmission("skipped", s)
 		default:
 			r.Must(fmt.Errorf("the precondition of %s does not hold", s.Text))
 		}
 	}
+}
+
+func (r *Run) recordOmission(how string, s Step) {
+	r.Logf("%s %s", how, s.Text)
+	r.Omitted = append(r.Omitted, how+" "+s.Text)
 }
 
 func (c *Call) canStart() bool {
@@ -147,10 +154,18 @@ func (c *Call) canStart() bool {
 // launch returns when a command waits for the first time, and when any other action has started.
 func (c *Call) launch() {
 	start := func() {
+		defer func() { // A panic would leave the lab's servers and mounts behind.
+			if cause := recover(); cause != nil {
+				c.Must(fmt.Errorf("step %s panicked; check its target: %v\n%s", c.Text, cause, debug.Stack()))
+			}
+			c.returned = time.Now()
+		}()
 		if c.Action.Start != nil {
 			c.Action.Start(c)
 		}
-		c.returned = time.Now()
+		if c.Kind == Command && c.wasRefused() {
+			c.recordOmission("refused", c.Step)
+		}
 	}
 	if c.Kind == Control {
 		start()

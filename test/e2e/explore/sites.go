@@ -45,7 +45,10 @@ func newSiteRow(name, text, plan string) row {
 	}
 }
 
-func (w row) withLoss(rule lossRule) row { w.loss = rule; return w }
+func (w row) withLoss(rule lossRule) row {
+	w.loss = rule
+	return w.withAfter("saved-if-lost@" + rule.from)
+}
 
 // withClientsOn adds programs that use north1 from the hosts with these indexes.
 func (w row) withClientsOn(work fleet.Work, hosts ...int) row {
@@ -107,14 +110,13 @@ func siteRows() []row {
 		newSiteRow("site-switch-paused", "The same for a paused pair, which stays paused.",
 			"+sites pause done "+switches+" paused"),
 		newSiteRow("site-forced", "A site is cut off, then loses power. An operator promotes a replica.",
-			"+sites "+loseNorth).withLoss(exact).withAfter("saved@north1"),
+			"+sites "+loseNorth).withLoss(exact),
 		// In four leases, a pair without replicas would open.
 		newSiteRow("site-boots", "As site-forced, but the old site boots while still cut off. It stays closed.",
-			"+sites "+loseNorth+"repair=power-cut has-agent@north 12s").withClientsOn(fleet.Commits, 0, 1).withLoss(exact).
-			withAfter("saved@north1"),
+			"+sites "+loseNorth+"repair=power-cut has-agent@north 12s").withClientsOn(fleet.Commits, 0, 1).withLoss(exact),
 		newSiteRow("site-diverged", "As site-forced, after a local failover that the other site has not received.",
 			"+sites lead@w3 healthy cut=south@north 1s commit@north1 power-cut@north1 commit@north2 "+loseNorth).
-			withLoss(lossRule{from: "north2", required: true}).withAfter("saved@north1 saved@north2"),
+			withLoss(lossRule{from: "north2", required: true}).withAfter("saved@north1"),
 		failOver("site-automatic", "With site failover, the primary's site loses power.", "", "power-cut@north", false),
 		failOver("site-cut", "With site failover, the primary's site is cut off and keeps running.", "", "", true),
 		failOver("site-cut-exposed", "As site-cut, but the primary runs without a mirror.", "power-cut@north2 commit@north1",
@@ -181,6 +183,12 @@ func (t *trial) siteSteps() map[string]func(*action.Call) {
 		},
 		"rotate": func(c *action.Call) { t.Must(c.Host.RotateLog(t.Ctx, c.Arg == "expire")) },
 		"saved":  func(c *action.Call) { t.awaitEvent("COMMITS_SAVED", c.Host) },
+		"saved-if-lost": func(c *action.Call) { // The report may come after the host has caught up.
+			commits, rows := t.ListCommits(), t.readRows(t.Lab.Host(t.Seen().GetPrimary()))
+			if slices.ContainsFunc(commits, func(a fleet.Answer) bool { return !rows[a.Row] }) {
+				t.awaitEvent("COMMITS_SAVED", c.Host)
+			}
+		},
 		"dry-run": func(c *action.Call) {
 			c.Ctl("pair failover sales --to %s --dry-run", c.Host.Name)
 			t.expect(c.Err == nil, "%v", c.Err)

@@ -102,6 +102,7 @@ func (t *trial) generalSteps() map[string]func(*action.Call) {
 			for _, h := range c.Hosts {
 				id, err := h.CopyID()
 				t.Must(err)
+				t.Expect(check.Inconclusive, t.copies[h] != "", "the first copy of %s is unknown", h.Name)
 				t.expect((id != t.copies[h]) == want, "%s was cloned: %t, want %t", h.Name, !want, want)
 			}
 		}

@@ -279,7 +279,9 @@ func degradeLines(c *Call) {
 		"narrow": {Loss: 0.03, Delay: 20 * ms}, "jitter": {Loss: 0.002, Delay: 5 * ms, Jitter: 5 * ms},
 	}[c.Arg]
 	c.Must(poll.Want(ok, "step %s: unknown line", c.Text))
-	c.Clients.Record(func(h *check.History) { h.SlowLinks = true })
+	if c.Config.Drawn || len(without(c.Hosts, c.resolve("replicas").Hosts...)) > 0 { // No row promotes a slow replica.
+		c.Clients.Record(func(h *check.History) { h.SlowLinks = true })
+	}
 	for _, n := range c.Nodes {
 		c.Must(n.SetLine(line))
 		c.Defer(func() { c.Must(n.SetLine(fleet.Line{})) })

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -49,6 +50,18 @@ func TestRows(t *testing.T) {
 	for _, s := range append(pairScenes("demo"), siteScenes...) {
 		if _, err := action.Parse(s.plan, new(trial).listSteps()...); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestInvalidFlags(t *testing.T) {
+	for flag, want := range map[string]string{
+		"crash": "-run", "-run=crsh": "no row", "-engine=mysql": "-engine", "-actions=x": "no action", "-for=-1s": "negative",
+		"-steps=force": "needs a target", "-steps=crash@leader": "database host", "-steps=fill-disk@a": "needs +small-disks",
+	} {
+		_, err := run(t.Context(), parseFlags([]string{"-plan", flag}))
+		if exit, _ := errors.AsType[exitError](err); exit.code != exitUsage || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want a usage error with %q", flag, err, want)
 		}
 	}
 }

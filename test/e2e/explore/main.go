@@ -1,13 +1,4 @@
-// Command explore runs faults and operators' commands against real servers, and checks the guarantees.
-//
-//	go run ./test/e2e/explore -for 1h                     plans drawn from fresh seeds
-//	go run ./test/e2e/explore -seed 7 -plan               print the plan of one seed
-//	go run ./test/e2e/explore -steps 'crash@both 5s'      a plan of your own; -list names the actions
-//	go run ./test/e2e/explore -run crash,host -runs 5     rows of the failure matrix
-//	go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
-//
-// Except in the demonstration, each machine is a network namespace, which needs Linux and root. The exit code is 0 if
-// all runs passed, 1 if one failed, 2 for an invalid flag, and 3 if one was inconclusive.
+// Command explore runs faults and operators' commands against real servers, and checks the guarantees. See -h.
 package main
 
 import (
@@ -28,6 +19,18 @@ import (
 
 const postgres, mariadb = "postgres", "mariadb"
 
+const usage = `Examples:
+  go run ./test/e2e/explore -for 1h                     plans drawn from fresh seeds
+  go run ./test/e2e/explore -seed 7 -plan               print the plan of one seed
+  go run ./test/e2e/explore -steps 'crash@both 5s'      a plan of your own; -list names the actions
+  go run ./test/e2e/explore -run crash,host -runs 5     rows of the failure matrix
+  go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
+
+Except in the demonstration, each machine is a network namespace, which needs Linux and root. The exit code is 0 if
+all runs passed, 1 if one failed, 2 for an invalid flag, and 3 if one was inconclusive.
+
+`
+
 // options holds the command-line flags.
 type options struct {
 	config                    action.Config
@@ -37,12 +40,13 @@ type options struct {
 	budget, soak              time.Duration
 	results, logs, doc, judge string
 	plan, list, demo, allLogs bool
+	extra                     []string // arguments that are not flags
 }
 
 func parseFlags(args []string) (o options) {
 	f := flag.NewFlagSet("explore", flag.ExitOnError)
-	path := func(to *string, name, usage string) {
-		f.Func(name, usage, func(value string) (err error) { *to, err = filepath.Abs(value); return err })
+	path := func(to *string, name, help string) {
+		f.Func(name, help, func(value string) (err error) { *to, err = filepath.Abs(value); return err })
 	}
 	f.StringVar(&o.config.Engine, "engine", postgres, "postgres or mariadb; with -demo also demo, sqlserver-mirroring or "+
 		"sqlserver-ag (the last two use a fake)")
@@ -67,11 +71,9 @@ func parseFlags(args []string) (o options) {
 	f.BoolVar(&o.list, "list", false, "list the rows and actions, and exit")
 	f.BoolVar(&o.demo, "demo", false, "run the demonstration; with -run sites, that of two sites")
 	f.BoolVar(&o.config.Keep, "keep", false, "leave the labs' data behind")
-	if _ = f.Parse(args); f.NArg() > 0 || o.config.Slack < 1 { // Parse exits on an error.
-		f.Usage()
-		os.Exit(2)
-	}
-	if o.seeds == 0 && o.budget == 0 && (o.seed != 0 || o.rows+o.steps+o.doc == "") {
+	f.Usage = func() { fmt.Fprint(os.Stderr, usage); f.PrintDefaults() }
+	_ = f.Parse(args) // It exits on an error.
+	if o.extra = f.Args(); o.seeds == 0 && (o.budget == 0 || o.plan) && (o.seed != 0 || o.rows+o.steps+o.doc == "") {
 		o.seeds = 1
 	}
 	if o.config.Keep || o.demo {
@@ -80,28 +82,57 @@ func parseFlags(args []string) (o options) {
 	return o
 }
 
+func (o options) validate() error {
+	switch {
+	case len(o.extra) > 0:
+		return fmt.Errorf("unexpected argument %q: name rows with -run, and quote the plan of -steps", o.extra[0])
+	case o.config.Slack < 1 || o.soak <= 0:
+		return errors.New("-slack and -soak must be positive")
+	case o.runs < 0 || o.seeds < 0 || o.budget < 0:
+		return errors.New("-runs, -seeds and -for must not be negative")
+	case o.allLogs && o.logs == "":
+		return errors.New("-all-logs needs -logs")
+	case !o.demo && o.config.Engine != postgres && o.config.Engine != mariadb:
+		return errors.New("-engine must be postgres or mariadb, except with -demo")
+	}
+	return nil
+}
+
+// exitError is an error that says nothing about the product, so its exit code is not that of a failed run.
+type exitError struct {
+	error
+	code report.Verdict
+}
+
+const exitUsage report.Verdict = 2
+
 func main() {
 	report.Main(func(ctx context.Context) (report.Verdict, error) {
 		defer fleet.EnableCache()()
-		return run(ctx, parseFlags(os.Args[1:]))
+		verdict, err := run(ctx, parseFlags(os.Args[1:]))
+		if exit, ok := errors.AsType[exitError](err); ok {
+			fmt.Fprintln(os.Stderr, exit)
+			return exit.code, nil
+		}
+		return verdict, err
 	})
 }
 
 func run(ctx context.Context, o options) (report.Verdict, error) {
-	switch {
+	switch err := o.validate(); {
+	case err != nil:
+		return 0, exitError{err, exitUsage}
 	case o.list:
 		printList(o)
 		return report.Passed, nil
 	case o.judge != "":
 		history, err := check.Read(o.judge)
 		if err != nil {
-			return 0, err
+			return 0, exitError{err, report.Inconclusive}
 		}
 		return printSummary([]report.Record{{Name: o.judge, Result: check.Judge(history)}})
 	case o.demo:
 		return showDemo(ctx, o)
-	case o.config.Engine != postgres && o.config.Engine != mariadb:
-		return 0, errors.New("-engine must be postgres or mariadb; the others have -demo")
 	}
 	return runSuite(ctx, o)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -111,9 +112,11 @@ func selectRows(o options) (rows []row, err error) {
 			return w.unfit != "" || name != w.name && name != w.group && name != "all" && !isShort
 		})
 		if len(found) == 0 && name != "states" {
-			return nil, fmt.Errorf("%s has no row %q: see -list", o.config.Engine, name)
+			return nil, fmt.Errorf("%s has no row %q: %s", o.config.Engine, name, cmp.Or(notOnMariaDB[name], "see -list"))
 		}
-		rows = append(rows, found...)
+		rows = append(rows, slices.DeleteFunc(found, func(w row) bool {
+			return slices.ContainsFunc(rows, func(other row) bool { return other.name == w.name })
+		})...)
 	}
 	return rows, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed" // for the known failures
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -42,7 +43,7 @@ func (o options) nameRecord(w row) string {
 func runSuite(ctx context.Context, o options) (report.Verdict, error) {
 	rows, err := selectRows(o)
 	if err != nil {
-		return 0, err
+		return 0, exitError{err, exitUsage}
 	}
 	s := suite{options: o}
 	if s.store, err = report.Open(o.results); err != nil {
@@ -99,7 +100,7 @@ func (s suite) exploreSeeds(ctx context.Context) (records []report.Record, err e
 	for n := 0; ctx.Err() == nil && (n < s.seeds || spent < s.budget && !s.plan); n, seed = n+1, seed+1 {
 		isOther := func(r report.Record) bool { return r.Seed != seed }
 		if w.plan, err = action.Draw(s.config.Engine, seed, only); err != nil {
-			return nil, err
+			return nil, exitError{err, exitUsage}
 		}
 		if len(slices.DeleteFunc(s.store.Named(name), isOther)) == 0 {
 			if err := s.runRow(ctx, w, seed); err != nil {
@@ -127,8 +128,13 @@ func excuseKnown(r report.Record, list, engine, plan string) report.Record {
 func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 	t := &trial{row: w}
 	config, err := t.configure(s.options)
-	if err != nil || ctx.Err() != nil {
-		return err
+	switch {
+	case err != nil:
+		return exitError{err, exitUsage}
+	case ctx.Err() != nil:
+		return nil //nolint:nilerr // runSuite reports the interruption.
+	case config.Namespaces && !s.plan && os.Geteuid() != 0: // A saved result would still count after sudo.
+		return exitError{errors.New("the lab needs Linux and root; -demo and -plan do not"), report.Inconclusive}
 	}
 	r := report.Record{Name: s.nameRecord(w), Seed: seed, Slack: config.Slack, At: time.Now().UTC()}
 	label := fmt.Sprintf("%s-%s-%d", config.Engine, w.name, cmp.Or(seed, uint64(len(s.store.Named(r.Name))+1)))
@@ -139,7 +145,9 @@ func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 		r = addFinding(r, check.Inconclusive, "%v", err)
 	} else {
 		r.Result, r.Figures = t.play(ctx), t.Figures
-		r.Notes = t.ListOverlaps()
+		if r.Notes = t.ListOverlaps(); t.Omitted != nil {
+			fmt.Println("   ", strings.Join(t.Omitted, ", "))
+		}
 		if t.Logf("%s: %s\nfindings: %v", label, w.plan, r.Err()); s.logs != "" && (r.Err() != nil || s.allLogs) {
 			if err := t.SaveLogs(ctx, filepath.Join(s.logs, label)); err != nil {
 				fmt.Println("    save the logs:", err)
@@ -152,7 +160,8 @@ func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 	if r.Took = time.Since(r.At); ctx.Err() != nil {
 		return nil //nolint:nilerr // runSuite reports the interruption.
 	}
-	fmt.Printf("    %s; took %.0f s\n", report.Summarize([]report.Record{r}, nil), r.Took.Seconds())
+	summary := strings.ReplaceAll(report.Summarize([]report.Record{r}, nil), "**", "") // it is Markdown
+	fmt.Printf("    %s; took %.0f s\n", summary, r.Took.Seconds())
 	for _, f := range r.Findings {
 		fmt.Println("   ", f)
 	}

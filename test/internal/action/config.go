@@ -40,15 +40,25 @@ func (c Config) Configure(steps []Step) (Config, error) {
 	c.RunInMemory = c.RunInMemory && c.Namespaces && !c.MachineDisks && !hasSites(&c)
 	for _, s := range steps {
 		if !c.fits(s.Action) {
-			return c, fmt.Errorf("step %s does not fit the lab: %v", s.Text, c.Spec)
+			return c, fmt.Errorf("step %s needs %s", s.Text, c.suggestFeature(s.Action))
 		}
-		for name := range strings.SplitSeq(s.Target, ",") {
-			if !c.hasTarget(name) || name == "" && strings.Contains(s.Form, "@") && strings.HasPrefix(s.Form, "%") {
-				return c, fmt.Errorf("step %s: the lab has no target %q", s.Text, name)
-			}
+		if err := c.checkTargets(s); err != nil {
+			return c, fmt.Errorf("step %s: %w", s.Text, err)
 		}
 	}
 	return c, nil
+}
+
+// suggestFeature names a feature with which the action would fit.
+func (c Config) suggestFeature(a Action) string {
+	c.Setup.Settings = map[string]string{} // the caller's must not change
+	for _, feature := range features() {
+		with := c
+		if feature.Setup(&with, ""); with.fits(a) {
+			return feature.Name
+		}
+	}
+	return "another engine or other features"
 }
 
 func (c *Config) fits(a Action) bool {

@@ -1,6 +1,9 @@
 package action
 
 import (
+	"errors"
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,6 +24,27 @@ func (c *Config) hasTarget(name string) bool {
 	isIn := func(list string) bool { return slices.Contains(strings.Fields(list), name) }
 	return name == "" || isIn(pairTargets) || isIn(replicaTargets) && hasReplicas(c) || isIn(siteTargets) && hasSites(c) ||
 		slices.ContainsFunc(c.Hosts, func(h fleet.HostSpec) bool { return h.Name == name })
+}
+
+var (
+	targetForm = regexp.MustCompile(`%\S*@\S*`) // an action's own step in its Form, if that has a target
+	nodeTarget = regexp.MustCompile(`leader|follower|nodes|^w\d$`)
+)
+
+// checkTargets rejects a step that would affect nothing, and so would always pass.
+func (c *Config) checkTargets(s Step) error {
+	form := targetForm.FindString(s.Form)
+	for name := range strings.SplitSeq(s.Target, ",") {
+		switch {
+		case !c.hasTarget(name):
+			return fmt.Errorf("the lab has no target %q", name)
+		case form != "" && name == "":
+			return errors.New("it needs a target, such as @primary")
+		case form != "" && nodeTarget.MatchString(name) && !nodeTarget.MatchString(form):
+			return errors.New("its target must be a database host")
+		}
+	}
+	return nil
 }
 
 // resolve returns the machines of a list of targets.

@@ -167,6 +167,8 @@ func (c *Config) listAllClients(p *fleet.Pair) (list []*fleet.Client) {
 	for _, one := range list {
 		if one.Interval, one.Timeout = 30*time.Millisecond, c.clientTimeout; one.Work == fleet.Reads {
 			one.Interval = 80 * time.Millisecond
+		} else if c.Setup.MirrorSync == "disk" { // The mirror syncs every binlog event, and would never catch up.
+			one.Interval = 250 * time.Millisecond
 		}
 	}
 	return list

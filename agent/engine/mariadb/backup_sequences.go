@@ -4,20 +4,26 @@ package mariadb
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
-	"slices"
-	"time"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
 // A sequence reserves values even while a backup blocks commits. The backup's GTID then includes that reservation, but
-// its data does not, so the clone would hand out the same values again after a failover.
+// its data does not, so the clone would hand out the same values again after a failover. The sender therefore reads the
+// sequences after the backup, and the clone advances its own before it replicates.
 
-// relogPollInterval is how often relogSequences checks whether its statement only waits for a mirror.
-const relogPollInterval = 100 * time.Millisecond
+// sequencesFile keeps them in the clone's data directory.
+const sequencesFile = "witness-sequences.json"
 
-func (e *Engine) readSequences(ctx context.Context) (all sqlconn.Sequences, err error) {
+func (e *Engine) readSequences(ctx context.Context) (all []string, err error) {
 	err = e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) (err error) {
 		all, err = s.ReadSequences(ctx)
 		return err
@@ -25,35 +31,44 @@ func (e *Engine) readSequences(ctx context.Context) (all sqlconn.Sequences, err 
 	return all, err
 }
 
-// relogSequences writes the sequences that have changed during a backup to the binlog again. It does not wait for a
-// mirror, which may be the very host that is being cloned.
-func (e *Engine) relogSequences(ctx context.Context, before sqlconn.Sequences) error {
-	now, err := e.readSequences(ctx)
-	statement := now.RelogStatement(before)
-	if err != nil || statement == "" {
-		return err
-	}
-	done := make(chan error, 1)
-	e.runInBackground(ctx, nil, func(ctx context.Context) {
-		done <- e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
-			return s.ExecAll(ctx, statement)
-		})
-	})
-	err = e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
-		for {
-			select {
-			case err := <-done:
-				return err
-			case <-time.After(relogPollInterval):
-			}
-			// Behind any commit that waits for the mirror, the statement is queued, and is logged before the pair arms.
-			if all, err := s.ProcessList(ctx); err != nil || slices.ContainsFunc(all, sqlconn.Row.WaitsForMirror) {
-				return err
-			}
+// sendSequences writes a frame for each sequence, and then an empty one.
+func sendSequences(conn io.Writer, all []string) error {
+	for _, one := range append(all, "") {
+		if err := backup.WriteFrame(conn, []byte(one)); err != nil {
+			return err
 		}
-	})
-	if err != nil {
-		return fmt.Errorf("log the sequences that changed during the backup: %w", err)
 	}
 	return nil
+}
+
+func (f *rejoin) receiveSequences(conn io.Reader, dir string) error {
+	var all []string
+	for {
+		frame, err := backup.ReadFrame(conn, nil)
+		if err != nil {
+			return err
+		}
+		if len(frame) == 0 {
+			break
+		}
+		all = append(all, string(frame))
+	}
+	text, _ := json.Marshal(all) // Strings can always be encoded.
+	return f.user.Do(func() error { return os.WriteFile(filepath.Join(dir, sequencesFile), text, 0o600) })
+}
+
+// advanceSequences may be repeated. A clone that an earlier release has sent has no file.
+func (f *rejoin) advanceSequences(ctx context.Context) error {
+	var all []string
+	err := f.user.Do(func() error {
+		text, err := os.ReadFile(f.inst.Path(sequencesFile))
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(text, &all)
+	})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read the sequences of the clone: %w", err)
+	}
+	return f.adminConn.AdvanceSequences(ctx, all)
 }

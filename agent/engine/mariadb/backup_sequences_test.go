@@ -4,7 +4,6 @@ package mariadb
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"testing"
@@ -22,7 +21,8 @@ func TestCloneHasSequences(t *testing.T) {
 	a.mustRelease()
 	statements := []string{"create database shop", "create table shop.t (n serial)"}
 	for n := range sequences {
-		statements = append(statements, fmt.Sprintf("create sequence shop.`s?%d`", n))
+		statements = append(statements, fmt.Sprintf("create sequence shop.`s?%d` %s", n,
+			[]string{"", "maxvalue 999", "increment -2", "maxvalue 9 cycle", "nocache"}[n%5]))
 	}
 	a.mustExec(statements...)
 	ctx, cloned := timeoutContext(t, eventTimeout), make(chan struct{})
@@ -60,7 +60,7 @@ func TestCloneHasSequences(t *testing.T) {
 	b.awaitPosition(a)
 	want, err := a.readSequences(ctx)
 	check(t, err)
-	if got, err := b.readSequences(ctx); err != nil || len(got) != sequences || !maps.Equal(got, want) {
+	if got, err := b.readSequences(ctx); err != nil || len(got) != sequences || !slices.Equal(got, want) {
 		t.Errorf("after %d draws, the clone has %v (%v), want %v", next, got, err, want)
 	}
 }

@@ -59,6 +59,7 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 		return err
 	}
 	defer asking.Close()
+	wanted.Sequences = true
 	text, err := json.Marshal(wanted)
 	if err != nil {
 		return err
@@ -88,7 +89,10 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 		timeout.Stop()
 		defer secure.Close()
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-		return f.extractBackup(ctx, secure, header.Size, dir)
+		if err := f.extractBackup(ctx, secure, header.Size, dir); err != nil || !header.Sequences {
+			return err
+		}
+		return f.receiveSequences(secure, dir)
 	}
 }
 
@@ -166,7 +170,9 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 			return nil
 		},
 	})
-	text, err := json.Marshal(backup.Header{Secret: wanted.Secret, Size: backup.EstimateSize(e.cfg.DataDir)})
+	text, err := json.Marshal(backup.Header{
+		Secret: wanted.Secret, Size: backup.EstimateSize(e.cfg.DataDir), Sequences: wanted.Sequences,
+	})
 	if err != nil {
 		return err
 	}
@@ -176,12 +182,11 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	// The server allows one backup at a time. The receiver has the header, so it waits.
 	e.backups.running.Lock()
 	defer e.backups.running.Unlock()
-	sequences, _ := e.readSequences(ctx) // After an error, all count as changed.
 	cmd, err := e.inst.ClientCommand(ctx, instance.BackupProgram,
 		append(e.inst.OptionArgs(), "--backup", "--stream=mbstream",
 			"--datadir="+e.cfg.DataDir, "--socket="+e.cfg.Socket, "--user="+e.cfg.User)...)
 	if err != nil {
-		return errors.Join(err, backup.WriteFrame(conn, nil), backup.WriteFrame(conn, []byte(err.Error())))
+		return e.finishStream(ctx, conn, wanted, err)
 	}
 	defer instance.KillWithAgent(cmd)()
 	var output tailBuffer
@@ -200,14 +205,25 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	if err = errors.Join(sent, cmd.Wait()); err != nil {
 		err = fmt.Errorf("%s: %w: %s%s", instance.BackupProgram, err, instance.LastLines(string(output)),
 			e.inheritedLimits(ctx))
-	} else {
-		err = e.relogSequences(ctx, sequences)
+	}
+	return e.finishStream(ctx, conn, wanted, err)
+}
+
+// finishStream ends the backup's frames, and sends its error or the sequences.
+func (e *Engine) finishStream(ctx context.Context, conn io.WriteCloser, wanted backup.Request, err error) error {
+	var sequences []string
+	if err == nil && wanted.Sequences {
+		sequences, err = e.readSequences(ctx)
 	}
 	failure := ""
 	if err != nil {
 		failure = err.Error()
 	}
-	return errors.Join(err, backup.WriteFrame(conn, nil), backup.WriteFrame(conn, []byte(failure)), conn.Close())
+	err = errors.Join(err, backup.WriteFrame(conn, nil), backup.WriteFrame(conn, []byte(failure)))
+	if err == nil && wanted.Sequences {
+		err = sendSequences(conn, sequences)
+	}
+	return errors.Join(err, conn.Close())
 }
 
 // inheritedLimits names the server's limits that may have ended mariadb-backup, whose session the agent cannot set up.

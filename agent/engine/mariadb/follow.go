@@ -241,6 +241,9 @@ func (f *rejoin) setClonePosition(ctx context.Context) error {
 	if err := f.restartBinlog(ctx, f.up.history, begin); err != nil {
 		return err
 	}
+	if err := f.advanceSequences(ctx); err != nil {
+		return err
+	}
 	// The position must be on disk first, or a power loss would leave the stale one that the backup has.
 	if err := f.adminConn.ExecAll(ctx, "flush local engine logs"); err != nil {
 		return err

@@ -29,6 +29,8 @@ type Request struct {
 	Certificate string `json:"certificate"`
 	Secret      string `json:"secret"`
 	Rate        int64  `json:"rate,omitempty"` // bytes per second; 0: no limit
+	// Sequences asks for their state after the backup.
+	Sequences bool `json:"sequences,omitempty"`
 }
 
 // RequestMark begins the comment that holds a request.
@@ -45,6 +47,8 @@ func ParseRequest(statement string) (wanted Request, ok bool) {
 type Header struct {
 	Secret string `json:"secret"`
 	Size   int64  `json:"size"` // estimate, in bytes
+	// Sequences announces that they follow the backup. Earlier releases do not send them.
+	Sequences bool `json:"sequences,omitempty"`
 }
 
 // MaxFrameSize is the size limit of a frame, in bytes.

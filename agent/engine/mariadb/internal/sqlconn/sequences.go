@@ -5,46 +5,43 @@ package sqlconn
 import (
 	"context"
 	"fmt"
-	"strings"
 )
 
-// Sequences maps the quoted name of each sequence to the end of its reserved values, as arguments of SETVAL.
-type Sequences map[string]string
+// isMissingSequence reports whether a sequence was dropped or renamed, is broken, or does not exist yet.
+func isMissingSequence(err error) bool {
+	const noSuchDatabase, noSuchTable, notInEngine, notSequence = 1049, 1146, 1932, 4089
+	return HasCode(err, noSuchDatabase, noSuchTable, notInEngine, notSequence)
+}
 
-// ReadSequences returns the state of all sequences.
-func (s *Session) ReadSequences(ctx context.Context) (Sequences, error) {
-	const noSuchTable, notInEngine = 1146, 1932
-	rows, err := s.Query(ctx, `select table_schema as db, table_name as name from information_schema.tables
-		where table_type = 'SEQUENCE' and table_schema not in `+systemSchemas)
+// ReadSequences returns how far each sequence has reserved its values, as the arguments of SETVAL.
+func (s *Session) ReadSequences(ctx context.Context) (all []string, err error) {
+	const limited = "set statement lock_wait_timeout = 60 for "
+	rows, err := s.Query(ctx, limited+`select table_schema as db, table_name as name from information_schema.tables
+		where table_type = 'SEQUENCE' and table_schema not in `+systemSchemas+" order by 1, 2")
 	if err != nil {
 		return nil, fmt.Errorf("list the sequences: %w", err)
 	}
-	all := Sequences{}
 	for _, found := range rows {
 		name := QuoteName(found["db"]) + "." + QuoteName(found["name"])
-		row, err := s.QueryRow(ctx, "select next_not_cached_value, cycle_count from "+name)
-		switch {
-		case HasCode(err, noSuchTable, notInEngine): // It is dropped or broken, and hands out nothing.
-		case err != nil:
+		// SETVAL takes no value beyond the bounds, so a sequence that has reserved everything has "used" its bound.
+		row, err := s.QueryRow(ctx, limited+`select concat_ws(', ',
+			least(greatest(next_not_cached_value, minimum_value), maximum_value),
+			next_not_cached_value not between minimum_value and maximum_value, cycle_count) as state from `+name)
+		if err == nil {
+			all = append(all, name+", "+row["state"])
+		} else if !isMissingSequence(err) {
 			return nil, fmt.Errorf("read sequence %s: %w", name, err)
-		default:
-			all[name] = row["next_not_cached_value"] + ", 1, " + row["cycle_count"]
 		}
 	}
 	return all, nil
 }
 
-// RelogStatement returns a statement that writes each sequence which has changed since before to the binlog again, or
-// "". It skips the reserved values, as a restart does. If clients have reserved more meanwhile, it changes nothing.
-func (now Sequences) RelogStatement(before Sequences) string {
-	var calls []string
-	for name, end := range now {
-		if before[name] != end {
-			calls = append(calls, "setval("+name+", "+end+")")
+// AdvanceSequences applies another server's ReadSequences, without the binlog. No sequence goes back.
+func (s *Session) AdvanceSequences(ctx context.Context, all []string) error {
+	for _, arguments := range all {
+		if err := s.ExecAll(ctx, unlogged+"do setval("+arguments+")"); err != nil && !isMissingSequence(err) {
+			return fmt.Errorf("advance sequence %s: %w", arguments, err)
 		}
 	}
-	if calls == nil {
-		return ""
-	}
-	return "do " + strings.Join(calls, ", ")
+	return nil
 }

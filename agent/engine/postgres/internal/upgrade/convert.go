@@ -5,6 +5,7 @@ package upgrade
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -53,9 +55,32 @@ func (j *job) ensureNewCluster(ctx context.Context) error {
 		return fmt.Errorf("initdb: %w: %s", err, lastLines(out))
 	}
 	return j.old.User.Do(func() error {
+		if err := checkSystemIDGrows(j.old.Cfg.DataDir, j.stagingDir()); err != nil {
+			return err
+		}
 		// The old version's files take the place of these, which must not apply where it had none.
 		return cmp.Or(removeAll(glob(j.stagingDir(), "*.conf")...), writeFile(j.workPath(readyFile), nil, 0o600))
 	})
+}
+
+// checkSystemIDGrows keeps a converted primary from looking older than its pair, because system identifiers order the
+// marks of different versions (rule R27). An identifier is the first field of pg_control, and begins with a time.
+func checkSystemIDGrows(oldDir, newDir string) error {
+	var ids [2]uint64
+	for i, dir := range []string{oldDir, newDir} {
+		control, err := os.ReadFile(dir + "/global/pg_control")
+		if err == nil {
+			_, err = binary.Decode(control, binary.NativeEndian, &ids[i])
+		}
+		if err != nil {
+			return fmt.Errorf("read the system identifier of %s: %w", dir, err)
+		}
+	}
+	if ids[1] <= ids[0] {
+		return fmt.Errorf("this host's clock is earlier than the creation of the cluster, at %v; correct the clock",
+			time.Unix(int64(ids[0]>>32), 0).UTC())
+	}
+	return nil
 }
 
 // checkpoint shortens the shutdown. A server that is already stopped needs none.

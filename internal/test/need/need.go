@@ -22,12 +22,16 @@ const (
 	OtherTier = "left to make e2e"
 )
 
-// Requested reports whether end-to-end tests run: Variable is 1, or the tests were built with the tag long.
+// Requested reports whether end-to-end tests run: Variable is 1, or the tests were built with the tag long. Other
+// modules, which get here through released test helpers, have no tiers.
 func Requested() bool {
 	if os.Getenv(Variable) == "1" {
 		return true
 	}
 	info, ok := debug.ReadBuildInfo()
+	if ok && info.Main.Path != "" && !strings.HasPrefix(info.Main.Path+"/", "github.com/witnessd/witnessd/") {
+		return true
+	}
 	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
 		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), "long")
 	})

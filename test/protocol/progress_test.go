@@ -196,6 +196,7 @@ func (s *schedule) actAsOperator(w *world) {
 	s.decideUpgrade(w, s.r)
 	for _, h := range w.parts {
 		if w.record.Stage == pair.StageRestored && !h.known {
+			w.reverted = true // the files that are left may name a primary with older data
 			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})
 		}
 	}

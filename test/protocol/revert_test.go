@@ -71,6 +71,23 @@ func TestRevertedPrimary(t *testing.T) {
 			w.hosts["a"].boot()
 			w.wantClosed(t, "a")
 		}},
+		{"the witness is restored, and the last primary has lost its epoch file", func(t *testing.T, w *world) {
+			backup, b := w.record, w.hosts["b"]
+			w.hosts["a"].powerOff()
+			w.run(10 * time.Second)
+			b.powerOff()
+			b.loseFile()
+			w.reverted = true
+			w.restore(backup, 0)
+			w.bootHosts("a", "b")
+			w.run(10 * time.Second)
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b"})
+			w.wantClosed(t, "a")
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, Target: "b"})
+			if w.armedAgain(t); slices.ContainsFunc(w.acked, func(a ack) bool { return !b.db.hasWrite(a.id) }) {
+				t.Error("acknowledged writes were lost")
+			}
+		}},
 		{"exposed: the mark is logged when it falls silent", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.snapshotAfterBatch("a")()

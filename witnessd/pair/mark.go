@@ -48,7 +48,7 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 	case PromoteReplica:
 		m.Since = next
 	case Adopt:
-		return m.Merge(w.adoptMarks(b))
+		return m.Merge(w.adoptMarks(b)).Merge(w.markUnknownBranch(r, b))
 	case Reinstate:
 		if primary.Report.LacksMark || primary.Report.Engine.acceptsLoss() { // see planOlderPrimary
 			m.Since = next
@@ -73,6 +73,21 @@ func (w *Watch) adoptMarks(b Adopt) (m lineage.Marks) {
 			reported = lineage.Marks{Since: uint64(b.Epoch), Timeline: reported.Timeline}
 		}
 		m = m.Merge(reported)
+	}
+	return m
+}
+
+// markUnknownBranch protects a host that has lost its epoch file, but has a branch of which the adopted primary has
+// nothing. It may have been the last primary. The adopted one then counts as older than the pair.
+func (w *Watch) markUnknownBranch(r *Record, b Adopt) (m lineage.Marks) {
+	primary := &w.lastReport(*r, b.Primary).Report
+	for i := range w.hostCount() {
+		rep := &w.reportAt(i).Report
+		end := rep.Engine.History.End()
+		if !b.Override && !primary.Serving && !rep.FileKnown && rep.Engine.SystemID == primary.Engine.SystemID &&
+			!end.IsZero() && primary.Engine.History.EndOf(end).IsZero() {
+			m = m.Merge(lineage.Marks{Acknowledged: lineage.Mark{Epoch: uint64(b.Epoch), Point: end}})
+		}
 	}
 	return m
 }

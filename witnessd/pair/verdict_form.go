@@ -134,8 +134,8 @@ func (q *checklist) checkUnlistedMirror(primary *Report, waived bool) {
 	ok := primary.Serving || primary.HearsPartner || waived
 	q.require(ok, string(primary.EpochMirror)+" has not taken over", ReasonFileMissing, func() string {
 		return fmt.Sprintf("%s became the mirror after the backup", primary.EpochMirror) + either(ok, "", fmt.Sprintf(
-			", and %s cannot reach it; bring it back, or keep it off and proceed without it: witnessctl pair adopt",
-			primary.Host))
+			", and %s cannot reach it; bring it back, or keep it off and run witnessctl pair adopt NAME --host %s",
+			primary.Host, primary.EpochMirror))
 	})
 }
 

@@ -76,7 +76,7 @@ func allSuites() []suite {
 
 const (
 	// quickSeeds sets the number of random schedules in the default run.
-	quickSeeds = 600
+	quickSeeds = 800
 	// firstSeed is beyond the simulation's default seeds, so that a known failure of progress is no catch.
 	firstSeed = "1001"
 )

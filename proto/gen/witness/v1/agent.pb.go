@@ -982,7 +982,7 @@ type PairReport struct {
 	Sole bool `protobuf:"varint,49,opt,name=sole,proto3" json:"sole,omitempty"`
 	// Primary of a strict pair: commits wait, because no mirror acknowledges them.
 	CommitsWait bool `protobuf:"varint,50,opt,name=commits_wait,json=commitsWait,proto3" json:"commits_wait,omitempty"`
-	// The mirror in the epoch file, if that lists replicas.
+	// The mirror in the epoch file. Earlier releases report it only if that file lists replicas.
 	EpochMirror string `protobuf:"bytes,51,opt,name=epoch_mirror,json=epochMirror,proto3" json:"epoch_mirror,omitempty"`
 	// All hosts in such an epoch file, in any role, without their addresses.
 	EpochHosts []*Replica `protobuf:"bytes,52,rep,name=epoch_hosts,json=epochHosts,proto3" json:"epoch_hosts,omitempty"`

@@ -101,6 +101,8 @@ type Clients struct {
 	cancel  context.CancelFunc
 	ended   sync.WaitGroup
 
+	hostNames []string // at the start
+
 	paused   atomic.Bool
 	inFlight map[string]*atomic.Int32 // statements, by Client.Name
 
@@ -208,6 +210,9 @@ func (p *Pair) Run(ctx context.Context, primary *Host, clients []*Client) (*Clie
 	all := &Clients{
 		pair: p, fleet: primary.fleet, dialect: workload.For(primary.fleet.opts.Engine), refusals: map[*Client]int{},
 		inFlight: map[string]*atomic.Int32{},
+	}
+	for _, h := range p.AllHosts() {
+		all.hostNames = append(all.hostNames, h.Name)
 	}
 	if err := all.beginHistory(ctx, primary); err != nil {
 		return nil, err
@@ -367,6 +372,9 @@ func (c *Clients) recordOp(client *Client, op workload.Op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	op.Client = client.Name
+	if client.Direct() && slices.Contains(c.hostNames, client.Name) {
+		op.Target = client.Name
+	}
 	c.history.Ops = append(c.history.Ops, op)
 	switch {
 	case op.Outcome == workload.Refused:

@@ -148,7 +148,9 @@ func addEvent(h *check.History, e *witnessv1.Event) {
 		More bool           `json:"loss_more"`
 	}
 	if json.Unmarshal([]byte(e.GetRequest()), &cost) == nil && cost.Loss != nil {
-		h.Losses = append(h.Losses, check.StatedLoss{At: at, Span: *cost.Loss * time.Millisecond, Unknown: cost.More})
+		h.Losses = append(h.Losses, check.StatedLoss{
+			At: at, Primary: h.Primaries[len(h.Primaries)-1], Span: *cost.Loss * time.Millisecond, Unknown: cost.More,
+		})
 	}
 }
 

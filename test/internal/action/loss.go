@@ -87,9 +87,12 @@ func (r *Run) listPermits() (permits []check.Permit) {
 			permits = append(permits, r.permitHandover("automatic site failover", h))
 		}
 		_, own := r.findProgress(host, h.after.asked)
-		if _, other := r.findProgress(h.before.GetPrimary(), h.after.asked); own != nil && own.power && other != nil {
+		_, other := r.findProgress(h.before.GetPrimary(), h.after.asked)
+		if own != nil && own.power && other != nil && other.power {
+			has, _ := r.findProgress(h.before.GetPrimary(), time.Now())
 			permits = append(permits, check.Permit{
-				Why: "both hosts lost power with mirror_sync: memory", From: own.to, Until: own.at, Unstated: true,
+				Why: "both hosts lost power with mirror_sync: memory", From: own.to, Until: own.at,
+				Unstated: has.Before(other.at), // the former primary has never rejoined
 			})
 		}
 	}
@@ -137,8 +140,13 @@ type reversion struct {
 // opened, both hosts have commits of their own, and one set is given up.
 func permitRevert(c *Call) []check.Permit {
 	from, until := c.reverted.snapshot.began, cmp.Or(c.settled, time.Now())
-	if opened := c.findCommit(c.Host, c.returned); !opened.IsZero() && opened.Before(until) && !c.hasMark(opened) {
-		return []check.Permit{{Why: c.Text + " without a mark", From: from, Until: until, Unstated: true, TwoWriters: true}}
+	if opened := c.findCommit(c.Host, c.returned); !opened.IsZero() && opened.Before(until) &&
+		!c.hasCaughtUp(c.findCommit(nil, c.returned), opened) && !c.hasMark(opened) {
+		why := c.Text + " without a mark"
+		return []check.Permit{
+			{Why: why, From: from, Until: until, Unstated: true},
+			{Why: why, From: c.returned, Until: until, StaleReads: true},
+		}
 	}
 	var copies []map[int64]bool
 	for _, h := range without(c.Lab.Pair.AllHosts(), c.Host) {
@@ -159,6 +167,13 @@ func permitRevert(c *Call) []check.Permit {
 	})
 }
 
+// hasCaughtUp reports whether the host had replicated the pair's first commit after the revert before it opened. A
+// ready pair alone does not prove that, because the witness may not have noticed the revert.
+func (c *Call) hasCaughtUp(firstCommit, opened time.Time) bool {
+	has, _ := c.findProgress(c.Host.Name, opened)
+	return has.After(firstCommit)
+}
+
 // markDelay is how long a mark takes to reach the Raft log.
 const markDelay = 6500 * time.Millisecond
 
@@ -173,10 +188,42 @@ func (c *Call) hasMark(opened time.Time) bool {
 		}) < markDelay {
 		return false
 	}
-	return !slices.ContainsFunc(c.calls, func(other *Call) bool {
+	return !c.mayLackWitness(opened) && !slices.ContainsFunc(c.calls, func(other *Call) bool {
 		voids := other != c && other.Loss != nil && !other.wasRefused() || other.Name == "restore"
-		hides := len(other.Nodes) > 0 || other.cutsLinks || other.Name == "rolling-upgrade"
-		return other.began.Before(opened) &&
-			(voids && other.ended.After(first) || hides && other.ended.Add(stablePeriod).After(c.ended))
+		return voids && other.began.Before(opened) && other.ended.After(first)
+	})
+}
+
+// mayLackWitness reports whether, between the host's boot and its opening, faults may have cut it off from the witness
+// or removed the leader or the quorum.
+func (c *Call) mayLackWitness(opened time.Time) bool {
+	down := map[string]bool{}
+	for _, other := range c.calls {
+		if !other.began.Before(opened) || !other.ended.Add(stablePeriod).After(c.ended) {
+			continue
+		}
+		peer := map[string]string{"primary": other.Prior.GetPrimary(), "mirror": other.Prior.GetMirror()}[other.Arg]
+		switch {
+		case other.cutsLinks && (peer != "" || other.Arg == "replicas"): // the other end has no node
+			if len(other.Nodes) > 0 && (peer == "" || peer == c.Host.Name) {
+				return true
+			}
+		case other.cutsLinks && slices.Contains(other.Hosts, c.Host), other.Name == "rolling-upgrade":
+			return true
+		default:
+			for _, n := range other.Nodes {
+				if down[n.ID] = true; other.mayHaveLed(n, opened) {
+					return true
+				}
+			}
+		}
+	}
+	return len(down) > 1 // of three
+}
+
+// mayHaveLed reports whether a node was seen as the leader when the call began, or from then until an instant.
+func (c *Call) mayHaveLed(n *fleet.Node, until time.Time) bool {
+	return c.Prior.GetAsOf().GetLeader() == n.ID || slices.ContainsFunc(c.listSamples(), func(s sample) bool {
+		return s.answered.After(c.began) && s.asked.Before(until) && s.GetAsOf().GetLeader() == n.ID
 	})
 }

@@ -68,14 +68,16 @@ type judge struct {
 	ops      []workload.Op // in the order of their ends
 	byID     map[int64]workload.Op
 	final    workload.Copy // the primary's
-	canceled []workload.Op
+	canceled []workload.Op // those that may have waited for the mirror
 }
 
 // Judge applies every rule.
 func Judge(h *History) Result {
 	j := &judge{History: h, ops: sortByEnd(h.Ops), byID: map[int64]workload.Op{}}
 	j.result.Findings = slices.Clone(h.Findings)
-	j.canceled = filterOps(j.ops, func(op workload.Op) bool { return op.Canceled })
+	j.canceled = filterOps(j.ops, func(op workload.Op) bool {
+		return op.Canceled && op.Kind != workload.Read && op.Kind != workload.Rollback && op.Outcome != workload.Refused
+	})
 	for _, op := range j.ops {
 		switch j.byID[op.ID] = op; {
 		case op.IsAcknowledged():
@@ -135,7 +137,7 @@ func filterOps(ops []workload.Op, keep func(workload.Op) bool) (kept []workload.
 func (j *judge) permitFor(op workload.Op) (all Permit, found bool) {
 	for _, p := range j.Permits {
 		if p.covers(op) {
-			all.Unstated, all.TwoWriters, found = all.Unstated || p.Unstated, all.TwoWriters || p.TwoWriters, true
+			all.Unstated, all.StaleReads, found = all.Unstated || p.Unstated, all.StaleReads || p.StaleReads, true
 		}
 	}
 	return all, found

@@ -82,6 +82,20 @@ func TestJudge(t *testing.T) {
 		s.now += wait
 		s.send(workload.Read, "a", 13)
 	}
+	failBack := func(s *script, losses ...StatedLoss) { // b commits at 1600, and a again at 2700
+		s.loseThree(true)
+		s.now, s.Primaries, s.Losses = s.now+1000, append(s.Primaries, "a"), losses
+		s.commit("a")
+	}
+	cancelOther := func(kind workload.Kind, target string, deadline int) func(*script) {
+		return func(s *script) {
+			s.Engine, s.Saves = "mariadb", []Save{{later, "a", 2}}
+			w := s.send(kind, "", 0)
+			w.Outcome, w.End, w.Canceled, w.Target, w.Deadline = workload.Unknown, later, true, target, at(deadline)
+			s.send(workload.Append, "a", 12) // at 1400
+		}
+	}
+	stale := []Permit{{Until: later, StaleReads: true}}
 	for _, c := range []struct {
 		name, want string
 		play       func(*script)
@@ -101,6 +115,20 @@ func TestJudge(t *testing.T) {
 		{"loss corrected", "", func(s *script) { s.loseThree(true); s.Saves = []Save{{later, "a", 3}} }},
 		{"loss undercounted", "reports only 2", func(s *script) { s.loseThree(true); s.Saves = []Save{{later, "a", 2}} }},
 		{"canceled wait unreported", "that no event states", func(s *script) { s.send(workload.Append, "a", 12).Canceled = true }},
+		{"group commit canceled", "", cancelOther(workload.Append, "a", 1350)},
+		{"canceled on an unknown host", "", cancelOther(workload.Append, "", 1350)},
+		{"canceled on another host", "commits: 1", cancelOther(workload.Append, "b", 1350)},
+		{"canceled afterwards", "commits: 1", cancelOther(workload.Append, "a", 1450)},
+		{"read canceled", "commits: 1", cancelOther(workload.Read, "a", 1350)},
+		{"loss stated late", "", func(s *script) { failBack(s, StatedLoss{at(1700), "b", 0, true}) }},
+		{"only the next loss stated", "no event states", func(s *script) { failBack(s, StatedLoss{at(2600), "a", 0, true}) }},
+		{"only a later outage stated", "no event states", func(s *script) {
+			failBack(s, StatedLoss{at(1550), "b", 0, false}, StatedLoss{at(2000), "b", 0, true})
+		}},
+		{"saved before the failback", "", func(s *script) { failBack(s); s.Saves = []Save{{at(2000), "a", 3}} }},
+		{"saved after it", "no event states", func(s *script) { failBack(s); s.Saves = []Save{{later, "a", 3}} }},
+		{"older disk is read", "", func(s *script) { s.Permits = stale; s.send(workload.Read, "b", 11) }},
+		{"older disk is a second writer", "split brain", func(s *script) { s.Permits = stale; s.commit("c") }},
 
 		{"old primary reads", "safety: split brain", func(s *script) { s.commit("b"); s.now += 5000; s.send(workload.Read, "a", 13) }},
 		{"never promoted", "safety: split brain", func(s *script) { s.commit("c") }},

@@ -43,8 +43,8 @@ type Permit struct {
 	Until time.Time `json:"until"`
 	// Unstated is set if the product cannot know of the loss, as when the only copy is destroyed.
 	Unstated bool `json:"unstated,omitempty"`
-	// TwoWriters is set if two hosts may act as the primary, as after a break glass beside a running partner.
-	TwoWriters bool `json:"two_writers,omitempty"`
+	// StaleReads is set if the primary may have opened on older data.
+	StaleReads bool `json:"stale_reads,omitempty"`
 }
 
 func (p Permit) covers(op workload.Op) bool {
@@ -54,7 +54,8 @@ func (p Permit) covers(op workload.Op) bool {
 // StatedLoss is the loss that the witness has recorded for a change of primary or an outage.
 type StatedLoss struct {
 	At      time.Time     `json:"at"`
-	Span    time.Duration `json:"span,omitempty"` // of the lost commits, at most
+	Primary string        `json:"primary,omitempty"` // at that time
+	Span    time.Duration `json:"span,omitempty"`    // of the lost commits, at most
 	Unknown bool          `json:"unknown,omitempty"`
 }
 

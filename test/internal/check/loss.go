@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -37,13 +38,15 @@ func (j *judge) checkLoss() {
 }
 
 // mayBeCanceled reports whether a client's timeout may have ended the commit's wait for the mirror. The manual says
-// that such a commit can be lost, and that it is reported. On MariaDB, a cancellation also releases other sessions.
+// that such a commit can be lost, and that it is reported. On MariaDB, a cancellation releases its group commit.
 func (j *judge) mayBeCanceled(op workload.Op) bool {
 	if op.Canceled || j.Engine != "mariadb" {
 		return op.Canceled
 	}
 	return slices.ContainsFunc(j.canceled, func(other workload.Op) bool {
-		return other.Start.Before(op.End) && other.End.After(op.Start)
+		a, b := cmp.Or(op.Host, op.Target), cmp.Or(other.Host, other.Target)
+		return (a == b || a == "" || b == "") && cmp.Or(other.Deadline, other.Start).Before(op.End) &&
+			other.End.After(op.Start)
 	})
 }
 
@@ -56,24 +59,16 @@ func (j *judge) checkStatement(lost []workload.Op) {
 	first, last := lost[0], lost[len(lost)-1]
 	span := max(0, last.Start.Sub(first.End))
 	j.result.LostSpan = max(j.result.LostSpan, span)
-	saved := 0
-	for _, s := range j.Saves {
-		if s.Host == first.Host && s.At.After(first.Start) {
-			if saved += s.Commits; s.Commits < 0 {
-				saved = math.MaxInt32
-			}
-		}
-	}
+	later := j.listCommitsAfter(last)
+	saved := j.countSaved(first, later)
 	if saved > 0 && saved < len(lost) {
 		j.add(Safety, "%s has lost %d acknowledged commits, but reports only %d", first.Host, len(lost), saved)
 	}
 	// A rejoin's report corrects a stated loss of nothing, but no stated limit.
 	var stated time.Duration
-	for _, l := range j.Losses {
-		if l.At.After(first.Start) {
-			if stated = max(stated, l.Span); l.Unknown {
-				return
-			}
+	for _, l := range j.listStatements(first, later) {
+		if stated = max(stated, l.Span); l.Unknown {
+			return
 		}
 	}
 	switch {
@@ -83,4 +78,48 @@ func (j *judge) checkStatement(lost []workload.Op) {
 		j.add(Safety, "%s has lost the commits of %v from %s on, but the stated loss is at most %v", first.Host,
 			span.Round(time.Millisecond), formatTime(first.End), stated)
 	}
+}
+
+// listCommitsAfter returns the acknowledged commits that follow a lost one, beginning with the first that was kept.
+func (j *judge) listCommitsAfter(lost workload.Op) []workload.Op {
+	for i, kept := range j.ops {
+		if kept.IsAcknowledged() && kept.Start.After(lost.End) && j.final.Has(kept.ID) {
+			return filterOps(j.ops[i:], func(op workload.Op) bool {
+				return op.IsAcknowledged() && !op.Start.Before(kept.Start)
+			})
+		}
+	}
+	return nil
+}
+
+// countSaved returns how many commits the host of a lost commit has saved before it was the primary again.
+func (j *judge) countSaved(lost workload.Op, later []workload.Op) (saved int) {
+	back := slices.IndexFunc(later, func(op workload.Op) bool { return op.Host == lost.Host })
+	for _, s := range j.Saves {
+		if s.Host == lost.Host && s.At.After(lost.Start) && (back < 0 || s.At.Before(later[back].End)) {
+			if s.Commits < 0 {
+				return math.MaxInt
+			}
+			saved += s.Commits
+		}
+	}
+	return saved
+}
+
+// listStatements returns the statements that can be about a lost commit. They end when its successor, the next host
+// whose commits were kept, is replaced or loses commits too. Only the successor's first statement may come later,
+// because the witness records it after that host has opened.
+func (j *judge) listStatements(lost workload.Op, later []workload.Op) []StatedLoss {
+	list := slices.DeleteFunc(slices.Clone(j.Losses), func(l StatedLoss) bool { return !l.At.After(lost.Start) })
+	end := slices.IndexFunc(later, func(op workload.Op) bool { return op.Host != later[0].Host || !j.final.Has(op.ID) })
+	if end < 0 || j.Primaries == nil {
+		return list
+	}
+	own := slices.IndexFunc(list, func(l StatedLoss) bool { return l.Primary == later[0].Host })
+	for i, l := range list {
+		if l.At.After(later[end-1].End) && i != own {
+			return list[:i]
+		}
+	}
+	return list
 }

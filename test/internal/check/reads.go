@@ -66,7 +66,7 @@ func (j *judge) accessOf(op workload.Op, i int) (access, bool) {
 	case j.final.Has(op.ID):
 		return access{j.final.Effects[op.ID].Prior[op.Keys[i]], op.ID}, true
 	default:
-		return access{seen: op.Seen[i]}, isRead(op) && !op.Standby && !permit.TwoWriters && !j.hasVanished(op.Seen[i])
+		return access{seen: op.Seen[i]}, isRead(op) && !op.Standby && !permit.StaleReads && !j.hasVanished(op.Seen[i])
 	}
 }
 

@@ -13,10 +13,7 @@ const fastestReturn = 300 * time.Millisecond
 // checkWriters requires one primary at a time. A late response is only a matter of timing, because the client itself
 // may have been slow to read it. If its commit is missing, that is a loss.
 func (j *judge) checkWriters() {
-	certain, late := FindOutOfTurn(filterOps(j.ops, func(op workload.Op) bool {
-		permit, _ := j.permitFor(op)
-		return !permit.TwoWriters
-	}), j.Primaries)
+	certain, late := FindOutOfTurn(j.ops, j.Primaries)
 	j.result.OutOfTurn = len(certain)
 	j.addOps(Safety, "split brain; responses of a host that was not the primary", certain)
 	if !j.SlowLinks {

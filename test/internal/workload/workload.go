@@ -57,6 +57,9 @@ type Op struct {
 	Error    string    `json:"error,omitempty"`
 	Canceled bool      `json:"canceled,omitempty"` // the client's timeout expired
 
+	Deadline time.Time `json:"deadline,omitzero"` // if it was canceled: no cancellation was sent before this
+	Target   string    `json:"target,omitempty"`  // the host, if the client can reach no other
+
 	// The rest is known only if the outcome is OK.
 	Host     string   `json:"host,omitempty"`
 	Standby  bool     `json:"standby,omitempty"`
@@ -116,7 +119,9 @@ func (d *Dialect) Run(ctx context.Context, s Session, op *Op, timeout time.Durat
 		err = op.parseResponse(rows)
 	}
 	op.Finish(err)
-	op.Canceled = stop()
+	if op.Canceled = stop(); op.Canceled {
+		op.Deadline = op.Start.Add(timeout)
+	}
 	return err
 }
 

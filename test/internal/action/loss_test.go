@@ -1,0 +1,60 @@
+package action
+
+import (
+	"testing"
+	"time"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
+)
+
+func atSecond(n int64) time.Time { return time.Unix(n, 0) }
+
+func readySample(primary, mirror string, second int64) sample {
+	return sample{&witnessv1.Pair{
+		Stage: witnessv1.Stage_STAGE_READY, Primary: primary, Mirror: mirror, Right: witnessv1.Right_RIGHT_LEASED,
+		FailoverReady: true, AsOf: &witnessv1.AsOf{Leader: "w1"},
+	}, atSecond(second), atSecond(second)}
+}
+
+func TestPowerLossOfBoth(t *testing.T) {
+	r := Run{watcher: &watcher{samples: []sample{readySample("a", "b", 10), readySample("b", "", 30)}}}
+	r.setbacks = []setback{{"a", atSecond(20), atSecond(5), true}, {"b", atSecond(20), atSecond(5), true}}
+	for _, unstated := range []bool{true, false} { // before and after the rejoin
+		if got := r.listPermits(); len(got) != 1 || got[0].Unstated != unstated {
+			t.Errorf("got %v, want one permit with Unstated %t", got, unstated)
+		}
+		r.samples = append(r.samples, readySample("b", "a", 40))
+	}
+	if r.setbacks[0].power = false; r.listPermits() != nil {
+		t.Error("the power loss of one host permits a loss")
+	}
+}
+
+func TestRevertWithoutMark(t *testing.T) {
+	r := &Run{watcher: &watcher{samples: []sample{readySample("a", "b", 10)}}}
+	hosts, nodes := []*fleet.Host{{Name: "a"}, {Name: "b"}}, []*fleet.Node{{ID: "w1"}, {ID: "w2"}, {ID: "w3"}}
+	revert, opened := &Call{Run: r, Host: hosts[1]}, atSecond(20)
+	if !revert.hasCaughtUp(atSecond(5), opened) || revert.hasCaughtUp(opened, opened) {
+		t.Error("a host has caught up if and only if the pair was armed after another host's commit")
+	}
+	for text, c := range map[string]struct {
+		site fleet.Site
+		want bool
+	}{
+		"cut=nodes@mirror":   {fleet.Site{Hosts: hosts[1:]}, true},
+		"cut=primary@mirror": {fleet.Site{Hosts: hosts[1:]}, false},
+		"cut=all@primary":    {fleet.Site{Hosts: hosts[:1]}, false},
+		"drop=mirror@nodes":  {fleet.Site{Nodes: nodes}, true},
+		"drop=primary@nodes": {fleet.Site{Nodes: nodes}, false},
+		"power-cut@leader":   {fleet.Site{Nodes: nodes[:1]}, true},
+		"power-cut@w3":       {fleet.Site{Nodes: nodes[2:]}, false},
+		"power-cut@w2,w3":    {fleet.Site{Nodes: nodes[1:]}, true},
+	} {
+		steps, _ := Parse(text)
+		r.calls = []*Call{{Run: r, Step: steps[0], Site: c.site, Prior: r.Seen(), cutsLinks: steps[0].Arg != ""}}
+		if got := revert.mayLackWitness(opened); got != c.want {
+			t.Errorf("%s hides the mark from the mirror: %t", text, got)
+		}
+	}
+}

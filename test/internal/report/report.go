@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -70,12 +69,9 @@ type Store struct {
 	records      []Record
 }
 
-// Open reads the results that the checked-out commit has produced so far. With an empty path, nothing is saved.
+// Open reads the results that the checked-out code has produced so far. With an empty path, nothing is saved.
 func Open(path string) (*Store, error) {
-	s := &Store{path: path, commit: "unknown"}
-	if out, err := exec.Command("git", "describe", "--always", "--dirty", "--abbrev=8").Output(); err == nil {
-		s.commit = strings.TrimSpace(string(out))
-	}
+	s := &Store{path: path, commit: identifyCheckout()}
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, os.MkdirAll(filepath.Dir(path), 0o755)
@@ -94,6 +90,18 @@ func Open(path string) (*Store, error) {
 		}
 	}
 	return s, os.Truncate(path, int64(len(complete))) // an interrupted run may have left half a line
+}
+
+// HasFailure reports whether a store's file has a failed run, of any commit.
+func HasFailure(path string) bool {
+	raw, _ := os.ReadFile(path) // not every suite has one
+	for line := range bytes.Lines(raw) {
+		var r Record
+		if json.Unmarshal(line, &r) == nil && VerdictOf(r) == Failed {
+			return true
+		}
+	}
+	return false
 }
 
 // Add stamps a record with the commit and saves it.

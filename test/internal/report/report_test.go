@@ -2,9 +2,11 @@ package report
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/internal/check"
 )
 
@@ -33,5 +35,30 @@ func TestResume(t *testing.T) {
 		if err := s.Add(Record{Name: "row", Result: check.Result{Findings: step.add}}); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestIdentifyCheckout(t *testing.T) {
+	need.Program(t, "git")
+	t.Chdir(t.TempDir())
+	seen := map[string]bool{unknownCheckout: true}
+	for _, step := range []struct {
+		script string
+		isNew  bool
+	}{
+		{"git init; mkdir -p docs/reference; touch a.go docs/reference/failure-matrix.md", false},
+		{"git add .; git -c user.name=a -c user.email=a@example.com commit --no-gpg-sign -m a", true},
+		{"echo 1 | tee results.jsonl docs/reference/failure-matrix.md", false},
+		{"echo 1 >a.go", true},
+		{"echo 2 >a.go", true},
+		{"echo 1 >b.go", true},
+		{"echo 2 >b.go", true},
+	} {
+		out, err := exec.Command("sh", "-ec", step.script).CombinedOutput()
+		key := identifyCheckout()
+		if err != nil || seen[key] == step.isNew {
+			t.Fatalf("%s: got %s after %v: %v: %s", step.script, key, seen, err, out)
+		}
+		seen[key] = true
 	}
 }

@@ -18,11 +18,12 @@ import (
 func TestResume(t *testing.T) {
 	t.Chdir(t.TempDir())
 	jobs := []job{
+		{"bad-and-slow", 2 * time.Second, once, `echo '{"findings":[{"class":"safety"}]}' >"$OUT.jsonl"; exec sleep 600`},
 		{"bad", minute, once, "false; true"},
 		{"slow", time.Second / 10, once, "exec sleep 600"},
 		{"unsure", minute, once, "exit 3"},
 		{"good", minute, postgres, "echo $SEED >>$ENGINE"},
-		{"last", minute, once, "[ -e started ] || exec sleep 600 >started"},
+		{"last", minute, once, "echo $SEED; [ -e started ] || exec sleep 600 >started"},
 	}
 	interrupted, interrupt := context.WithCancel(t.Context())
 	go func() {
@@ -33,7 +34,8 @@ func TestResume(t *testing.T) {
 		t.Helper()
 		var out strings.Builder
 		verdict, err := options{nightly: true, dir: "night"}.runJobs(ctx, jobs, &out)
-		want := "\nbad +failed.*\nslow +inconclusive.*cut off.*\nunsure +inconclusive.*\ngood.postgres +passed.*\nlast +" + last
+		want := "\nbad-and-slow +failed.*\nbad +failed.*" +
+			"\nslow +inconclusive.*cut off.*\nunsure +inconclusive.*\ngood.postgres +passed.*\nlast +" + last
 		if err != nil || verdict != report.Failed || !regexp.MustCompile(want).MatchString(out.String()) {
 			t.Errorf("got %v, %v:\n%s", verdict, err, &out)
 		}
@@ -43,7 +45,18 @@ func TestResume(t *testing.T) {
 	}
 	run(interrupted, "inconclusive", 1)
 	run(t.Context(), "passed", 1)
+	log, _ := os.ReadFile("night/last.log")
+	if seeds := strings.Fields(string(log)); len(seeds) != 2 || seeds[0] != seeds[1] {
+		t.Errorf("the resumed job has logged the seeds %q, want the same one twice", seeds)
+	}
 	run(t.Context(), "passed", 2)
+}
+
+func TestPlainGoTestCannotSkip(t *testing.T) {
+	const script = `go() { [ "$CI $WITNESSD_E2E" = "true 1" ]; }; gotest`
+	if err := runScript(t.Context(), script, t.TempDir()+"/job", "CI=", "WITNESSD_E2E="); err != nil {
+		t.Errorf("gotest lets package need skip: %v", err)
+	}
 }
 
 func TestSelection(t *testing.T) {

@@ -171,6 +171,9 @@ func (o options) runJob(ctx context.Context, j job, engine string, store *report
 	defer cancel()
 	err := ctx.Err()
 	if err == nil {
+		r.Seed, err = recordStart(store, r, prefix)
+	}
+	if err == nil {
 		_, _ = fmt.Fprintf(out, "== %s: started, with a budget of %v; see %s.log\n", r.Name, j.budget, prefix)
 		err = runScript(limited, j.script, prefix, "ENGINE="+engine, fmt.Sprint("SEED=", r.Seed),
 			fmt.Sprint("SLACK=", o.slack))
@@ -181,6 +184,8 @@ func (o options) runJob(ctx context.Context, j job, engine string, store *report
 	case ctx.Err() != nil:
 		r.Findings = []check.Finding{{Class: check.Inconclusive, Text: "interrupted"}}
 		return r, nil
+	case limited.Err() != nil && report.HasFailure(prefix+".jsonl"):
+		r.Findings = []check.Finding{{Class: "error", Text: "a run had failed before it was cut off at its budget"}}
 	case limited.Err() != nil:
 		r.Findings = []check.Finding{{Class: check.Inconclusive, Text: "cut off at its budget"}}
 	case exit != nil && exit.ExitCode() == int(report.Inconclusive):
@@ -196,13 +201,23 @@ func (o options) runJob(ctx context.Context, j job, engine string, store *report
 	return r, store.Add(r)
 }
 
+// recordStart returns the seed of the job's first start, because with another it would ignore its saved failures.
+// The first start removes the results and the log that other code has left.
+func recordStart(store *report.Store, r report.Record, prefix string) (seed uint64, err error) {
+	r.Name += " started"
+	if earlier := store.Named(r.Name); len(earlier) > 0 {
+		return earlier[0].Seed, nil
+	}
+	return r.Seed, errors.Join(os.RemoveAll(prefix+".jsonl"), os.RemoveAll(prefix+".log"), store.Add(r))
+}
+
 // runScript runs a script in a process group of its own, and ends what is left of the group.
 func runScript(ctx context.Context, script, prefix string, env ...string) error {
 	prefix, err := filepath.Abs(prefix)
 	if err != nil {
 		return err
 	}
-	log, err := os.Create(prefix + ".log")
+	log, err := os.OpenFile(prefix+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}

@@ -6,8 +6,14 @@ import (
 )
 
 // prelude precedes every script. Its function run is `go run` for a program below test/, but keeps the exit code.
+// In gotest, a missing prerequisite is a failure. build_release builds the programs of a commit in $OUT-release.
 const prelude = `run() { go build -o "$OUT.bin" "./test/$1"; "$OUT.bin" "${@:2}"; }
-gotest() { go test -count=1 -timeout=0 "$@"; }
+gotest() { CI=true WITNESSD_E2E=1 go test -count=1 -timeout=0 "$@"; }
+build_release() (
+	source=$(mktemp -d); trap 'rm -r "$source"' EXIT
+	git archive "$1" | tar -xC "$source"
+	cd "$source"; go build -trimpath -buildvcs=false -o "$OUT-release/" ./cmd/...
+)
 `
 
 // job is a bash script that depends on no other job. It exits with 0, with 3 if it is inconclusive, or has failed.
@@ -48,10 +54,12 @@ var e2eJobs = []job{
 	{"engine", 35 * minute, inTurn, e2e + "./agent/engine/$ENGINE"},
 }
 
-// nightlyJobs are sized for about six hours on two cores, and a budget is about twice what its job should take.
+// nightlyJobs are sized for about seven hours on two cores, and a budget is about twice what its job should take.
 // They write nothing that git tracks: results resume only while the checkout is unchanged.
 var nightlyJobs = []job{
-	{"exploration", 25 * minute, sideBySide, explore + "-seed $SEED -for 15m"},
+	{"exploration", 80 * minute, sideBySide,
+		"build_release a78fe27b; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
+	{"planted-bugs", 30 * minute, once, long + "./test/e2e/explore"},
 	{"matrix", 75 * minute, sideBySide, explore + "-run pairs,states"},
 	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},
 	{"matrix-soaks", 25 * minute, sideBySide, explore + "-run soaks -soak 5m"},
@@ -75,7 +83,7 @@ var nightlyJobs = []job{
 	{"patroni", 10 * minute, postgres, long + "./test/e2e/movein"},
 	{"ansible", 10 * minute, once, long + "./test/platform/ansible"},
 	{"long", 35 * minute, once, long + `-except './test/backups ./test/upgrade ./test/mariadbupgrade ./test/logical
-		./test/e2e/movein ./test/platform/ansible'`},
+		./test/e2e/explore ./test/e2e/movein ./test/platform/ansible'`},
 
 	{"model", 50 * minute, once, "run sim/model"},
 	{"sim", 30 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \

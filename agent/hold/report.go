@@ -89,7 +89,7 @@ func (s State) Report(now Instant) Report {
 		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
 		OnlyMarksChecked: s.followSeen == 0 && s.data.own.IsZero() && s.File.Primary != s.Self &&
 			!s.data.marks.Acknowledged.IsZero(),
-		SiteRequest:      s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
+		SiteRequest: s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}
 	if endless {
 		r.ServesFor = -1

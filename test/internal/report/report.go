@@ -80,6 +80,10 @@ func Open(path string) (*Store, error) {
 		return nil, fmt.Errorf("read the results: %w", err)
 	}
 	complete := raw[:bytes.LastIndexByte(raw, '\n')+1]
+	torn, start := string(raw[len(complete):]), `{"name":`
+	if !strings.HasPrefix(torn, start[:min(len(torn), len(start))]) {
+		return nil, fmt.Errorf("%s is not a file of results; name another", path)
+	}
 	for line := range bytes.Lines(complete) {
 		var r Record
 		if err := json.Unmarshal(line, &r); err != nil {

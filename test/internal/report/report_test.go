@@ -62,3 +62,14 @@ func TestIdentifyCheckout(t *testing.T) {
 		seen[key] = true
 	}
 }
+
+func TestForeignFileIsKept(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "notes")
+	if err := os.WriteFile(path, []byte("notes"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Open(path)
+	if left, _ := os.ReadFile(path); err == nil || string(left) != "notes" {
+		t.Errorf("error %v, and the file has %q", err, left)
+	}
+}

@@ -299,16 +299,21 @@ func degradeLines(c *Call) {
 }
 
 func machineFaults() []Action {
-	disk := func(name string, start, repair func(*fleet.Host) error) Action {
+	disk := func(name string, start func(*fleet.Host) error, repair func(*Call)) Action {
 		return Action{
 			Name: name, Form: "%" + anyHost + "/*", Uses: partDisk, Weight: 6,
 			Fits:  func(c *Config) bool { return c.DiskMB > 0 || hasReplicas(c) && c.Hosts[2].OwnDisk != "" },
-			Start: func(c *Call) { c.Must(start(c.Host)) }, Repair: func(c *Call) { c.Must(repair(c.Host)) },
+			Start: func(c *Call) { c.Must(start(c.Host)) }, Repair: repair,
 		}
 	}
 	return []Action{
-		disk("fill-disk", (*fleet.Host).FillDisk, (*fleet.Host).FreeDisk),
-		disk("read-only-disk", (*fleet.Host).DiskReadOnly, (*fleet.Host).DiskWritable),
+		disk("fill-disk", (*fleet.Host).FillDisk, func(c *Call) { c.Must(c.Host.FreeDisk()) }),
+		disk("read-only-disk", (*fleet.Host).DiskReadOnly, func(c *Call) {
+			if c.Host.HasRebooted() {
+				defer c.holdOff(c.Site)()
+			}
+			c.Must(c.Host.RepairDisk())
+		}),
 		{
 			Name: "fill-wal", Form: "%@a/*", Uses: partDisk, Weight: 6, Fits: func(c *Config) bool { return c.WalMB > 0 },
 			Start: func(c *Call) { // A clone has no WAL disk.

@@ -88,6 +88,7 @@ func Start(ctx context.Context, config Config) (r *Run, err error) {
 	}
 	r.turn.Lock()
 	r.Ctx, r.cancel = context.WithCancelCause(ctx)
+	r.Must(r.Lab.Pair.Hosts[0].SyncDisk())
 	r.watcher = watchPair(ctx, r.Lab.Nodes)
 	r.AwaitPair("the leases of the first profile have expired", func(p *witnessv1.Pair) bool {
 		return p.GetLongestLease().AsDuration() == p.GetPolicy().GetLease().AsDuration()
@@ -156,7 +157,8 @@ func (c *Call) launch() {
 	start := func() {
 		defer func() { // A panic would leave the lab's servers and mounts behind.
 			if cause := recover(); cause != nil {
-				c.Must(fmt.Errorf("step %s panicked; check its target: %v\n%s", c.Text, cause, debug.Stack()))
+				c.Logf("%s", debug.Stack())
+				c.Must(fmt.Errorf("step %s panicked; check its target: %v", c.Text, cause))
 			}
 			c.returned = time.Now()
 		}()

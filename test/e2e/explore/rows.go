@@ -309,7 +309,7 @@ func machineRows() (list []row) {
 			0, staysArmed("warning, no failover; statements that need space fail").within(0)),
 		newRow("wal-full", "primary's WAL disk full for 40 s", "+small-disks fill-wal@primary 40s", 2*time.Second,
 			exits.within(35)),
-		newRow("disk-readonly", "primary's disk read-only for 20 s, then repaired", "+small-disks read-only-disk@primary 20s",
+		newRow("disk-readonly", "primary's disk read-only for 20 s, then repaired", "+one-disk read-only-disk@primary 20s",
 			2*time.Second, exits.within(15)),
 		newRow("disk-full-mirror", "mirror's data disk full for 20 s", "+small-disks fill-disk@mirror 20s", exposeLimit,
 			stays("no failover; exposed if the mirror stops acknowledging", maybe)))

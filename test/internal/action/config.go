@@ -90,6 +90,7 @@ func features() []Action {
 				c.WalMB = 1500 // more than PostgreSQL retains
 			}
 		}),
+		with("+one-disk", func(c *Config) { c.DiskMB = 1500 }), // for the data and the WAL
 		with("+gates", func(c *Config) { c.Gates = true }),
 		with("+vip", func(c *Config) { c.Address = true }),
 		with("+pgbouncer", func(c *Config) { c.Address, c.Bouncer = true, true }),

@@ -75,8 +75,8 @@ func (s *State) leaveEpochData(epoch Epoch, primary string) {
 	s.data.timeline = 0
 }
 
-// compareWithMarks checks a new observation against the marks. wasPrimary describes the previous observation: unless that
-// one saw a running server, mergeMarks may have set awaited while this one was under way.
+// compareWithMarks checks a new observation against the marks. wasPrimary describes the previous one: unless that
+// saw a running server, mergeMarks may have set awaited while this one was under way.
 func (s *State) compareWithMarks(e *Observation, wasPrimary bool, now Instant) {
 	d := &s.data
 	if e.History == nil {

@@ -144,12 +144,13 @@ func addEvent(h *check.History, e *witnessv1.Event) {
 		h.Saves = append(h.Saves, save)
 	}
 	var cost struct {
-		Loss *time.Duration `json:"loss_ms"`
-		More bool           `json:"loss_more"`
+		Loss *int64 `json:"loss_ms"`
+		More bool   `json:"loss_more"`
 	}
 	if json.Unmarshal([]byte(e.GetRequest()), &cost) == nil && cost.Loss != nil {
 		h.Losses = append(h.Losses, check.StatedLoss{
-			At: at, Primary: h.Primaries[len(h.Primaries)-1], Span: *cost.Loss * time.Millisecond, Unknown: cost.More,
+			At: at, Primary: h.Primaries[len(h.Primaries)-1], Unknown: cost.More,
+			Span: time.Duration(*cost.Loss) * time.Millisecond,
 		})
 	}
 }

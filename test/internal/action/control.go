@@ -30,7 +30,7 @@ func controls() []Action {
 	return []Action{
 		{Name: "sleep", Start: func(c *Call) { c.Sleep(c.Lasts) }},
 		{Name: "at", Start: awaitMoment, Can: func(c *Call) bool { return len(c.calls) > 0 }},
-		{Name: "wait", Start: func(c *Call) { c.awaitCommands() }},
+		{Name: "wait", Start: func(c *Call) { _ = c.awaitCommands() }}, // A command may be refused.
 		{Name: "done", Start: func(c *Call) { // The last command must succeed.
 			err := c.awaitCommands()
 			c.Expect(check.Progress, err == nil, "%v", err)

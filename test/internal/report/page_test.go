@@ -9,9 +9,9 @@ import (
 )
 
 func TestPageAdmitsGapsAndFailures(t *testing.T) {
-	run := func(name string, seconds time.Duration, findings ...check.Finding) Record {
+	run := func(name string, seconds int, findings ...check.Finding) Record {
 		return Record{Name: name, Commit: "abc", Seed: 7, Slack: 3, Result: check.Result{Findings: findings, Commits: 10, Lost: len(findings)},
-			Figures: map[string]time.Duration{"downtime": seconds * time.Second}}
+			Figures: map[string]time.Duration{"downtime": time.Duration(seconds) * time.Second}}
 	}
 	page := Page{Columns: []string{"x", "y"}, Rows: []Row{
 		{Name: "a", Text: "A crash.", Expected: "a failover", Limits: map[string]Limit{"downtime": {2 * time.Second, 4 * time.Second}}},

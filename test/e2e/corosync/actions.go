@@ -181,11 +181,12 @@ func drawScript(random *rand.Rand, m mode) string {
 		return strings.NewReplacer("HOST", pick(random, "c1", "c2"), "NODE", pick(random, "leader", "follower1", "follower2"),
 			"FAIL", pick(random, "kill-node", "freeze-node", "isolate")).Replace(steps)
 	}
-	script := fill(pick(random, "split", "split", "split", "power-off HOST", "isolate HOST", "drop-to-partner HOST"))
+	first := pick(random, "split", "split", "split", "power-off HOST", "isolate HOST", "drop-to-partner HOST")
+	script := []string{fill(first)}
 	for range 4 {
-		script += fill("; wait 0s 8s, power-on HOST, " + pick(random, choices...))
+		script = append(script, fill("wait 0s 8s, power-on HOST, "+pick(random, choices...)))
 	}
-	return script + "; wait 0s " + handoverWait.String()
+	return strings.Join(script, "; ") + "; wait 0s " + handoverWait.String()
 }
 
 func pick[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }

@@ -126,10 +126,11 @@ func (c *Call) findInOutput(pattern *regexp.Regexp, out string) []string {
 
 // forceFailover confirms only hosts that are really off, and keeps them off until the witness can tell them.
 func forceFailover(c *Call) {
-	line := fmt.Sprint("pair failover sales --to HOST --force --accept-loss FLAGS --epoch ", c.Prior.GetEpoch())
+	var line strings.Builder
+	fmt.Fprint(&line, "pair failover sales --to HOST --force --accept-loss FLAGS --epoch ", c.Prior.GetEpoch())
 	for _, h := range without(c.resolve("both").Hosts, c.Host) {
 		if h.IsOff() {
-			line += " --host-off " + h.Name
+			fmt.Fprint(&line, " --host-off ", h.Name)
 			release := c.holdOff(fleet.Site{Hosts: []*fleet.Host{h}})
 			c.Defer(func() {
 				c.AwaitPair("the forced failover is decided", func(p *witnessv1.Pair) bool {
@@ -139,7 +140,7 @@ func forceFailover(c *Call) {
 			})
 		}
 	}
-	ctl(line)(c)
+	ctl(line.String())(c)
 }
 
 func policyCommands() []Action {

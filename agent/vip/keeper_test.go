@@ -172,7 +172,8 @@ func TestStaysUnderAShortLease(t *testing.T) {
 	withKeeper(t, &fakeNetwork{}, Options{}, func(t *testing.T, b fixture) {
 		for n := range 30 {
 			b.Extend(b.newLease(380 * time.Millisecond))
-			if time.Sleep(100 * time.Millisecond); n > 2 && !b.hasAddress() {
+			// Not the 100 ms of the fake's probe, because timers that expire together fire in any order.
+			if time.Sleep(99 * time.Millisecond); n > 2 && !b.hasAddress() {
 				t.Fatalf("missing after %d renewals", n)
 			}
 		}

@@ -84,7 +84,7 @@ func (w *Watch) markUnknownBranch(r *Record, b Adopt) (m lineage.Marks) {
 	for i := range w.hostCount() {
 		rep := &w.reportAt(i).Report
 		end := rep.Engine.History.End()
-		if !b.Override && !primary.Serving && !rep.FileKnown && rep.Engine.SystemID == primary.Engine.SystemID &&
+		if !b.Override && !primary.Serving && !rep.FileKnown && !rep.Engine.isOtherDatabase(&primary.Engine) &&
 			!end.IsZero() && primary.Engine.History.EndOf(end).IsZero() {
 			m = m.Merge(lineage.Marks{Acknowledged: lineage.Mark{Epoch: uint64(b.Epoch), Point: end}})
 		}

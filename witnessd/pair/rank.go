@@ -170,9 +170,9 @@ func (c *rankedCopy) compareWithAll(sorted []*rankedCopy) Copy {
 
 // isComparedWith reports whether another host may hold acknowledged commits of the same database that c lacks.
 func (c *rankedCopy) isComparedWith(other *rankedCopy) bool {
-	own, its := c.report.Engine.SystemID, other.report.Engine.SystemID
-	return c != other && c.Reachable && other.Reachable && !c.Complete && (own == "" || its == "" || own == its ||
-		other.report.Followed > c.report.Followed) // a major upgrade changes the identity
+	related := !c.report.Engine.isOtherDatabase(&other.report.Engine) ||
+		other.report.Followed > c.report.Followed // a major upgrade changes the identity
+	return c != other && c.Reachable && other.Reachable && !c.Complete && related
 }
 
 // outranks reports whether c is known to have more than other. If each has commits of its own, the acknowledged ones

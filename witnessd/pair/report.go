@@ -68,6 +68,11 @@ type Engine struct {
 	ReplicaLimit string
 }
 
+// isOtherDatabase reports whether both instances know their identity, and the two differ.
+func (e Engine) isOtherDatabase(than *Engine) bool {
+	return e.SystemID != "" && than.SystemID != "" && e.SystemID != than.SystemID
+}
+
 // isAheadOf reports whether the instance has changes that another copy of its database lacks. It returns false if
 // the two cannot be compared.
 func (e Engine) isAheadOf(than Engine) bool {

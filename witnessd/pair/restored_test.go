@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -152,4 +153,52 @@ func TestAhead(t *testing.T) {
 			l.wantEpoch("b", 2)
 		})
 	}
+}
+
+// TestAdoptionComparesWaivedCopy has b lose its epoch file, while a remembers only that it was the primary once.
+func TestAdoptionComparesWaivedCopy(t *testing.T) {
+	older := &lineage.History{Ends: []lineage.Point{{Branch: 1, Offset: 10}}}
+	newer := &lineage.History{Ends: []lineage.Point{{Branch: 1, Offset: 10}, {Branch: 2, Offset: 20}}}
+	for name, test := range map[string]struct {
+		b             pair.Engine
+		waits, marked bool
+	}{
+		"empty":            {},
+		"same data":        {b: pair.Engine{SystemID: "7", History: older}},
+		"later branch":     {b: pair.Engine{SystemID: "7", History: newer}, marked: true},
+		"unknown identity": {b: pair.Engine{History: newer}, marked: true},
+		"unknown history":  {b: pair.Engine{SystemID: "7"}, waits: true},
+		"upgraded":         {b: pair.Engine{SystemID: "8", History: older}, waits: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := armedLeader(t)
+			l.applyCommand(pair.Restore{Generation: 1})
+			l.after(time.Minute)
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Engine.History = false, older })
+			l.sendReport("b", func(r *pair.Report) { r.FileKnown, r.Epoch, r.Engine = false, 0, test.b })
+			l.mustSubmit(pair.WaiveEpochFileRequest{Host: "b"})
+			l.step(pair.Refresh{})
+			waits, marked := l.r.Stage == pair.StageRestored, l.r.Marks.Acknowledged.Point == newer.End()
+			if waits != test.waits || marked != test.marked {
+				t.Errorf("waits: %v, marked: %v", waits, marked)
+			}
+			l.after(time.Minute)
+			l.tick()
+			if l.r.Stage != pair.StageReady {
+				t.Errorf("without the agent of b, the pair is %v", l.r.Stage)
+			}
+		})
+	}
+}
+
+func TestAdoptionNeedsFreshProofAboutUnlistedMirror(t *testing.T) {
+	l := armedLeader(t)
+	l.applyCommand(pair.Restore{Generation: 1})
+	replaced := func(r *pair.Report) { r.Epoch, r.EpochMirror = 2, "c" }
+	l.sendReport("a", replaced)
+	l.after(time.Minute)
+	l.sendReport("b")
+	l.wantEpoch("a", 1)
+	l.sendReport("a", replaced)
+	l.wantEpoch("a", 3)
 }

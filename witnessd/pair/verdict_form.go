@@ -111,8 +111,9 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 			r.Members[0].Host, r.Members[1].Host)
 	})
 	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) {
-		q.checkUnlistedMirror(rep, w.waivedMirror == rep.EpochMirror)
+		q.checkUnlistedMirror(rep, w.Fresh(r, rep.Host, now), w.waivedMirror == rep.EpochMirror)
 	}
+	q.checkWaivedCopies(r, &w, primary, now)
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
 	a := Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}
 	if rep := newestFile(&w); rep.Epoch == epoch && rep.EpochHosts != nil {
@@ -130,13 +131,33 @@ func namesUnlistedMirror(r *Record, rep *Report) bool {
 // checkUnlistedMirror requires proof that such a mirror has not taken over, or it would accept writes beside the
 // adopted primary (rule R25). A primary that still serves was not replaced, and one that reaches the mirror would have
 // learned of a later epoch.
-func (q *checklist) checkUnlistedMirror(primary *Report, waived bool) {
-	ok := primary.Serving || primary.HearsPartner || waived
+func (q *checklist) checkUnlistedMirror(primary *Report, fresh, waived bool) {
+	ok := fresh && (primary.Serving || primary.HearsPartner) || waived
 	q.require(ok, string(primary.EpochMirror)+" has not taken over", ReasonFileMissing, func() string {
 		return fmt.Sprintf("%s became the mirror after the backup", primary.EpochMirror) + either(ok, "", fmt.Sprintf(
 			", and %s cannot reach it; bring it back, or keep it off and run witnessctl pair adopt NAME --host %s",
 			primary.Host, primary.EpochMirror))
 	})
+}
+
+// checkWaivedCopies waits for a host without an epoch file whose data markUnknownBranch cannot protect: its history is
+// unknown, or it is another database, as after a major upgrade. Engines that report no history are not compared.
+func (q *checklist) checkWaivedCopies(r Record, w *Watch, primary HostID, now Instant) {
+	p := &w.lastReport(r, primary).Report
+	if p.Serving || p.Engine.History == nil {
+		return
+	}
+	for _, m := range r.Hosts() {
+		rep := &w.lastReport(r, m.Host).Report
+		if m.Host == primary || rep.FileKnown || rep.Engine.SystemID == "" || !w.Fresh(r, m.Host, now) {
+			continue
+		}
+		ok := !rep.Engine.History.End().IsZero() && !rep.Engine.isOtherDatabase(&p.Engine)
+		q.require(ok, "the data of "+string(m.Host)+" can be compared", ReasonFileMissing, func() string {
+			return fmt.Sprintf("the data of %s %s be compared with that of %s", m.Host, either(ok, "can", "cannot"), primary) +
+				either(ok, "", ", and may be newer; to go on without it, stop its agent")
+		})
+	}
 }
 
 // newestFile returns the report of the epoch file with the highest epoch and revision.

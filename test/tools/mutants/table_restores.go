@@ -38,8 +38,11 @@ func restoreMutants() []mutant {
 				"if s.Report.Epoch > r.Epoch+1<<40 {"),
 			[]command{scenario("TestRestoredWitness")}},
 		{"replaced-mirror-not-awaited", "R25", "Without replicas, the backup names every host that can be the primary.",
-			oneEdit(formFile, "ok := primary.Serving || primary.HearsPartner || waived", "ok := true"),
+			oneEdit(formFile, "ok := fresh && (primary.Serving || primary.HearsPartner) || waived", "ok := true"),
 			[]command{scenario("TestRestoredBeforeReplacement")}},
+		{"waived-copy-not-marked", "R27", "A host without an epoch file cannot have been the last primary.",
+			oneEdit("witnessd/pair/mark.go", ".Merge(w.markUnknownBranch(r, b))", ""),
+			[]command{scenario("TestRevertedPrimary")}},
 		{"no-epoch-gap-for-waived-host", "R15", "An operator declared the host lost, so it will not return.",
 			oneEdit(formFile, `			gap = waivedEpochGap
 `, ""),

@@ -72,10 +72,21 @@ func (r *receiver) routeHeartbeat(m *witnessv1.Heartbeat) error {
 	return nil
 }
 
+// keepCommitWaits repeats a primary's last measurement while its mirror stays attached. Engines have one only just
+// after a commit, so clients would see the field come and go.
+func keepCommitWaits(reports, previous []*witnessv1.PairReport) {
+	for i, r := range reports[:min(len(reports), len(previous))] {
+		if e := r.GetEngine(); e.GetMirrorAttached() && e.GetCommitWait() == nil && r.GetPair() == previous[i].GetPair() {
+			e.CommitWait = previous[i].GetEngine().GetCommitWait()
+		}
+	}
+}
+
 // expandShort restores a short heartbeat, in which an agent of an earlier release sends only what has changed.
 func (r *receiver) expandShort(m *witnessv1.Heartbeat) *pair.Refusal {
 	pulses, reports := m.GetSame(), r.lastFull.GetPairs()
 	if len(pulses) == 0 {
+		keepCommitWaits(m.GetPairs(), reports)
 		r.lastFull = m
 		return nil
 	}

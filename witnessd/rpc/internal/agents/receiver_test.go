@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -29,6 +30,18 @@ func TestShortHeartbeat(t *testing.T) {
 	} {
 		if r.expandShort(m) == nil {
 			t.Errorf("a short heartbeat %s is accepted", name)
+		}
+	}
+}
+
+func TestCommitWaitLastsWhileMirrorIsAttached(t *testing.T) {
+	var r receiver
+	for i, e := range []*witnessv1.EngineState{
+		{MirrorAttached: true, CommitWait: durationpb.New(5)}, {MirrorAttached: true}, {}, {MirrorAttached: true},
+	} {
+		bad := r.expandShort(&witnessv1.Heartbeat{Pairs: []*witnessv1.PairReport{{Pair: "p", Engine: e}}})
+		if kept := e.GetCommitWait() != nil; bad != nil || kept != (i < 2) {
+			t.Errorf("heartbeat %d: commit wait %v, refusal %v", i, e.GetCommitWait(), bad)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // witness is three nodes as processes, and a client of each.
@@ -77,24 +78,20 @@ func (w *witness) call(ctx context.Context, rng *rand.Rand, ask func(context.Con
 // waitOpen waits until a started node has opened its store and responds, and checks that its term has not gone
 // back.
 func (w *witness) waitOpen(ctx context.Context, c client) error {
-	var last error
-	end := time.Now().Add(recoveryTimeout)
-	for ; time.Now().Before(end) && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		one, cancel := context.WithTimeout(ctx, time.Second)
-		r, err := c.witness.GetStatus(one, &witnessv1.GetStatusRequest{Local: true})
-		cancel()
-		if err != nil {
-			last = err
-			continue
-		}
-		if had := w.terms[c.node.ID]; r.GetTerm() < had {
-			return fmt.Errorf("node %s is in term %d, and was in term %d", c.node.ID, r.GetTerm(), had)
-		}
-		w.terms[c.node.ID] = r.GetTerm()
-		return nil
+	var status *witnessv1.GetStatusResponse
+	err := poll.Every(ctx, 10*time.Millisecond, recoveryTimeout, func() (err error) {
+		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		status, err = c.witness.GetStatus(attempt, &witnessv1.GetStatusRequest{Local: true})
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("node %s has not answered: %w; its log ends:\n%s", c.node.ID, err, c.node.Logs(20))
 	}
-	return fmt.Errorf("node %s has not answered: %w; its log ends:\n%s", c.node.ID,
-		errors.Join(last, ctx.Err()), c.node.Logs(20))
+	had := w.terms[c.node.ID]
+	w.terms[c.node.ID] = max(had, status.GetTerm())
+	return poll.Want(status.GetTerm() >= had, "node %s is in term %d, and was in term %d",
+		c.node.ID, status.GetTerm(), had)
 }
 
 // view is one node's local state.

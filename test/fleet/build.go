@@ -82,7 +82,8 @@ func Build(ctx context.Context, dir string, args ...string) error {
 	if len(args) == 0 {
 		args = []string{"./cmd/..."}
 	}
-	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-o", dir + "/"}, args...)...)
+	// Linking is much faster without a debugger's tables, which stack traces do not need.
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags=-s", "-o", dir + "/"}, args...)...)
 	cmd.Dir = root
 	return runCommand(cmd)
 }

@@ -82,7 +82,7 @@ const (
 	// statementInterval is the time between two statements of one client.
 	statementInterval = 5 * time.Millisecond
 	// syncedInterval lets a MariaDB mirror catch up although it syncs each of a transaction's binlog events.
-	syncedInterval = 100 * time.Millisecond
+	syncedInterval = 250 * time.Millisecond
 	// retryDelay is the time before a client connects again.
 	retryDelay = 20 * time.Millisecond
 	// answerTimeout is how long a client waits before it opens another session. The first session keeps waiting,

@@ -163,6 +163,10 @@ func (d *disk) repair() error {
 	if err := d.unmount(); err != nil {
 		return err
 	}
+	// The mount namespace of any rebooted host keeps the failed file system in use until its mount point is removed.
+	if err := errors.Join(os.Remove(d.at), os.Mkdir(d.at, 0o700)); err != nil {
+		return err
+	}
 	// Exit code 1: errors were corrected.
 	err := run("e2fsck", "-p", "-f", d.image)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {

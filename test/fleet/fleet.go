@@ -16,13 +16,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
@@ -433,10 +433,9 @@ func (f *Fleet) Host(name string) *Host {
 // Close is Finish for callers that cannot report an error. In this module's suites it panics instead, so that no crash
 // goes unnoticed. Other modules get only a log message, because they may end programs without declaring it.
 func (f *Fleet) Close() {
-	err := f.Finish()
-	switch build, ok := debug.ReadBuildInfo(); {
+	switch err := f.Finish(); {
 	case err == nil:
-	case !ok || build.Main.Path != "github.com/witnessd/witnessd":
+	case need.IsOtherModule():
 		f.logf("%v", err)
 	default:
 		panic(fmt.Sprintf("a program of the fleet has crashed (Fleet.ExpectExit declares an intended exit):\n%v", err))

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
@@ -30,13 +31,11 @@ const (
 
 // retryRead calls read until it succeeds or readTimeout has passed.
 func retryRead(ctx context.Context, read func(context.Context) error) error {
-	for end := time.Now().Add(readTimeout); ; {
+	return poll.Every(ctx, pollInterval, readTimeout, func() error {
 		attempt, cancel := context.WithTimeout(ctx, readTimeout)
-		err := read(attempt)
-		if cancel(); err == nil || time.Now().After(end) || clock.Sleep(ctx, pollInterval) != nil {
-			return err
-		}
-	}
+		defer cancel()
+		return read(attempt)
+	})
 }
 
 // beginHistory installs the workload, and records the state before the run.

@@ -101,7 +101,8 @@ func (h *Host) DiskReadOnly() error { return h.failDisk((*disk).injectError) }
 func (h *Host) DiskUnreadable() error { return h.failDisk((*disk).shutDown) }
 
 // DiskWritable repairs a read-only disk: it kills its users, then unmounts, checks and remounts it. The rest of
-// the host is frozen meanwhile, because an agent that finds no database might start a clone.
+// the host is frozen meanwhile, because an agent that finds no database might start a clone. A host that has
+// rebooted must be off.
 func (h *Host) DiskWritable() error {
 	if h.disk == nil {
 		return errNoDisk

@@ -103,25 +103,6 @@ func (n *Node) Restore(snapshot string) error {
 	})
 }
 
-// Replace removes the node from the witness, and adds an empty one with the same ID and addresses.
-func (n *Node) Replace(ctx context.Context) error {
-	usual, err := os.ReadFile(n.config)
-	if err == nil {
-		err = n.fleet.Command(ctx, "node", "remove", n.ID)
-	}
-	if err != nil {
-		return err
-	}
-	n.Kill()
-	err = errors.Join(n.Empty(), n.Start())
-	if err == nil {
-		err = poll.Until(ctx, waitTimeout, func() error {
-			return n.fleet.Command(ctx, "node", "add", n.ID, "--raft", n.Raft, "--api", n.API)
-		})
-	}
-	return errors.Join(err, os.WriteFile(n.config, usual, 0o600), n.system.sync())
-}
-
 // Lead makes the node the leader. A node that has just started must catch up first.
 func (n *Node) Lead(ctx context.Context) error {
 	return poll.Until(ctx, waitTimeout, func() error {

@@ -72,16 +72,6 @@ func (h *Host) SyncDisk() error {
 // HasRebooted reports whether the host has its own mount namespace, in which it sees no disk that is mounted later.
 func (h *Host) HasRebooted() bool { return h.rebooted }
 
-// RepairDisk is DiskWritable for a machine with rebooted hosts, of any lab. Their mount namespaces keep the failed file
-// system in use until its mount point is removed. If this host has rebooted, it must be off.
-func (h *Host) RepairDisk() error {
-	if h.disk == nil {
-		return errNoDisk
-	}
-	freezeAll(h.space.listPIDs) // until DiskWritable returns
-	return errors.Join(h.disk.unmount(), os.Remove(h.disk.at), os.Mkdir(h.disk.at, 0o700), h.DiskWritable())
-}
-
 // IsServerRunning is HasServer, but in a namespace it is not misled by a PID file that a crash has left.
 func (h *Host) IsServerRunning() bool {
 	pid, err := h.engine.serverPID()

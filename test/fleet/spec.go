@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -49,32 +47,6 @@ type HostSpec struct {
 	Delay      time.Duration
 	Unlisted   bool      // its agent runs, but `replica add` is left to the scenario
 	OwnDisk    Directory // overrides that of [Spec.Setup]
-}
-
-// String returns the fields that are set, on one line.
-func (s Spec) String() string {
-	s.Log = nil
-	return formatFields(reflect.ValueOf(s))
-}
-
-func formatFields(v reflect.Value) string {
-	var words []string
-	for field, value := range v.Fields() {
-		switch {
-		case value.IsZero():
-		case value.Kind() == reflect.Struct:
-			words = append(words, formatFields(value))
-		case value.Kind() == reflect.Bool:
-			words = append(words, field.Name)
-		default:
-			words = append(words, fmt.Sprintf("%s=%v", field.Name, value))
-		}
-	}
-	return strings.Join(words, " ")
-}
-
-func (h HostSpec) String() string {
-	return "{" + strings.TrimPrefix(formatFields(reflect.ValueOf(h)), "Name=") + "}"
 }
 
 // Lab is a running [Spec].

@@ -10,16 +10,6 @@ import (
 	"time"
 )
 
-func TestSpecString(t *testing.T) {
-	spec := Spec{
-		Options: Options{Engine: "postgres", Gates: true, Log: t.Output()}, Setup: Setup{Outside: true},
-		Hosts: []HostSpec{{Name: "a"}, {Name: "b", Delay: time.Hour}}, Policy: []string{"--strict"},
-	}
-	if got, want := spec.String(), "Engine=postgres Gates Hosts=[{a} {b Delay=1h0m0s}] Outside Policy=[--strict]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-}
-
 // TestLabFollowsSpec starts a lab with sites, replicas and a policy, replaces a node and shuts the primary down.
 func TestLabFollowsSpec(t *testing.T) {
 	t.Parallel()
@@ -30,11 +20,18 @@ func TestLabFollowsSpec(t *testing.T) {
 	must(t, err)
 	if r := p.GetReplicas(); len(r) != 2 || r[0].GetReplica().GetSpare() == r[1].GetReplica().GetSpare() ||
 		p.GetPolicy().GetSpareAfter().AsDuration() != 47*time.Second || l.Sites["south"].Hosts[1] != l.Host("south2") {
-		t.Fatalf("%v gave the sites %v and the pair %v", spec, l.Sites, p)
+		t.Fatalf("%+v gave the sites %v and the pair %v", spec, l.Sites, p)
 	}
 	clients := startWriters(t, l)
-	must(t, l.Nodes[1].Replace(ctx))
-	must(t, l.Nodes[1].Lead(ctx))
+	n := l.Nodes[1]
+	must(t, l.Command(ctx, "node", "remove", n.ID))
+	n.Kill()
+	must(t, n.Empty())
+	must(t, n.Start())
+	await(t, "the new node", func() bool {
+		return l.Command(ctx, "node", "add", n.ID, "--raft", n.Raft, "--api", n.API) == nil
+	})
+	must(t, n.Lead(ctx))
 	awaitHealthy(t, l)
 	must(t, l.Host("north1").ShutDown(ctx))
 	if _, ok := l.Host("north1").LogTime(time.Time{}, "the host can shut down"); !ok {

@@ -22,8 +22,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // holders are the files that are meant to contain secrets.
@@ -255,10 +255,8 @@ func (r *run) pairWithPassword(ctx context.Context, a, b *fleet.Host) {
 
 func (r *run) waitFor(ctx context.Context, what string, done func() bool) {
 	r.t.Helper()
-	for !done() {
-		if clock.Sleep(ctx, 100*time.Millisecond) != nil {
-			r.t.Fatalf("timed out waiting for: %s", what)
-		}
+	if !poll.True(ctx, 4*time.Minute, done) {
+		r.t.Fatalf("timed out waiting for: %s", what)
 	}
 }
 

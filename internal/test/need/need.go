@@ -25,16 +25,19 @@ const (
 // Requested reports whether end-to-end tests run: Variable is 1, or the tests were built with the tag long. Other
 // modules, which get here through released test helpers, have no tiers.
 func Requested() bool {
-	if os.Getenv(Variable) == "1" {
+	if os.Getenv(Variable) == "1" || IsOtherModule() {
 		return true
 	}
 	info, ok := debug.ReadBuildInfo()
-	if ok && info.Main.Path != "" && !strings.HasPrefix(info.Main.Path+"/", "github.com/witnessd/witnessd/") {
-		return true
-	}
 	return ok && slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
 		return s.Key == "-tags" && slices.Contains(strings.Split(s.Value, ","), "long")
 	})
+}
+
+// IsOtherModule reports whether the running program belongs to another project.
+func IsOtherModule() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && info.Main.Path != "" && !strings.HasPrefix(info.Main.Path+"/", "github.com/witnessd/witnessd/")
 }
 
 // E2E ends the test unless end-to-end tests are requested. The functions below imply it.

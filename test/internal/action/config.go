@@ -84,6 +84,7 @@ func features() []Action {
 		with("+power", func(c *Config) { c.MachineDisks = true }), // a power cut drops what was not synced
 		with("+clocks", func(c *Config) { c.Clocks = true }),
 		with("+lines", func(c *Config) { c.Lines = true }),
+		with("+wide", func(c *Config) { c.RaftProfile = "wide" }),
 		with("+near", func(c *Config) { c.Lines = false }), // no delay between the sites
 		with("+small-disks", func(c *Config) {
 			if c.DiskMB = 400; isPostgres(c) {
@@ -168,8 +169,6 @@ func (c *Config) listAllClients(p *fleet.Pair) (list []*fleet.Client) {
 	for _, one := range list {
 		if one.Interval, one.Timeout = 30*time.Millisecond, c.clientTimeout; one.Work == fleet.Reads {
 			one.Interval = 80 * time.Millisecond
-		} else if c.Setup.MirrorSync == "disk" { // The mirror syncs every binlog event, and would never catch up.
-			one.Interval = 250 * time.Millisecond
 		}
 	}
 	return list

@@ -312,7 +312,7 @@ func machineFaults() []Action {
 			if c.Host.HasRebooted() {
 				defer c.holdOff(c.Site)()
 			}
-			c.Must(c.Host.RepairDisk())
+			c.Must(c.Host.DiskWritable())
 		}),
 		{
 			Name: "fill-wal", Form: "%@a/*", Uses: partDisk, Weight: 6, Fits: func(c *Config) bool { return c.WalMB > 0 },

@@ -372,7 +372,7 @@ func (r *Run) Check(ctx context.Context) check.Result {
 func (r *Run) SaveLogs(ctx context.Context, dir string) error {
 	shown, _ := r.Lab.Ctl(ctx, "pair", "show", fleet.PairName) // an error is as informative
 	events, _ := r.Clients.ReadEvents(ctx)
-	text := fmt.Appendf(nil, "%v\n\n%s\n%s\n", r.Config.Spec, &r.timeline, shown)
+	text := fmt.Appendf(nil, "%+v\n\n%s\n%s\n", r.Config.Spec, &r.timeline, shown)
 	for _, e := range events {
 		text = fmt.Appendln(text, e.GetAt().AsTime().Format(timeFormat), e.GetKind(), e.GetCause())
 	}

@@ -8,21 +8,19 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // grace is the extra time for a target to run its corpus before fuzzing. A target that takes longer counts as
@@ -39,13 +37,9 @@ func main() {
 	only := flag.String("run", "", "only targets whose package and name match this")
 	packages := flag.String("packages", "./...", "where to look for targets")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, *packages, *only, *each); err != nil {
-		fmt.Fprintln(os.Stderr, "fuzz:", err)
-		stop()
-		os.Exit(1)
-	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) {
+		return report.Passed, run(ctx, *packages, *only, *each)
+	})
 }
 
 func run(ctx context.Context, packages, only string, each time.Duration) error {
@@ -158,17 +152,9 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 	cmd.Dir = p.dir
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it stops its workers
 	cmd.WaitDelay = 10 * time.Second
-	output, out := io.Pipe()
-	cmd.Stdout, cmd.Stderr = out, out
 	start := time.Now()
-	ended := make(chan error, 1)
-	go func() {
-		err := cmd.Run()
-		_ = out.Close()
-		ended <- err
-	}()
-	execs, found, total, rest := parseOutput(output)
-	err := <-ended
+	output, err := cmd.CombinedOutput()
+	execs, found, total, rest := parseOutput(string(output))
 	where := strings.TrimPrefix(t.pkg, "github.com/witnessd/witnessd/")
 	note := ""
 	if n, _ := strconv.Atoi(execs); n > 0 {
@@ -192,21 +178,18 @@ func (t target) fuzz(ctx context.Context, p program, each time.Duration) error {
 }
 
 // parseOutput returns the last progress figures, and all other output.
-func parseOutput(output io.Reader) (execs, found, total, rest string) {
+func parseOutput(output string) (execs, found, total, rest string) {
 	execs, found, total = "0", "0", "0"
 	var other strings.Builder
-	in := bufio.NewScanner(output)
-	in.Buffer(nil, 16<<20)
-	for in.Scan() {
-		switch line := in.Text(); {
+	for line := range strings.Lines(output) {
+		switch {
 		case progress.MatchString(line):
 			m := progress.FindStringSubmatch(line)
 			execs, found, total = m[1], m[2], m[3]
 		case strings.HasPrefix(line, "fuzz: "):
 		default:
-			other.WriteString(line + "\n")
+			other.WriteString(line)
 		}
 	}
-	_, _ = io.Copy(io.Discard, output) // a line beyond the buffer must not stop the target
 	return execs, found, total, other.String()
 }

@@ -27,7 +27,7 @@ EXPLORE = go run ./test/e2e/explore $(slack)
 .PHONY: $(shell awk -F: '/^[a-z0-9-]+:/ {print $$1}' Makefile)
 
 help:
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-9s %s\n", $$1, $$2} sub(/^## ?/, "")' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-10s %s\n", $$1, $$2} sub(/^## ?/, "")' Makefile
 
 ## Build and try
 
@@ -36,6 +36,9 @@ build: ## the programs, into bin/
 
 demo: ## three nodes, two pairs, five faults (ENGINE=demo|postgres|mariadb)
 	$(EXPLORE) -demo -engine $(or $(ENGINE),demo)
+
+demo-sites: ## a pair with spares in a second site (ENGINE as for demo)
+	$(EXPLORE) -demo -run sites -engine $(or $(ENGINE),demo)
 
 # The version is that of the commit's tag. Without one it is the last release's with the commit's time and name behind it,
 # 1.2.3+20261221175500.0123456789ab, and 0.0.0+... before the first. KEY=name signs with GnuPG.
@@ -137,9 +140,6 @@ matrix-clusters:
 
 # Single suites and measurements, which docs/internals/testing.md describes.
 
-demo-sites:
-	$(EXPLORE) -demo -run sites -engine $(or $(ENGINE),demo)
-
 sweep: ENGINE = postgres
 sweep:
 	go run ./test/e2e/sweep -engine $(ENGINE) $(slack) $(seed) -results bin/sweep-$(ENGINE).jsonl \
@@ -159,7 +159,8 @@ fuzz:
 	go run ./test/tools/fuzz -each $(FUZZTIME)
 
 sites:
-	go run ./test/bench sites
+	$(EXPLORE) -run distant -runs 3
+	$(EXPLORE) -run distant -runs 3 -with +profile=patient
 
 bench-scale:
 	go run ./test/bench/scale -agents $(AGENTS)

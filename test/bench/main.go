@@ -1,9 +1,7 @@
 // Command bench takes measurements in the lab. They need a quiet machine. Each has its own -h:
 //
 //	go run ./test/bench drain     write downtime while a host with many primaries is drained
-//	go run ./test/bench drills    the accuracy of what drills report
 //	go run ./test/bench idle      CPU and memory of an idle pair
-//	go run ./test/bench sites     a witness and a pair across distant sites
 //	go run ./test/bench speed     write downtime, in turns with another release or a large database
 package main
 
@@ -15,16 +13,14 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/test/bench/internal/drain"
-	"github.com/witnessd/witnessd/test/bench/internal/drills"
 	"github.com/witnessd/witnessd/test/bench/internal/idle"
-	"github.com/witnessd/witnessd/test/bench/internal/sites"
 	"github.com/witnessd/witnessd/test/bench/internal/speed"
 	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
 	measurements := map[string]func(context.Context, []string) error{
-		"drain": drain.Run, "drills": drills.Run, "idle": idle.Run, "sites": sites.Run, "speed": speed.Run,
+		"drain": drain.Run, "idle": idle.Run, "speed": speed.Run,
 	}
 	if len(os.Args) < 2 || measurements[os.Args[1]] == nil {
 		fmt.Fprintln(os.Stderr, "bench: name one of", slices.Sorted(maps.Keys(measurements)))

@@ -11,10 +11,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -23,11 +21,10 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
 	var b bench
 	agents := flag.Int("agents", 1000, "number of hosts; two form a pair")
 	flag.IntVar(&b.instances, "instances", 1, "number of pairs on each two hosts")
@@ -40,16 +37,12 @@ func main() {
 	flag.StringVar(&b.without, "without", "", "comma-separated steps to skip: "+strings.Join(b.stepNames(), ", "))
 	isWorker := flag.Bool("worker", false, "internal: run as a worker process")
 	flag.Parse()
-	err := error(nil)
-	if *isWorker {
-		err = serveWorker(ctx)
-	} else {
-		err = b.run(ctx, *agents/2)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "scale:", err)
-		os.Exit(1)
-	}
+	report.Main(func(ctx context.Context) (report.Verdict, error) {
+		if *isWorker {
+			return report.Passed, serveWorker(ctx)
+		}
+		return report.Passed, b.run(ctx, *agents/2)
+	})
 }
 
 type bench struct {
@@ -84,7 +77,6 @@ func (b *bench) steps() []step {
 		{"site", func(ctx context.Context) error { return b.failHosts(ctx, siteLoss(false)) }},
 		{"site-kill", func(ctx context.Context) error { return b.failHosts(ctx, siteLoss(true)) }},
 		{"return-kill", func(ctx context.Context) error { return b.restartAllHosts(ctx, true) }},
-		{"etcd", b.compareEtcd},
 	}
 }
 

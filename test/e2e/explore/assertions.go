@@ -27,7 +27,8 @@ func (t *trial) pairSteps() map[string]func(*action.Call) {
 		"late-answers": t.awaitLateAnswers, "sessions-cut": t.checkSessionsCut, "sessions-kept": t.checkSessionsKept,
 		"gates-open": t.checkGates, "one-owner": t.watchAddress, "pooled": t.startPooled, "unit": t.changeUnit,
 		"weak-fence": t.checkWeakFence, "restore-elsewhere": t.restoreElsewhere, "recovers-from-archive": t.checkArchive,
-		"import":      t.importAndRestartNodes,
+		"apart": t.spreadSites, "elected": t.awaitElection, "heartbeats": t.measureHeartbeats,
+		"measured-drill": t.measureDrill, "import": t.importAndRestartNodes,
 		"always-busy": func(*action.Call) { t.Must(t.Lab.LoadCPUs(t.Ctx, runtime.NumCPU())) },
 		"load": func(*action.Call) {
 			stop, err := t.Lab.Pair.Load(t.Ctx, loadSessions)

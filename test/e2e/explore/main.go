@@ -50,7 +50,7 @@ func parseFlags(args []string) (o options) {
 	}
 	f.StringVar(&o.config.Engine, "engine", postgres, "postgres or mariadb; with -demo also demo, sqlserver-mirroring or "+
 		"sqlserver-ag (the last two use a fake)")
-	f.StringVar(&o.rows, "run", "", "comma list of rows, or of the groups short, pairs, states, soaks, sites and all")
+	f.StringVar(&o.rows, "run", "", "comma list of rows or groups: short, pairs, states, soaks, sites, distant, all")
 	f.StringVar(&o.steps, "steps", "", "a plan to run, as -plan prints one")
 	f.IntVar(&o.runs, "runs", 1, "runs of each row and of -steps, counting those already in -results")
 	f.Uint64Var(&o.seed, "seed", 0, "the first seed; 0: that of -results, or a fresh one")

@@ -27,7 +27,7 @@ func (s suite) renderPage() string {
 	}
 	page.Head = "# Failure matrix" + title + "\n\n<!-- written by test/e2e/explore; edit that, not this file -->\n"
 	var records []report.Record
-	for _, w := range append(allRows(s.options), row{name: randomRow, text: "plans drawn from seeds"}) {
+	for _, w := range append(matrixRows(s.options), row{name: randomRow, text: "plans drawn from seeds"}) {
 		if (w.group == "sites") != sites {
 			continue
 		}

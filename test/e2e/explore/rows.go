@@ -84,7 +84,9 @@ func findRow(list []row, name string) row {
 	return list[slices.IndexFunc(list, func(w row) bool { return w.name == name })]
 }
 
-func allRows(o options) []row {
+func allRows(o options) []row { return append(matrixRows(o), measurementRows()...) }
+
+func matrixRows(o options) []row {
 	list := slices.Concat(hostRows(), linkRows(), witnessRows(), procedureRows(), agentRows(), machineRows())
 	list = slices.Concat(list, deriveRows(list), stateRows(), soakRows(o.soak), spareRows(), siteRows(), replicaRows())
 	for i, w := range list {

@@ -60,7 +60,9 @@ func runSuite(ctx context.Context, o options) (report.Verdict, error) {
 	}
 	printCoverage(records)
 	for _, w := range rows {
-		records = append(records, w.judgeLimits(s.store.Named(o.nameRecord(w)), o.config.Slack)...)
+		runs := w.judgeLimits(s.store.Named(o.nameRecord(w)), o.config.Slack)
+		fmt.Printf("%s: %s\n", w.name, summarizeRuns(runs...))
+		records = append(records, runs...)
 	}
 	if ctx.Err() != nil {
 		records = append(records, addFinding(report.Record{Name: "the rest"}, check.Inconclusive, "interrupted"))
@@ -160,12 +162,19 @@ func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 	if r.Took = time.Since(r.At); ctx.Err() != nil {
 		return nil //nolint:nilerr // runSuite reports the interruption.
 	}
-	summary := strings.ReplaceAll(report.Summarize([]report.Record{r}, nil), "**", "") // it is Markdown
+	summary := summarizeRuns(r)
+	if len(w.limits) > 0 { // They apply to all runs of the row together.
+		summary = strings.Replace(summary, "1 passed", "limits not yet judged", 1)
+	}
 	fmt.Printf("    %s; took %.0f s\n", summary, r.Took.Seconds())
 	for _, f := range r.Findings {
 		fmt.Println("   ", f)
 	}
 	return s.store.Add(r)
+}
+
+func summarizeRuns(runs ...report.Record) string {
+	return strings.ReplaceAll(report.Summarize(runs, nil), "**", "") // it is Markdown
 }
 
 func addFinding(r report.Record, class check.Class, format string, args ...any) report.Record {

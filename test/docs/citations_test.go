@@ -19,7 +19,10 @@ var foreignWords = []string{
 func TestCitations(t *testing.T) {
 	x := buildIndex(t)
 	for _, name := range slices.Sorted(maps.Keys(x.files)) {
-		for _, target := range pagePath.FindAllStringSubmatch(x.files[name], -1) {
+		lines := slices.DeleteFunc(strings.Split(x.files[name], "\n"), func(l string) bool {
+			return !strings.Contains(l, "docs/") // much faster than the pattern
+		})
+		for _, target := range pagePath.FindAllStringSubmatch(strings.Join(lines, "\n"), -1) {
 			if !x.hasTarget(target[1]) {
 				t.Errorf("%s: no page %s", name, target[1])
 			}

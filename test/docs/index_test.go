@@ -31,6 +31,7 @@ var identifier = regexp.MustCompile(`--[a-z][a-z0-9-]*|\w+`)
 
 func buildIndex(t *testing.T) *index {
 	t.Helper()
+	fields := map[string]bool{} // most occur many times, and matching is slow
 	x := &index{
 		files: map[string]string{}, words: map[string]bool{}, keys: map[string]map[string]bool{},
 		programs: map[string]*cobra.Command{
@@ -59,14 +60,19 @@ func buildIndex(t *testing.T) *index {
 		}
 		raw, err := fs.ReadFile(tree, name)
 		if x.files[name] = string(raw); path.Ext(name) != ".md" {
-			for _, word := range identifier.FindAllString(string(raw), -1) {
-				x.words[word] = true
+			for field := range strings.FieldsSeq(x.files[name]) {
+				fields[field] = true
 			}
 		}
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+	for field := range fields {
+		for _, word := range identifier.FindAllString(field, -1) {
+			x.words[word] = true
+		}
 	}
 	return x
 }

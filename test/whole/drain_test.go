@@ -10,11 +10,8 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-const (
-	// drainPairs have their primaries on one host, and drainHosts share their mirrors.
-	drainPairs = 30
-	drainHosts = 5
-)
+// drainHosts share the mirrors of TestDrain.
+const drainHosts = 5
 
 // TestDrain drains a host with many primaries under writes, and kills the leader midway. The next leader
 // continues, no pair moves twice, and undrain moves them back.
@@ -27,7 +24,7 @@ func TestDrain(t *testing.T) {
 		from := w.now()
 		id := w.startCampaign(&witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN,
 			Where: []string{"host=full"}})
-		w.waitUntil("some pairs have moved", time.Minute, func() bool { return w.getCampaign(id).done() >= drainPairs/3 })
+		w.waitUntil("some pairs have moved", time.Minute, func() bool { return w.getCampaign(id).done() >= *drainFlag/3 })
 		leader := w.waitForLeader()
 		leader.kill()
 		w.waitUntil("new leader", time.Second, func() bool { return w.currentLeader() != nil })
@@ -66,7 +63,7 @@ func fillOneHost(w *world) {
 	for i := range drainHosts {
 		hosts = append(hosts, w.newHost(fmt.Sprintf("h%d", i), time.Duration(20+i)*time.Hour))
 	}
-	w.createPairs(hosts, drainPairs, writeInterval, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
+	w.createPairs(hosts, *drainFlag, writeInterval, func(i int) (primary, mirror int) { return 0, 1 + i%drainHosts })
 }
 
 // startCampaign starts a campaign.
@@ -114,7 +111,7 @@ func (w *world) untilEnded(id string) {
 		c = w.getCampaign(id)
 		return c.GetOutcome() != nil
 	})
-	if !c.GetOutcome().GetDone() || c.done() != drainPairs {
+	if !c.GetOutcome().GetDone() || c.done() != *drainFlag {
 		w.t.Errorf("%d steps are done; %v", c.done(), c.GetOutcome())
 	}
 	w.logf("%v", c.GetOutcome())

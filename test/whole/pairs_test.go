@@ -15,6 +15,7 @@ import (
 var (
 	hoursFlag = flag.Float64("hours", 0.06, "hours of random faults in TestHours")
 	seedFlag  = flag.Uint64("seed", 1, "seed of the random faults in TestHours")
+	drainFlag = flag.Int("drain", 12, "pairs in TestDrain, which move four at a time")
 	pairsFlag = flag.Int("pairs", 30, "pairs in TestHundredsOfPairs")
 )
 

@@ -255,7 +255,9 @@ func (w *world) untilArmed(name string, limit time.Duration) *witnessv1.Pair {
 	w.t.Helper()
 	var p *witnessv1.Pair
 	w.waitUntil(name+" is armed and serves", limit, func() bool {
-		p = w.armedRecord(name)
+		if p = w.armedRecord(name); p == nil {
+			time.Sleep(50 * time.Millisecond) // Each attempt takes several RPCs.
+		}
 		return p != nil && w.hosts[p.GetPrimary()].dbs[name].isServing()
 	})
 	return p

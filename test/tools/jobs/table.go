@@ -89,7 +89,7 @@ var nightlyJobs = []job{
 	{"sim", 30 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \
 		-run '^Test(Explore|Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'`},
 	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
-	{"whole", 30 * minute, once, "gotest ./test/whole -hours 6 -pairs 1000 -seed $SEED"},
+	{"whole", 30 * minute, once, "gotest ./test/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},
 	{"histories", 15 * minute, once, `gotest ./witnessd -run TestHistories -histories 200 -history-seed $SEED
 		gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
 	{"kills", 15 * minute, once, "gotest ./test/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},

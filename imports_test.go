@@ -22,7 +22,7 @@ const (
 // pure lists the packages that only decide. They may import each other and pureStd, and nothing else.
 var pure = []string{
 	"witnessd/pair", "witnessd/campaign", "witnessd/internal/cluster", "agent/hold", "internal/reporting",
-	"internal/lineage", "internal/qnet", "internal/task", "internal/timing", "internal/vote", "internal/workqueue",
+	"internal/lineage", "agent/internal/qnet", "internal/task", "internal/timing", "internal/vote", "witnessd/workqueue",
 }
 
 var pureStd = []string{
@@ -34,6 +34,9 @@ var pureStd = []string{
 type ban struct{ from, on, why string }
 
 var bans = []ban{
+	{"internal/...", "agent/...", "imports run one way: move the package to its owner"},
+	{"internal/...", "witnessd/...", "imports run one way: move the package to its owner"},
+	{"internal/...", "raftstore/...", "imports run one way: move the package to its owner"},
 	{"witnessd/...", "agent/...", "shared code would hide that an agent of another release cannot talk to this witness"},
 	{"agent/...", "witnessd/...", "shared code would hide that a witness of another release cannot talk to this agent"},
 	{"agent/...", raft, "hosts take no part in consensus"},

@@ -1,5 +1,5 @@
 // Package config loads and validates the agent's configuration file and supplies its defaults. It delegates
-// everything engine-specific to internal/engines.
+// everything engine-specific to agent/internal/engines.
 package config
 
 import (

@@ -2,7 +2,7 @@ package config
 
 import (
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/internal/engines"
+	"github.com/witnessd/witnessd/agent/internal/engines"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 

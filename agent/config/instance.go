@@ -17,8 +17,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/agent/internal/engines"
 	"github.com/witnessd/witnessd/agent/pooler"
-	"github.com/witnessd/witnessd/internal/engines"
 )
 
 // Values of Instance.Engine.
@@ -176,3 +176,6 @@ func Discover() ([]Instance, error) {
 	}
 	return found, nil
 }
+
+// Examples returns the annotated example configurations, by the name of their engine section.
+func Examples() map[string]string { return engines.Examples() }

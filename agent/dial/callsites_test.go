@@ -33,7 +33,8 @@ var calls = map[string][]string{
 // exemptions lists the functions below agent/ and cmd/witness-agent that open connections without this package.
 // The value explains why the local fence does not affect them, or why it must.
 var exemptions = map[string]string{
-	"agent.BreakGlass":                                                 "a Unix socket",
+	"agent.BreakGlass": "a Unix socket",
+	"agent/engine/sqlserver/internal/conformance":                      "runs on test instances, which have no fence",
 	"agent/engine/demo/kv":                                             "is the database, and its clients",
 	"agent/engine/demo.listenerPID":                                    "a Unix socket",
 	"agent/engine/sqlserver/sqlservertest":                             "is for tests",
@@ -48,7 +49,7 @@ var exemptions = map[string]string{
 	"agent/engine/postgres.dialUnix":                                   "a Unix socket",
 	"agent/engine/postgres/internal/instance.Instance.DialLocalWith":   "a Unix socket",
 	"agent/pooler.parse":                                               "is for PgBouncer, which is never fenced",
-	"internal/agentcmd/cluster.fetchAgentStatus":                       "is for the agent's HTTP port, which is never fenced",
+	"cmd/witness-agent/internal/agentcmd/cluster.fetchAgentStatus":     "is for the agent's HTTP port, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":                  "its sockets come from its dialOptions",
 	"agent/link/internal/wire.CallOnce":                                "its sockets come from its dialOptions",
 }
@@ -57,7 +58,7 @@ var exemptions = map[string]string{
 // any client's, so the agent could not check whether the partner's database has caught up.
 func TestEveryConnection(t *testing.T) {
 	used := map[string]bool{}
-	for _, c := range findConnections(t, "../..", "agent", "cmd/witness-agent", "internal/agentcmd", "internal/engines") {
+	for _, c := range findConnections(t, "../..", "agent", "cmd/witness-agent") {
 		switch by := c.findExemption(); {
 		case c.marked:
 		case by != "":

@@ -1,6 +1,6 @@
 // Package engine defines what the agent needs from a database engine: report its state, replicate from a partner,
 // become primary, make commits wait for the mirror, hand over, and fence. The implementations are in the
-// subdirectories; internal/engines explains how to add one.
+// subdirectories; agent/internal/engines explains how to add one.
 //
 // An engine makes no decisions. agent/hold decides whether a host may accept writes. However an instance is
 // started (by the agent, the operating system or a user), it comes up read-only (rule R10).

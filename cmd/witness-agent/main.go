@@ -8,7 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/witnessd/witnessd/internal/agentcmd"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd"
 )
 
 func main() {

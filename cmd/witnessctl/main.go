@@ -8,7 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/witnessd/witnessd/internal/cli"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 

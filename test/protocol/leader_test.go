@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/workqueue"
 	"github.com/witnessd/witnessd/test/wire"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/workqueue"
 )
 
 // leadership is one node's term as leader, with that node's clock. A frozen or partitioned node may keep deciding

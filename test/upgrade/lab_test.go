@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
-	"github.com/witnessd/witnessd/internal/agentcmd"
+	agentcommand "github.com/witnessd/witnessd/cmd/witness-agent/command"
 	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/lab"
@@ -64,7 +64,7 @@ func (l *pairLab) cleanUp(h *fleet.Host) {
 	args := append(strings.Fields(l.readCommands("Delete the old data")[0])[1:],
 		"--config", filepath.Join(l.Fleet.Dir(), h.Name, "witness-agent.yaml"))
 	l.Await("the old data is deleted", func() error { // The agent finishes the upgrade in the background.
-		cmd := agentcmd.Command()
+		cmd := agentcommand.New()
 		cmd.SetArgs(args)
 		cmd.SetOut(l.Output())
 		return cmd.ExecuteContext(l.Context())

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/reporting"
-	"github.com/witnessd/witnessd/internal/workqueue"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/workqueue"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/qnet/qnettest"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
-	"github.com/witnessd/witnessd/internal/qnet/qnettest"
 	"github.com/witnessd/witnessd/internal/vote"
 	"github.com/witnessd/witnessd/internal/vote/votepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/internal/qnet/qnettest"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
-	"github.com/witnessd/witnessd/internal/qnet/qnettest"
 	"github.com/witnessd/witnessd/internal/vote"
 )
 

@@ -1,4 +1,4 @@
-// Package quorum serves corosync-qdevice, the client, on loopback. It connects the protocol (internal/qnet) to the
+// Package quorum serves corosync-qdevice, the client, on loopback. It connects the protocol (package qnet) to the
 // [vote.Voter], and makes no decisions.
 //
 // # What it promises
@@ -25,9 +25,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/qnet"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/qnet"
 	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/qnet/qnettest"
+	"github.com/witnessd/witnessd/agent/internal/qnet/qnettest"
 	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )

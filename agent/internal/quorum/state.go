@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/qnet"
+	"github.com/witnessd/witnessd/agent/internal/qnet"
 	"github.com/witnessd/witnessd/internal/vote"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/qnet"
+	"github.com/witnessd/witnessd/agent/internal/qnet"
 	"github.com/witnessd/witnessd/internal/vote"
 )
 

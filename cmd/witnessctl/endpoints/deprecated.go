@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/witnessd/witnessd/client"
-	"github.com/witnessd/witnessd/internal/cli/rpcerror"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/rpcerror"
 )
 
 const (

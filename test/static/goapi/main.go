@@ -29,6 +29,9 @@ const releasedPath = "test/static/goapi/testdata/released.txt"
 // so it may gain methods. ledger.Level is the version of the log format.
 var mayChange = regexp.MustCompile(`^(interface proto/gen/\S+ServiceClient|value witnessd/ledger\.Level) `)
 
+// movedInternal renames internal packages that released signatures mention. No other module can spell their paths.
+var movedInternal = strings.NewReplacer("(internal/engines.", "(agent/internal/engines.")
+
 func main() {
 	store := flag.String("store", "", "`directory` of a release whose API replaces the stored one")
 	flag.Parse()
@@ -50,7 +53,7 @@ func run(store string) error {
 	if err != nil {
 		return err
 	}
-	released := strings.Split(strings.TrimSpace(string(raw)), "\n")
+	released := strings.Split(strings.TrimSpace(movedInternal.Replace(string(raw))), "\n")
 	if broken := slices.DeleteFunc(findBreaks(packages, released), mayChange.MatchString); len(broken) > 0 {
 		return fmt.Errorf("these released declarations are gone or changed; keep each as an alias or wrapper in its "+
 			"package's deprecated.go:\n%s", strings.Join(broken, "\n"))

@@ -20,7 +20,9 @@ var (
 	longTag  = regexp.MustCompile(`(?m)^//go:build .*\blong\b`)
 	// raceScope matches the long-running parts of the product.
 	raceScope = regexp.MustCompile(
-		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(cli|clock|console|safefile)|test/virtualtime)(/|$)`)
+		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(clock|console|safefile)|test/virtualtime)(/|$)`)
+	// oneShot matches the parts of raceScope that only short commands run.
+	oneShot = regexp.MustCompile(`^agent/engine/sqlserver/internal/`)
 )
 
 // goPackage is what go list reports about a package, and its tests.
@@ -41,7 +43,8 @@ func (p *goPackage) rank() int {
 
 // isConcurrent reports whether the package is tested with the race detector. Code that only computes is not.
 func (p *goPackage) isConcurrent() bool {
-	return raceScope.MatchString(p.path()) && slices.ContainsFunc(p.Imports, func(imported string) bool {
+	longRunning := raceScope.MatchString(p.path()) && !oneShot.MatchString(p.path())
+	return longRunning && slices.ContainsFunc(p.Imports, func(imported string) bool {
 		return slices.Contains([]string{"context", "net", "net/http", "sync", "sync/atomic"}, imported)
 	})
 }

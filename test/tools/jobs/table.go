@@ -98,7 +98,7 @@ var nightlyJobs = []job{
 	{"fuzz", 20 * minute, once, "run tools/fuzz -each 15s"},
 
 	{"replay", 10 * minute, once,
-		"gotest ./internal/sqlserver/transcript/transcripttest -run '^TestReplayConformance$' -all-checks"},
+		"gotest ./agent/engine/sqlserver/internal/transcripttest -run '^TestReplayConformance$' -all-checks"},
 	{"browser", 5 * minute, once, "go test -C test/platform/browser -count=1 -v ."},
 	{"repositories", 10 * minute, once, "go test -C deploy/tools/release -tags long -count=1 ."},
 	{"systemd", 20 * minute, postgres, "make systemd"},

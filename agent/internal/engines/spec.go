@@ -1,0 +1,140 @@
+// Package engines is the registry of database engines. Other code does not compare engine names; it reads a
+// capability from the engine's [Spec].
+//
+// A new engine touches three files outside its own package:
+//   - agent/internal/engines/registry.go: its name, its configuration section and its entry in [All]
+//   - agent/config/instance.go: the YAML field for that section
+//   - deploy/config/witness-agent-SECTION.yaml: its annotated example
+//
+// Only commands that exist for a single database, such as setup and conformance for SQL Server, import an engine
+// directly.
+package engines
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+)
+
+// Spec describes an engine, bound to one instance's configuration.
+type Spec struct {
+	Name    string // value of the engine key
+	Section string // YAML key of its configuration
+	Config  any    // that section as it is printed, with secrets hidden
+	Example string // annotated configuration file; "" if there is none
+
+	Listen    string // host:port for clients
+	Advertise string // host:port for the partner; "" means Listen
+	DataDir   string // "" unless the engine has a Setup
+	OSUser    string // runs the database; "" means the agent's user
+
+	Capabilities
+
+	// SetDefaults resets the section to its defaults.
+	SetDefaults func()
+	// Validate checks the section.
+	Validate func() error
+	// Open returns the engine. Its state files are named statePrefix plus an extension.
+	Open func(statePrefix string, log *slog.Logger) (engine.Engine, error)
+
+	// The remaining fields are optional.
+
+	// Normalize converts the section's enum values to their canonical spelling.
+	Normalize func()
+	// CheckSecrets fails if other users can access the password files of the named instance.
+	CheckSecrets func(instance string) error
+	// CheckConflict fails if the instance cannot share a host with another one, which is called name.
+	CheckConflict func(other Spec, name string) error
+	// NewExaminer returns the doctor checks. exclusiveGate is the instance's gate.exclusive.
+	NewExaminer func(exclusiveGate bool) (engine.Examiner, error)
+	// FreeFormerMirror turns a mirror that has left its pair into a standalone database.
+	FreeFormerMirror func(ctx context.Context, report func(string)) error
+	// CleanUpUpgrade deletes the data from before a major upgrade, and returns its directory, or "" if there is none.
+	CleanUpUpgrade func(ctx context.Context, dryRun, discardUnarchived bool) (string, error)
+	// Setup supports the generic flow of `witness-agent setup`.
+	Setup *Setup
+	// SQLServerMode selects the setup flow for SQL Server. It is 0 for other databases.
+	SQLServerMode sqlserver.Mode
+}
+
+// Capabilities are the properties of an engine that the agent's behavior depends on.
+type Capabilities struct {
+	WatchOnly          bool // something else chooses the primary, and the agent does not fence
+	PgBouncer          bool // PgBouncer can run in front of the database
+	CallsBeforeStop    bool // HandOver calls engine.Peer.BeforeStop
+	WantsExclusiveGate bool // the database should be reachable only through an exclusive gate
+}
+
+// Setup is what `witness-agent setup` needs from an engine.
+type Setup struct {
+	// Find discovers the servers on this host. Each result writes one server's configuration to its section.
+	Find func() ([]func(Sections), error)
+	// Values are the section's keys to fill into the example, other than listen and advertise.
+	Values map[string]string
+	// Vacate clears the data directory for a clone of partner (host:port). With force, it may move user data away.
+	Vacate func(ctx context.Context, partner string, force bool) ([]engine.Fix, error)
+	// CheckNoOtherManager fails if another failover manager controls the server. It may be nil.
+	CheckNoOtherManager func() error
+	// CurrentDataDir finds the data of an engine whose upgrades move it. It may be nil.
+	CurrentDataDir func() string
+}
+
+// CurrentDataDir returns where the data is now. After a major upgrade, that may differ from the configured DataDir.
+func (s Spec) CurrentDataDir() string {
+	if s.Setup == nil || s.Setup.CurrentDataDir == nil {
+		return s.DataDir
+	}
+	return s.Setup.CurrentDataDir()
+}
+
+// Lookup returns the named engine, or the zero Spec if there is none.
+func Lookup(name string, s Sections) Spec {
+	for _, spec := range All(s) {
+		if spec.Name == name {
+			return spec
+		}
+	}
+	return Spec{}
+}
+
+// Names returns the names of all engines.
+func Names() []string {
+	var names []string
+	for _, spec := range All(newSections()) {
+		names = append(names, spec.Name)
+	}
+	return names
+}
+
+// Examples returns the annotated configurations by section name.
+func Examples() map[string]string {
+	examples := map[string]string{}
+	for _, spec := range All(newSections()) {
+		if spec.Example != "" {
+			examples[spec.Section] = spec.Example
+		}
+	}
+	return examples
+}
+
+// findInto adapts an engine's discovery function to Setup.Find.
+func findInto[C any](find func() ([]C, error), section func(Sections) *C) func() ([]func(Sections), error) {
+	return func() (fills []func(Sections), err error) {
+		found, err := find()
+		for _, c := range found {
+			fills = append(fills, func(s Sections) { *section(s) = c })
+		}
+		return fills, err
+	}
+}
+
+// hideValues keeps only the names of environment variables, because their values are often archive credentials.
+func hideValues(environment map[string]string) map[string]string {
+	hidden := map[string]string{}
+	for name := range environment {
+		hidden[name] = "(hidden)"
+	}
+	return hidden
+}

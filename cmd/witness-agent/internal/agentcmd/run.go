@@ -1,0 +1,94 @@
+package agentcmd
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"os"
+	"runtime"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/agent"
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cluster"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/version"
+)
+
+func runCommand() *cobra.Command {
+	var path string
+	var insecure bool
+	cmd := &cobra.Command{
+		Use:   "run",
+		Short: "run the agent in the foreground",
+		Long: `Run the agent until SIGTERM or SIGINT. The databases keep running and the next agent adopts them: restart
+the agent within one lease, or pause the pair first. SIGHUP is ignored. Certificates and passwords are
+reloaded automatically; a configuration change needs a restart.
+
+When the host shuts down, the agent first switches its primaries over and stops its databases, within 90 s.
+Under systemd it detects a shutdown itself; elsewhere send it SIGUSR1 and wait until it exits.
+
+A cluster node that is alone needs the agent for its quorum. "systemctl restart" keeps the vote, and
+"systemctl stop" ends it. Without systemd, the agent of such a node stops only on a second signal.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			hangup.Ignore()
+			return runAgent(cmd.Context(), path, insecure, cmd.ErrOrStderr())
+		},
+	}
+	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
+	cmd.Flags().BoolVar(&insecure, "insecure", false,
+		"disable TLS, so that anyone can impersonate any peer (for tests only)")
+	return cmd
+}
+
+// runAgent runs the agent of a configuration until ctx ends.
+func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) error {
+	c, err := config.Load(path)
+	if err != nil {
+		return cmdio.UsageError(err)
+	}
+	log := newLogger(logs, c.Log)
+	c.Insecure = insecure
+	closed, err := c.RestrictPermissions()
+	for _, what := range closed {
+		log.WarnContext(ctx, "removed other users' access", "what", what)
+	}
+	if err != nil {
+		return cmdio.UsageError(err)
+	}
+	raiseProcsForGates(c)
+	a, err := agent.New(c, agent.Options{
+		Logger: log, Version: version.Current().String(), StartGuard: guardStarter(path), Control: true,
+	})
+	if err != nil {
+		return err
+	}
+	defer cluster.ResumeInBackground(ctx, c, log)()
+	return runUntilStopped(ctx, a, log)
+}
+
+// raiseProcsForGates doubles GOMAXPROCS if a gate is configured, unless the administrator has set it. A gate thread
+// that waits for data occupies a scheduler slot, which must not delay leases or other gates.
+func raiseProcsForGates(c config.Config) {
+	gated := slices.ContainsFunc(c.Instances, func(i config.Instance) bool { return i.Gate.Listen != "" })
+	if gated && os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(2 * runtime.GOMAXPROCS(0))
+	}
+}
+
+// newLogger returns a logger for a validated configuration.
+func newLogger(w io.Writer, c config.Log) *slog.Logger {
+	opts := &slog.HandlerOptions{}
+	var level slog.Level
+	if level.UnmarshalText([]byte(c.Level)) == nil {
+		opts.Level = level
+	}
+	if c.Format == "json" {
+		return slog.New(slog.NewJSONHandler(w, opts))
+	}
+	return slog.New(slog.NewTextHandler(w, opts))
+}

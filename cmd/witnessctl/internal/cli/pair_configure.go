@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (r *runner) pairConfigure() *cobra.Command {
+	q := &witnessv1.ConfigureRequest{}
+	var e expectedState
+	var set []string
+	var noWait bool
+	cmd := &cobra.Command{
+		Use: "configure NAME", Short: "change settings and pg_hba.conf rules on every host",
+		Long: `Change database settings and pg_hba.conf rules on every host. Changes that need only a reload are in
+effect when the command returns. Settings that need a restart are listed: see "witnessctl pair restart". If
+the primary or the mirror rejects any part, the whole change is rolled back; a replica that does is only
+reported. An unreachable host applies the change when it returns.
+
+PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset restores the previous value. A
+rule is appended to pg_hba.conf, after each host's own rules. The command warns if another setting or rule
+overrides yours. Settings that run programs, load code, name files or are managed by the agent are refused:
+set them on each host. There are two exceptions: shared_preload_libraries, if every library is installed and in
+allowed_libraries on both hosts, and archive_mode, if both have an archive_command.`,
+		Example: `  witnessctl pair configure sales --set work_mem=64MB --set max_connections=300
+  witnessctl pair configure sales --allow 'host app app 10.0.0.0/8 scram-sha-256'
+  witnessctl pair configure sales --unset work_mem`,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		for _, text := range set {
+			name, value, found := strings.Cut(text, "=")
+			if !found {
+				return usage.Errorf("%q is not SETTING=VALUE", text)
+			}
+			q.Set = append(q.Set, &witnessv1.Setting{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)})
+		}
+		if len(q.GetSet())+len(q.GetUnset())+len(q.GetAllow())+len(q.GetDisallow()) == 0 {
+			return &usage.Error{Text: "no change was given",
+				Remedy: "see witnessctl pair show " + args[0] + " --verbose for the current settings, or " +
+					"witnessctl pair reload " + args[0]}
+		}
+		return r.configurePair(ctx, args[0], q, e, noWait)
+	})
+	flags := cmd.Flags()
+	flags.StringArrayVar(&set, "set", nil, "set `SETTING=VALUE` on every host (repeatable)")
+	flags.StringArrayVar(&q.Unset, "unset", nil, "reset this `setting` (repeatable)")
+	flags.StringArrayVar(&q.Allow, "allow", nil, "add this pg_hba.conf `rule` on every host (repeatable)")
+	flags.StringArrayVar(&q.Disallow, "disallow", nil, "remove a `rule` that --allow added (repeatable)")
+	noWaitFlag(flags, &noWait)
+	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
+	return cmd
+}
+
+func (r *runner) pairReload() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "reload NAME", Short: "reload the database configuration on every host",
+		Long: `Reload the database configuration on every host after you have edited files there. Settings that need a
+restart are listed.`,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		return r.configurePair(ctx, args[0], &witnessv1.ConfigureRequest{}, expectedState{}, false)
+	})
+	return cmd
+}
+
+// configurePollInterval is how often the pair is read while its hosts apply a change.
+const configurePollInterval = 300 * time.Millisecond
+
+// configurePair sends a change and waits until the hosts have applied or rejected it. The wait needs no timeout,
+// because the witness always ends the trial period.
+func (r *runner) configurePair(
+	ctx context.Context, name string, q *witnessv1.ConfigureRequest, e expectedState, noWait bool,
+) error {
+	q.Pair, q.By, q.ExpectedRevision = name, r.globals.by, uint64(e.revision)
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Configure, q, e.retryReasons()...)
+	if err != nil {
+		return err
+	}
+	p := a.GetPair()
+	asked := p.GetShared().GetRevision()
+	stop := r.progress.Start(func() string { return "the hosts are applying the change" })
+	for p.GetShared().GetTrial() && !noWait {
+		if clock.Sleep(ctx, configurePollInterval) != nil {
+			stop()
+			return &client.CanceledError{}
+		}
+		now, err := r.getPair(ctx, p.GetId(), false)
+		if err != nil {
+			stop()
+			return err
+		}
+		p = now.GetPair()
+	}
+	stop()
+	refused := p.GetShared().GetRevision() != asked
+	if !refused && !noWait {
+		p = r.pollPair(ctx, p, replicaConfigureTimeout, isReplicaConfiguring)
+	}
+	err = r.printResponse(&witnessv1.ConfigureResponse{Pair: p}, func(v view.View) string {
+		if refused {
+			return "" // The earlier settings, which both hosts have, would read like a success.
+		}
+		return v.Shared(p)
+	})
+	if err == nil && refused {
+		return &rolledBackError{r.rollbackCause(ctx, p)}
+	}
+	return err
+}
+
+// replicaConfigureTimeout limits the wait for replicas, which the witness's trial period does not cover.
+const replicaConfigureTimeout = 5 * time.Second
+
+// isReplicaConfiguring reports whether a running replica has yet to report on the current shared settings.
+func isReplicaConfiguring(p *witnessv1.Pair) bool {
+	return slices.ContainsFunc(p.GetReplicas(), func(c *witnessv1.ReplicaState) bool {
+		return c.GetReplicating() && c.GetHost().GetReport().GetShared().GetRevision() != p.GetShared().GetRevision()
+	})
+}
+
+// rolledBackError means that a host rejected a configuration change, and both hosts rolled it back.
+type rolledBackError struct{ why string }
+
+func (t *rolledBackError) Error() string { return t.why }
+
+// rollbackCause looks up the host's error message in the event history.
+func (r *runner) rollbackCause(ctx context.Context, p *witnessv1.Pair) string {
+	q := &witnessv1.ListEventsRequest{Pair: p.GetId(), Limit: 20}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
+	if err == nil {
+		for i := len(a.GetEvents()) - 1; i >= 0; i-- {
+			if event := a.GetEvents()[i]; event.GetKind() == "CONFIGURATION_TAKEN_BACK" {
+				return event.GetCause()
+			}
+		}
+	}
+	return "a host rejected the change, or another change replaced it; see witnessctl events --pair " + p.GetName()
+}

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (r *runner) pairSwitchover() *cobra.Command {
+	q := &witnessv1.SwitchoverRequest{}
+	var e expectedState
+	o := &campaignOptions{}
+	cmd := &cobra.Command{
+		Use: "switchover NAME", Short: "swap primary and mirror without data loss",
+		Long: `Swap primary and mirror. The primary stops accepting writes and steps down once the mirror has every
+commit, so no data is lost. If that fails, it stays primary. The mirror's warnings and expected promotion time
+are shown first. A critical warning, such as a missing pg_hba.conf rule, must be confirmed at the prompt or
+with --accept-warnings.
+
+Each step is printed as it happens. The switchover runs in the witness, and continues if you interrupt this
+command or a node fails.
+
+If --to names a replica, this is a planned site switch, which runs as a campaign (see "witnessctl fleet"): the
+replica becomes the mirror and takes over, and then a spare in its site becomes its mirror. Commits cross sites
+meanwhile, and keep doing so if there is no such spare.`,
+		Example: `  witnessctl pair switchover sales --reason "patch db1"
+  witnessctl pair switchover sales --to db3 --dry-run
+  witnessctl pair switchover sales --at 02:00`,
+		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		a, err := r.getPair(ctx, args[0], false)
+		if err != nil {
+			return err
+		}
+		p := a.GetPair()
+		if o.at != nil || view.FindReplica(p, q.GetTarget()) != nil {
+			if err := e.checkPair(p); err != nil {
+				return err
+			}
+			return r.switchByCampaign(ctx, p, q, o)
+		}
+		if o.dry && q.GetTarget() != "" && q.GetTarget() != p.GetMirror() && len(p.GetReplicas()) > 0 {
+			return &client.RefusalError{Reason: "BAD_SPEC", Remedy: "see witnessctl pair show " + p.GetName(),
+				Detail: q.GetTarget() + " is neither the mirror nor a replica of pair " + p.GetName()}
+		}
+		if o.dry {
+			return r.dryRunSwitchover(ctx, p.GetId(), q.GetAcceptWarnings())
+		}
+		if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
+			return err
+		}
+		q.Pair, q.By = p.GetId(), r.globals.by
+		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
+		b := startedProcedure{pair: p, kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER}
+		b, err = r.withWarningPrompt(ctx, p.GetMirror(), &q.AcceptWarnings, func() (startedProcedure, error) {
+			return r.startProcedure(ctx, b, q.GetReason(), func() (string, proto.Message, error) {
+				a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.Switchover, q, e.retryReasons()...)
+				return a.GetProcedure(), a, err
+			})
+		})
+		if err != nil {
+			return err
+		}
+		return r.finishProcedure(ctx, b, o.noWait)
+	})
+	cmd.Flags().StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
+	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
+	reasonFlag(cmd.Flags(), &q.Reason)
+	noWaitFlag(cmd.Flags(), &o.noWait)
+	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "check whether a switchover could start now, and change nothing")
+	o.defineAtFlag(cmd, "dry-run", "accept-warnings")
+	e.defineFlags(cmd.Flags())
+	registerCompletion(cmd, "to", r.completeHost)
+	return cmd
+}
+
+// switchByCampaign schedules a switchover to the mirror, or runs or schedules a site switch of one pair.
+func (r *runner) switchByCampaign(
+	ctx context.Context, p *witnessv1.Pair, q *witnessv1.SwitchoverRequest, o *campaignOptions,
+) error {
+	o.reason, o.order = q.GetReason(), &witnessv1.CampaignOrder{
+		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()},
+		To: "host=" + cmp.Or(q.GetTarget(), p.GetMirror()), AtOnce: 1,
+	}
+	if view.FindReplica(p, q.GetTarget()) == nil {
+		o.order.Kind = witnessv1.CampaignKind_CAMPAIGN_KIND_SWITCHOVER
+		return r.scheduleCampaign(ctx, o)
+	}
+	if q.GetAcceptWarnings() {
+		return &usage.Error{Text: "--accept-warnings does not apply to a replica",
+			Remedy: "make it the mirror first: witnessctl pair replace-mirror " + p.GetName() + " --host " + q.GetTarget()}
+	}
+	if err := checkSwitchToReplica(p, q.GetTarget()); err != nil {
+		return err
+	}
+	if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
+		return err
+	}
+	c, err := r.runCampaign(ctx, o)
+	if c.GetOutcome() != nil {
+		if now, readErr := r.getPair(ctx, p.GetId(), false); readErr == nil {
+			return cmp.Or(err, r.printInfo("now %s\n", view.Line(now.GetPair())))
+		}
+	}
+	return err
+}
+
+// checkSwitchToReplica refuses a site switch that needs the operator first. The campaign would retry it for a minute,
+// which prolongs the outage if the primary's site is lost.
+func checkSwitchToReplica(p *witnessv1.Pair, target string) error {
+	if view.FindReplica(p, target).GetReplica().GetDelay().AsDuration() > 0 {
+		return &client.RefusalError{Reason: "MIRROR_NOT_PROMOTABLE", Detail: target + " is a delayed replica",
+			Remedy: "choose another host, or run witnessctl replica add " + p.GetName() + " --host " + target + " --delay 0"}
+	}
+	for _, h := range view.AllHosts(p) {
+		switch {
+		case h.GetFresh():
+		case h.GetHost() == p.GetPrimary():
+			return &client.RefusalError{Reason: "PRIMARY_SILENT", Remedy: view.FailoverRemedy(p),
+				Detail: "a switchover needs the primary, and " + p.GetPrimary() + " is unreachable"}
+		case h.GetHost() == target:
+			return &client.RefusalError{Reason: "HOST_SILENT", Detail: target + " is unreachable",
+				Remedy: "start " + target + " and its agent, or choose another host"}
+		}
+	}
+	return nil
+}
+
+// dryRunSwitchover prints the preconditions of a switchover, and what it would move.
+func (r *runner) dryRunSwitchover(ctx context.Context, pair string, acceptWarnings bool) error {
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: pair})
+	if err != nil {
+		return err
+	}
+	a.Verdicts = slices.DeleteFunc(a.GetVerdicts(), func(v *witnessv1.Verdict) bool {
+		return v.GetAsked() != "SWITCHOVER"
+	})
+	text := func(v view.View) string { return v.Explain(a) + v.Moves(a.GetPair()) + v.Beforehand(a.GetPair(), "") }
+	if err := r.printResponse(a, text); err != nil {
+		return err
+	}
+	if len(a.GetVerdicts()) == 0 {
+		return notReadyError{}
+	}
+	if v := a.GetVerdicts()[0]; !v.GetOk() && !(acceptWarnings && view.OnlyCriticalWarning(v)) {
+		return notReadyError{}
+	}
+	return nil
+}

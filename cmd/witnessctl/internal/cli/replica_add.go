@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// replicaOptions holds the flags of replica add.
+type replicaOptions struct {
+	host               string
+	spare, wait        bool
+	delay, waitTimeout time.Duration
+	expected           expectedState
+	flags              *pflag.FlagSet
+}
+
+func (r *runner) replicaAdd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "add PAIR --host HOST[=INSTANCE]", Short: "add a replica, or change its options",
+		Long: `Add a replica, which is cloned from the primary. Its host must be set up, and its agent running. INSTANCE
+defaults as in "pair create". For an existing replica, only the options that you give are changed:
+--spare=false and --delay 0 undo them.
+
+A spare in the site of the primary or the mirror replaces a lost mirror. One in another site can take over if
+both are lost. See "witnessctl pair set". A delayed replica is never a spare, and is never promoted.
+
+Once a pair has a replica, a primary that reboots accepts writes only after it has reached the witness.`,
+		Example: `  witnessctl replica add sales --host rep1
+  witnessctl replica add sales --host db3 --spare --wait --for 8h
+  witnessctl replica add sales --host rep2 --delay 1h`,
+		Args: exactArgs("PAIR"), ValidArgsFunction: r.completePair,
+	}
+	flags := cmd.Flags()
+	o := &replicaOptions{flags: flags}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		switch {
+		case o.host == "":
+			return usage.Errorf("name the replica: --host HOST[=INSTANCE]")
+		case o.waitTimeout <= 0, flags.Changed("for") && !o.wait:
+			return usage.Errorf("--for needs --wait and a positive duration")
+		}
+		return r.addReplica(ctx, args[0], o)
+	})
+	flags.StringVar(&o.host, "host", "", "the replica, as `HOST[=INSTANCE]`")
+	flags.BoolVar(&o.spare, "spare", false, "let the witness make it the mirror or the site standby")
+	flags.DurationVar(&o.delay, "delay", 0, "apply each commit only after this `duration`")
+	flags.BoolVar(&o.wait, "wait", false, "wait until it has caught up, as pair wait --replica does")
+	flags.DurationVar(&o.waitTimeout, "for", defaultWaitTimeout, "maximum `duration` of --wait")
+	flags.Var(&o.expected.revision, "expect-revision", "refuse if the pair's `revision` has changed")
+	registerCompletion(cmd, "host", cobra.NoFileCompletions)
+	return cmd
+}
+
+func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions) error {
+	member, err := parseMember(o.host)
+	if err != nil {
+		return err
+	}
+	before, err := r.getPair(ctx, name, false)
+	if err != nil {
+		return err
+	}
+	p, host := before.GetPair(), member.GetHost()
+	replica := o.toReplica(member, view.FindReplica(p, host).GetReplica())
+	if replica.GetSpare() && replica.GetDelay().AsDuration() > 0 {
+		return &usage.Error{Text: "a delayed replica cannot be a spare", Remedy: "use --spare=false or --delay 0"}
+	}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetReplica, &witnessv1.SetReplicaRequest{
+		Pair: p.GetId(), Replica: replica, ExpectedRevision: uint64(o.expected.revision), By: r.globals.by,
+	}, o.expected.retryReasons()...)
+	if err != nil {
+		return err
+	}
+	if len(p.GetReplicas()) == 0 {
+		if err := r.printInfo("%s", r.newView().FirstReplicaCost(p)); err != nil {
+			return err
+		}
+	}
+	if o.wait {
+		return (&pairWaiter{run: r, replica: host}).wait(ctx, p.GetId(), o.waitTimeout)
+	}
+	return r.printResponse(a, func(view.View) string {
+		text := view.ReplicaLine(a.GetPair(), host) + "\n"
+		if !view.CaughtUp(a.GetPair(), host) {
+			text += "watch it: witnessctl pair wait " + p.GetName() + " --replica " + host + "\n"
+		}
+		return text
+	})
+}
+
+// toReplica applies the given flags to a replica's present options; known is nil for a new replica. An omitted
+// --delay must not end a delay, because commits that were applied cannot be taken back.
+func (o *replicaOptions) toReplica(m *witnessv1.Member, known *witnessv1.Replica) *witnessv1.Replica {
+	c := &witnessv1.Replica{
+		Member: &witnessv1.Member{Host: m.GetHost(), Instance: cmp.Or(m.GetInstance(), known.GetMember().GetInstance())},
+		Spare:  known.GetSpare(), Delay: known.GetDelay(),
+	}
+	if o.flags.Changed("spare") {
+		c.Spare = o.spare
+	}
+	if o.flags.Changed("delay") {
+		c.Delay = durationpb.New(o.delay)
+	}
+	return c
+}

@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/install"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+func (r *runner) witnessCommand() *cobra.Command {
+	return groupCommand("witness", "set up a new witness",
+		"A witness is a Raft cluster of three or five nodes that decides which host of each pair is primary.",
+		r.witnessInit())
+}
+
+func (r *runner) witnessInit() *cobra.Command {
+	var i install.Installer
+	copies, inspected := false, false
+	cmd := &cobra.Command{
+		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
+		Long: `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
+/etc on that node. The output lists the commands to run. --copy runs them, with scp and ssh; without it nothing
+is sent over the network. With --sudo they log in as you, or as the User in ~/.ssh/config, and call sudo, which
+may ask for your password. Otherwise they log in as root.
+
+NODE is the DNS name under which the other nodes, the database hosts and you reach the node, or NAME=ADDRESS.
+List three or five nodes. Each node's certificate is valid for its name and its address.
+
+The nodes also get the CA key, so that database hosts can enroll (witnessctl token create) and renew their
+certificates automatically. Anyone with that key can impersonate any node, host or user. With --tokens=false
+it stays here, and you issue and renew host certificates with witnessctl certs host.
+
+You become the first admin: your certificate and the nodes' addresses are written to ~/.config, unless such
+files already exist.
+
+You can edit all generated files. Repeating the command adds missing files and keeps existing
+configurations.
+
+--copy first inspects all nodes. It writes nothing, here or there, if one cannot be inspected, or has another
+CA, another identity or a newer certificate. So repeat the command only with the same --dir.`,
+		Example: `  witnessctl witness init witness1 witness2 witness3 --copy --sudo
+  witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,
+		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	cmd.Flags().StringVar((*string)(&i.Dir), "dir", defaultCADir, "output `directory`")
+	cmd.Flags().StringVar(&i.Witness, "witness", "", "`name` of the witness, included in every certificate (default "+
+		"house)")
+	cmd.Flags().StringVar(&i.Admin, "admin", "", "`name` of the first admin (default: your user name)")
+	cmd.Flags().BoolVar(&i.Tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
+	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh")
+	cmd.Flags().BoolVar(&i.Sudo, "sudo", false, "log in to the nodes as yourself and use sudo, instead of as root")
+	cmd.Flags().BoolVar(&inspected, "inspected", false, "for the Ansible role: check its reports about the machines, "+
+		"read from standard input")
+	cmd.MarkFlagsMutuallyExclusive("copy", "inspected")
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		if i.Admin == "" {
+			i.Admin, _, _ = strings.Cut(r.globals.by, "@")
+		}
+		if err := identity.CheckName("the name of a user", i.Admin); err != nil {
+			return &usage.Error{Text: err.Error(), Remedy: "name the first admin with --admin"}
+		}
+		if err := i.ParseNodes(args); err != nil {
+			return err
+		}
+		if dir := r.configDir(); dir != "" {
+			i.UserConfig, i.UserTLS = filepath.Join(dir, configName), filepath.Join(dir, tlsName)
+		}
+		if err := r.checkTargets(ctx, &i, copies, inspected); err != nil {
+			return err
+		}
+		if err := i.WriteFiles(); err != nil {
+			return err
+		}
+		if copies {
+			if err := i.CopyToNodes(ctx, r.err); err != nil {
+				return err
+			}
+		}
+		return r.printValue(i.Result(), func(view.View) string { return i.Summary(copies) })
+	})
+	return cmd
+}
+
+// checkTargets fails unless the machines that are about to get the files may be written to.
+func (r *runner) checkTargets(ctx context.Context, i *install.Installer, copies, inspected bool) error {
+	if copies {
+		return i.InspectNodes(ctx, r.err)
+	}
+	if !inspected {
+		return nil
+	}
+	var reports map[string]string
+	if err := json.NewDecoder(r.in).Decode(&reports); err != nil {
+		return usage.Errorf("--inspected needs a JSON object with a report for each machine: %v", err)
+	}
+	return i.CheckReports(reports)
+}

@@ -129,7 +129,10 @@ func buildSuite(ctx context.Context, s suite, pkg, overlay, binary string) error
 	if overlay != "" {
 		args = append(args, "-overlay="+overlay)
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, "-ldflags=-s -w", "-o", binary, pkg)...)
+	// Most mutants take far longer to build than to catch, so inlining and debug information do not pay.
+	args = append(args, "-gcflags=./...=-l -dwarf=false", "-ldflags=-s -w", "-o", binary, pkg)
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Env = append(cmd.Environ(), "GOGC=400")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets go stop its compilers
 	out, err := cmd.CombinedOutput()
 	if err != nil {

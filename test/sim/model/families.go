@@ -34,7 +34,7 @@ func allFamilies() []*family {
 	withClones := []verb{cloned, cut, election, noQuorum, restart, reboot, freeze, crash, switchover}
 	every := []string{"armed", "exposed", "forming", "isolated", "witness-cut", "mirror-cut", "witness-lost", "promoted",
 		"released", "shortened", "paused", "restored"}
-	return append([]*family{
+	return slices.Concat([]*family{
 		{name: "all", about: "everything", budget: 1, cuts: links, starts: every,
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, noQuorum, stop, restart, forgets,
 				crash, reboot, freeze, lag, osStart, switchover, force, forceLoss, forceOff, pause, resume, shorter, longer,
@@ -70,6 +70,5 @@ func allFamilies() []*family {
 			starts: []string{"primary-overridden", "mirror-overridden"},
 			verbs: []verb{cut, delay, double, dieFirst, dieThen, failOp, election, outlived, restart, reboot, crash, freeze,
 				restore}},
-		revertFamily(),
-	}, replicaFamilies()...)
+	}, revertFamilies(), replicaFamilies())
 }

@@ -19,12 +19,19 @@ const (
 // snapshotPrefix makes a start state one with histories and snapshots.
 const snapshotPrefix = "snapshot-"
 
-func revertFamily() *family {
-	return &family{
-		name: "reverts", about: "a host whose disks go back to an earlier state", budget: 2,
-		cuts:   []uint8{aToWitness | witnessToA, bToWitness | witnessToB, aToB | bToA},
-		starts: []string{"snapshot-armed", "snapshot-paused", "snapshot-exposed", "snapshot-witness-lost"},
-		verbs:  []verb{revert, reboot, crash, election, cut},
+// revertFamilies returns one narrow family of two faults. Because it matters who returns first, two more families let
+// the faults end one by one: a revert after another fault, and another fault after a revert.
+func revertFamilies() []*family {
+	cuts := []uint8{aToWitness | witnessToA, bToWitness | witnessToB, aToB | bToA}
+	faults := []verb{revert, reboot, crash, election, cut}
+	starts := []string{"snapshot-armed", "snapshot-paused", "snapshot-exposed", "snapshot-witness-lost"}
+	return []*family{
+		{name: "reverts", about: "a host whose disks go back to an earlier state", budget: 2, narrow: true,
+			cuts: cuts, verbs: faults, starts: starts},
+		{name: "reverting", about: "a revert at any moment of a recovery", budget: 1, verbs: []verb{revert},
+			starts: append([]string{"snapshot-witness-cut", "snapshot-promoted"}, starts...)},
+		{name: "reverted", about: "what happens after a revert", budget: 1, cuts: cuts, verbs: faults,
+			starts: []string{"snapshot-old-primary", "snapshot-old-mirror"}},
 	}
 }
 

@@ -32,6 +32,10 @@ func startState(name string) *state {
 		s.bootClone(a)
 	case "cloned-mirror":
 		s.bootClone(b)
+	case "old-primary":
+		s.revertDisks(a)
+	case "old-mirror":
+		s.revertDisks(b)
 	case "primary-overridden":
 		s.loseAllAndBreakGlass(a)
 	case "mirror-overridden":

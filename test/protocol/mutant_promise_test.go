@@ -64,6 +64,25 @@ func TestMutantsOfPromises(t *testing.T) {
 				t.Error("not failed over")
 			}
 		}},
+		{"forced with the loss accepted: the witness's lease is waited for", func(t *testing.T, w *world) {
+			w.cut("a", "b")
+			w.run(1500 * time.Millisecond) // the mirror's promise ends that much earlier
+			w.cut("a", "w")
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, Target: "b", By: "op"})
+			w.run(20 * time.Second)
+			w.servedBy(t, "b", w.now-time.Second, time.Second)
+		}},
+		{"promise given after the promotion, before the mirror learns of it", func(t *testing.T, w *world) {
+			w.isolateHosts("a")
+			w.oneWay("w", "b")
+			w.waitFor(t, 10*time.Second, "b is promoted", func() bool { return w.record.Epoch == 2 })
+			w.heal("a", "b")
+			w.run(time.Second)
+			w.cut("a", "b")
+			w.heal("w", "b")
+			w.run(10 * time.Second)
+			w.servedBy(t, "b", w.now-time.Second, time.Second)
+		}},
 		{"promise of a longer lease outlives the agent", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
 			w.run(5 * time.Second)

@@ -68,6 +68,15 @@ func TestMutantsOfRights(t *testing.T) {
 			w.cuts = map[string]bool{}
 			w.armedAgain(t)
 		}},
+		{"resumed without a mirror", func(t *testing.T, w *world) {
+			w.setMode(t, pair.ModeManual)
+			w.loseMirror(t)
+			w.isolateHosts("a")
+			w.setMode(t, pair.ModeAutomatic)
+			if w.run(time.Second); w.record.Right != pair.RightSole {
+				t.Error("armed, but the mirror lacks acknowledged writes")
+			}
+		}},
 		{"mirror that keeps up, and commits that cannot be held for it", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			a := w.hosts["a"]

@@ -42,6 +42,15 @@ func TestRestoredWitness(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, 3500*time.Millisecond)
 		}},
+		{"exposed since the backup: not adopted as armed", func(t *testing.T, w *world) {
+			old := w.record
+			w.cut("a", "b")
+			w.run(10 * time.Second)
+			w.restore(old, w.term)
+			if w.runUntil(20*time.Second, func() bool { return w.record.Armed() }) || w.record.Stage != pair.StageReady {
+				t.Errorf("%s; b lacks %d writes", w.summary(), len(w.missingWrites(w.hosts["b"].db)))
+			}
+		}},
 		{"epoch file missing: nothing is decided until an operator waives it", func(t *testing.T, w *world) {
 			old := w.record
 			w.hosts["b"].powerOff()

@@ -6,7 +6,7 @@ func armingMutants() []mutant {
 		{"arm-request-not-tracked", "R8", "The primary needs a lease only after the witness confirms the arming.",
 			oneEdit(commitsFile, `	s.armSent = s.File.Revision
 `, ""),
-			[]command{sim()}},
+			[]command{scenario("TestMutantsOfGuards")}},
 		{"engine-exposure-reported-late", "R8", "A brief absence of the mirror need not be recorded.",
 			oneEdit(commitsFile, "s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&",
 				"s.engine.LossBound > 0 && s.proof.run == s.engine.Run && s.mirrorLost() &&"),
@@ -15,7 +15,7 @@ func armingMutants() []mutant {
 			oneEdit(holdFile,
 				"return s.haveRecord && s.right == RightSole && s.File.Revision > s.armSent",
 				"return s.haveRecord && s.right == RightSole"),
-			[]command{sim()}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"older-response-applied", "R8",
 			"The last response to arrive is the newest, and the file keeps the highest revision.",
 			[]edit{
@@ -67,7 +67,7 @@ func armingMutants() []mutant {
 		return !s.exposeNow
 	}
 `),
-			[]command{sim()}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"right-survives-the-epoch", "R8 R7",
 			"The message does not mention whether a lease is needed, so that is unchanged.",
 			oneEdit(recordFile, `	s.right, s.order = RightUnknown, OrderNone
@@ -88,7 +88,7 @@ func armingMutants() []mutant {
 		r.Right = RightSole
 	}
 `),
-			[]command{sim()}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"release-for-leaving-mirror", "R8", "A mirror that announces its shutdown need not be waited for.",
 			oneEdit(commitsFile, "	if !s.trustedSole() {\n		return true", `	if !s.trustedSole() && s.mirrorLeaves(now) == "" {
 		return true`),

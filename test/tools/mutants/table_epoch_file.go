@@ -5,7 +5,7 @@ func epochFileMutants() []mutant {
 	return []mutant{
 		{"promise-not-kept", "R7", "The witness already waited for the promise to expire before it promoted.",
 			oneEdit(holdFile, "if now < s.promise || !s.restartGateOpen(now) {", "if !s.restartGateOpen(now) {"),
-			[]command{sim()}},
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"promise-lost-on-restart", "R7", "A restarted agent has no outstanding promise.",
 			oneEdit(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),
 			[]command{whole("TestPromiseOutlivesTheAgent")}},

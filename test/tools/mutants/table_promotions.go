@@ -38,7 +38,7 @@ func promotionMutants() []mutant {
 		q.requireLoss(true,`,
 				`	case w.epochReleased(r) || r.Procedure != nil && r.Procedure.AcceptLoss:
 		q.requireLoss(true,`),
-			[]command{sim()}},
+			[]command{scenario("TestMutantsOfPromises")}},
 		{"accepted-loss-skips-the-promise", "R5 R14",
 			"The operator knows that the primary is down, so the mirror's promise is irrelevant.",
 			oneEdit(verdictFile, "promise := s.Heard && s.Report.Promise <= 0",
@@ -55,6 +55,6 @@ func promotionMutants() []mutant {
 			oneEdit(verdictFile,
 				"r.Right == RightLeased || everything || accepted,",
 				"r.Right == RightLeased || everything || accepted || operatorAsked(r),"),
-			[]command{sim()}},
+			[]command{scenario("TestForcedFailover")}},
 	}
 }

@@ -18,7 +18,7 @@ func releaseMutants() []mutant {
 			[]command{scenario("TestMutantsOfOrders")}},
 		{"stop-implies-replicated", "R9", "A database that shut down cleanly has sent every commit.",
 			oneEdit(operateFile, "s.release.everything = e.Everything", "s.release.everything = true"),
-			[]command{sim()}},
+			[]command{scenario("TestForcedFailover")}},
 		{"release-of-other-epoch-accepted", "R9", "A reported release can only refer to the current epoch.",
 			oneEdit(stepFile, `	if epoch != r.Epoch || epoch == 0 {
 `, `	if epoch == 0 {

@@ -27,7 +27,7 @@ func restoreMutants() []mutant {
 			oneEdit(applyFile,
 				"r.Stage, r.Epoch, r.Right, r.Procedure = StageReady, b.Epoch, RightSole, nil",
 				"r.Stage, r.Epoch, r.Procedure = StageReady, b.Epoch, nil"),
-			[]command{sim()}},
+			[]command{scenario("TestRestoredWitness")}},
 		{"generation-not-raised", "R15", "Revisions can continue from the backup's last one.",
 			oneEdit(applyFile, `	r.Revision = NewRevision(b.Generation)
 `, ""),

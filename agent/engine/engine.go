@@ -151,6 +151,9 @@ type Peer struct {
 	// error aborts the handover and the database keeps running. An engine that does not call it is assumed to
 	// terminate sessions immediately.
 	BeforeStop func(ctx context.Context) error
+	// Switchover tells HandOver to call BeforeStop only after the mirror has applied a recent commit, and to fail with the
+	// cause if that takes too long. Clients could not write until the mirror has applied everything.
+	Switchover bool
 
 	// KeepReleased tells Promote that the running primary only gets another mirror. Commits should not wait for any
 	// host afterwards, and no client should notice. An engine that ignores it pauses commits until ReleaseCommits.

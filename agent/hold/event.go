@@ -172,6 +172,8 @@ type Do struct {
 	// InPlace marks an OpHandOver that only stops the database, with no other host taking over. Hooks and poolers
 	// are not notified.
 	InPlace bool
+	// Switchover marks an OpHandOver that fails rather than stop the database for a mirror that is far behind.
+	Switchover bool
 	// KeepReleased marks an OpPromote that only introduces another mirror to a serving primary with a sole right.
 	// Commits need not wait for that mirror.
 	KeepReleased bool

@@ -33,10 +33,11 @@ func (s *State) driveEngine(now Instant, o *out) {
 		s.unmanaged = true
 	}
 	op := s.nextOp(now)
-	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.isHealthy(now) {
+	retriesHandOver := s.failedOp == OpHandOver && s.wantsSwitchover()
+	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.isHealthy(now) && !retriesHandOver {
 		s.complaint = "" // the problem has been fixed
 	}
-	if op == s.failedOp && now < s.retryAt {
+	if op == s.failedOp && now < s.retryAt && op != OpHandOver { // considerRelease delays only a switchover
 		op = OpNone
 	}
 	if op == s.op || s.op != OpNone && !s.mayPreempt(op) {
@@ -63,6 +64,8 @@ func (s *State) startOp(op Op, o *out) {
 		s.proof = syncProof{notUntil: s.proof.notUntil}
 	}
 	do := Do{Op: op, ID: s.opID, Peer: s.File.Peer, InPlace: op == OpHandOver && !s.release.begun}
+	do.Switchover = op == OpHandOver && s.release.asked && s.wantsSwitchover()
+	s.release.switchover = do.Switchover
 	if op == OpPromote {
 		do.Alone = s.exposeNow || s.prepareAgain
 		do.KeepReleased = s.prepareAgain && s.prepared != "" && s.prepared == s.engine.Run && s.trustedSole() && !s.strict
@@ -308,6 +311,6 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	case OpPromote:
 		s.failures++
 	case OpHandOver:
-		s.release.noHandOver = true
+		s.handleHandOverFailure()
 	}
 }

@@ -15,6 +15,7 @@ type release struct {
 	everything bool   // the mirror had every commit at that stop
 	noHandOver bool   // a handover failed, so use a plain stop
 	prepares   uint64 // id of the handover, while it has stopped nothing yet
+	switchover bool   // the handover was started with Do.Switchover
 }
 
 // considerRelease begins, withdraws or finishes a release.
@@ -37,6 +38,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 	switch {
 	case asked && s.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
+	case asked && s.wantsSwitchover() && s.failedOp == OpHandOver && now < s.retryAt:
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)
 	case s.shutdown.stopping:
@@ -126,8 +128,10 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 // finishRelease saves the release once the database has stopped; the next report then announces it. Until then, a
 // release whose order was withdrawn is canceled. A saved release is final.
 func (s *State) finishRelease(now Instant, o *out) {
-	untouched := s.op == OpHandOver && s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
+	untouched := s.op == OpHandOver && s.isUntouched()
 	switch {
+	case untouched && s.release.switchover && (s.shutdown.begun || s.order == OrderRelease || s.order == OrderWithhold):
+		s.cancelOp(o) // The next operation does not depend on the mirror's progress.
 	case !s.release.asked || s.shutdown.begun:
 	case untouched && s.order == OrderNone:
 		s.cancelHandOver("the request to step down was withdrawn before it was stopped", o)
@@ -149,6 +153,24 @@ func (s *State) finishRelease(now Instant, o *out) {
 	s.witnessLease, s.partnerLease = 0, 0
 	s.saveFile(o)
 	o.note(true, "epoch %d released", s.File.Epoch)
+}
+
+// wantsSwitchover reports whether the order to step down may fail, unlike that of a forced failover or a shutdown.
+func (s *State) wantsSwitchover() bool { return s.order == OrderHandOver && !s.shutdown.begun }
+
+// isUntouched reports whether the latest operation is a handover that has not begun to stop a running primary.
+func (s *State) isUntouched() bool {
+	return s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
+}
+
+// handleHandOverFailure falls back to a plain stop, unless a switchover has stopped nothing yet. The mirror may then be
+// unable to take over for a long time, so the primary keeps serving, and retries while the order stands.
+func (s *State) handleHandOverFailure() {
+	if s.release.switchover && s.isUntouched() {
+		s.release = release{}
+		return
+	}
+	s.release.noHandOver = true
 }
 
 // cancelHandOver ends a release that has not yet begun to stop the database.

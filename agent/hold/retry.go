@@ -48,6 +48,8 @@ func (t backoff) nextDelay(took time.Duration) time.Duration {
 	switch {
 	case t.op == OpPromote:
 		longest = maxPromoteRetryDelay
+	case t.op == OpHandOver:
+		longest = retryDelay // a longer delay would outlast this switchover and hold up the next
 	case took < cheapAttempt:
 		longest = maxCheapRetryDelay
 	}

@@ -1,6 +1,7 @@
 package hold_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -95,5 +96,49 @@ func TestOnlyAMirrorThatFailedDelaysArming(t *testing.T) {
 	a.finishOp()
 	if took := timeToHold(); took != defaultTiming().MirrorTimeout {
 		t.Errorf("commits were held again after %v, want the mirror timeout", took)
+	}
+}
+
+func (a *agent) failHandOver() {
+	a.step(hold.EngineDone{Op: hold.OpHandOver, ID: a.do.ID, Err: "replay is paused"})
+}
+
+func TestPrimaryIsNotStoppedForAMirrorThatDoesNotApply(t *testing.T) {
+	a := preparingPrimary(t)
+	first := a.do
+	healthy := func(a *agent) { a.partnerGrants(a.now); mirrorAttached(&a.engine) }
+	a.failHandOver()
+	a.writeUntil(time.Second, healthy)
+	if r := a.report(); !first.Switchover || a.do.ID != first.ID || !r.Serving || !strings.Contains(r.Complaint, "paused") {
+		t.Fatalf("operations %v, report %+v; want it running and naming the cause", a.dos, r)
+	}
+	if a.writeUntil(3*time.Second, healthy); a.do.ID == first.ID || !a.do.Switchover {
+		t.Fatalf("operations %v, want a second attempt", a.dos)
+	}
+	a.step(hold.HandOverProgress{ID: a.do.ID})
+	a.witnessResponds(nextRevision)
+	if r := a.report(); a.do.Op != hold.OpNone || a.fences != 0 || !r.Serving || r.Complaint != "" {
+		t.Errorf("after the switchover: operations %v, fenced %d times, report %+v", a.dos, a.fences, r)
+	}
+}
+
+func TestEmergencyDoesNotWaitForTheMirrorToApply(t *testing.T) {
+	for name, emergency := range map[string]func(*agent){
+		"shutdown":        func(a *agent) { a.step(hold.ShutDown{}) },
+		"forced failover": func(a *agent) { a.witnessResponds(nextRevision, withOrder(hold.OrderRelease)) },
+	} {
+		for _, betweenAttempts := range []bool{false, true} {
+			a := preparingPrimary(t)
+			if betweenAttempts {
+				a.failHandOver()
+			}
+			if emergency(a); a.do.Op != hold.OpHandOver || a.do.Switchover {
+				t.Fatalf("%s, between attempts %t: operation %+v", name, betweenAttempts, a.do)
+			}
+			a.step(hold.HandOverProgress{ID: a.do.ID})
+			if a.failHandOver(); a.do.Op != hold.OpStop {
+				t.Errorf("%s: operations %v, want a stop after the failed handover", name, a.dos)
+			}
+		}
 	}
 }

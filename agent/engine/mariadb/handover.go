@@ -32,6 +32,8 @@ const (
 	minBacklog     = 20
 	maxBacklog     = 500
 	backlogTimeout = 10 * time.Second
+	// recentCommitAge is the age above which an applied transaction no longer shows that the mirror keeps up.
+	recentCommitAge = time.Second
 )
 
 // handover is the state shared by the steps of one handover.
@@ -57,7 +59,11 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 				if h.mirror, err = e.inst.ConnectPartner(ctx, h.peer); err != nil {
 					return err
 				}
-				return e.awaitBacklog(ctx, h.mirror)
+				began := clock.Now()
+				if err = e.awaitBacklog(ctx, h.mirror); err == nil && h.peer.Switchover && clock.Since(began) > recentCommitAge {
+					err = e.awaitBacklog(ctx, h.mirror) // Another long transaction may have arrived meanwhile.
+				}
+				return err
 			}),
 		emergency.Required("drain", func(ctx context.Context, _ *handover) error {
 			return errors.Join(e.checkAllowed(ctx, tryReadOnly, tryKill), sqlconn.CheckConnected(ctx, e.killConn))
@@ -115,8 +121,6 @@ func enoughApplied(left int64, waited time.Duration) bool {
 // awaitBacklog waits until the mirror has little left to apply, while clients are served.
 func (e *Engine) awaitBacklog(ctx context.Context, mirror *sqlconn.Session) error {
 	began := clock.Now()
-	ctx, cancel := context.WithTimeoutCause(ctx, backlogTimeout, errors.New("timed out waiting for it to catch up"))
-	defer cancel()
 	var first binlog.Position // A count misses one long transaction, so everything received by now must be applied.
 	for {
 		at, applied, err := queryBacklog(ctx, mirror)
@@ -132,6 +136,10 @@ func (e *Engine) awaitBacklog(ctx context.Context, mirror *sqlconn.Session) erro
 		left := at.Received.AheadOf(applied)
 		if applied.Covers(first) && enoughApplied(left, clock.Since(began)) {
 			return nil
+		}
+		if clock.Since(began) >= backlogTimeout {
+			return fmt.Errorf("the mirror has not applied a recent commit within %v, and has %d transactions left: it "+
+				"applies a long transaction, waits for a lock or is too slow; see SHOW PROCESSLIST there", backlogTimeout, left)
 		}
 		if err := clock.Sleep(ctx, pollInterval); err != nil {
 			return fmt.Errorf("the mirror has %d transactions to apply, and clients would wait for that: %w", left, err)

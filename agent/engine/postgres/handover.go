@@ -187,6 +187,10 @@ func (e *Engine) checkpointAndStop(
 	if recovering {
 		return nil, errors.New("the server is a standby; only a primary hands over")
 	}
+	sampled := clock.Now()
+	if err := e.awaitMirrorReplay(ctx, r, peer); err != nil {
+		return nil, err
+	}
 	for range maxCheckpoints {
 		began := clock.Now()
 		_, err := e.actionConn.Query(ctx, r, "checkpoint")
@@ -200,6 +204,11 @@ func (e *Engine) checkpointAndStop(
 		// Clients dirty more pages during a long checkpoint; the next one writes only those.
 		if clock.Now().Sub(began) < quickCheckpoint {
 			break
+		}
+	}
+	if clock.Since(sampled) > recentCommitAge {
+		if err := e.awaitMirrorReplay(ctx, r, peer); err != nil {
+			return nil, err
 		}
 	}
 	// Connect before the downtime starts. A failed connection is retried when it is needed.

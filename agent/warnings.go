@@ -90,7 +90,10 @@ func (h *hostWarnings) healthWarnings(checkAge time.Duration) []hold.Warning {
 
 // stateDirWarnings checks the step that every emergency path has in common: saving the epoch file (rule R7).
 func (h *hostWarnings) stateDirWarnings(ctx context.Context) []hold.Warning {
-	spawn := func(round func()) bool { h.spawn(round); return true }
+	spawn := func(ctx context.Context, round func(context.Context)) bool {
+		h.spawn(func() { round(context.WithoutCancel(ctx)) })
+		return true
+	}
 	return h.stateDir.Warnings(ctx, "", spawn, func(context.Context) []engine.Warning {
 		switch full, err := h.file.CheckSave(); {
 		case err != nil:

@@ -219,7 +219,7 @@ func (e *Engine) startAdmission(ctx context.Context, r *process.Run) {
 	if a.underway || subject == a.subject && clock.Now().Before(a.next) {
 		return
 	}
-	a.underway = e.runInBackground(ctx, r, func(ctx context.Context) {
+	a.underway = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
 			return e.updateAccounts(ctx, r, s, admitAll)
 		})

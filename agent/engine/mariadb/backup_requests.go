@@ -133,7 +133,7 @@ func (e *Engine) startBackup(ctx context.Context, r *process.Run, wanted backup.
 	if !e.backups.markRequest(wanted.Secret, requestServed) {
 		return
 	}
-	e.runInBackground(ctx, r, func(ctx context.Context) {
+	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		began, t := clock.Now(), &transfer{toMirror: toMirror, cancel: cancel}

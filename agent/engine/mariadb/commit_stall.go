@@ -59,7 +59,7 @@ func (e *Engine) observeStall(
 		s.stuck.Store(true)
 	}
 	stuck := s.stuck.Load()
-	if stuck && s.watching.TryLock() && !e.runInBackground(ctx, nil, func(ctx context.Context) {
+	if stuck && s.watching.TryLock() && !e.tasks.Go(ctx, nil, func(ctx context.Context) {
 		defer s.watching.Unlock()
 		e.watchStall(ctx, r, status.Async)
 	}) {

@@ -211,7 +211,7 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	defer files.Close()
 	if err = errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true)); err == nil {
 		f.saved = s
-		f.notices.expire()
+		f.notices.Expire()
 	}
 	return err
 }

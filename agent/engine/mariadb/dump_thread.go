@@ -87,7 +87,7 @@ func (e *Engine) recordLogged(ctx context.Context, r *process.Run, end binlog.GT
 		return
 	}
 	e.dump.recorded = clock.Now()
-	e.runInBackground(ctx, r, func(ctx context.Context) { // The disk may hang.
+	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) { // The disk may hang.
 		if err := e.inst.UpdateMeta(func(n *instance.Meta) {
 			if n.Role == instance.WasPrimary {
 				n.Logged = end.String()
@@ -172,7 +172,7 @@ func killDumps(ctx context.Context, s *sqlconn.Session, all []sqlconn.Row, chose
 
 // inNewSession runs work in the background and logs its failure.
 func (e *Engine) inNewSession(ctx context.Context, r *process.Run, doing string, work sqlconn.Func) {
-	e.runInBackground(ctx, r, func(ctx context.Context) {
+	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		if err := e.inst.WithSession(ctx, work); err != nil && ctx.Err() == nil {
 			e.log.WarnContext(ctx, "background work failed", slog.String("doing", doing), slog.Any("error", err))
 		}

@@ -3,7 +3,6 @@
 package mariadb
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 )
 
@@ -46,8 +46,8 @@ type Engine struct {
 	promotePlan  *emergency.Plan[*promotion]
 	releasePlan  *emergency.Plan[*process.Run]
 	handoverPlan *emergency.Plan[*handover]
-	afterPromote deferredWork
-	afterRelease deferredWork
+	afterPromote background.Job
+	afterRelease background.Job
 	monitor      emergency.Monitor
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
@@ -58,12 +58,10 @@ type Engine struct {
 
 	runMu   sync.Mutex        // held while a server becomes the current run
 	polls   turn.HealthChecks // serializes Observe
-	closing chan struct{}     // closed by Close
-	workers sync.WaitGroup
+	tasks   background.Tasks
 	logFrom atomic.Int64 // offset in the server log at the last start
 
 	mu       sync.Mutex // guards what follows; never held while waiting
-	closed   bool
 	current  *process.Run
 	peer     engine.Peer
 	topology engine.Topology
@@ -82,7 +80,7 @@ type Engine struct {
 	refusal           refusal // used by the call that holds the turn
 	dump              dumpWatch
 	health            health
-	storage           storageWatch
+	storage           background.Poller[error]
 	backups           backupRequests
 	admission         admission
 	notices           notices
@@ -109,7 +107,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e := &Engine{
 		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: turn.New(),
-		polls: turn.NewHealthChecks(), closing: make(chan struct{}),
+		polls: turn.NewHealthChecks(),
 	}
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
@@ -131,8 +129,8 @@ func (e *Engine) keptSessions() []*sqlconn.Session {
 func (e *Engine) SetPaired(paired bool) {
 	e.unpaired.Store(!paired)
 	if !paired {
-		e.afterPromote.interrupt()
-		e.afterRelease.interrupt()
+		e.afterPromote.Cancel()
+		e.afterRelease.Cancel()
 	}
 }
 
@@ -145,62 +143,18 @@ func (e *Engine) Address() string { return e.cfg.Advertise }
 // Exits delivers server exits that the agent did not request.
 func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
-// closeTimeout bounds the wait for background work, which a hung disk may block forever.
-const closeTimeout = time.Second
-
 // Close releases the engine's resources and leaves the server running. No other call may be in progress.
 func (e *Engine) Close() error {
-	e.mu.Lock()
-	first := !e.closed
-	e.closed = true
-	e.mu.Unlock()
-	if !first {
+	if !e.tasks.Close() {
 		return nil
 	}
 	e.turn.Close()
-	close(e.closing)
 	for _, s := range e.keptSessions() {
 		s.Close()
 	}
 	e.mirror.close()
-	ended := make(chan struct{})
-	go func() { e.workers.Wait(); close(ended) }()
-	select {
-	case <-ended:
-	case <-time.After(closeTimeout):
-		e.log.Warn("background work has not finished; a disk may be hung")
-	}
+	e.tasks.Wait(e.log)
 	return e.watcher.Close()
-}
-
-// runInBackground runs work in a goroutine, or returns false if the engine is closed. The work outlives ctx. It is
-// canceled when the engine closes or r, if not nil, exits.
-func (e *Engine) runInBackground(ctx context.Context, r *process.Run, work func(context.Context)) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.closed {
-		return false
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	done := make(chan struct{})
-	e.workers.Go(func() {
-		defer cancel()
-		defer close(done)
-		work(ctx)
-	})
-	var gone <-chan struct{}
-	if r != nil {
-		gone = r.Gone
-	}
-	go func() {
-		select {
-		case <-gone:
-		case <-e.closing:
-		case <-done:
-		}
-		cancel()
-	}()
-	return true
 }
 
 // setPeer records the peer, whose replication position Observe polls.

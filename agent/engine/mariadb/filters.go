@@ -123,7 +123,7 @@ func (e *Engine) queryBinlogFilters(ctx context.Context, r *process.Run) func(co
 	var filters string
 	var err error
 	done := make(chan struct{})
-	e.runInBackground(ctx, r, func(ctx context.Context) {
+	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		defer close(done)
 		err = e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) (err error) {
 			filters, err = s.BinlogFilters(ctx)

@@ -180,7 +180,7 @@ func (h *host) becomePrimary(partner *host) {
 func (h *host) awaitDeferred() {
 	h.t.Helper()
 	select {
-	case <-h.afterPromote.done:
+	case <-h.afterPromote.Done():
 	case <-time.After(eventTimeout):
 		h.t.Fatalf("deferred steps have not finished: %+v", h.promotePlan.DeferredWarnings())
 	}

@@ -158,7 +158,7 @@ func (e *Engine) commitWaitCause(ctx context.Context) (full, mirror bool) {
 func (e *Engine) startTrial(
 	ctx context.Context, r *process.Run, t *engine.Trial, what func(context.Context,
 	) error) bool {
-	return e.runInBackground(ctx, r, func(ctx context.Context) {
+	return e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		err := what(ctx)
 		h := &e.health
 		h.mu.Lock()

@@ -72,7 +72,7 @@ func (e *Engine) observeKilledWaits(
 	}
 	count, stuck := k.count.Load(), e.observeStall(ctx, r, status, all, state)
 	if (count != recorded || stuck != was.Stuck) && k.saving.CompareAndSwap(false, true) {
-		e.runInBackground(ctx, nil, func(ctx context.Context) { // The disk may hang.
+		e.tasks.Go(ctx, nil, func(ctx context.Context) { // The disk may hang.
 			defer k.saving.Store(false)
 			e.recordKilledWaits(ctx)
 		})

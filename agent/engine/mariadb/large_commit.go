@@ -33,7 +33,7 @@ type largeCommit struct {
 func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at time.Time) bool {
 	h := &e.health
 	if !h.large.measuring {
-		h.large.measuring = e.runInBackground(ctx, r, func(ctx context.Context) {
+		h.large.measuring = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 			bytes := e.uncommittedBytes(ctx)
 			h.mu.Lock()
 			defer h.mu.Unlock()

@@ -57,7 +57,7 @@ func (l *logScan) start(ctx context.Context, e *Engine, stamp string, scan func(
 		return nil
 	}
 	done := make(chan struct{})
-	l.underway = e.runInBackground(ctx, nil, func(context.Context) {
+	l.underway = e.tasks.Go(ctx, nil, func(context.Context) {
 		defer close(done)
 		contents := scan()
 		l.mu.Lock()

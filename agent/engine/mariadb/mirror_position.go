@@ -49,7 +49,7 @@ func (p *mirrorPoller) pollStatus(
 	}
 	unreachable := p.last.LastError != ""
 	p.mu.Unlock()
-	if !waited && !e.runInBackground(ctx, r, func(ctx context.Context) {
+	if !waited && !e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, mirrorQueryTimeout)
 		defer cancel()
 		answer, err := p.queryMirror(ctx, e, address)

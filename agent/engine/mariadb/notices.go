@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -17,16 +16,13 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // notices caches warnings that change slowly and are too expensive to check in every poll.
 type notices struct {
-	mu       sync.Mutex
-	subject  string
-	found    []engine.Warning
-	checked  time.Time
-	underway bool
+	background.Poller[[]engine.Warning]
 
 	// Only the current round of checks uses the table scan.
 	tables   []engine.Warning
@@ -39,35 +35,24 @@ const noticeInterval = 30 * time.Second
 
 // latestWarnings returns the cached warnings, and starts the next round if it is due.
 func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run, state *engine.State) []engine.Warning {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	primary := state.Role == engine.RolePrimary
-	subject := fmt.Sprint(r.ID, primary, state.Following)
-	if n.subject != subject {
-		n.subject, n.found, n.checked = subject, nil, time.Time{}
-	}
 	// Without a mirror, a commit would only wait.
 	writes := primary && (state.Commits == engine.CommitsAlone || state.Mirror.Attached)
-	if !n.underway && clock.Since(n.checked) >= noticeInterval {
-		n.underway = e.runInBackground(ctx, r, func(ctx context.Context) {
-			ctx, cancel := context.WithTimeout(ctx, noticeInterval)
-			defer cancel()
-			found := e.findNotices(ctx, primary, writes)
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			if n.underway = false; n.subject == subject {
-				n.found, n.checked = found, clock.Now()
-			}
+	found, status := n.Latest(ctx, background.Check[[]engine.Warning]{
+		Subject: fmt.Sprint(r.ID, primary, state.Following), Start: e.tasks.Until(r.Gone),
+		Interval: noticeInterval, Timeout: noticeInterval, StaleTimeout: noticeInterval + time.Second,
+		Run: func(ctx context.Context) []engine.Warning { return e.findNotices(ctx, primary, writes) },
+	})
+	switch status {
+	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
+	case background.Stale: // Only a hanging disk outlasts the round's deadline.
+		return append(slices.Clone(found), engine.Warning{
+			Code: "check_failed", Severity: engine.SeverityWarning, NotReady: true,
+			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", noticeInterval),
+			Remedy: "check whether the database or its disks hang",
 		})
 	}
-	return slices.Clone(n.found)
-}
-
-// expire makes the next poll start a round.
-func (n *notices) expire() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.checked = time.Time{}
+	return slices.Clone(found)
 }
 
 func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {

@@ -83,7 +83,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		e.promoting.Store(true)
 		defer e.promoting.Store(false)
 		e.inst.Manage()
-		e.afterPromote.stop(ctx)
+		e.afterPromote.Stop(ctx)
 		defer p.endEviction()
 		if err := e.promotePlan.Run(ctx, p); err != nil {
 			return err
@@ -95,11 +95,21 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	})
 }
 
+// stopDeferred stops all deferred work, because the instance is no longer the primary.
+func (e *Engine) stopDeferred(ctx context.Context) {
+	e.promoted.Store(nil)
+	e.lossAccepted.Store(nil)
+	e.afterPromote.Stop(ctx)
+	e.afterRelease.Stop(ctx)
+}
+
 // finishPromotion starts the deferred steps.
 func (e *Engine) finishPromotion(ctx context.Context, r *process.Run) {
 	e.promoted.Store(r)
 	e.startAdmission(ctx, r)
-	e.afterPromote.start(ctx, e, r, func(ctx context.Context) { e.promotePlan.RunDeferred(ctx, &promotion{run: r}) })
+	e.afterPromote.Start(ctx, e.tasks.Until(r.Gone), func(ctx context.Context) {
+		e.promotePlan.RunDeferred(ctx, &promotion{run: r})
+	})
 }
 
 func (e *Engine) checkData(ctx context.Context, _ *promotion) error {

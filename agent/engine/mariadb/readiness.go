@@ -25,17 +25,7 @@ func (e *Engine) readinessWarnings(ctx context.Context, r *process.Run, state *e
 	primary, attached := state.Role == engine.RolePrimary, state.Mirror.Attached
 	// Progress towards readiness invalidates the cached result.
 	subject := fmt.Sprint(r.ID, primary, attached, state.Following, e.dataLossRisk() == "")
-	var lifetime context.Context
-	spawn := func(work func()) bool {
-		return e.runInBackground(ctx, r, func(ctx context.Context) {
-			lifetime = ctx //nolint:fatcontext // The round below runs inside work.
-			work()
-		})
-	}
-	return e.monitor.Warnings(ctx, subject, spawn, func(ctx context.Context) []engine.Warning {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		defer context.AfterFunc(lifetime, cancel)()
+	return e.monitor.Warnings(ctx, subject, e.tasks.Until(r.Gone), func(ctx context.Context) []engine.Warning {
 		e.prepareForEmergency(ctx)
 		if !primary {
 			return slices.Concat(e.promotePlan.Check(ctx, &promotion{run: r}), e.startWarnings(ctx),

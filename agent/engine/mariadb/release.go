@@ -38,7 +38,7 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 			return err
 		}
 		if !e.inst.ReadMeta().Alone {
-			e.afterRelease.start(ctx, e, r, func(ctx context.Context) { e.releasePlan.RunDeferred(ctx, r) })
+			e.afterRelease.Start(ctx, e.tasks.Until(r.Gone), func(ctx context.Context) { e.releasePlan.RunDeferred(ctx, r) })
 		}
 		return nil
 	})

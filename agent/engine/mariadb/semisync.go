@@ -60,7 +60,7 @@ var errLocked = errors.New("a backup or another session holds a lock that blocks
 // enableSemiSync enables semi-synchronous replication and verifies that commits wait. With failIfLocked, it does not
 // wait for a lock.
 func (e *Engine) enableSemiSync(ctx context.Context, r *process.Run, failIfLocked bool) error {
-	e.afterRelease.stop(ctx)
+	e.afterRelease.Stop(ctx)
 	// Enable it first, so that no commit completes unreplicated even if the check below fails.
 	if err := e.adminConn.ExecAll(ctx, "set global rpl_semi_sync_master_enabled = on"); err != nil {
 		return err
@@ -161,7 +161,7 @@ func (p *probe) startCommit(ctx context.Context, e *Engine, r *process.Run) (don
 	}
 	done = make(chan error, 1)
 	p.underway.Store(&done)
-	if !e.runInBackground(ctx, r, func(ctx context.Context) {
+	if !e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		err := e.probeConn.TouchRow(ctx, sqlconn.RowHeld, holdMark)
 		if err == nil {
 			err = e.recordConfirmed(ctx, r)

@@ -5,53 +5,44 @@ package mariadb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/internal/background"
 )
 
 // A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent
 // checks the directories itself.
 
-const storageCheckInterval = 2 * time.Second
-
-// storageWatch keeps the latest result of checkStorage, which runs in the background because a disk may hang.
-type storageWatch struct {
-	mu       sync.Mutex
-	underway bool
-	checked  time.Time
-	err      error
-}
+const (
+	storageCheckInterval = 2 * time.Second
+	storageCheckTimeout  = 10 * time.Second
+)
 
 // observeStorage reports a directory in which the server cannot write.
 func (e *Engine) observeStorage(ctx context.Context, state *engine.State) {
-	w := &e.storage
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	if state.Following || e.unpaired.Load() { // A promotion's dry run checks the same directories.
-		w.err = nil
+		e.storage.Amend(func(error) error { return nil })
 		return
 	}
-	if !w.underway && clock.Since(w.checked) >= storageCheckInterval {
-		w.underway = e.runInBackground(ctx, nil, func(context.Context) {
-			err := e.checkStorage()
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.underway, w.checked, w.err = false, clock.Now(), err
-		})
+	err, status := e.storage.Latest(ctx, background.Check[error]{
+		Interval: storageCheckInterval, Timeout: storageCheckTimeout, StaleTimeout: storageCheckTimeout,
+		Start: e.tasks.Until(nil), Run: func(context.Context) error { return e.checkStorage() },
+	})
+	if status == background.Stale {
+		err = fmt.Errorf("its disk has not responded for %v", storageCheckTimeout)
 	}
-	if w.err != nil {
+	if err != nil {
 		// A switchover stays allowed: it is the way off this disk.
 		warn(state, engine.Warning{
 			Code: "storage_unusable", Severity: engine.SeverityCritical, NotReady: true,
-			Text: "the server cannot write its files: " + w.err.Error(), Remedy: "free some space, or repair the file system",
+			Text: "the server cannot write its files: " + err.Error(), Remedy: "free some space, or repair the file system",
 		})
 	}
 }

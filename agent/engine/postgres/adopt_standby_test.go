@@ -42,7 +42,7 @@ func TestAdoptStandby(t *testing.T) {
 			check(t, appendText(b.inst.AdminFile(), "recovery_end_command = 'true'\nwork_mem = 7MB\n"))
 			b.mustExec("select pg_reload_conf()")
 			b.awaitState("a reload without the administrator's recovery settings", func(engine.State) bool {
-				b.warnings.expire()
+				b.warnings.Expire()
 				return b.queryValue(`select current_setting('work_mem') || current_setting('restore_command') ||
 					current_setting('recovery_end_command')`) == "7MB"
 			})

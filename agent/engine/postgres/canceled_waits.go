@@ -23,7 +23,7 @@ type canceledWaits struct {
 }
 
 // observeCanceledWaits passes a health check that began at the given time to the counter, and adds its warning.
-func (e *Engine) observeCanceledWaits(r *postmaster.Run, at time.Time, state *engine.State) {
+func (e *Engine) observeCanceledWaits(ctx context.Context, r *postmaster.Run, at time.Time, state *engine.State) {
 	w := &e.canceled
 	var update func() error
 	switch {
@@ -50,7 +50,8 @@ func (e *Engine) observeCanceledWaits(r *postmaster.Run, at time.Time, state *en
 			})
 		}
 	}
-	if w.busy.CompareAndSwap(false, true) && !e.goCheck(func() { e.logCountError(update()); w.busy.Store(false) }) {
+	count := func(context.Context) { e.logCountError(update()); w.busy.Store(false) }
+	if w.busy.CompareAndSwap(false, true) && !e.checkStarter(nil)(ctx, count) {
 		w.busy.Store(false)
 	}
 }

@@ -2,9 +2,7 @@
 
 package postgres
 
-import (
-	"github.com/witnessd/witnessd/agent/engine"
-)
+import "github.com/witnessd/witnessd/agent/engine"
 
 // Description returns this instance's configuration, as the last round of checks read it.
 func (e *Engine) Description() []byte { return e.drift.Encoded() }
@@ -18,4 +16,4 @@ func (e *Engine) Compare(partner engine.Partner) {
 }
 
 // expireWarnings makes the next Observe start a round of warning checks.
-func (e *Engine) expireWarnings() { e.warnings.expire() }
+func (e *Engine) expireWarnings() { e.warnings.Expire() }

@@ -24,6 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/replicas"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/upgrade"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -45,11 +46,11 @@ type Engine struct {
 	warningConn *instance.Session // for warning checks
 	writeConn   *instance.Session // for test commits
 	checkConn   *instance.Session // for readiness checks
-	closing     chan struct{}     // closed by Close
-	workers     sync.WaitGroup    // background work
+	tasks       background.Tasks
 	polls       turn.HealthChecks // serializes Observe
 
 	promotePlan, releasePlan, handoverPlan *plan
+	afterPromote, afterRelease             background.Job // the deferred steps
 	monitor                                emergency.Monitor
 	checkPause                             emergency.Pause
 
@@ -74,16 +75,14 @@ type Engine struct {
 	first     sync.Once // runs at the first observation
 
 	mu       sync.Mutex // guards what follows; never held while waiting
-	closed   bool
 	current  *postmaster.Run
 	receiver string // the mirror's name, once a peer is known
 	proof    holdProof
 	step     string // progress of a long Follow
 	timeline knownTimeline
 	checked  checkedConfig
-	deferred map[*plan]deferredWork
 
-	warnings     warningCache
+	warnings     background.Poller[[]engine.Warning]
 	known        knownSettings
 	catchUpState catchUp      // used only by the current observation
 	replay       replayState  // used only by the current observation
@@ -158,11 +157,10 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 		archived: archive.Timelines{Inst: inst},
 		turn:     turn.New(),
 		polls:    turn.NewHealthChecks(),
-		closing:  make(chan struct{}),
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
 		instance.NewSession(e.inst), instance.NewSession(e.inst)
-	e.checkConn, e.deferred = instance.NewSession(e.inst), map[*plan]deferredWork{}
+	e.checkConn = instance.NewSession(e.inst)
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
@@ -182,21 +180,16 @@ func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
 // Close releases the engine's resources and leaves the server running. All other calls must have returned.
 func (e *Engine) Close() error {
-	e.goBackground(func() { e.logCountError(e.canceled.Suspend()) })
-	e.mu.Lock()
-	first := !e.closed
-	e.closed = true
-	e.mu.Unlock()
-	if first {
+	//nolint:forbidigo // An interface without a context; each connection is given 100 ms to say goodbye.
+	ctx := context.Background()
+	e.tasks.Go(ctx, nil, func(context.Context) { e.logCountError(e.canceled.Suspend()) })
+	if e.tasks.Close() {
 		e.turn.Close()
-		close(e.closing)
 		if err := e.watcher.Close(); err != nil {
 			return err
 		}
 	}
-	e.awaitBackground()
-	//nolint:forbidigo // An interface without a context; each connection is given 100 ms to say goodbye.
-	ctx := context.Background()
+	e.tasks.Wait(e.log)
 	for _, s := range e.sessions() {
 		s.Close(ctx)
 	}
@@ -207,74 +200,18 @@ func (e *Engine) sessions() []*instance.Session {
 	return []*instance.Session{e.observeConn, e.actionConn, e.warningConn, e.writeConn, e.checkConn}
 }
 
-// closeTimeout bounds the wait for background work, which a hung disk may block forever.
-const closeTimeout = time.Second
-
-// awaitBackground waits up to closeTimeout for background work.
-func (e *Engine) awaitBackground() {
-	ended := make(chan struct{})
-	go func() { e.workers.Wait(); close(ended) }()
-	select {
-	case <-ended:
-	case <-time.After(closeTimeout):
-		e.log.Warn("background work has not finished; a disk may be hung")
-	}
-}
-
-// goBackground runs work on a goroutine of its own, unless the engine is closed.
-func (e *Engine) goBackground(work func()) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.closed {
-		return false
-	}
-	e.workers.Go(work)
-	return true
-}
-
-// goCancelable is goBackground for work that outlives ctx, and ends when it is canceled or the engine closes.
+// goCancelable starts work that outlives ctx, and ends when it is canceled or the engine closes.
 func (e *Engine) goCancelable(ctx context.Context, work func(context.Context)) context.CancelFunc {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	e.goBackground(func() {
-		defer cancel()
-		select {
-		case <-e.closing:
-		case <-ctx.Done():
-		}
-	})
-	e.goBackground(func() {
-		defer cancel()
-		work(ctx)
-	})
-	return cancel
+	var job background.Job
+	job.Start(ctx, e.tasks.Until(nil), work)
+	return job.Cancel
 }
 
-// goCheck is goBackground for a periodic check. It declines during a role change, and a later poll starts the check.
-func (e *Engine) goCheck(check func()) bool { return e.checkPause.Left() == 0 && e.goBackground(check) }
-
-// runContext returns a context for background work on run r. It is canceled when the server exits, the engine closes or
-// limit expires (0: never), but not with ctx.
-func (e *Engine) runContext(
-	ctx context.Context, r *postmaster.Run, limit time.Duration,
-) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	if limit > 0 {
-		bounded, end := context.WithTimeout(ctx, limit)
-		whole := cancel
-		ctx, cancel = bounded, func() { end(); whole() }
+// checkStarter starts periodic checks. It declines during a role change, and a later poll starts the check.
+func (e *Engine) checkStarter(until <-chan struct{}) background.Starter {
+	return func(ctx context.Context, check func(context.Context)) bool {
+		return e.checkPause.Left() == 0 && e.tasks.Go(ctx, until, check)
 	}
-	watched := e.goBackground(func() {
-		select {
-		case <-r.Gone:
-		case <-e.closing:
-		case <-ctx.Done():
-		}
-		cancel()
-	})
-	if !watched { // The engine is closed, so nothing else would cancel it.
-		cancel()
-	}
-	return ctx, cancel
 }
 
 // runExclusive runs work as the only call that changes the instance. Fence cancels it.

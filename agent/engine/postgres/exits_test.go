@@ -9,8 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/process"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 )
 
 // awaitExitReport waits for a server's exit, which is delivered without a call to Observe.
@@ -69,18 +67,6 @@ func TestExits(t *testing.T) {
 	case exit := <-a.Exits():
 		t.Errorf("a stop that the agent asked for was delivered: %+v", exit)
 	default:
-	}
-}
-
-// TestNoWorkAfterClose checks that background work that starts after Close is canceled immediately.
-func TestNoWorkAfterClose(t *testing.T) {
-	t.Parallel()
-	a := newHost(t, newBase(t), "a")
-	check(t, a.Engine.Close())
-	ctx, cancel := a.runContext(t.Context(), &postmaster.Run{Run: &process.Run{}}, 0)
-	defer cancel()
-	if ctx.Err() == nil {
-		t.Error("the work was not canceled")
 	}
 }
 

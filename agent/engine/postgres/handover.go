@@ -38,7 +38,7 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	outcomes := make(chan outcome, 2) // Only the first result counts.
 	work, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	follow := context.AfterFunc(ctx, func() { end(context.Cause(ctx)) })
-	begun := e.goBackground(func() {
+	begun := e.tasks.Go(ctx, nil, func(context.Context) {
 		defer end(nil)
 		var result engine.Handover
 		err := e.runExclusive(work, "hand over", func(ctx context.Context) error {
@@ -69,9 +69,7 @@ func (e *Engine) finishHandOver(ctx context.Context, r *postmaster.Run) {
 	}
 	r.Asked.Store(true)
 	r.HandedOver.Store(true)
-	ctx, cancel := e.runContext(ctx, r, 0)
-	e.goBackground(func() {
-		defer cancel()
+	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 		err := e.runExclusive(ctx, "stop the previous server", func(ctx context.Context) error {
 			return e.awaitArchiver(ctx, r)
 		})

@@ -29,6 +29,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/test/ports"
 	"github.com/witnessd/witnessd/test/scratch"
 )
@@ -187,12 +188,10 @@ func (h *host) becomePrimary(partner *host) {
 // awaitDeferred waits until the plan's deferred steps have all succeeded, or one has failed.
 func (h *host) awaitDeferred(p *plan) {
 	h.t.Helper()
-	h.mu.Lock()
-	work := h.deferred[p]
-	h.mu.Unlock()
+	job := map[*plan]*background.Job{h.promotePlan: &h.afterPromote, h.releasePlan: &h.afterRelease}[p]
 	eventually(h.t, h.name+": deferred steps", func() error {
 		select {
-		case <-work.done:
+		case <-job.Done():
 		default:
 			if len(p.DeferredWarnings()) == 0 {
 				return errors.New("still running")

@@ -191,9 +191,7 @@ func (h *health) warningsLocked(primary bool) []engine.Warning {
 func (e *Engine) startProbe(
 	ctx context.Context, r *postmaster.Run, t *engine.Trial, what func(context.Context, *postmaster.Run) error,
 ) bool {
-	return e.goCheck(func() {
-		ctx, cancel := e.runContext(ctx, r, 0)
-		defer cancel()
+	return e.checkStarter(r.Gone)(ctx, func(ctx context.Context) {
 		err := what(ctx, r)
 		h := &e.health
 		h.mu.Lock()

@@ -184,12 +184,12 @@ func (e *Engine) observeHighWater(ctx context.Context, sample standbySample) str
 	if sample.primary != 0 {
 		m.lossAccepted.Store(false) // It has a primary again.
 	}
-	e.advanceHighWater(m, sample)
+	e.advanceHighWater(ctx, m, sample)
 	return ""
 }
 
 // advanceHighWater raises the mark and saves it periodically.
-func (e *Engine) advanceHighWater(m *highWaterState, sample standbySample) {
+func (e *Engine) advanceHighWater(ctx context.Context, m *highWaterState, sample standbySample) {
 	if !strings.HasPrefix(sample.slot, pgconf.ReceiverPrefix) || sample.replayed == 0 {
 		return
 	}
@@ -198,7 +198,7 @@ func (e *Engine) advanceHighWater(m *highWaterState, sample standbySample) {
 		m.mark = next
 	}
 	if m.mark != m.written && !m.writing && clock.Now().Sub(m.at) >= highWaterInterval {
-		m.at, m.writing = clock.Now(), e.goBackground(e.saveHighWater)
+		m.at, m.writing = clock.Now(), e.tasks.Go(ctx, nil, func(context.Context) { e.saveHighWater() })
 	}
 }
 

@@ -84,7 +84,7 @@ func TestLogicalSlots(t *testing.T) {
 // awaitSlotWarning waits for a warning with the given code, whose text or remedy contains part.
 func (h *host) awaitSlotWarning(code, part string) {
 	h.awaitState(code+" with "+part, func(s engine.State) bool {
-		h.warnings.expire()
+		h.warnings.Expire()
 		return slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
 			return w.Code == code && strings.Contains(w.Text+w.Remedy, part)
 		})

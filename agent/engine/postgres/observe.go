@@ -100,7 +100,7 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if !e.unpaired.Load() {
-		e.observeCanceledWaits(r, began, &state)
+		e.observeCanceledWaits(ctx, r, began, &state)
 	}
 	if state.NotPromotable == "" && state.Step != "" {
 		state.NotPromotable = "it is rejoining as a mirror: " + state.Step

@@ -73,8 +73,8 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		if a.wasStandby && peer.Alone {
 			e.checkPause.Begin() // Clients wait until ReleaseCommits.
 		}
-		e.warnings.handlePromotion()
-		e.startDeferred(ctx, e.promotePlan, a)
+		e.warnings.Amend(dropRestartWarnings)
+		e.startDeferred(ctx, &e.afterPromote, e.promotePlan, a)
 		return nil
 	})
 }

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -38,17 +38,12 @@ type attempt struct {
 
 type plan = emergency.Plan[*attempt]
 
-// checkTimeout aborts a hung dry run. Its result counts as stale long before then.
-const checkTimeout = 10 * time.Second
-
 // readinessWarnings returns the result of the latest dry run of the paths that this role may need, and the deferred
 // steps that are failing. It never waits.
 func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, state *engine.State) []engine.Warning {
 	role := state.Role
 	subject := fmt.Sprint(r.ID, role, state.Data) // A clone becomes complete within one run.
-	found := e.monitor.Warnings(ctx, subject, e.goCheck, func(ctx context.Context) []engine.Warning {
-		ctx, cancel := e.runContext(ctx, r, checkTimeout)
-		defer cancel()
+	found := e.monitor.Warnings(ctx, subject, e.checkStarter(r.Gone), func(ctx context.Context) []engine.Warning {
 		found := e.dryRun(ctx, r, role)
 		if r.Asked.Load() {
 			return []engine.Warning{{
@@ -112,55 +107,24 @@ func (e *Engine) checkFunctions(signatures string) emergency.Func[*attempt] {
 	}
 }
 
-// deferredWork is the goroutine that runs a plan's deferred steps.
-type deferredWork struct {
-	cancel context.CancelFunc
-	done   chan struct{}
-}
-
 // startDeferred runs the plan's deferred steps in the background until they have succeeded or the server ends. They
 // replace those of the plan's previous run.
-func (e *Engine) startDeferred(ctx context.Context, p *plan, a *attempt) {
-	ctx, cancel := e.runContext(ctx, a.run, 0)
-	work := deferredWork{cancel: cancel, done: make(chan struct{})}
-	e.mu.Lock()
-	previous, replaces := e.deferred[p]
-	e.deferred[p] = work
-	e.mu.Unlock()
-	finish := func() { cancel(); close(work.done) }
-	started := e.goBackground(func() {
-		defer finish()
-		if replaces {
-			previous.cancel()
-			<-previous.done
-		}
+func (e *Engine) startDeferred(ctx context.Context, job *background.Job, p *plan, a *attempt) {
+	job.Start(ctx, e.tasks.Until(a.run.Gone), func(ctx context.Context) {
 		_ = clock.Sleep(ctx, e.checkPause.Left()) // RunDeferred notices a cancellation.
 		p.RunDeferred(ctx, a)
 	})
-	if !started {
-		finish()
-	}
 }
 
-// cancelDeferred cancels all deferred steps and returns channels that are closed when they have ended.
-func (e *Engine) cancelDeferred() (done []chan struct{}) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, work := range e.deferred {
-		work.cancel()
-		done = append(done, work.done)
-	}
-	return done
+func (e *Engine) cancelDeferred() {
+	e.afterPromote.Cancel()
+	e.afterRelease.Cancel()
 }
 
 // stopDeferred stops the deferred steps, so that they cannot recreate what the caller removes.
 func (e *Engine) stopDeferred(ctx context.Context) error {
-	for _, done := range e.cancelDeferred() {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			return fmt.Errorf("wait for background work to end: %w", context.Cause(ctx))
-		}
+	if e.cancelDeferred(); !e.afterPromote.Stop(ctx) || !e.afterRelease.Stop(ctx) {
+		return fmt.Errorf("wait for background work to end: %w", context.Cause(ctx))
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func (e *Engine) ReleaseCommits(ctx context.Context) error {
 		if err := e.runRelease(ctx, a); err != nil {
 			return err
 		}
-		e.startDeferred(ctx, e.releasePlan, a)
+		e.startDeferred(ctx, &e.afterRelease, e.releasePlan, a)
 		return nil
 	})
 }

@@ -268,7 +268,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 	}
 	k.mu.Unlock()
 	if changed {
-		e.warnings.expire()
+		e.warnings.Expire()
 		e.health.expireLogin()
 	}
 	if name := e.inst.StateFile(".settings"); save && name != "" {

@@ -32,8 +32,8 @@ func (e *Engine) observeReplicas(ctx context.Context, r *postmaster.Run, row sql
 	if e.unpaired.Load() || !e.replicas.Observe(state, row.Bool(3)) {
 		return
 	}
-	e.goBackground(func() {
-		ctx, cancel := e.runContext(ctx, r, replicas.RoundTimeout)
+	e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, replicas.RoundTimeout)
 		defer cancel()
 		e.replicas.Maintain(ctx, r, e.warningConn.Bind(r))
 	})

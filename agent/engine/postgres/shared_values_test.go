@@ -87,8 +87,8 @@ func TestOutdatedPartnerDescription(t *testing.T) {
 
 // The mirror that "pair restart" promotes had reported that its primary waits for a restart.
 func TestPromotionDropsRestartWarning(t *testing.T) {
-	k := warningCache{list: []engine.Warning{{Code: "restart_pending"}, {Code: "saved_data"}}}
-	if k.handlePromotion(); len(k.list) != 1 || k.list[0].Code != "saved_data" || !k.expired {
-		t.Errorf("left %+v, next round due: %v", k.list, k.expired)
+	left := dropRestartWarnings([]engine.Warning{{Code: "restart_pending"}, {Code: "saved_data"}})
+	if len(left) != 1 || left[0].Code != "saved_data" {
+		t.Errorf("left %+v", left)
 	}
 }

@@ -42,7 +42,7 @@ func (e *Engine) dropOwnSlots(ctx context.Context, r *postmaster.Run) error {
 			slog.String("slot", row.Text(0)))
 	}
 	if logical.HasFailoverSlots(e.inst) {
-		e.warnings.expire() // A switchover waits for the comparison with the primary's slots.
+		e.warnings.Expire() // A switchover waits for the comparison with the primary's slots.
 	}
 	return nil
 }

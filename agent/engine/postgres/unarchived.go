@@ -36,7 +36,7 @@ func (e *Engine) awaitArchiver(ctx context.Context, r *postmaster.Run) error {
 		select {
 		case <-r.Gone:
 			return e.reapOrphans(ctx)
-		case <-e.closing:
+		case <-e.tasks.Closing():
 			return nil // The archiver continues without the agent.
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -76,11 +76,7 @@ func (e *Engine) watchArchive(ctx context.Context, r *postmaster.Run, ask sqlcon
 	}
 	if rows, _ := ask(ctx, "select current_setting('archive_mode') where not pg_is_in_recovery()"); len(rows) > 0 {
 		if e.backfilledRun = r.ID; rows[0].Text(0) == "on" {
-			e.goBackground(func() {
-				ctx, cancel := e.runContext(ctx, r, 0)
-				defer cancel()
-				archive.Backfill(ctx, e.inst, r)
-			})
+			e.tasks.Go(ctx, r.Gone, func(ctx context.Context) { archive.Backfill(ctx, e.inst, r) })
 		}
 	}
 	return nil

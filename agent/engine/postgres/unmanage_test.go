@@ -254,9 +254,7 @@ func TestLetGoFenced(t *testing.T) {
 		result := make(chan error, 1)
 		// LetGo first cancels the deferred steps. A fence that has ended before then would not interrupt it.
 		began, cancel := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		close(done)
-		a.deferred[a.releasePlan] = deferredWork{cancel: cancel, done: done}
+		a.afterRelease.Start(t.Context(), a.tasks.Until(nil), func(ctx context.Context) { <-ctx.Done(); cancel() })
 		go func() { result <- a.LetGo(t.Context()) }()
 		<-began.Done()
 		time.Sleep(time.Duration(after) * time.Millisecond) // The fence must work at any moment.

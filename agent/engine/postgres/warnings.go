@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -15,7 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/internal/background"
 )
 
 const (
@@ -53,77 +52,39 @@ func (e *Engine) warningSources() []warningSource {
 	}
 }
 
-// warningCache holds the warnings of the last round of checks.
-type warningCache struct {
-	mu        sync.Mutex
-	run       string
-	list      []engine.Warning
-	checkedAt time.Time
-	began     time.Time // of the round that is under way
-	running   bool
-	done      bool // a round has finished in this run
-	expired   bool // the next round is due at once
+// dropRestartWarnings drops a former mirror's warnings about its partner's settings.
+func dropRestartWarnings(list []engine.Warning) []engine.Warning {
+	return slices.DeleteFunc(slices.Clone(list), func(w engine.Warning) bool { return drift.EndsWithRestart(w.Code) })
 }
 
-// expire triggers another round, even if one is in progress.
-func (k *warningCache) expire() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.expired = true
-}
-
-// handlePromotion drops the former mirror's warnings about its partner's settings, and triggers another round.
-func (k *warningCache) handlePromotion() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.expired = true
-	k.list = slices.DeleteFunc(k.list, func(w engine.Warning) bool { return drift.EndsWithRestart(w.Code) })
-}
-
-// cachedWarnings returns the latest warnings of run r without blocking. If they are stale, it starts another
-// round of checks in the background.
+// cachedWarnings returns the latest warnings of run r without blocking, and starts the next round if it is due.
 func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine.Warning {
-	k := &e.warnings
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.run != r.ID {
-		k.run, k.list, k.checkedAt, k.done = r.ID, nil, time.Time{}, false
-	}
-	due := k.expired || clock.Since(k.checkedAt) >= warningsInterval
-	if !k.running && due && e.goCheck(func() { e.collectWarnings(ctx, r) }) {
-		k.running, k.expired, k.began = true, false, clock.Now()
-	}
-	// Only a hanging disk outlasts the round's deadline.
-	if k.running && clock.Since(k.began) > warningsTimeout+time.Second {
-		return append(slices.Clone(k.list), engine.Warning{
+	list, status := e.warnings.Latest(ctx, background.Check[[]engine.Warning]{
+		Subject: r.ID, Interval: warningsInterval, Timeout: warningsTimeout, StaleTimeout: warningsTimeout + time.Second,
+		Start: e.checkStarter(r.Gone), Run: func(ctx context.Context) []engine.Warning { return e.collectWarnings(ctx, r) },
+	})
+	switch status {
+	case background.Current:
+	case background.Stale: // Only a hanging disk outlasts the round's deadline.
+		return append(slices.Clone(list), engine.Warning{
 			Code: checks.CodeCheckFailed, Severity: engine.SeverityWarning, NotReady: true,
 			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsTimeout),
 			Remedy: "check whether the database or its disks hang",
 		})
-	}
-	if !k.done { // A critical warning may be about to appear.
+	case background.Pending: // A critical warning may be about to appear.
 		return []engine.Warning{{
 			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
 			Text: "the first checks for warnings are still running",
 		}}
 	}
-	return slices.Clone(k.list)
+	return slices.Clone(list)
 }
 
-// collectWarnings runs every source in the background, and outlives the Observe call that started it.
-func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) {
-	ctx, cancel := e.runContext(ctx, r, warningsTimeout)
-	defer cancel()
+// collectWarnings runs every source.
+func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) (all []engine.Warning) {
 	ask := e.warningConn.Bind(r)
-	var all []engine.Warning
 	for _, source := range e.warningSources() {
 		all = append(all, source(ctx, r, ask)...)
 	}
-	k := &e.warnings
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.running = false
-	if k.run == r.ID {
-		k.list, k.checkedAt, k.done = all, clock.Now(), true
-	}
+	return all
 }

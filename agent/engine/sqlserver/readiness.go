@@ -40,8 +40,8 @@ type Readiness struct {
 
 // Warnings is [emergency.Monitor.Warnings] for an instance: closing the instance cancels the round.
 func (r *Readiness) Warnings(ctx context.Context, i *Instance, subject string, round emergency.Round) []engine.Warning {
-	spawn := func(work func()) bool {
-		i.Spawn(work)
+	spawn := func(ctx context.Context, work func(context.Context)) bool {
+		i.Spawn(func() { work(context.WithoutCancel(ctx)) })
 		return true // After Close the round never runs, and its missing result counts as not ready.
 	}
 	return r.monitor.Warnings(ctx, subject, spawn, func(ctx context.Context) []engine.Warning {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -110,7 +111,7 @@ func TestMonitor(t *testing.T) {
 		var hangs, slow, fails atomic.Bool
 		poll := func(subject string) []engine.Warning {
 			defer synctest.Wait()
-			return m.Warnings(t.Context(), subject, func(f func()) bool { go f(); return true },
+			return m.Warnings(t.Context(), subject, new(background.Tasks).Until(nil),
 				func(ctx context.Context) []engine.Warning {
 					if slow.Load() {
 						time.Sleep(2300 * time.Millisecond) // a busy disk is no failure

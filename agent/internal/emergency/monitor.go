@@ -4,11 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/agent/internal/background"
 )
 
 const (
@@ -27,12 +26,7 @@ const (
 // Monitor runs readiness checks in the background and keeps their latest result. A result that is missing or stale
 // counts as not ready. The zero value is ready to use.
 type Monitor struct {
-	mu      sync.Mutex
-	subject string
-	since   time.Time // when the subject was first seen
-	running time.Time // start of the running round; zero if none
-	started time.Time // start of the round whose result is kept; zero if none for this subject
-	result  []engine.Warning
+	poller background.Poller[[]engine.Warning]
 }
 
 // Round is one round of checks, usually the Check of each plan that the instance's role may need.
@@ -41,43 +35,27 @@ type Round func(ctx context.Context) []engine.Warning
 // Warnings returns the latest result without waiting, and starts the next round if one is due. Call it with every poll.
 //
 // subject identifies what is checked, such as the server's run and its role: a result for another subject is
-// discarded. spawn runs a function on a new goroutine, or returns false if it cannot do so now. The round's context
-// keeps the values of ctx, but not its deadline.
-func (m *Monitor) Warnings(ctx context.Context, subject string, spawn func(func()) bool, round Round) []engine.Warning {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now := clock.Now()
-	if subject != m.subject || m.since.IsZero() {
-		m.subject, m.since, m.started, m.result = subject, now, time.Time{}, nil
-	}
-	if m.running.IsZero() && now.Sub(m.started) >= checkInterval &&
-		spawn(func() { m.run(context.WithoutCancel(ctx), subject, now, round) }) {
-		m.running = now
-	}
-	switch slow := !m.running.IsZero() && now.Sub(m.running) > maxRoundTime; {
-	case m.started.IsZero() && now.Sub(m.since) <= maxResultAge:
+// discarded.
+func (m *Monitor) Warnings(
+	ctx context.Context, subject string, start background.Starter, round Round,
+) []engine.Warning {
+	result, status := m.poller.Latest(ctx, background.Check[[]engine.Warning]{
+		Subject: subject, Interval: checkInterval, Timeout: roundTimeout, StaleTimeout: maxRoundTime, MaxAge: maxResultAge,
+		Start: start, Run: round,
+	})
+	switch status {
+	case background.Current:
+	case background.Pending:
 		return []engine.Warning{{
 			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
 			Text: "the first readiness checks are still running",
 		}}
-	case slow, now.Sub(m.started) > maxResultAge:
-		return append(slices.Clone(m.result), engine.Warning{
+	case background.Stale:
+		return append(slices.Clone(result), engine.Warning{
 			Code: "checks_stale", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
 			Text:   fmt.Sprintf("the readiness checks take more than %v", maxRoundTime),
 			Remedy: "check whether the database or its disks hang",
 		})
 	}
-	return slices.Clone(m.result)
-}
-
-func (m *Monitor) run(ctx context.Context, subject string, started time.Time, round Round) {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
-	defer cancel()
-	result := round(ctx)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.running = time.Time{}
-	if subject == m.subject && !started.Before(m.since) {
-		m.started, m.result = started, result
-	}
+	return slices.Clone(result)
 }

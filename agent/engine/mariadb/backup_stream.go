@@ -89,6 +89,9 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 		timeout.Stop()
 		defer secure.Close()
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		if err := f.checkRoom(ctx, header.MinSize); err != nil {
+			return err
+		}
 		if err := f.extractBackup(ctx, secure, header.Size, dir); err != nil || !header.Sequences {
 			return err
 		}
@@ -171,7 +174,8 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 		},
 	})
 	text, err := json.Marshal(backup.Header{
-		Secret: wanted.Secret, Size: backup.EstimateSize(e.cfg.DataDir), Sequences: wanted.Sequences,
+		Secret: wanted.Secret, Size: backup.EstimateSize(e.cfg.DataDir), MinSize: backup.MinSize(e.cfg.DataDir),
+		Sequences: wanted.Sequences,
 	})
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -35,51 +36,18 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 	if err != nil {
 		return err
 	}
-	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
 	began := clock.Now()
-	f.reportProgress(engine.Progress{Step: "clone", Detail: "waiting for the primary's agent"})
-	// Stop the server to free its port. The backup arrives there because the partner can always reach that port.
-	if r, err := f.findServer(); err != nil {
-		return err
-	} else if r != nil {
-		if err := f.shutDown(ctx, r); err != nil {
-			return err
-		}
-	}
-	// A running replica has applied more since the last query, which would count as diverged.
-	if err := f.queryPrimary(ctx); err != nil {
-		return err
-	}
-	dir, whole := f.cfg.DataDir+instance.CloningSuffix, f.cfg.DataDir+instance.ClonedSuffix
-	for _, left := range []string{dir, whole} {
-		if err := os.RemoveAll(left); err != nil {
-			return fmt.Errorf("remove an earlier clone: %w", err)
-		}
-	}
-	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, f.user.UID, f.user.GID)); err != nil {
-		return fmt.Errorf("create the clone directory: %w", err)
-	}
-	ended := f.cloneHistory().Begin(why)
-	err = f.receiveBackup(ctx, dir)
-	ended(err)
+	err = f.cloneHistory().Replace(ctx, why, copies.Source{
+		Remove:       os.RemoveAll,
+		Reserve:      f.reserveSpace,
+		Stop:         f.stopForClone,
+		Copy:         f.copyPrimary,
+		Prepare:      func(ctx context.Context, dir string) error { return f.prepareClone(ctx, dir, set) },
+		CheckStopped: f.checkStopped,
+		SaveOld:      f.saveDataDir,
+		Prune:        f.pruneSavedDirs,
+	})
 	if err != nil {
-		return errors.Join(fmt.Errorf("clone %s: %w", f.peer.Host, err), os.RemoveAll(dir))
-	}
-	if err := f.prepareBackup(ctx, dir); err != nil {
-		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
-	}
-	if err := f.inst.KeepHostFiles(dir, set); err != nil {
-		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
-	}
-	// The backup tools leave files such as table definitions unsynced, and the server never syncs files that it only
-	// reads. A power loss would empty them.
-	if err := copies.SyncTree(dir); err != nil {
-		return fmt.Errorf("clone %s: %w", f.peer.Host, err)
-	}
-	if err := copies.Rename(dir, whole); err != nil {
-		return err
-	}
-	if err := f.swapDataDir(ctx); err != nil {
 		return err
 	}
 	f.cloneHistory().Installed()
@@ -94,6 +62,70 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 	return err
 }
 
+// reserveSpace checks the free space before the server stops. The primary's size arrives only with the backup, but a
+// standby that replicates has about the same. Any other may be far larger, and must not be refused for that.
+func (f *rejoin) reserveSpace(ctx context.Context) error {
+	quick, cancel := context.WithTimeout(ctx, quickQueryTimeout)
+	defer cancel()
+	var size int64
+	if status, err := f.adminConn.ReplicaStatus(quick); err == nil && status.Receiving {
+		size = backup.MinSize(f.cfg.DataDir)
+	}
+	return f.checkRoom(ctx, size)
+}
+
+// checkRoom refuses a clone of size bytes that does not fit beside the existing data.
+func (f *rejoin) checkRoom(ctx context.Context, size int64) error {
+	lacks, err := fsutil.FindShortage(map[string]int64{filepath.Dir(f.cfg.DataDir): size + copies.Headroom(size)}, false)
+	if err != nil || lacks == nil {
+		return err
+	}
+	var saved uint64
+	kept, _ := f.siblingDirs().Kept() // They are only a hint.
+	for _, dir := range kept {
+		bytes, _ := fsutil.DirSize(ctx, dir)
+		saved += bytes
+	}
+	return f.siblingDirs().NoSpaceError(lacks, int64(saved))
+}
+
+// stopForClone stops the server to free its port. The backup arrives there because the partner can always reach it.
+func (f *rejoin) stopForClone(ctx context.Context) error {
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "waiting for the primary's agent"})
+	r, err := f.findServer()
+	if err == nil && r != nil {
+		err = f.shutDown(ctx, r)
+	}
+	if err != nil {
+		return err
+	}
+	// A running replica has applied more since the last query, which would count as diverged.
+	return f.queryPrimary(ctx)
+}
+
+func (f *rejoin) copyPrimary(ctx context.Context, dir string) error {
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.Lchown(dir, f.user.UID, f.user.GID)); err != nil {
+		return fmt.Errorf("create the clone directory: %w", err)
+	}
+	if err := f.receiveBackup(ctx, dir); err != nil {
+		return errors.Join(fmt.Errorf("clone %s: %w", f.peer.Host, err), os.RemoveAll(dir))
+	}
+	return nil
+}
+
+// prepareClone makes a backup ready to start. set holds the settings from the option files.
+func (f *rejoin) prepareClone(ctx context.Context, dir string, set map[string]string) error {
+	if err := f.prepareBackup(ctx, dir); err != nil {
+		return err
+	}
+	if err := f.inst.KeepHostFiles(dir, set); err != nil {
+		return err
+	}
+	// The backup tools leave files such as table definitions unsynced, and the server never syncs files that it only
+	// reads. A power loss would empty them.
+	return copies.SyncTree(dir)
+}
+
 // checkClone rejects a clone that is not allowed or cannot succeed. It returns the settings from the option files.
 func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string, error) {
 	if data, _ := f.inst.DataState(); data == engine.DataPresent && !f.cfg.Rejoin.AllowClone && !f.reclone {
@@ -103,12 +135,6 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string,
 		if _, err := instance.FindProgram(f.cfg.BinDir, name); err != nil {
 			return nil, err
 		}
-	}
-	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
-		return nil, err
-	} else if mount {
-		return nil, fmt.Errorf("clone %s: data_dir (%s) is a mount point, so a clone cannot replace it; set data_dir to "+
-			"a subdirectory", f.peer.Host, f.cfg.DataDir)
 	}
 	set, err := f.inst.ReadOptions(ctx)
 	if err != nil {
@@ -122,7 +148,7 @@ func (f *rejoin) checkClone(ctx context.Context, why string) (map[string]string,
 	if err := f.inst.CheckStartable(ctx, f.checkConn); err != nil && !errors.Is(err, instance.ErrPluginsUnknown) {
 		return nil, fmt.Errorf("clone %s: %w", f.peer.Host, err)
 	}
-	return set, f.cloneHistory().May(why)
+	return set, nil
 }
 
 func (e *Engine) siblingDirs() copies.Place {
@@ -194,30 +220,24 @@ func (f *rejoin) backupPosition(ctx context.Context, dir string) (string, error)
 	return found["position"], nil
 }
 
-// swapDataDir replaces the data directory with the completed clone.
-func (f *rejoin) swapDataDir(ctx context.Context) error {
-	if others, err := instance.FindServers(f.cfg.DataDir); err != nil {
-		return err
-	} else if len(others) > 0 {
-		return fmt.Errorf("cannot replace the data directory: a server was started on it (process %d); stop it",
-			others[0].PID)
+// checkStopped fails if a server runs on the data directory.
+func (e *Engine) checkStopped() error {
+	servers, err := instance.FindServers(e.cfg.DataDir)
+	if len(servers) > 0 {
+		return copies.StartedError(servers[0].PID)
 	}
-	if empty, err := instance.IsEmptyDir(f.cfg.DataDir); err != nil {
-		return err
-	} else if !empty {
-		if err := f.saveDataDir(ctx); err != nil {
-			return err
-		}
-	}
-	if err := copies.Rename(f.cfg.DataDir+instance.ClonedSuffix, f.cfg.DataDir); err != nil {
-		return err
-	}
-	return f.pruneSavedDirs()
+	return err
 }
 
 // saveDataDir moves the data directory away, together with the transactions that only its logs have.
 func (f *rejoin) saveDataDir(ctx context.Context) error {
+	if empty, err := instance.IsEmptyDir(f.cfg.DataDir); err != nil || empty {
+		return err
+	}
 	interim, err := f.exportExternalLogs(ctx)
+	if err == nil {
+		err = f.checkStopped() // Again, because an export may take minutes.
+	}
 	if err != nil {
 		return err
 	}

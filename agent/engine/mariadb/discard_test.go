@@ -264,11 +264,10 @@ func TestExternalRelayLog(t *testing.T) {
 	check(t, f.readUpstream(t.Context()))
 	a.mustExec("insert into shop.t values (1)")
 	b.crash()
-	check(t, os.Mkdir(b.cfg.DataDir+instance.ClonedSuffix, 0o700))
-	if err := f.swapDataDir(timeoutContext(t, 0)); err == nil || b.inst.ReadMeta().Role != instance.WasMirror {
+	if err := f.saveDataDir(timeoutContext(t, 0)); err == nil || b.inst.ReadMeta().Role != instance.WasMirror {
 		t.Fatalf("the data was replaced without an export: %v", err)
 	}
-	check(t, f.swapDataDir(t.Context()))
+	check(t, f.saveDataDir(t.Context()))
 	if saved, err := b.listSavedDirs(); err != nil || len(saved) != 1 || saved[0].Rows["shop.t"] != 1 {
 		t.Errorf("saved %+v: %v", saved, err)
 	}

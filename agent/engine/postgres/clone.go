@@ -35,56 +35,34 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if !f.cfg.Rejoin.AllowClone && !f.reclone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
-	// Fail early rather than after hours of copying.
-	if mount, err := copies.IsMountPoint(f.cfg.DataDir); err != nil {
-		return err
-	} else if mount {
-		return fmt.Errorf("clone %s: data_dir (%s) is a mount point, so a clone cannot replace it; set data_dir to a "+
-			"subdirectory", f.peer.Host, f.cfg.DataDir)
-	}
-	if err := f.cloneHistory().May(why); err != nil {
-		return err
-	}
-	f.log.InfoContext(ctx, "clone begins", slog.String("primary", f.peer.Host), slog.String("why", why))
-	began := clock.Now()
-	f.reportProgress(engine.Progress{Step: "clone", Detail: "querying the primary's size and tablespaces"})
-	dir, whole := f.cfg.DataDir+instance.CloningSuffix, f.cfg.DataDir+instance.ClonedSuffix
-	for _, left := range []string{dir, whole} {
-		if err := f.removeClone(left); err != nil {
-			return fmt.Errorf("remove an earlier clone: %w", err)
-		}
-	}
-	if err := os.RemoveAll(f.commonWALDir()); err != nil {
-		return fmt.Errorf("clean up after an interrupted rewind: %w", err)
-	}
-	s, err := f.queryLayout(ctx)
-	if err == nil && f.isRestoring() {
-		err = f.discardRestored(ctx)
-	}
+	// A backup gets one attempt, because the same backup would fail in the same way.
+	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.cloneHistory().Tried()
+	began, step := clock.Now(), "clone"
+	var layout cloneLayout
+	err := f.cloneHistory().Replace(ctx, why, copies.Source{
+		Remove: f.removeClone,
+		Reserve: func(ctx context.Context) (err error) {
+			layout, err = f.reserveSpace(ctx)
+			return err
+		},
+		Stop: f.freeSlot,
+		Copy: func(ctx context.Context, dir string) error {
+			if mayRestore && !f.restored && f.restoreBackup(ctx, dir, layout) {
+				step = archive.RestoreStep
+				return nil
+			}
+			return f.baseBackup(ctx, dir, layout)
+		},
+		Prepare:      func(_ context.Context, dir string) error { return f.prepareClone(dir, step, layout) },
+		CheckStopped: f.checkStopped,
+		SaveOld:      f.saveDataDirs,
+		Prune:        f.pruneSavedDirs,
+	})
 	if err != nil {
 		return err
 	}
-	// Check before stopping the server: a lagging standby is better than none.
-	if err := f.makeRoom(ctx, s); err != nil {
-		return err
-	}
-	if err := f.freeSlot(ctx); err != nil {
-		return err
-	}
-	// A backup gets one attempt, because the same backup would fail in the same way.
-	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.restored && !f.cloneHistory().Tried()
-	ended := f.cloneHistory().Begin(why)
-	restored := mayRestore && f.restoreBackup(ctx, dir, s)
-	step := archive.RestoreStep
-	if !restored {
-		step, err = "clone", f.baseBackup(ctx, dir, s)
-	}
-	if ended(err); err != nil {
-		return err
-	}
-	if err := f.finishClone(ctx, dir, step, s); err != nil {
-		return err
-	}
+	f.removeCloneMarks(ctx)
+	restored := step == archive.RestoreStep
 	f.log.InfoContext(ctx, "clone complete", slog.Bool("from_backup", restored),
 		slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	if restored {
@@ -118,8 +96,33 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 	return f.clonePrimary(ctx, "an operator requested it")
 }
 
-// finishClone makes a complete copy this host's data directory.
-func (f *follower) finishClone(ctx context.Context, dir, step string, s cloneLayout) error {
+// reserveSpace deletes what failed attempts have left, and returns the layout of a clone that fits.
+func (f *follower) reserveSpace(ctx context.Context) (cloneLayout, error) {
+	f.reportProgress(engine.Progress{Step: "clone", Detail: "querying the primary's size and tablespaces"})
+	if err := os.RemoveAll(f.commonWALDir()); err != nil {
+		return cloneLayout{}, fmt.Errorf("clean up after an interrupted rewind: %w", err)
+	}
+	s, err := f.queryLayout(ctx)
+	if err == nil && f.isRestoring() {
+		err = f.discardRestored(ctx)
+	}
+	if err != nil {
+		return s, err
+	}
+	return s, f.makeRoom(ctx, s)
+}
+
+// checkStopped fails if a server runs on the data directory.
+func (e *Engine) checkStopped() error {
+	r, err := e.currentRun()
+	if r != nil {
+		return copies.StartedError(r.PID)
+	}
+	return err
+}
+
+// prepareClone gives a complete copy this host's configuration and tablespace paths.
+func (f *follower) prepareClone(dir, step string, s cloneLayout) error {
 	// Read again, to keep edits made during the backup. The files of a backup that failed are not this host's.
 	if !f.restored {
 		if err := f.readOwn(); err != nil {
@@ -129,17 +132,7 @@ func (f *follower) finishClone(ctx context.Context, dir, step string, s cloneLay
 	if err := f.prepareCopy(dir, step); err != nil {
 		return err
 	}
-	if err := f.placeTablespaces(dir, s.spaces); err != nil {
-		return err
-	}
-	if err := copies.Rename(dir, f.cfg.DataDir+instance.ClonedSuffix); err != nil {
-		return err
-	}
-	if err := f.installClone(ctx); err != nil {
-		return err
-	}
-	f.removeCloneMarks(ctx)
-	return nil
+	return f.placeTablespaces(dir, s.spaces)
 }
 
 // startCopy starts a complete clone or rewound directory. Another clone would not fix a failure here.
@@ -266,7 +259,7 @@ func (f *follower) stillFits(p engine.Progress, s cloneLayout) error {
 	}
 	if need := lacks.Need - p.Done; need > lacks.Free {
 		return fmt.Errorf("%w: it needs another %s in %s, but only %s are free; free some space",
-			errNoSpace, engine.Bytes(need),
+			copies.ErrNoSpace, engine.Bytes(need),
 			lacks.Dir, engine.Bytes(lacks.Free))
 	}
 	return nil
@@ -300,8 +293,8 @@ func (f *follower) prepareCopy(dir, step string) error {
 	return f.fillGate(files)
 }
 
-// installClone moves the complete clone into the data directory's place. freeSlot has stopped the server.
-func (f *follower) installClone(ctx context.Context) error {
+// saveDataDirs moves the data directory aside, and that of an interrupted rewind.
+func (f *follower) saveDataDirs(ctx context.Context) error {
 	if archive.IsDiscarded(f.inst) { // Saving it would prune the directory that it has replaced.
 		unused := f.cfg.DataDir + instance.CloningSuffix
 		if err := errors.Join(copies.Rename(f.cfg.DataDir, unused), f.removeClone(unused)); err != nil {
@@ -326,10 +319,7 @@ func (f *follower) installClone(ctx context.Context) error {
 		f.moveTablespacesAside(ctx, aside)
 		f.summarizeReplaced(ctx, aside)
 	}
-	if err := copies.Rename(f.cfg.DataDir+instance.ClonedSuffix, f.cfg.DataDir); err != nil {
-		return err
-	}
-	return f.pruneSavedDirs()
+	return nil
 }
 
 // finishSwap completes a swap that a crash interrupted after the data directory was moved away and before the clone or

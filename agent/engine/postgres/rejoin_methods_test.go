@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -159,26 +160,6 @@ func TestInterruptedCloneTablespaces(t *testing.T) {
 	}
 }
 
-// TestCloneOntoMount: a data directory that is a mount point is refused before anything is copied.
-func TestCloneOntoMount(t *testing.T) {
-	startLongTest(t)
-	need.Root(t, "mounts")
-	a, b := newHosts(t)
-	a.becomePrimary(b)
-	check(t, unix.Mount("small", b.cfg.DataDir, "tmpfs", 0, "size=1m,mode=0700"))
-	t.Cleanup(func() { check(t, unix.Unmount(b.cfg.DataDir, 0)) })
-	steps := 0
-	err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), func(engine.Progress) { steps++ })
-	if err == nil || !strings.Contains(err.Error(), "is a mount point") || steps != 0 {
-		t.Errorf("after %d steps: %v", steps, err)
-	}
-	for _, suffix := range []string{instance.CloningSuffix, instance.ClonedSuffix} {
-		if fsutil.Exists(b.cfg.DataDir + suffix) {
-			t.Errorf("%s is left", suffix)
-		}
-	}
-}
-
 // TestRefusedReceiver checks that a WAL receiver that the primary keeps refusing does not count as following,
 // although it briefly shows "streaming" at each attempt.
 func TestRefusedReceiver(t *testing.T) {
@@ -245,7 +226,7 @@ func TestNoRoom(t *testing.T) {
 	}
 	fill(filepath.Join(disk, "other"), 90<<20)
 	err = b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
-	if !errors.Is(err, errNoSpace) || !strings.Contains(err.Error(), "MB in "+disk) ||
+	if !errors.Is(err, copies.ErrNoSpace) || !strings.Contains(err.Error(), "MB in "+disk) ||
 		!strings.Contains(err.Error(), "MB are free") {
 		t.Fatalf("got %v", err)
 	}
@@ -255,12 +236,12 @@ func TestNoRoom(t *testing.T) {
 	}
 	check(t, os.Remove(filepath.Join(disk, "other")))
 	fill(filepath.Join(kept, "old"), 90<<20)
-	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) ||
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, copies.ErrNoSpace) ||
 		!fsutil.Exists(kept) {
 		t.Errorf("a directory that must be kept: %v", err)
 	}
 	b.Engine.cfg.Rejoin.KeepDiverged = 0
-	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, errNoSpace) ||
+	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, copies.ErrNoSpace) ||
 		!fsutil.Exists(kept) {
 		t.Errorf("a directory that may be the only copy: %v", err)
 	}

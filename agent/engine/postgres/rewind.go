@@ -61,6 +61,9 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 		return fmt.Errorf("save this host's configuration and certificates: %w", err)
 	}
 	f.logForeignSlots(ctx)
+	if err := f.checkStopped(); err != nil {
+		return err
+	}
 	dir := f.cfg.DataDir + instance.RewindingSuffix
 	if fsutil.Exists(dir) {
 		if err := copies.Rename(dir, f.inst.Beside().AsideName()); err != nil {

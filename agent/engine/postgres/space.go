@@ -4,28 +4,18 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
 	"slices"
 	"strconv"
 
-	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 )
-
-// cloneHeadroom returns the space that a clone needs for WAL and growth during the backup.
-func cloneHeadroom(size int64) int64 {
-	const least = 64 << 20
-	return size/10 + least
-}
-
-// errNoSpace means that a clone was refused or aborted for lack of disk space.
-var errNoSpace = errors.New("no room for a clone")
 
 // cloneLayout is the primary's size and tablespaces.
 type cloneLayout struct {
@@ -75,7 +65,7 @@ func (s cloneLayout) requiredSpace(parent string) map[string]int64 {
 		needs[filepath.Dir(t.base)] += max(0, t.size)
 		rest -= max(0, t.size)
 	}
-	needs[parent] += max(0, rest) + cloneHeadroom(s.size)
+	needs[parent] += max(0, rest) + copies.Headroom(s.size)
 	return needs
 }
 
@@ -105,13 +95,7 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 			return err
 		}
 	}
-	hint := "free some space"
-	if held := instance.DiskUsage(all...); held > 0 {
-		hint = fmt.Sprintf("free some space: directories saved by earlier rejoins use %s (%s*)", engine.Bytes(held),
-			f.cfg.DataDir+instance.DivergedInfix)
-	}
-	return fmt.Errorf("%w: it needs an additional %s in %s, but only %s are free; %s", errNoSpace,
-		engine.Bytes(lacks.Need), lacks.Dir, engine.Bytes(lacks.Free), hint)
+	return f.inst.Beside().NoSpaceError(lacks, instance.DiskUsage(all...))
 }
 
 // prunableDirs returns the saved directories that a clone would prune, allowing for the one it may add, and all saved

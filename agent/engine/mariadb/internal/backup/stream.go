@@ -47,6 +47,8 @@ func ParseRequest(statement string) (wanted Request, ok bool) {
 type Header struct {
 	Secret string `json:"secret"`
 	Size   int64  `json:"size"` // estimate, in bytes
+	// MinSize is a lower bound of the size. Earlier releases do not send it.
+	MinSize int64 `json:"min_size,omitempty"`
 	// Sequences announces that they follow the backup. Earlier releases do not send them.
 	Sequences bool `json:"sequences,omitempty"`
 }

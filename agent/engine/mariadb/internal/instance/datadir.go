@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 )
 
@@ -37,9 +38,9 @@ func (in *Instance) StateFile(extension string) string {
 
 // Suffixes of the data directory's siblings. After a crash, the name shows how far a clone got.
 const (
-	CloningSuffix = ".cloning"   // a clone is being written
-	ClonedSuffix  = ".cloned"    // complete, about to replace the data directory
-	DivergedInfix = ".diverged-" // replaced, kept for its transactions
+	CloningSuffix = copies.CloningSuffix // a clone is being written
+	ClonedSuffix  = copies.ClonedSuffix  // complete, about to replace the data directory
+	DivergedInfix = ".diverged-"         // replaced, kept for its transactions
 )
 
 // DataState classifies the data directory. If it holds no usable database, the string explains why.

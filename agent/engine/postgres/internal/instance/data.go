@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
@@ -16,10 +17,10 @@ import (
 // Suffixes of directories beside the data directory. A directory gets such a name before it becomes unusable, and the
 // data directory's name only when it is complete. What a crash leaves behind is thus recognizable and is never started.
 const (
-	RewindingSuffix = ".rewinding" // pg_rewind is changing it
-	CloningSuffix   = ".cloning"   // pg_basebackup is writing it
-	ClonedSuffix    = ".cloned"    // complete, about to replace the data directory
-	DivergedInfix   = ".diverged-" // replaced, kept for its transactions
+	RewindingSuffix = ".rewinding"         // pg_rewind is changing it
+	CloningSuffix   = copies.CloningSuffix // pg_basebackup is writing it
+	ClonedSuffix    = copies.ClonedSuffix  // complete, about to replace the data directory
+	DivergedInfix   = ".diverged-"         // replaced, kept for its transactions
 )
 
 // Data classifies the data directory's content, with a reason if it is not a usable database.

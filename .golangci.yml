@@ -167,6 +167,9 @@ linters:
         linters: [lll, funlen]
       - path: (^|/)[a-z]+test/
         linters: [forbidigo, gochecknoglobals]
+      # The catalog of warnings is constant after initialization.
+      - path: ^agent/internal/warning/
+        linters: [gochecknoglobals]
       - path: ^internal/clock/
         linters: [forbidigo]
         text: time\.

@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/internal/quorum"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -48,7 +49,7 @@ func (a *Agent) openCluster(ctx context.Context) error {
 // listHostWarnings returns what a host otherwise reports with each of its instances.
 func (a *Agent) listHostWarnings() []hold.Warning {
 	if text := a.cert.Warning(); text != "" {
-		return []hold.Warning{{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text}}
+		return []hold.Warning{warning.HostCertificate.With(text, "")}
 	}
 	return nil
 }

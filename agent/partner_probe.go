@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 const (
@@ -92,10 +93,8 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	case address == "", r.failures < 2 && (r.proven || !toMirror):
 		return nil
 	case r.failures < 2:
-		return []hold.Warning{{
-			Code: "checks_pending", Severity: hold.SeverityNotice, NotReady: true, BlocksSwitchover: true,
-			Text: fmt.Sprintf("the first connection attempt to the database of %s is still in progress", host),
-		}}
+		return []hold.Warning{warning.ChecksPending.With(
+			fmt.Sprintf("the first connection attempt to the database of %s is still in progress", host), "")}
 	}
 	cause := engine.OneLine(r.err.Error())
 	if errors.Is(r.err, context.DeadlineExceeded) {
@@ -103,25 +102,17 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	}
 	switch {
 	case errors.Is(r.err, engine.ErrLoginRefused):
-		return []hold.Warning{{
-			Code: "replication_login_refused", Severity: hold.SeverityWarning, BlocksSwitchover: toMirror,
-			Text:   fmt.Sprintf("this host could not open a new replication connection to %s: %s", host, cause),
-			Remedy: "check the replication account's password, certificate and access rules on both hosts",
-		}}
+		return []hold.Warning{warning.ReplicationLoginRefused.If(toMirror).With(
+			fmt.Sprintf("this host could not open a new replication connection to %s: %s", host, cause),
+			"check the replication account's password, certificate and access rules on both hosts")}
 	case toMirror:
-		return []hold.Warning{{
-			Code: "mirror_unreachable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text: fmt.Sprintf("the database of %s cannot be reached at %s, where clients would connect after a failover: %s",
-				host, address, cause),
-			Remedy: "check the firewall and the listen address of " + host,
-		}}
+		return []hold.Warning{warning.MirrorUnreachable.With(
+			fmt.Sprintf("the database of %s cannot be reached at %s, where clients would connect after a failover: %s",
+				host, address, cause), "check the firewall and the listen address of "+host)}
 	}
-	return []hold.Warning{{
-		Code: "primary_unreachable", Severity: hold.SeverityWarning,
-		Text: fmt.Sprintf("the primary accepts writes, but its client address %s cannot be reached from this host: %s",
-			address, cause),
-		Remedy: "check the firewall and the listen address of " + host,
-	}}
+	return []hold.Warning{warning.PrimaryUnreachable.With(
+		fmt.Sprintf("the primary accepts writes, but its client address %s cannot be reached from this host: %s",
+			address, cause), "check the firewall and the listen address of "+host)}
 }
 
 // run probes the target until ctx is canceled.

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/agent/state"
 )
 
@@ -40,7 +41,7 @@ func (h *hostWarnings) refreshWarnings(
 ) bool {
 	h.list = h.reach.currentWarnings()
 	if text := h.certificate.Warning(); text != "" {
-		h.list = append(h.list, hold.Warning{Code: codeCertificate, Severity: hold.SeverityWarning, Text: text})
+		h.list = append(h.list, warning.HostCertificate.With(text, ""))
 	}
 	if managed {
 		h.list = append(h.list, h.healthWarnings(now.Sub(max(seen.Began, started)))...)
@@ -57,8 +58,6 @@ func (h *hostWarnings) refreshWarnings(
 	h.logged = all
 	return changed
 }
-
-const codeCertificate = "host_certificate"
 
 // sameKind ignores texts, which may contain a figure that changes with every poll.
 func sameKind(a, b hold.Warning) bool {
@@ -81,11 +80,9 @@ func (h *hostWarnings) healthWarnings(checkAge time.Duration) []hold.Warning {
 	if checkAge <= maxHealthCheckAge {
 		return nil
 	}
-	return []hold.Warning{{
-		Code: "health_check_failed", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-		Text:   "the database's health check fails: " + cmp.Or(h.healthError, "it hangs"),
-		Remedy: "see the database's log, and run witness-agent doctor on this host",
-	}}
+	return []hold.Warning{warning.HealthCheckFailed.With(
+		"the database's health check fails: "+cmp.Or(h.healthError, "it hangs"),
+		"see the database's log, and run witness-agent doctor on this host")}
 }
 
 // stateDirWarnings checks the step that every emergency path has in common: saving the epoch file (rule R7).
@@ -97,17 +94,13 @@ func (h *hostWarnings) stateDirWarnings(ctx context.Context) []hold.Warning {
 	return h.stateDir.Warnings(ctx, "", spawn, func(context.Context) []engine.Warning {
 		switch full, err := h.file.CheckSave(); {
 		case err != nil:
-			return []engine.Warning{{
-				Code: "state_dir_unwritable", Severity: hold.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-				Text:   fmt.Sprintf("a role change would fail to save the epoch file in state_dir: %v", err),
-				Remedy: "free some space there, or fix the directory's permissions or mount",
-			}}
+			return []engine.Warning{warning.StateDirUnwritable.With(
+				fmt.Sprintf("a role change would fail to save the epoch file in state_dir: %v", err),
+				"free some space there, or fix the directory's permissions or mount")}
 		case full:
-			return []engine.Warning{{
-				Code: "state_dir_full", Severity: hold.SeverityWarning,
-				Text:   "the file system of state_dir is full; the epoch file is saved in space that was reserved for it",
-				Remedy: "free some space there",
-			}}
+			return []engine.Warning{warning.StateDirFull.With(
+				"the file system of state_dir is full; the epoch file is saved in space that was reserved for it",
+				"free some space there")}
 		}
 		return nil
 	})
@@ -120,7 +113,9 @@ func (h *hostWarnings) withWarnings(e hold.Observation) hold.Observation {
 	slices.SortStableFunc(e.Warnings, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
 	e.Warning = hold.JoinWarnings(e.Warnings)
 	e.OnlyKept = len(e.Warnings) > 0 && e.Warnings[0].Severity == hold.SeverityNotice
-	e.CertWarning = slices.ContainsFunc(e.Warnings, func(w hold.Warning) bool { return w.Code == codeCertificate })
+	e.CertWarning = slices.ContainsFunc(e.Warnings, func(w hold.Warning) bool {
+		return w.Code == warning.HostCertificate.Code
+	})
 	return e
 }
 
@@ -128,11 +123,7 @@ func (h *hostWarnings) withWarnings(e hold.Observation) hold.Observation {
 func engineWarnings(st engine.State) []hold.Warning {
 	list := slices.Clone(st.Warnings)
 	if st.Warning != "" {
-		w := hold.Warning{Code: "other", Severity: hold.SeverityWarning, Text: st.Warning}
-		if st.OnlyKept {
-			w.Severity = hold.SeverityNotice
-		}
-		list = append(list, w)
+		list = append(list, warning.Other.If(st.OnlyKept).With(st.Warning, ""))
 	}
 	for n := range list {
 		w := &list[n]

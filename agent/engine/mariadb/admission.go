@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -240,11 +241,9 @@ func (e *Engine) observeAdmission(ctx context.Context, r *process.Run, state *en
 	defer a.mu.Unlock()
 	state.ReplicasWait = replicas && a.open != r.ID
 	if a.err != nil && (replicas || e.inst.ReadMeta().Dedicated) {
-		warn(state, engine.Warning{
-			Code: "replication_accounts", Severity: engine.SeverityWarning,
-			Text:   "a new mirror or replica cannot connect, because the accounts cannot be updated: " + a.err.Error(),
-			Remedy: "end any backup that holds a lock, and grant ALL PRIVILEGES WITH GRANT OPTION to " + e.cfg.User,
-		})
+		warn(state, warning.ReplicationAccounts.With(
+			"a new mirror or replica cannot connect, because the accounts cannot be updated: "+a.err.Error(),
+			"end any backup that holds a lock, and grant ALL PRIVILEGES WITH GRANT OPTION to "+e.cfg.User))
 	}
 }
 

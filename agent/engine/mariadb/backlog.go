@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -96,16 +97,12 @@ func (e *Engine) observeBacklog(
 	switch {
 	case delayed:
 	case b.stalledFor(t) > applierStallTimeout:
-		warn(state, engine.Warning{
-			Code: "applier_stalled", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text:   "the mirror is applying one long transaction; a promotion would wait for its end, which cannot be estimated",
-			Remedy: "wait for it; if it changes a table without a primary key, add one",
-		})
+		warn(state, warning.ApplierStalled.With(
+			"the mirror is applying one long transaction; a promotion would wait for its end, which cannot be estimated",
+			"wait for it; if it changes a table without a primary key, add one"))
 	case state.ServeIn > maxSwitchoverDelay:
-		warn(state, engine.Warning{
-			Code: "mirror_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true,
-			Text: fmt.Sprintf("the mirror needs more than %v to apply what it has received", maxSwitchoverDelay),
-		})
+		warn(state, warning.MirrorBehind.With(
+			fmt.Sprintf("the mirror needs more than %v to apply what it has received", maxSwitchoverDelay), ""))
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -174,11 +175,9 @@ func (e *Engine) observeBackups(
 			return err
 		}
 	}
-	warn(state, engine.Warning{
-		Code: "clone_blocked", Severity: engine.SeverityWarning,
-		Text:   "a clone cannot finish while commits wait for the mirror",
-		Remedy: "make a replica the mirror, or turn the pair's strict policy off until the clone has finished",
-	})
+	warn(state, warning.CloneBlocked.With(
+		"a clone cannot finish while commits wait for the mirror",
+		"make a replica the mirror, or turn the pair's strict policy off until the clone has finished"))
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -60,12 +61,11 @@ func (e *Engine) recordFilters(filters []string) (needsClone bool, err error) {
 // observeFilters reports a mirror's filters with every poll, since rows are skipped from the first moment.
 func (e *Engine) observeFilters(filters []string, state *engine.State) {
 	needsClone, err := e.recordFilters(filters)
-	w := engine.Warning{
-		Code: "replication_filter", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+	w := warning.ReplicationFilter.Fill(engine.Warning{
 		Remedy: "remove the setting, also from the option files; the mirror is then cloned",
-	}
+	})
 	if err != nil {
-		warn(state, checkFailed("filter_record_failed", "whether the mirror has skipped rows", err))
+		warn(state, checkFailed(warning.FilterRecordFailed, "whether the mirror has skipped rows", err))
 	}
 	switch was := e.inst.ReadMeta(); {
 	case needsClone:
@@ -97,12 +97,10 @@ func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
 	} else if err = safefile.Replace(name, []byte(filters+"\n"), true); err == nil {
 		err = e.inst.UpdateMeta(func(n *instance.Meta) { n.PromotedWith = "" })
 	}
-	return []engine.Warning{{
-		Code: "promoted_with_filter", Severity: engine.SeverityCritical,
-		Text: "this host was promoted after it had run with " + filters + ", and may lack acknowledged rows",
-		Remedy: "copy the missing rows from the former primary, or from its DATA_DIR.diverged-TIME if it was cloned; " +
-			"then delete " + name,
-	}}, err
+	return []engine.Warning{warning.PromotedWithFilter.With(
+		"this host was promoted after it had run with "+filters+", and may lack acknowledged rows",
+		"copy the missing rows from the former primary, or from its DATA_DIR.diverged-TIME if it was cloned; "+
+			"then delete "+name)}, err
 }
 
 // runSettingsSeen is the per-run state of settingWarnings. Only one round of checks runs at a time.
@@ -156,58 +154,50 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 		if !errors.Is(err, errLogBusy) {
 			seen.logFilters = nil
 		}
-		list = append(list, checkFailed("settings_unknown", "the binary log's filters", err))
+		list = append(list, checkFailed(warning.SettingsUnknown, "the binary log's filters", err))
 	}
 	found, err := e.checkConn.QueryRow(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
 		"@@global.gtid_strict_mode as strict, @@global.sql_select_limit as select_limit, "+
 		"@@global.read_binlog_speed_limit as speed_limit, @@global.encrypt_binlog as encrypted, "+sqlconn.FilterColumns())
 	if err != nil {
-		return append(list, checkFailed("settings_unknown", "the server's settings", err))
+		return append(list, checkFailed(warning.SettingsUnknown, "the server's settings", err))
 	}
 	if logFilters != "" {
-		list = append(list, engine.Warning{
-			Code: "binlog_filter", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text:   "as a primary, this server acknowledges rows that no mirror receives: " + logFilters,
-			Remedy: "remove the setting from the option files and restart the server",
-		})
+		list = append(list, warning.BinlogFilter.With(
+			"as a primary, this server acknowledges rows that no mirror receives: "+logFilters,
+			"remove the setting from the option files and restart the server"))
 	}
 	if found["mode"] != "STRICT" || found["strict"] != "1" {
-		list = append(list, engine.Warning{
-			Code: "divergence_hidden", Severity: engine.SeverityWarning,
+		list = append(list, warning.DivergenceHidden.Fill(engine.Warning{
 			Text:    "slave_exec_mode = IDEMPOTENT or gtid_strict_mode = OFF hides differences between primary and mirror",
 			Command: "SET GLOBAL slave_exec_mode = STRICT, GLOBAL gtid_strict_mode = ON",
-		})
+		}))
 	}
 	if found["select_limit"] == "0" {
-		list = append(list, engine.Warning{
-			Code: "replication_impossible", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
+		list = append(list, warning.ReplicationImpossible.Fill(engine.Warning{
 			Text:    "no mirror can connect to this server while it has sql_select_limit = 0",
 			Command: "SET GLOBAL sql_select_limit = DEFAULT",
-		})
+		}))
 	}
 	if !primary {
 		if found["encrypted"] == "1" {
-			list = append(list, engine.Warning{
-				Code: "relay_log_encrypted", Severity: engine.SeverityWarning, Remedy: "encrypt the disk instead",
-				Text: "with encrypt_binlog, a mirror whose server or applier has stopped cannot be promoted until it has " +
-					"replicated again",
-			})
+			list = append(list, warning.RelayLogEncrypted.With(
+				"with encrypt_binlog, a mirror whose server or applier has stopped cannot be promoted until it has "+
+					"replicated again", "encrypt the disk instead"))
 		}
 		if found["speed_limit"] != "0" {
-			list = append(list, engine.Warning{
-				Code: "replication_throttled", Severity: engine.SeverityWarning,
-				Text: "read_binlog_speed_limit delays the primary's commits", Command: "SET GLOBAL read_binlog_speed_limit = 0",
-			})
+			list = append(list, warning.ReplicationThrottled.Fill(engine.Warning{
+				Text:    "read_binlog_speed_limit delays the primary's commits",
+				Command: "SET GLOBAL read_binlog_speed_limit = 0",
+			}))
 		}
 		return list
 	}
 	list = append(list, e.driftWarnings(ctx)...)
 	if filters := sqlconn.FiltersIn(found); len(filters) > 0 {
-		list = append(list, engine.Warning{
-			Code: "replication_filter", Severity: engine.SeverityWarning, BlocksSwitchover: true,
-			Text:   "as a mirror, this server would skip rows: " + strings.Join(filters, ", "),
-			Remedy: "remove the setting, also from the option files",
-		})
+		list = append(list, warning.ReplicationFilter.If(true).With(
+			"as a mirror, this server would skip rows: "+strings.Join(filters, ", "),
+			"remove the setting, also from the option files"))
 	}
 	return append(list, e.formatWarnings(ctx, r, found["format"])...)
 }
@@ -217,7 +207,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 	forced, errForced := e.checkConn.ForcesStatements(ctx)
 	all, err := e.checkConn.ProcessList(ctx)
 	if err = cmp.Or(err, errForced); err != nil {
-		return []engine.Warning{checkFailed("settings_unknown", "the sessions' binlog_format", err)}
+		return []engine.Warning{checkFailed(warning.SettingsUnknown, "the sessions' binlog_format", err)}
 	}
 	seen := &e.settingsSeen
 	wasStatement := seen.statement
@@ -234,7 +224,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 	if wasStatement {
 		seen.statementTo = newest
 	}
-	w := engine.Warning{Code: "binlog_format", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true}
+	w := warning.BinlogFormat.With("", "")
 	switch {
 	case forced:
 		w.Text = "wsrep_forced_binlog_format = STATEMENT lets the mirror compute different values than the primary"

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/lineage"
 )
@@ -51,16 +52,11 @@ type health struct {
 }
 
 // warnAboutTrial reports a trial that hangs or has failed.
-func warnAboutTrial(t *engine.Trial, state *engine.State, code, what string) {
+func warnAboutTrial(t *engine.Trial, state *engine.State, slow, failed *warning.Kind, what string) {
 	if t.Stall() > 0 {
-		warn(state, engine.Warning{
-			Code: code + "_slow", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s has been pending for more than %v", what, engine.StallThreshold),
-		})
+		warn(state, slow.With(fmt.Sprintf("%s has been pending for more than %v", what, engine.StallThreshold), ""))
 	} else if t.Failed != "" {
-		warn(state, engine.Warning{
-			Code: code + "_failed", Severity: engine.SeverityWarning, NotReady: true, Text: what + " failed: " + t.Failed,
-		})
+		warn(state, failed.With(what+" failed: "+t.Failed, ""))
 	}
 }
 
@@ -122,10 +118,8 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 		case !full && (waits || e.writesLargeCommitLocked(ctx, r, at)):
 			h.write.Waited = 0
 		case full:
-			warn(state, engine.Warning{
-				Code: "binlog_disk_full", Severity: engine.SeverityCritical,
-				Text: "the disk of the binary log is full, so commits are blocked", Remedy: "free some space",
-			})
+			warn(state, warning.BinlogDiskFull.With(
+				"the disk of the binary log is full, so commits are blocked", "free some space"))
 		}
 	}
 	if h.unserved += min(passed, time.Second); !h.rejectsAll {
@@ -133,15 +127,12 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	}
 	state.Stalled = max(h.write.Stall(), h.connect.Stall(), h.unserved.Truncate(engine.StallThreshold))
 	if state.Role == engine.RolePrimary {
-		warnAboutTrial(&h.write, state, "commit", "the agent's test commit")
+		warnAboutTrial(&h.write, state, warning.CommitSlow, warning.TestCommitFailed, "the agent's test commit")
 		if !h.locked.IsZero() && at.Sub(h.locked) >= lockWarningDelay {
-			warn(state, engine.Warning{
-				Code: "commits_locked", Severity: engine.SeverityWarning, Text: errLocked.Error(),
-				Remedy: "wait for the backup, or terminate its session",
-			})
+			warn(state, warning.CommitsLocked.With(errLocked.Error(), "wait for the backup, or terminate its session"))
 		}
 	}
-	warnAboutTrial(&h.connect, state, "connection", "a new connection to the server")
+	warnAboutTrial(&h.connect, state, warning.ConnectionSlow, warning.ConnectionFailed, "a new connection to the server")
 }
 
 // commitWaitCause reports whether commits are waiting for disk space or for the mirror.

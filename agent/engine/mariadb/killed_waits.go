@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // KILL QUERY, which drivers send after a query timeout, ends a commit's wait for the mirror. The client sees a success,
@@ -80,12 +81,10 @@ func (e *Engine) observeKilledWaits(
 	if count == 0 {
 		return nil
 	}
-	warn(state, engine.Warning{
-		Code: "commit_wait_killed", Severity: engine.SeverityWarning,
-		Text: fmt.Sprintf("%d commits succeeded without the mirror, because a wait was killed (KILL QUERY or a query "+
+	warn(state, warning.CommitWaitKilled.With(
+		fmt.Sprintf("%d commits succeeded without the mirror, because a wait was killed (KILL QUERY or a query "+
 			"timeout); a failover would lose them", count),
-		Remedy: "bring the mirror back, and keep query timeouts above the lease",
-	})
+		"bring the mirror back, and keep query timeouts above the lease"))
 	if k.upTo != nil {
 		return nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -46,38 +47,36 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 	switch status {
 	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
-		return append(slices.Clone(found), engine.Warning{
-			Code: "check_failed", Severity: engine.SeverityWarning, NotReady: true,
-			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", noticeInterval),
-			Remedy: "check whether the database or its disks hang",
-		})
+		return append(slices.Clone(found), warning.CheckFailed.If(true).With(
+			fmt.Sprintf("the checks for warnings have not finished for more than %v", noticeInterval),
+			"check whether the database or its disks hang"))
 	}
 	return slices.Clone(found)
 }
 
 func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {
-	add := func(code, text, remedy string) {
+	add := func(kind *warning.Kind, text, remedy string) {
 		if text != "" {
-			found = append(found, engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: text, Remedy: remedy})
+			found = append(found, kind.With(text, remedy))
 		}
 	}
 	err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
 		cutOff, err := e.cutOffReplicas(ctx, s)
-		add("replica_cut_off", cutOff, "point them at a position that this server has, or clone them again")
+		add(warning.ReplicaCutOff, cutOff, "point them at a position that this server has, or clone them again")
 		if !primary {
 			older, errOlder := e.describeOlderVersion(ctx, s)
-			add("version_older", older, "finish the upgrade on this host")
+			add(warning.VersionOlder, older, "finish the upgrade on this host")
 			return errors.Join(err, errOlder)
 		}
 		// Until the events have their state from the last primary, the table is the only record of it.
 		if writes && e.inst.ReadMeta().Events != eventsAll {
 			if err := s.RecordEvents(ctx); err != nil {
-				add("events_not_recorded", "disabled events are not recorded for the next primary, which would enable them: "+
+				add(warning.EventsNotRecorded, "disabled events are not recorded for the next primary, which would enable them: "+
 					err.Error(), "")
 			}
 		}
 		emptied, errEmptied := e.describeEmptiedFiles()
-		add("files_emptied", emptied, "switch over if the mirror has them, or repeat the statements that wrote them")
+		add(warning.FilesEmptied, emptied, "switch over if the mirror has them, or repeat the statements that wrote them")
 		accounts, errAccounts := s.AccountWarnings(ctx, e.cfg.User)
 		tables, errTables := e.notices.scanTables(ctx, s) // Last: it may take long.
 		found = slices.Concat(found, accounts, tables)
@@ -87,22 +86,18 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 	found = append(found, skipped...)
 	kept, errKept := e.savedDirsNotice()
 	if _, err := owner.LoadEnvironment(e.inst.EnvironmentFile()); err != nil {
-		add("environment_unreadable", "the server's next start will lack its environment variables: "+err.Error(), "")
+		add(warning.EnvironmentUnreadable, "the server's next start will lack its environment variables: "+err.Error(), "")
 	}
 	if err = errors.Join(err, errKept, errSkipped); err != nil {
-		add("check_failed", "the warning checks failed: "+engine.OneLine(err.Error()), "")
+		add(warning.CheckFailed, "the warning checks failed: "+engine.OneLine(err.Error()), "")
 	}
 	if kept != "" {
-		found = append(found, engine.Warning{
-			Code: "diverged_data_kept", Severity: engine.SeverityNotice, Text: kept,
-			Remedy: "review " + statementsFile + " there, then move or delete the directory; the agent never does",
-		})
+		found = append(found, warning.DivergedDataKept.With(
+			kept, "review "+statementsFile+" there, then move or delete the directory; the agent never does"))
 	}
 	if large := e.savedSizeNotice(ctx, savedSizeLimit); large != "" {
-		found = append(found, engine.Warning{
-			Code: "diverged_data_large", Severity: engine.SeverityNotice, Text: large,
-			Remedy: "move or delete the directories; the agent never does",
-		})
+		found = append(found, warning.DivergedDataLarge.With(
+			large, "move or delete the directories; the agent never does"))
 	}
 	return found
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Observe returns the instance's state without changing it.
@@ -108,10 +109,8 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	switch {
 	case errors.Is(err, sqlconn.ErrRefused):
 		state.Refused = fmt.Sprintf("%v; allow %s to log in over the socket %s", err, e.cfg.User, e.cfg.Socket)
-		warn(state, engine.Warning{
-			Code: "agent_login_refused", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text: "the readiness checks cannot run: " + err.Error(), Remedy: "let " + e.cfg.User + " in over " + e.cfg.Socket,
-		})
+		warn(state, warning.AgentLoginRefused.With(
+			"the readiness checks cannot run: "+err.Error(), "let "+e.cfg.User+" in over "+e.cfg.Socket))
 		e.observeFiles(ctx, state)
 		switch e.inst.ReadMeta().Role {
 		case instance.WasPrimary:
@@ -146,10 +145,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	state.ServerVersion, _, _ = strings.Cut(found["version"], "-")
 	if err := instance.CheckVersion(found["version"]); err != nil {
 		state.NotPromotable = err.Error()
-		warn(state, engine.Warning{
-			Code: "version_unsupported", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text: err.Error(),
-		})
+		warn(state, warning.VersionUnsupported.With(err.Error(), ""))
 	}
 	if e.unpaired.Load() {
 		return nil
@@ -268,10 +264,7 @@ func (e *Engine) observeReceivers(
 		if state.Commits == engine.CommitsHeld { // Released commits stay so, or the agent would release them in a loop.
 			state.Commits = engine.CommitsUnknown
 		}
-		warn(state, engine.Warning{
-			Code: "foreign_semi_sync_replica", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text: why,
-		})
+		warn(state, warning.ForeignSemiSyncReplica.With(why, ""))
 		return nil
 	}
 	if len(who.Own) == 0 {
@@ -291,10 +284,8 @@ func (e *Engine) observeReceivers(
 	}
 	if e.dumpStuck(ctx, r, at, status, all) {
 		state.Mirror.Attached = false
-		warn(state, engine.Warning{
-			Code: "mirror_not_confirming", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-			Text: "commits wait for a mirror that is connected but receives nothing, as after RESET MASTER",
-		})
+		warn(state, warning.MirrorNotConfirming.With(
+			"commits wait for a mirror that is connected but receives nothing, as after RESET MASTER", ""))
 	}
 	if state.Commits == engine.CommitsHeld && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
 		// The position includes transactions that the server cannot write. The mirror has every acknowledged
@@ -302,10 +293,8 @@ func (e *Engine) observeReceivers(
 		state.Position.Offset = min(state.Position.Offset, flushed.Offset)
 	}
 	if at.LastError != "" {
-		warn(state, engine.Warning{
-			Code: "mirror_position_unknown", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-			Text: "the mirror's position could not be read: " + at.LastError,
-		})
+		warn(state, warning.MirrorPositionUnknown.With(
+			"the mirror's position could not be read: "+at.LastError, ""))
 	}
 	return nil
 }

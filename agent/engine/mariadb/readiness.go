@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // readinessWarnings returns the latest result of the dry runs that the instance's role may need, and starts the next
@@ -57,20 +58,15 @@ func (e *Engine) prepareForEmergency(ctx context.Context) {
 // startWarnings reports option files with which the server could not start. A running server can still be promoted.
 func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 	if err := e.inst.CheckStartable(ctx, e.checkConn); err != nil {
-		return []engine.Warning{{
-			Code: "option_files_invalid", Severity: engine.SeverityWarning, Text: err.Error(), Remedy: instance.FixOptions,
-			BlocksRestart: errors.Is(err, emergency.ErrCannotStart),
-		}}
+		return []engine.Warning{warning.OptionFilesInvalid.If(errors.Is(err, emergency.ErrCannotStart)).With(
+			err.Error(), instance.FixOptions)}
 	}
 	return nil
 }
 
 // checkFailed returns the warning for a failed query that readiness depends on.
-func checkFailed(code, what string, err error) engine.Warning {
-	return engine.Warning{
-		Code: code, Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-		Text: fmt.Sprintf("%s could not be checked: %v", what, err),
-	}
+func checkFailed(kind *warning.Kind, what string, err error) engine.Warning {
+	return kind.With(fmt.Sprintf("%s could not be checked: %v", what, err), "")
 }
 
 // Statements that prove a privilege and change nothing: the server checks the privilege first, and then rejects the

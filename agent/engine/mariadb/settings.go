@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 const unforceFormat = "SET GLOBAL wsrep_forced_binlog_format = NONE"
@@ -41,7 +42,7 @@ func (e *Engine) enforceSettings(ctx context.Context, r *process.Run) error {
 func (e *Engine) driftWarnings(ctx context.Context) []engine.Warning {
 	drift, err := e.checkConn.DriftedSettings(ctx)
 	if err != nil {
-		return []engine.Warning{checkFailed("settings_unknown", "the server's settings", err)}
+		return []engine.Warning{checkFailed(warning.SettingsUnknown, "the server's settings", err)}
 	}
 	var changed, restore []string
 	for _, s := range conf.FixedSettings() {
@@ -52,9 +53,8 @@ func (e *Engine) driftWarnings(ctx context.Context) []engine.Warning {
 	if len(changed) == 0 {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "settings_changed", Severity: engine.SeverityWarning,
+	return []engine.Warning{warning.SettingsChanged.Fill(engine.Warning{
 		Text:    "settings that the agent manages were changed at run time: " + strings.Join(changed, ", "),
 		Command: "SET " + strings.Join(restore, ", "),
-	}}
+	})}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // A server whose disk is full or failing hangs, exits or fails its commits, and cannot be asked why. So the agent
@@ -40,10 +41,8 @@ func (e *Engine) observeStorage(ctx context.Context, state *engine.State) {
 	}
 	if err != nil {
 		// A switchover stays allowed: it is the way off this disk.
-		warn(state, engine.Warning{
-			Code: "storage_unusable", Severity: engine.SeverityCritical, NotReady: true,
-			Text: "the server cannot write its files: " + err.Error(), Remedy: "free some space, or repair the file system",
-		})
+		warn(state, warning.StorageUnusable.With(
+			"the server cannot write its files: "+err.Error(), "free some space, or repair the file system"))
 	}
 }
 

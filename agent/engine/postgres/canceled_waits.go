@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // canceledWaits runs the counter beside the health checks, which must not wait for the log's disk.
@@ -42,12 +43,10 @@ func (e *Engine) observeCanceledWaits(ctx context.Context, r *postmaster.Run, at
 		}
 		update = func() error { return w.Observe(s) }
 		if w.Unconfirmed() > 0 && !s.Released {
-			state.Warnings = append(state.Warnings, engine.Warning{
-				Code: "canceled_waits", Severity: engine.SeverityWarning,
-				Text: "commits whose wait for the mirror was canceled are visible on the primary but not yet on the " +
+			state.Warnings = append(state.Warnings, warning.CanceledWaits.With(
+				"commits whose wait for the mirror was canceled are visible on the primary but not yet on the "+
 					"mirror; clients may have been told that they succeeded, and a failover would discard them",
-				Remedy: "bring the mirror back, and keep query timeouts above the lease",
-			})
+				"bring the mirror back, and keep query timeouts above the lease"))
 		}
 	}
 	count := func(context.Context) { e.logCountError(update()); w.busy.Store(false) }

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 const (
@@ -99,11 +100,9 @@ func (e *Engine) diskWarnings(context.Context, *postmaster.Run, sqlconn.QueryFun
 		}
 		seen[fs.Fsid] = true
 		if share := usedPercent(fs); share >= diskWarningPercent {
-			found = append(found, engine.Warning{
-				Code: "disk_filling", Severity: engine.SeverityWarning, Remedy: "free some space or enlarge the disk",
-				Text: fmt.Sprintf("the %s disk (%s) is %d %% full, %d MB are left",
-					place.what, place.path, share, fs.Bavail*uint64(fs.Bsize)>>20),
-			})
+			found = append(found, warning.DiskFilling.With(
+				fmt.Sprintf("the %s disk (%s) is %d %% full, %d MB are left",
+					place.what, place.path, share, fs.Bavail*uint64(fs.Bsize)>>20), "free some space or enlarge the disk"))
 		}
 	}
 	return found

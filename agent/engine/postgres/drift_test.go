@@ -105,7 +105,7 @@ func TestHostsDiffer(t *testing.T) {
 		{"a rule only on the primary", func() {
 			check(t, appendText(a.etc+"/pg_hba.conf", "host app app 10.0.0.0/8 scram-sha-256\n"))
 			a.ctl(t, "reload")
-		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`, drift.CodeLockedOut},
+		}, `lacks the rule "host app app 10.0.0.0/8 scram-sha-256"`, "clients_locked_out"},
 		{"a rule only on the mirror", func() {
 			check(t, appendText(b.etc+"/pg_hba.conf", "host all all 10.0.0.0/8 reject # why not\n"))
 			b.ctl(t, "reload")
@@ -115,7 +115,7 @@ func TestHostsDiffer(t *testing.T) {
 				check(t, appendText(d.etc+"/pg_hba.conf", "host app app 11.0.0.0/8 scram-sha-256\n"))
 			}
 			a.ctl(t, "reload")
-		}, "on b pg_hba.conf was changed after the server had read it", drift.CodeLockedOut + " config_not_reloaded"},
+		}, "on b pg_hba.conf was changed after the server had read it", "clients_locked_out" + " config_not_reloaded"},
 		{"a file that was saved on Windows", func() {
 			name := b.etc + "/pg_hba.conf"
 			text, err := os.ReadFile(name)
@@ -161,7 +161,7 @@ func TestHostsDiffer(t *testing.T) {
 			return strings.Join(codes, " ") == way.codes && strings.Contains(hold.JoinWarnings(all), way.want)
 		})
 		if w := found[0]; w.CommandHost != b.name ||
-			(w.Severity == engine.SeverityCritical) != (w.Code == drift.CodeLockedOut) {
+			(w.Severity == engine.SeverityCritical) != (w.Code == "clients_locked_out") {
 			t.Errorf("%+v", w)
 		}
 		runRemedy(t, found[0])

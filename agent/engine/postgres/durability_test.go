@@ -71,7 +71,7 @@ func TestDurabilityWarnings(t *testing.T) {
 		`create subscription "it's"`+source, `alter subscription "it's" enable`, "create subscription disabled"+source,
 		"create unlogged table cart (n int primary key)")})
 
-	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings(checks.CodeNotSynchronous, 3)...)
+	found := append(a.awaitWarnings("subscription_not_synchronous", 1), a.awaitWarnings("commits_not_synchronous", 3)...)
 	for i, want := range []string{
 		`subscription "it's" in database shop=1 `, `false for database "shop=1", `, `local for role "the app", `,
 		`remote_write for role "the app" in database "shop=1", `,
@@ -82,7 +82,7 @@ func TestDurabilityWarnings(t *testing.T) {
 		runRemedy(t, found[i])
 	}
 	a.awaitWarnings("subscription_not_synchronous", 0)
-	a.awaitWarnings(checks.CodeNotSynchronous, 0)
+	a.awaitWarnings("commits_not_synchronous", 0)
 
 	if w := a.awaitWarnings("unlogged_tables", 1)[0]; !strings.Contains(w.Text, "database shop=1 ") ||
 		!strings.Contains(w.Text, "(public.cart)") || w.Severity != engine.SeverityWarning {
@@ -93,7 +93,7 @@ func TestDurabilityWarnings(t *testing.T) {
 		a.mustExec("create role " + name + "; alter role " + name + " set synchronous_commit = off")
 	}
 	check(t, appendText(a.inst.Path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
-	found = a.awaitWarnings(checks.CodeNotSynchronous, 1+checks.MaxWarningsOfKind+1)
+	found = a.awaitWarnings("commits_not_synchronous", 1+checks.MaxWarningsOfKind+1)
 	if !strings.Contains(found[6].Text, "all sessions") || !found[6].NotReady ||
 		!strings.HasPrefix(found[5].Text, "2 more") {
 		t.Errorf("%+v", found)
@@ -134,7 +134,7 @@ func TestFailedCheck(t *testing.T) {
 	source(t.Context(), r, nil)
 	failure = errors.New("no answer")
 	got := source(t.Context(), r, nil)
-	if len(got) != 2 || got[0].Code != "found" || got[0].NotReady || got[1].Code != checks.CodeCheckFailed ||
+	if len(got) != 2 || got[0].Code != "found" || got[0].NotReady || got[1].Code != "check_failed" ||
 		!got[1].NotReady ||
 		!strings.Contains(got[1].Text, "no answer") {
 		t.Errorf("%+v", got)

@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -65,12 +66,9 @@ func (e *Engine) unloggedWarnings(
 	var all []engine.Warning
 	for _, row := range rows {
 		if tables := scans[row.Text(0)].tables; len(tables) > 0 {
-			all = append(all, engine.Warning{
-				Code: "unlogged_tables", Severity: engine.SeverityWarning,
-				Text: fmt.Sprintf("database %s has unlogged tables (%s), which are empty after a failover or switchover",
-					row.Text(0), instance.JoinFew(tables)),
-				Remedy: "run ALTER TABLE ... SET LOGGED for those whose rows matter",
-			})
+			all = append(all, warning.UnloggedTables.With(
+				fmt.Sprintf("database %s has unlogged tables (%s), which are empty after a failover or switchover",
+					row.Text(0), instance.JoinFew(tables)), "run ALTER TABLE ... SET LOGGED for those whose rows matter"))
 		}
 	}
 	return checks.LimitWarnings(all, "databases have unlogged tables"), nil

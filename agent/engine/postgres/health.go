@@ -21,6 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -137,50 +138,41 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 	state.Warnings = slices.Concat(state.Warnings, found, e.applied.warnings(r.ID), e.cachedWarnings(ctx, r))
 	if state.Refused == "" {
 		state.Warnings = append(state.Warnings, e.readinessWarnings(ctx, r, state)...)
-	} else if !slices.ContainsFunc(found, func(w engine.Warning) bool { return w.Code == codeLoginRefused }) {
+	} else if !slices.ContainsFunc(found, func(w engine.Warning) bool { return w.Code == warning.LoginRefused.Code }) {
 		primary := state.Role == engine.RolePrimary
-		state.Warnings = append(state.Warnings, loginWarning(codeLoginRefused, state.Refused, primary))
-	}
-}
-
-const codeLoginRefused = "login_refused"
-
-// loginWarning reports a server that cannot start new sessions. A switchover may be the remedy for such a primary.
-func loginWarning(code, text string, primary bool) engine.Warning {
-	return engine.Warning{
-		Code: code, Severity: engine.SeverityCritical, Text: text, NotReady: true, BlocksSwitchover: !primary,
+		state.Warnings = append(state.Warnings, warning.LoginRefused.If(!primary).With(state.Refused, ""))
 	}
 }
 
 func (h *health) warningsLocked(primary bool) []engine.Warning {
 	var found []engine.Warning
-	add := func(code string, lasts bool, remedy, format string, args ...any) {
-		found = append(found, engine.Warning{
-			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
-			NotReady: lasts, BlocksSwitchover: lasts && !primary,
-		})
+	add := func(kind *warning.Kind, remedy, format string, args ...any) {
+		found = append(found, kind.If(!primary).With(fmt.Sprintf(format, args...), remedy))
 	}
 	const seeLog = "see the server log"
 	if d := h.write.Stall(); d > 0 {
-		add("commit_stalled", d >= probeStallTimeout, "check the disk",
-			"no commit has reached the WAL disk for %v", d.Round(time.Second))
+		kind := warning.CommitBrieflyStalled
+		if d >= probeStallTimeout {
+			kind = warning.CommitStalled
+		}
+		add(kind, "check the disk", "no commit has reached the WAL disk for %v", d.Round(time.Second))
 	} else if h.write.Failed != "" {
-		add("commit_failed", true, seeLog, "the agent's test commit failed: %s", h.write.Failed)
+		add(warning.CommitFailed, seeLog, "the agent's test commit failed: %s", h.write.Failed)
 	}
 	switch connect, login := h.connect.Stall(), h.login.Stall(); {
 	case h.preAuthDelay > 0:
-		add("connect_delayed", true, "set it to 0 and reload the server", "pre_auth_delay delays every new connection by %v",
+		add(warning.ConnectDelayed, "set it to 0 and reload the server", "pre_auth_delay delays every new connection by %v",
 			h.preAuthDelay)
 	case connect > 0:
-		add("connect_stalled", true, seeLog, "the server has not answered new connections for %v", connect.Round(time.Second))
+		add(warning.ConnectStalled, seeLog, "the server has not answered new connections for %v", connect.Round(time.Second))
 	case h.connect.Failed != "" && h.connect.Ended.After(h.loggedInAt):
-		add("connect_failed", true, seeLog, "a new connection failed: %s", h.connect.Failed)
+		add(warning.ConnectFailed, seeLog, "a new connection failed: %s", h.connect.Failed)
 	case errors.Is(h.loginErr, sqlconn.ErrRefused):
-		found = append(found, loginWarning(codeLoginRefused, h.loginErr.Error(), primary))
+		found = append(found, warning.LoginRefused.If(!primary).With(h.loginErr.Error(), ""))
 	case h.loginErr != nil:
-		found = append(found, loginWarning("login_failed", h.loginErr.Error(), primary))
+		found = append(found, warning.LoginFailed.If(!primary).With(h.loginErr.Error(), ""))
 	case login >= probeStallTimeout:
-		add("login_stalled", true, "look for locks on system catalogs",
+		add(warning.LoginStalled, "look for locks on system catalogs",
 			"a new session has not started for %v", login.Round(time.Second))
 	}
 	return found

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -46,9 +47,7 @@ func (e *Engine) readinessWarnings(ctx context.Context, r *postmaster.Run, state
 	found := e.monitor.Warnings(ctx, subject, e.checkStarter(r.Gone), func(ctx context.Context) []engine.Warning {
 		found := e.dryRun(ctx, r, role)
 		if r.Asked.Load() {
-			return []engine.Warning{{
-				Code: "server_stopping", Severity: engine.SeverityNotice, NotReady: true, Text: "the agent is stopping the server",
-			}}
+			return []engine.Warning{warning.ServerStopping.With("the agent is stopping the server", "")}
 		}
 		return found
 	})
@@ -63,11 +62,8 @@ func (e *Engine) dryRun(ctx context.Context, r *postmaster.Run, role engine.Role
 		durability, err = checks.ServerDurabilityWarnings(ctx, a.ask, a.files, role == engine.RolePrimary)
 	}
 	if err != nil {
-		return []engine.Warning{{
-			Code: checks.CodeCheckFailed, Severity: engine.SeverityCritical, NotReady: true,
-			BlocksSwitchover: role == engine.RoleMirror,
-			Text:             "the readiness checks cannot query the server: " + err.Error(), Remedy: "see the server log",
-		}}
+		return []engine.Warning{warning.DryRunFailed.If(role == engine.RoleMirror).With(
+			"the readiness checks cannot query the server: "+err.Error(), "see the server log")}
 	}
 	e.noteConfigRows(ctx, r, a.files)
 	found := slices.Concat(durability, checks.ReadOnlyWarnings(a.files), checks.LoginDelayWarnings(a.files))
@@ -79,17 +75,13 @@ func (e *Engine) dryRun(ctx context.Context, r *postmaster.Run, role engine.Role
 		return append(found, failed...)
 	}
 	if !r.Governed() {
-		return append(found, engine.Warning{
-			Code: "server_not_managed", Severity: engine.SeverityNotice, NotReady: true,
-			Text: "the agent has not yet adopted or restarted this primary",
-		})
+		return append(found, warning.ServerNotManaged.With(
+			"the agent has not yet adopted or restarted this primary", ""))
 	}
 	if err := e.checkStorage(ctx, a); err != nil {
 		// It must not block a switchover, which may be the way off this disk.
-		found = append(found, engine.Warning{
-			Code: "primary_storage", Severity: engine.SeverityCritical, NotReady: true,
-			Text: "the primary may be unable to store new data: " + err.Error(), Remedy: storageRemedy,
-		})
+		found = append(found, warning.PrimaryStorage.With(
+			"the primary may be unable to store new data: "+err.Error(), storageRemedy))
 	}
 	return slices.Concat(found, e.releasePlan.Check(ctx, a), e.handoverPlan.Check(ctx, a))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -76,9 +77,7 @@ func (e *Engine) duplicateWarnings(
 	if err != nil || who == "" {
 		return nil, err
 	}
-	return []engine.Warning{{
-		Code: "duplicate_receiver", Severity: engine.SeverityCritical, NotReady: true, Text: who, Remedy: duplicateRemedy,
-	}}, nil
+	return []engine.Warning{warning.DuplicateReceiver.With(who, duplicateRemedy)}, nil
 }
 
 const duplicateRemedy = "give it another application_name, or stop it"

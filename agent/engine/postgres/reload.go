@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -339,8 +340,5 @@ func (e *Engine) configurationWarnings(
 	if err = e.checkRestart(ctx, &attempt{run: r, ask: ask}); !errors.Is(err, errCannotStart) {
 		return overrides, err
 	}
-	return append(overrides, engine.Warning{
-		Code: "config_invalid", Severity: engine.SeverityWarning, Text: err.Error(), Remedy: "correct the configuration",
-		BlocksRestart: true,
-	}), nil
+	return append(overrides, warning.ConfigInvalid.If(true).With(err.Error(), "correct the configuration")), nil
 }

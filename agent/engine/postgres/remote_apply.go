@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -108,10 +109,8 @@ func (a *applyTracker) warnings(run string) []engine.Warning {
 	if a.run != run || !a.late || !a.waited {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "remote_apply_late", Severity: engine.SeverityWarning,
-		Text: "synchronous_commit = remote_apply makes commits wait for replay on the mirror, which is stopped or too " +
+	return []engine.Warning{warning.RemoteApplyLate.With(
+		"synchronous_commit = remote_apply makes commits wait for replay on the mirror, which is stopped or too "+
 			"slow: commits do not wait for the mirror until it keeps up",
-		Remedy: "check whether replay on the mirror is paused or blocked by queries",
-	}}
+		"check whether replay on the mirror is paused or blocked by queries")}
 }

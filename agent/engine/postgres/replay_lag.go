@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -141,10 +142,8 @@ func (s *replayState) stallWarnings() []engine.Warning {
 	if s.stalled == "" {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "replay_stalled", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-		Text: "replay makes no progress; it " + s.stalled, Remedy: "check the mirror's disks and its server log",
-	}}
+	return []engine.Warning{warning.ReplayStalled.With(
+		"replay makes no progress; it "+s.stalled, "check the mirror's disks and its server log")}
 }
 
 // backlogWarnings reports a replay backlog that would cause long write downtime.
@@ -152,10 +151,9 @@ func backlogWarnings(behind time.Duration) []engine.Warning {
 	if behind <= maxSwitchoverDelay {
 		return nil
 	}
-	w := engine.Warning{
-		Code: "replay_behind", Severity: engine.SeverityWarning, BlocksSwitchover: true, NotReady: behind > maxPromotionDelay,
+	w := warning.ReplayBehind.If(behind > maxPromotionDelay).Fill(engine.Warning{
 		Remedy: "wait until the mirror has caught up",
-	}
+	})
 	limit := maxSwitchoverDelay
 	if w.NotReady {
 		limit = maxPromotionDelay
@@ -177,10 +175,11 @@ func (e *Engine) pauseWarnings(
 	if low, err := e.inst.TooLow(ctx, ask); err != nil || low != "" {
 		return nil, err
 	}
-	return []engine.Warning{{
-		Code: "replay_paused", Severity: engine.SeverityWarning, Text: "replay was paused by hand",
-		Command: e.inst.Location("", "").Psql("select pg_wal_replay_resume()"), CommandHost: e.inst.HostName(),
-	}}, nil
+	return []engine.Warning{warning.ReplayPaused.Fill(engine.Warning{
+		Text:        "replay was paused by hand",
+		Command:     e.inst.Location("", "").Psql("select pg_wal_replay_resume()"),
+		CommandHost: e.inst.HostName(),
+	})}, nil
 }
 
 // startupActivity is the current activity of the startup process.

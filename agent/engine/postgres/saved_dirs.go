@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // listSavedDirs returns the directories that earlier rejoins saved, oldest first. Their names sort by age.
@@ -79,8 +80,6 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 	if more := len(kept) - len(texts); more > 0 {
 		texts = append(texts, fmt.Sprintf("so do %d older ones", more))
 	}
-	return []engine.Warning{{
-		Code: "saved_data", Severity: engine.SeverityNotice, Text: strings.Join(texts, "; "),
-		Remedy: "move or delete what is not needed, the agent never does",
-	}}, nil
+	return []engine.Warning{warning.SavedData.With(
+		strings.Join(texts, "; "), "move or delete what is not needed, the agent never does")}, nil
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // dropOwnSlots drops the slots that a mirror has from its time as primary: its former mirror's, which would retain WAL
@@ -122,17 +123,16 @@ func (e *Engine) slotWarnings(ctx context.Context, r *postmaster.Run, ask sqlcon
 	}
 	var all []engine.Warning
 	if err := e.adjustSlotBound(ctx, r, list); err != nil {
-		all = append(all, engine.Warning{
-			Code: "slot_limit_stale", Severity: engine.SeverityWarning, Remedy: "free some space in the data directory",
-			Text: "max_slot_wal_keep_size could not be adjusted to the free disk space: " + err.Error(),
-		})
+		all = append(all, warning.SlotLimitStale.With(
+			"max_slot_wal_keep_size could not be adjusted to the free disk space: "+err.Error(),
+			"free some space in the data directory"))
 	}
 	for _, s := range list {
 		if s.Name != receiver {
 			s.Former, s.Replica = e.replicas.IsFormer(s.Name, receiver), e.replicas.HostOf(s.Name)
 		}
 		w := s.Warning()
-		if w.Code == checks.CodeFormerSlot {
+		if w.Code == warning.SlotOfFormerMirror.Code {
 			w.Command, w.CommandHost = e.dropSlotCommand(s.Name), e.inst.HostName()
 		}
 		if w.Code != "" && !slices.Contains(all, w) {

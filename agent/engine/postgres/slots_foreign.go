@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -62,11 +63,12 @@ func (e *Engine) foreignSlotWarnings(
 				text += ". It may hold back vacuum on the primary, and releasing its xmin failed: " + engine.OneLine(err.Error())
 			}
 		}
-		all = append(all, engine.Warning{
-			Code: "slot_left_behind", Severity: engine.SeverityWarning, Text: text,
-			Remedy:  "slots do not move with the primary; drop this one if its consumer has moved",
-			Command: e.dropSlotCommand(name), CommandHost: e.inst.HostName(),
-		})
+		all = append(all, warning.SlotLeftBehind.Fill(engine.Warning{
+			Text:        text,
+			Remedy:      "slots do not move with the primary; drop this one if its consumer has moved",
+			Command:     e.dropSlotCommand(name),
+			CommandHost: e.inst.HostName(),
+		}))
 	}
 	return checks.LimitWarnings(all, "slots on this mirror are unused; see pg_replication_slots"), nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 const (
@@ -66,16 +67,11 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine
 	switch status {
 	case background.Current:
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
-		return append(slices.Clone(list), engine.Warning{
-			Code: checks.CodeCheckFailed, Severity: engine.SeverityWarning, NotReady: true,
-			Text:   fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsTimeout),
-			Remedy: "check whether the database or its disks hang",
-		})
+		return append(slices.Clone(list), warning.CheckFailed.If(true).With(
+			fmt.Sprintf("the checks for warnings have not finished for more than %v", warningsTimeout),
+			"check whether the database or its disks hang"))
 	case background.Pending: // A critical warning may be about to appear.
-		return []engine.Warning{{
-			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
-			Text: "the first checks for warnings are still running",
-		}}
+		return []engine.Warning{warning.ChecksPending.With("the first checks for warnings are still running", "")}
 	}
 	return slices.Clone(list)
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // hostCheck returns what an operator should fix, or an error if that is unknown.
@@ -44,11 +44,9 @@ func (e *Engine) checkedSource(subject string, check hostCheck) warningSource {
 		case errors.Is(err, sqlconn.ErrNotReady), errors.Is(err, sqlconn.ErrRefused), r.Asked.Load():
 			return last.bySubject[subject] // Observe reports these, once for all checks.
 		}
-		return append(slices.Clone(last.bySubject[subject]), engine.Warning{
-			Code: checks.CodeCheckFailed, Severity: engine.SeverityWarning,
-			Text:   fmt.Sprintf("could not check %s: %s", subject, engine.OneLine(err.Error())),
-			Remedy: "see the server log; the check is repeated",
-		})
+		return append(slices.Clone(last.bySubject[subject]), warning.CheckFailed.With(
+			fmt.Sprintf("could not check %s: %s", subject, engine.OneLine(err.Error())),
+			"see the server log; the check is repeated"))
 	}
 }
 
@@ -57,7 +55,9 @@ func requiredForReadiness(source warningSource) warningSource {
 	return func(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []engine.Warning {
 		all := slices.Clone(source(ctx, r, ask))
 		for i := range all {
-			all[i].NotReady = all[i].NotReady || all[i].Code == checks.CodeCheckFailed
+			if all[i].Code == warning.CheckFailed.Code {
+				all[i] = warning.CheckFailed.If(true).Fill(all[i])
+			}
 		}
 		return all
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -22,10 +23,8 @@ const primaryCheckTimeout = 2 * time.Second
 func (i *Instance) InstanceWarnings(ctx context.Context, primary string) []engine.Warning {
 	var list []engine.Warning
 	if err := service.CheckControl(ctx, i.Process); err != nil {
-		list = append(list, engine.Warning{
-			Code: "fence_unavailable", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text: "the agent could not kill SQL Server when its lease ends: " + err.Error(),
-		})
+		list = append(list, warning.FenceUnavailable.With(
+			"the agent could not kill SQL Server when its lease ends: "+err.Error(), ""))
 	}
 	own, err := i.Client.Server(ctx)
 	if err != nil {
@@ -53,14 +52,12 @@ func (i *Instance) ServerVersion() string {
 }
 
 func editionUnknown(of string, err error) engine.Warning {
-	w := engine.Warning{
-		Code: "edition_unknown", Severity: engine.SeverityWarning, NotReady: true,
-		Text: fmt.Sprintf("the edition and version of %s could not be read: %v", of, err),
-	}
+	w := warning.EditionUnknown.With(
+		fmt.Sprintf("the edition and version of %s could not be read: %v", of, err), "")
 	if errors.Is(err, ErrNotReported) {
 		// This state lasts briefly after either agent or instance starts.
-		w.Severity, w.Text = engine.SeverityNotice, of+" has not been checked: its agent has not reported its certificate"
-		w.Remedy = "if this lasts, check that agent's login to its instance, and its version"
+		w = warning.EditionUnknown.If(true).With(of+" has not been checked: its agent has not reported its certificate",
+			"if this lasts, check that agent's login to its instance, and its version")
 	}
 	return w
 }
@@ -70,15 +67,11 @@ func EditionWarnings(s Server) []engine.Warning {
 	const remedy = "change it to Standard or Enterprise edition"
 	switch {
 	case s.EngineEdition == tsql.EditionExpress || strings.HasPrefix(s.Edition, "Web"):
-		return []engine.Warning{{
-			Code: "edition_unsupported", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text: s.Edition + " cannot be a mirroring partner, or a replica that holds data", Remedy: remedy,
-		}}
+		return []engine.Warning{warning.EditionUnsupported.With(
+			s.Edition+" cannot be a mirroring partner, or a replica that holds data", remedy)}
 	case strings.Contains(s.Edition, "Evaluation"):
-		return []engine.Warning{{
-			Code: "edition_evaluation", Severity: engine.SeverityWarning,
-			Text: s.Edition + " does not start again once it is 180 days old, as it must after a fence", Remedy: remedy,
-		}}
+		return []engine.Warning{warning.EditionEvaluation.With(
+			s.Edition+" does not start again once it is 180 days old, as it must after a fence", remedy)}
 	}
 	return nil
 }
@@ -87,23 +80,21 @@ func EditionWarnings(s Server) []engine.Warning {
 // be unable to open the databases; a higher one, as during a rolling upgrade, may be unable to fail back.
 func CompareEditions(primary, mirror Server) []engine.Warning {
 	var list []engine.Warning
-	differ := func(code string, lesser bool, ofPrimary, ofMirror, remedy string) {
-		w := engine.Warning{Code: code, Severity: engine.SeverityWarning, Remedy: remedy}
+	differ := func(kind *warning.Kind, lesser bool, ofPrimary, ofMirror, remedy string) {
 		outcome := "after a failover the databases may be unable to move back"
 		if lesser {
-			w.Severity, w.NotReady, w.BlocksSwitchover = engine.SeverityCritical, true, true
 			outcome = "the mirror may be unable to open the databases"
 		}
-		w.Text = fmt.Sprintf("the primary runs %s and the mirror %s: %s", ofPrimary, ofMirror, outcome)
-		list = append(list, w)
+		text := fmt.Sprintf("the primary runs %s and the mirror %s: %s", ofPrimary, ofMirror, outcome)
+		list = append(list, kind.If(lesser).With(text, remedy))
 	}
 	if primary.EngineEdition != mirror.EngineEdition {
 		lesser := primary.EngineEdition == tsql.EditionEnterprise || mirror.EngineEdition == tsql.EditionExpress
-		differ("edition_differs", lesser,
+		differ(warning.EditionDiffers, lesser,
 			primary.Edition, mirror.Edition, "run the same edition on both hosts")
 	}
 	if p, m := tsql.Major(primary.ProductVersion), tsql.Major(mirror.ProductVersion); p != m {
-		differ("version_differs", m < p, "version "+primary.ProductVersion, mirror.ProductVersion,
+		differ(warning.VersionDiffers, m < p, "version "+primary.ProductVersion, mirror.ProductVersion,
 			"upgrade the older instance")
 	}
 	return list

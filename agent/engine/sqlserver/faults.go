@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -58,11 +59,9 @@ func diagnosticWarnings(rows []DiagnosticRow) []engine.Warning {
 	if len(unhealthy) == 0 {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "diagnostics_unhealthy", Severity: engine.SeverityWarning,
-		Text:   "sp_server_diagnostics reports " + strings.Join(unhealthy, ", "),
-		Remedy: "read the data column of EXEC sp_server_diagnostics, and SQL Server's error log",
-	}}
+	return []engine.Warning{warning.DiagnosticsUnhealthy.With(
+		"sp_server_diagnostics reports "+strings.Join(unhealthy, ", "),
+		"read the data column of EXEC sp_server_diagnostics, and SQL Server's error log")}
 }
 
 // DatabaseFault returns why a database in this state is unusable, or "". RESTORING is normal for a mirror.
@@ -93,9 +92,7 @@ func databaseWarnings(rows []DatabaseRow) []engine.Warning {
 		if fault == "" {
 			continue
 		}
-		w := engine.Warning{
-			Code: "database_unavailable", Severity: engine.SeverityCritical, NotReady: true, Text: r.Name + " " + fault,
-		}
+		w := warning.DatabaseUnavailable.With(r.Name+" "+fault, "")
 		if !isDamaged(r.State) {
 			w.Remedy = "bring it online when the maintenance is done"
 			w.Command = tsql.SetOnline(r.Name).Text
@@ -112,21 +109,21 @@ func DurabilityWarnings(rows []DatabaseRow) []engine.Warning {
 	var list []engine.Warning
 	for _, r := range rows {
 		w := engine.Warning{
-			Severity: engine.SeverityWarning, Remedy: "disable delayed durability on the primary",
+			Remedy:  "disable delayed durability on the primary",
 			Command: tsql.SetDelayedDurability(r.Name, tsql.DurabilityDisabled).Text,
 		}
 		switch r.DelayedDurability {
 		case DurabilityDisabled:
 			continue
 		case DurabilityAllowed:
-			w.Code = "delayed_durability_allowed"
+			w = warning.DelayedDurabilityAllowed.Fill(w)
 			w.Text = r.Name + " has DELAYED_DURABILITY = ALLOWED: a failover can lose commits that ask for it"
 		case DurabilityForced:
-			w.Code, w.Severity, w.NotReady = "delayed_durability_forced", engine.SeverityCritical, true
+			w = warning.DelayedDurabilityForced.Fill(w)
 			w.Text = r.Name + " has DELAYED_DURABILITY = FORCED: commits do not wait for the mirror, so a failover " +
 				"would lose acknowledged rows"
 		default:
-			w.Code, w.NotReady = "delayed_durability_unknown", true
+			w = warning.DelayedDurabilityUnknown.Fill(w)
 			w.Text = "sys.databases does not show whether " + r.Name + " uses delayed durability"
 		}
 		list = append(list, w)
@@ -146,11 +143,9 @@ func logWarnings(used []CounterRow, databases []DatabaseRow) []engine.Warning {
 		if i < 0 || u.Value < logFullPercent {
 			continue
 		}
-		list = append(list, engine.Warning{
-			Code: "transaction_log_full", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s: the transaction log is %d %% full",
-				u.Database, u.Value), Remedy: logWaitRemedy(databases[i].LogWait),
-		})
+		list = append(list, warning.TransactionLogFull.With(
+			fmt.Sprintf("%s: the transaction log is %d %% full",
+				u.Database, u.Value), logWaitRemedy(databases[i].LogWait)))
 	}
 	return list
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -338,29 +339,29 @@ func (h *Health) stallDurationLocked(seen HealthInput) time.Duration {
 // problemsLocked returns all warnings, including those that the agent does not act on.
 func (h *Health) problemsLocked(seen HealthInput) []engine.Warning {
 	list := append(databaseWarnings(seen.Databases), diagnosticWarnings(h.components)...)
-	warn := func(code, text, remedy string) {
-		list = append(list, engine.Warning{Code: code, Severity: engine.SeverityWarning, Text: text, Remedy: remedy})
+	warn := func(kind *warning.Kind, text, remedy string) {
+		list = append(list, kind.With(text, remedy))
 	}
 	if d := h.diagnostics.waited - diagnosticsTimeout; d >= minStall {
-		warn("diagnostics_stalled", fmt.Sprintf("sp_server_diagnostics has not answered for %v",
+		warn(warning.DiagnosticsStalled, fmt.Sprintf("sp_server_diagnostics has not answered for %v",
 			h.diagnostics.waited.Round(time.Second)), "check the host's CPU and memory, and SQL Server's error log")
 	} else if err := h.diagnostics.failed; err != nil {
-		warn("diagnostics_failed", "health is not known: "+err.Error(), needsServerState)
+		warn(warning.DiagnosticsFailed, "health is not known: "+err.Error(), needsServerState)
 	}
 	for _, database := range h.probed {
 		t := h.probes[database]
 		switch {
 		case t == nil || !seen.Primary:
 		case t.waited-max(seen.HoldUp, 0) >= minStall:
-			warn("probe_stalled", fmt.Sprintf("%s has taken no write for %v", database, t.waited.Round(time.Second)),
+			warn(warning.ProbeStalled, fmt.Sprintf("%s has taken no write for %v", database, t.waited.Round(time.Second)),
 				"check the log disks of both hosts, and locks on witness_agent.probe")
 		case t.failed != nil:
-			warn("probe_failed", "the agent's probe write failed: "+t.failed.Error(),
+			warn(warning.ProbeFailed, "the agent's probe write failed: "+t.failed.Error(),
 				"check the database's disks, and that the login may update witness_agent.probe")
 		}
 	}
 	if err := h.counters.failed; err != nil {
-		warn("counters_failed", "the queues are not known: "+err.Error(), needsServerState)
+		warn(warning.CountersFailed, "the queues are not known: "+err.Error(), needsServerState)
 	}
 	return slices.Concat(list, logWarnings(h.logs, seen.Databases), lagWarnings(h.lags, h.target))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Queue is one sample of a database's send and redo queues. Redone and Sent are cumulative.
@@ -169,24 +170,22 @@ const redoStallTimeout = 30 * time.Second
 // lagWarnings compares queues with the targets.
 func lagWarnings(lags []Lag, target TargetConfig) []engine.Warning {
 	var list []engine.Warning
-	warn := func(code, remedy, format string, args ...any) {
-		list = append(list, engine.Warning{
-			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
-		})
+	warn := func(kind *warning.Kind, remedy, format string, args ...any) {
+		list = append(list, kind.With(fmt.Sprintf(format, args...), remedy))
 	}
 	for _, l := range lags {
 		switch {
 		case l.Stuck >= redoStallTimeout:
-			warn("redo_stalled", "check the mirror's data disk and error log, and whether a query blocks redo",
+			warn(warning.RedoStalled, "check the mirror's data disk and error log, and whether a query blocks redo",
 				"%s: the mirror's redo has stood still for %v with %s to go",
 				l.Database, l.Stuck.Round(time.Second), formatSize(l.RedoKB))
 		case l.Recovery > target.Recovery:
-			warn("redo_lag", "check the mirror's data disk and CPU, or write less",
+			warn(warning.RedoLag, "check the mirror's data disk and CPU, or write less",
 				"%s: the mirror would take %s to redo %s before it serves; the target is %v",
 				l.Database, formatEstimate(l.Recovery), formatSize(l.RedoKB), target.Recovery)
 		}
 		if l.Point > target.Point {
-			warn("send_lag", "check the network link and the mirror's log disk",
+			warn(warning.SendLag, "check the network link and the mirror's log disk",
 				"%s: the mirror lacks the commits of up to the last %s (%s to send); the target is %v",
 				l.Database, formatEstimate(l.Point), formatSize(l.SendKB), target.Point)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
@@ -92,9 +93,7 @@ func (i *Instance) untilClosed(ctx context.Context) (context.Context, context.Ca
 // RefusedWarning reports an instance that runs and rejects the agent's login; text is from [Refusal]. A switchover may
 // be the way to leave such a primary.
 func RefusedWarning(text string, primary bool) engine.Warning {
-	return engine.Warning{
-		Code: "login_refused", Severity: engine.SeverityCritical, Text: text, NotReady: true, BlocksSwitchover: !primary,
-	}
+	return warning.LoginRefused.If(!primary).With(text, "")
 }
 
 // CheckLogin fails unless a new connection to the instance can log in and has the rights. The pooled connections prove

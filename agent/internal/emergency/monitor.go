@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 const (
@@ -46,16 +47,11 @@ func (m *Monitor) Warnings(
 	switch status {
 	case background.Current:
 	case background.Pending:
-		return []engine.Warning{{
-			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
-			Text: "the first readiness checks are still running",
-		}}
+		return []engine.Warning{warning.ChecksPending.With("the first readiness checks are still running", "")}
 	case background.Stale:
-		return append(slices.Clone(result), engine.Warning{
-			Code: "checks_stale", Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true,
-			Text:   fmt.Sprintf("the readiness checks take more than %v", maxRoundTime),
-			Remedy: "check whether the database or its disks hang",
-		})
+		return append(slices.Clone(result), warning.ChecksStale.With(
+			fmt.Sprintf("the readiness checks take more than %v", maxRoundTime),
+			"check whether the database or its disks hang"))
 	}
 	return slices.Clone(result)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -156,11 +157,8 @@ func (p *Plan[T]) DeferredWarnings() []engine.Warning {
 	var list []engine.Warning
 	for _, s := range p.steps {
 		if err := p.failures[s.name]; err != nil {
-			list = append(list, engine.Warning{
-				Code: string(p.path) + "_" + s.name, Severity: engine.SeverityWarning,
-				Text:   fmt.Sprintf("step %s after the %s failed and is being retried: %v", s.name, p.path.noun(), err),
-				Remedy: adviceOf(err).remedy, Command: adviceOf(err).command,
-			})
+			text := fmt.Sprintf("step %s after the %s failed and is being retried: %v", s.name, p.path.noun(), err)
+			list = append(list, p.path.warnAboutStep(warning.DeferredStep, s.name, text, err))
 		}
 	}
 	return list
@@ -168,17 +166,21 @@ func (p *Plan[T]) DeferredWarnings() []engine.Warning {
 
 // Failed returns the warning for a required step of this path whose check has failed.
 func (p Path) Failed(step string, err error) engine.Warning {
-	severity := engine.SeverityCritical
-	if p == HandOver {
-		severity = engine.SeverityWarning // a failover would still work
+	kind := warning.HandoverStep // A failover would still work.
+	switch p {
+	case Promote:
+		kind = warning.PromoteStep
+	case Release:
+		kind = warning.ReleaseStep // The primary may still hand over, for example to escape a full disk.
+	case HandOver:
 	}
-	return engine.Warning{
-		Code: string(p) + "_" + step, Severity: severity,
-		Text:   fmt.Sprintf("a %s would fail: %v", p.noun(), err),
-		Remedy: adviceOf(err).remedy, Command: adviceOf(err).command,
-		// A primary that could not release commits may still hand over, for example to escape a full disk.
-		NotReady: p != HandOver, BlocksSwitchover: p != Release, BlocksRestart: errors.Is(err, ErrCannotStart),
-	}
+	return p.warnAboutStep(kind, step, fmt.Sprintf("a %s would fail: %v", p.noun(), err), err)
+}
+
+func (p Path) warnAboutStep(kind *warning.Kind, step, text string, err error) engine.Warning {
+	w := kind.If(errors.Is(err, ErrCannotStart)).With(text, adviceOf(err).remedy)
+	w.Code, w.Command = string(p)+"_"+step, adviceOf(err).command
+	return w
 }
 
 func (p Path) noun() string {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/qnet"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/vote"
 )
 
@@ -48,30 +49,25 @@ func (s *Server) recordRefusalLocked(why error) {
 
 func explainRefusal(why error) hold.Warning {
 	const restart = " in corosync.conf, reload it, and restart corosync-qdevice"
-	w := hold.Warning{
-		Code: "qdevice_refused", Severity: hold.SeverityCritical, NotReady: true,
-		Text:   "the agent closed a connection to its quorum device port: " + why.Error(),
-		Remedy: "check the log of corosync-qdevice, and that no other program connects to cluster.listen",
-	}
+	kind := warning.QdeviceRefused
+	remedy := "check the log of corosync-qdevice, and that no other program connects to cluster.listen"
 	switch {
 	case errors.Is(why, qnet.ErrAlgorithm):
-		w.Code, w.Remedy = "qdevice_algorithm", "set quorum.device.net.algorithm to ffsplit"+restart
+		kind, remedy = warning.QdeviceAlgorithm, "set quorum.device.net.algorithm to ffsplit"+restart
 	case errors.Is(why, qnet.ErrTLS):
-		w.Code, w.Remedy = "qdevice_tls", "set quorum.device.net.tls to off"+restart
+		kind, remedy = warning.QdeviceTLS, "set quorum.device.net.tls to off"+restart
 	case errors.Is(why, qnet.ErrTimeout):
-		w.Code, w.Remedy = "qdevice_timeout", "set quorum.device.timeout to 3000"+restart
+		kind, remedy = warning.QdeviceTimeout, "set quorum.device.timeout to 3000"+restart
 	case errors.Is(why, errNotRoot):
-		w.Code, w.Remedy = "qdevice_user", "run corosync-qdevice as root"
+		kind, remedy = warning.QdeviceUser, "run corosync-qdevice as root"
 	}
-	return w
+	return kind.With("the agent closed a connection to its quorum device port: "+why.Error(), remedy)
 }
 
 func explainUnreadableConf(err error) hold.Warning {
-	return hold.Warning{
-		Code: "corosync_conf", Severity: hold.SeverityWarning, NotReady: true,
-		Text:   "the agent cannot check the timeouts in corosync.conf: " + err.Error(),
-		Remedy: "fix the file, or cluster.corosync_conf in the agent's configuration",
-	}
+	return warning.CorosyncConf.With(
+		"the agent cannot check the timeouts in corosync.conf: "+err.Error(),
+		"fix the file, or cluster.corosync_conf in the agent's configuration")
 }
 
 // checkSyncTimeout warns if corosync would stop waiting before a new leader of the witness may move the vote.
@@ -80,12 +76,10 @@ func checkSyncTimeout(timeout vote.Timeout, syncTimeout time.Duration) []hold.Wa
 	if syncTimeout >= needed {
 		return nil
 	}
-	return []hold.Warning{{
-		Code: "sync_timeout", Severity: hold.SeverityWarning,
-		Text: fmt.Sprintf("corosync waits only %s for the vote, but a decision can take %s, so a surviving node may "+
+	return []hold.Warning{warning.SyncTimeout.With(
+		fmt.Sprintf("corosync waits only %s for the vote, but a decision can take %s, so a surviving node may "+
 			"lose quorum for a moment and stop its resources", syncTimeout, needed),
-		Remedy: fmt.Sprintf("set quorum.device.sync_timeout to at least %d in corosync.conf", needed.Milliseconds()),
-	}}
+		fmt.Sprintf("set quorum.device.sync_timeout to at least %d in corosync.conf", needed.Milliseconds()))}
 }
 
 // checkWaitForAll warns if corosync would wait for all votes at once. A ring of all nodes never gets the device's.
@@ -93,11 +87,9 @@ func checkWaitForAll(value string) []hold.Warning {
 	if value == "" || value == "0" {
 		return nil
 	}
-	return []hold.Warning{{
-		Code: "wait_for_all", Severity: hold.SeverityCritical, NotReady: true,
-		Text:   "with quorum.wait_for_all, the cluster would not regain quorum after a restart or the loss of a node",
-		Remedy: "remove it from corosync.conf on both nodes, and restart corosync if it was started with it",
-	}}
+	return []hold.Warning{warning.WaitForAll.With(
+		"with quorum.wait_for_all, the cluster would not regain quorum after a restart or the loss of a node",
+		"remove it from corosync.conf on both nodes, and restart corosync if it was started with it")}
 }
 
 func (s *Server) listWarningsLocked(now vote.Instant) []hold.Warning {
@@ -106,11 +98,9 @@ func (s *Server) listWarningsLocked(now vote.Instant) []hold.Warning {
 		list = slices.Insert(list, 0, s.refusal.warning)
 	}
 	if s.storeErr != nil {
-		list = append(list, hold.Warning{
-			Code: "no_descriptor_store", Severity: hold.SeverityNotice,
-			Text:   "while this node is alone, a restart of the agent interrupts its quorum: " + s.storeErr.Error(),
-			Remedy: "run the agent with the systemd unit of this release",
-		})
+		list = append(list, warning.NoDescriptorStore.With(
+			"while this node is alone, a restart of the agent interrupts its quorum: "+s.storeErr.Error(),
+			"run the agent with the systemd unit of this release"))
 	}
 	return list
 }

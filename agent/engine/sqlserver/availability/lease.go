@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -224,7 +225,7 @@ func (w *writeLease) checkFits() error {
 func (w *writeLease) warnings() (list []engine.Warning) {
 	s := w.readState()
 	if err := w.checkFits(); err != nil {
-		list = append(list, notReady("write_lease_too_short", err.Error(),
+		list = append(list, warning.WriteLeaseTooShort.With(err.Error(),
 			"choose the profile default or patient with witnessctl pair set --profile"))
 	}
 	if s.missing != "" {
@@ -232,16 +233,11 @@ func (w *writeLease) warnings() (list []engine.Warning) {
 	}
 	if !s.longer.IsZero() && !s.tooShort() {
 		// This is expected for the duration of one renewal after running without a mirror.
-		severity := engine.SeverityNotice
-		if clock.Since(s.longer) > w.maxValidity {
-			severity = engine.SeverityWarning
-		}
-		list = append(list, engine.Warning{
-			Code: "write_lease_too_long", Severity: severity,
+		list = append(list, warning.WriteLeaseTooLong.If(clock.Since(s.longer) > w.maxValidity).Fill(engine.Warning{
 			Text: "SQL Server has a write lease that outlasts this host's lease and cannot be shortened: until it ends, " +
 				"only the agent and the host's fence stop this primary",
 			Remedy: "wait until it ends: up to write_lease after the pair was armed, 7 days after a pair was removed",
-		})
+		}))
 	}
 	return list
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -58,10 +59,7 @@ func (e *Engine) checkReadiness(ctx context.Context, l snapshot) []engine.Warnin
 	})
 	starters, known := e.readiness.StartWarnings(ctx, e.Instance)
 	if !known && !slices.ContainsFunc(list, func(w engine.Warning) bool { return w.NotReady }) {
-		list = append(list, engine.Warning{
-			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
-			Text: "the search for another cluster manager is still running",
-		})
+		list = append(list, warning.ChecksPending.With("the search for another cluster manager is still running", ""))
 	}
 	return slices.Concat(list, service.Advisory(starters), e.configurationWarnings(l))
 }
@@ -72,15 +70,14 @@ func (e *Engine) configurationWarnings(l snapshot) (list []engine.Warning) {
 	since := e.configuring
 	e.mu.Unlock()
 	if !since.IsZero() && clock.Since(since) > stuckTimeout {
-		list = append(list, notReady("configuration_change_stuck", fmt.Sprintf("a change of the group's configuration has "+
+		list = append(list, warning.ConfigurationChangeStuck.With(fmt.Sprintf("a change of the group's configuration has "+
 			"not ended for %v", clock.Since(since).Round(time.Second)), "bring back a majority of the group's replicas"))
 	}
 	if e.countRefused.Load() && l.all(view.isPrimary) {
-		list = append(list, engine.Warning{
-			Code: "required_count_refused", Severity: engine.SeverityNotice,
-			Text: "this server refuses REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT = 1 (error 47108), so SQL Server " +
+		list = append(list, warning.RequiredCountRefused.With(
+			"this server refuses REQUIRED_SYNCHRONIZED_SECONDARIES_TO_COMMIT = 1 (error 47108), so SQL Server "+
 				"decides when to commit without the mirror; the sequence numbers then keep the mirror from being promoted",
-		})
+			""))
 	}
 	return list
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -36,29 +37,22 @@ func Problems(ctx context.Context, cfg sqlserver.Config, lease time.Duration) (l
 	return list, nil
 }
 
-func notReady(code, text, remedy string) engine.Warning {
-	return engine.Warning{
-		Code: code, Severity: engine.SeverityCritical, NotReady: true, BlocksSwitchover: true, Text: text, Remedy: remedy,
-	}
-}
-
 // groupWarnings returns the warnings for a snapshot.
 func groupWarnings(l snapshot, cfg sqlserver.Config, m stored) []engine.Warning {
 	var list []engine.Warning
 	for _, name := range l.missing {
-		list = append(list, notReady("group_missing", "the instance has no availability group "+name,
+		list = append(list, warning.GroupMissing.With("the instance has no availability group "+name,
 			"check the name in the configuration, and that this replica has joined the group"))
 	}
 	if err := checkUsable(l.views); errors.Is(err, errUnsupported) {
-		return append(list, notReady("group_unsupported", err.Error(), ""))
+		return append(list, warning.GroupUnsupported.With(err.Error(), ""))
 	} else if err != nil {
 		return list
 	}
 	list = append(list, sqlserver.DurabilityWarnings(l.states)...)
 	if l.any(view.isPrimary) && !l.all(view.isPrimary) {
-		w := notReady("groups_split", "this instance is primary of some of the pair's groups only",
+		w := warning.GroupsSplit.With("this instance is primary of some of the pair's groups only",
 			"before the pair is created, fail the others over to it; in a pair, the agents bring them together")
-		w.Severity = engine.SeverityWarning // every failover passes through this state
 		list = append(list, w)
 	}
 	for _, v := range l.views {
@@ -71,12 +65,11 @@ func replicaWarnings(v view) []engine.Warning {
 	if v.hasThird() {
 		return nil
 	}
-	w := notReady("configuration_replica_missing", fmt.Sprintf("the group %s has no configuration-only replica. "+
+	w := warning.ConfigurationReplicaMissing.With(fmt.Sprintf("the group %s has no configuration-only replica. "+
 		"Microsoft does not support that: the loss of either host leaves no majority, so there is no failover", v.name),
 		"add one on a third host (SQL Server Express will do), and join it to the group there")
 	w.Command = tsql.AddReplica(v.name,
 		tsql.Replica{Server: "SERVER", EndpointURL: "TCP://HOST:5022", ConfigurationOnly: true}).Text
-	w.BlocksSwitchover = false
 	return []engine.Warning{w}
 }
 
@@ -89,25 +82,21 @@ func leaseWarnings(v view, cfg sqlserver.Config) []engine.Warning {
 	case v.Lease.Unlimited:
 		return []engine.Warning{leaseMissing(v.name)}
 	case cfg.WriteLease == 0:
-		return []engine.Warning{notReady("write_lease_not_configured", fmt.Sprintf("the group %s has a write lease that "+
+		return []engine.Warning{warning.WriteLeaseNotConfigured.With(fmt.Sprintf("the group %s has a write lease that "+
 			"this agent does not renew, so it will refuse clients with error 988", v.name),
 			"set write_lease in the agent's configuration on both hosts")}
 	case v.isPrimary() && v.Lease.Left == 0:
-		return []engine.Warning{{
-			Code: "write_lease_lapsed", Severity: engine.SeverityCritical,
-			Text:   fmt.Sprintf("the write lease of %s has ended: clients get error 988 until it is renewed", v.name),
-			Remedy: "check that the agent runs, and read its log",
-		}}
+		return []engine.Warning{warning.WriteLeaseLapsed.With(
+			fmt.Sprintf("the write lease of %s has ended: clients get error 988 until it is renewed", v.name),
+			"check that the agent runs, and read its log")}
 	}
 	return nil
 }
 
 func leaseMissing(group string) engine.Warning {
-	return engine.Warning{
-		Code: "write_lease_missing", Severity: engine.SeverityWarning,
-		Text:   fmt.Sprintf("write_lease is set, and the group %s was created without WRITE_LEASE_VALIDITY", group),
-		Remedy: "remove write_lease from the configuration, or recreate the group with a write lease",
-	}
+	return warning.WriteLeaseMissing.With(
+		fmt.Sprintf("write_lease is set, and the group %s was created without WRITE_LEASE_VALIDITY", group),
+		"remove write_lease from the configuration, or recreate the group with a write lease")
 }
 
 func databaseWarnings(v view, m stored) (list []engine.Warning) {
@@ -116,17 +105,15 @@ func databaseWarnings(v view, m stored) (list []engine.Warning) {
 			list = append(list, suspendedWarning(d, reason))
 		}
 		if v.isPrimary() && !isOnline(d) && sqlserver.DatabaseFault(d.DatabaseState) == "" {
-			list = append(list, engine.Warning{
-				Code: "database_not_online", Severity: engine.SeverityWarning, NotReady: true, BlocksSwitchover: true,
-				Text:   fmt.Sprintf("%s is not ONLINE yet (%s), so clients cannot open it", d.Database, d.DatabaseState),
-				Remedy: "wait until its recovery has ended; SQL Server's error log shows the progress",
-			})
+			list = append(list, warning.DatabaseNotOnline.With(
+				fmt.Sprintf("%s is not ONLINE yet (%s), so clients cannot open it", d.Database, d.DatabaseState),
+				"wait until its recovery has ended; SQL Server's error log shows the progress"))
 		}
 	}
 	other, _ := v.partnerReplica()
 	missing := missingFrom(v.remoteDatabases(), v.localDatabases())
 	if v.isPrimary() && other.Connected != disconnected && missing != "" {
-		w := notReady("database_not_joined", fmt.Sprintf("%s has not joined on %s", missing, other.Server),
+		w := warning.DatabaseNotJoined.With(fmt.Sprintf("%s has not joined on %s", missing, other.Server),
 			"wait for automatic seeding, or restore it there WITH NORECOVERY and join it there")
 		w.Command = tsql.JoinDatabase(v.name, missing).Text
 		list = append(list, w)
@@ -135,7 +122,7 @@ func databaseWarnings(v view, m stored) (list []engine.Warning) {
 }
 
 func suspendedWarning(d database, reason string) engine.Warning {
-	w := notReady("database_suspended", fmt.Sprintf("%s is suspended (%s), perhaps since a forced failover, and RESUME "+
+	w := warning.DatabaseSuspended.With(fmt.Sprintf("%s is suspended (%s), perhaps since a forced failover, and RESUME "+
 		"would discard every commit that this copy has and the primary has not", d.Database, reason),
 		"save what is needed from a database snapshot of this copy, then resume it here")
 	switch reason {
@@ -155,15 +142,13 @@ func outsideWarnings(l snapshot) (list []engine.Warning) {
 		switch self, _ := v.localReplica(); {
 		case self.Mode == sqlserver.ModeConfigurationOnly:
 		case l.leftBehind(v):
-			list = append(list, notReady("group_left_behind", fmt.Sprintf("the group %s has the same two hosts and is not "+
+			list = append(list, warning.GroupLeftBehind.With(fmt.Sprintf("the group %s has the same two hosts and is not "+
 				"in the pair: a failover would leave it behind", v.name),
 				"append it to groups on both hosts, and restart both agents"))
 		default:
-			list = append(list, engine.Warning{
-				Code: "group_outside_pair", Severity: engine.SeverityWarning,
-				Text:   fmt.Sprintf("the group %s is not in the pair, and a fence of this instance stops it too", v.name),
-				Remedy: "move it to another instance",
-			})
+			list = append(list, warning.GroupOutsidePair.With(
+				fmt.Sprintf("the group %s is not in the pair, and a fence of this instance stops it too", v.name),
+				"move it to another instance"))
 		}
 	}
 	return list

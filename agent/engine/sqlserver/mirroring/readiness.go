@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // partnerCheckTimeout bounds the login at the partner, so that an unreachable host does not make a whole round
@@ -52,8 +53,8 @@ func (e *Engine) checkMirror(ctx context.Context, p *promotion, following bool) 
 	list := append(e.promotePlan.Check(ctx, p), <-ofInstance...)
 	for i, w := range list {
 		// After a handover there is nothing to ask the partner for, and a rolling upgrade needs that switchover.
-		if w.Code == "promote_hand_back" {
-			list[i].Severity, list[i].BlocksSwitchover = engine.SeverityWarning, false
+		if w.Code == warning.PromoteHandBack.Code {
+			list[i] = warning.PromoteHandBack.Fill(w)
 		}
 	}
 	return list
@@ -67,10 +68,8 @@ func (e *Engine) startWarnings(ctx context.Context) []engine.Warning {
 	}
 	list, known := e.readiness.StartWarnings(ctx, e.Instance)
 	if !known {
-		return []engine.Warning{{
-			Code: "checks_pending", Severity: engine.SeverityNotice, NotReady: true,
-			Text: "the agent is still checking what else could start SQL Server",
-		}}
+		return []engine.Warning{warning.StartCheckPending.With(
+			"the agent is still checking what else could start SQL Server", "")}
 	}
 	return list
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -25,17 +26,17 @@ func settingWarnings(l snapshot, bound time.Duration) []engine.Warning {
 	l.unit = slices.DeleteFunc(slices.Clone(l.unit), func(d database) bool { return !d.mirrored || d.isInaccessible() })
 	var list []engine.Warning
 	if with := l.namesWhere(hasWitness); len(with) > 0 {
-		list = append(list, notReady("native_witness", "SQL Server's own witness is set for "+joinNames(with),
+		list = append(list, newWarning(warning.NativeWitness, "SQL Server's own witness is set for "+joinNames(with),
 			"remove it on the principal, or use the engine sqlserver-rescue", alterStatements(with, "WITNESS OFF")))
 	}
 	if async := l.namesWhere(func(d database) bool { return d.Safety == sqlserver.SafetyIsOff }); len(async) > 0 {
-		list = append(list, notReady("safety_off",
+		list = append(list, newWarning(warning.SafetyOff,
 			"SAFETY is OFF for "+joinNames(async)+": commits do not wait for the mirror",
 			"set it to FULL on the principal", alterStatements(async, "PARTNER SAFETY FULL")))
 	}
 	if short := l.namesWhere(func(d database) bool { return bound >= d.Timeout }); len(short) > 0 {
 		least, _ := l.timeoutRange()
-		list = append(list, notReady("partner_timeout_short",
+		list = append(list, newWarning(warning.PartnerTimeoutShort,
 			fmt.Sprintf("a primary that is cut off is fenced after %v, and PARTNER TIMEOUT is %v: it could acknowledge "+
 				"commits alone before that", bound, least), "raise it on the principal, or choose a shorter lease",
 			alterStatements(short, fmt.Sprintf("PARTNER TIMEOUT %d", partnerTimeoutFor(bound-fenceTime)))))
@@ -47,7 +48,7 @@ func settingWarnings(l snapshot, bound time.Duration) []engine.Warning {
 func snapshotWarnings(l snapshot, m stored, role engine.Role, bound time.Duration) []engine.Warning {
 	var list []engine.Warning
 	if l.isSplit() {
-		list = append(list, notReady("databases_split", fmt.Sprintf("split: %s principal here, %s mirror",
+		list = append(list, newWarning(warning.DatabasesSplit, fmt.Sprintf("split: %s principal here, %s mirror",
 			joinNames(l.namesWhere(database.isPrincipal)), joinNames(l.namesWhere(database.isMirror))),
 			"the agents move them back together; if this lasts, read both agents' logs", ""))
 	}
@@ -60,12 +61,10 @@ func snapshotWarnings(l snapshot, m stored, role engine.Role, bound time.Duratio
 	}
 	list = slices.Concat(list, settingWarnings(l, bound), sqlserver.DurabilityWarnings(principals))
 	if role == engine.RolePrimary && len(l.others) > 0 {
-		list = append(list, engine.Warning{
-			Code: "other_databases", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("a fence of this pair stops %s of the instance that %s not in it: %s",
+		list = append(list, warning.OtherDatabases.With(
+			fmt.Sprintf("a fence of this pair stops %s of the instance that %s not in it: %s",
 				countDatabases(l.others), isAre(l.others), joinNames(l.others)),
-			Remedy: "mirror them with the pair, or move them to another instance",
-		})
+			"mirror them with the pair, or move them to another instance"))
 	}
 	return list
 }
@@ -76,29 +75,26 @@ func sessionWarnings(d database, end *exitRecord) []engine.Warning {
 	case d.isInaccessible() && sqlserver.DatabaseFault(d.DatabaseState) != "":
 		return nil // sqlserver.Health reports it.
 	case d.isInaccessible():
-		w = notReady("database_recovering", d.Database+" is "+d.DatabaseState,
+		w = newWarning(warning.DatabaseRecovering, d.Database+" is "+d.DatabaseState,
 			"wait; SQL Server's error log shows the progress", "")
-		w.Severity = engine.SeverityWarning
 	case !d.mirrored:
-		w = notReady("database_not_mirrored", d.Database+" is not mirrored",
+		w = newWarning(warning.DatabaseNotMirrored, d.Database+" is not mirrored",
 			"set up mirroring, or take it out of the agent's configuration", "")
 	case d.State != sqlserver.StateSuspended, d.isMirror() && manualResumeReason(d, end) == "":
 		return nil
 	case d.isMirror():
 		// No command to copy: resuming may discard commits.
-		w = notReady("session_suspended", manualResumeReason(d, end), "", "")
+		w = newWarning(warning.SessionSuspended, manualResumeReason(d, end), "", "")
 	default:
-		w = notReady("session_suspended", d.Database+" is SUSPENDED: its transaction log grows, and the mirror falls behind",
+		w = newWarning(warning.SessionSuspended.If(true), // This is normal after forced service.
+			d.Database+" is SUSPENDED: its transaction log grows, and the mirror falls behind",
 			"the mirror's agent resumes it after a failover if that discards nothing, and otherwise reports why not", "")
-		w.Severity = engine.SeverityWarning // This is normal after forced service.
 	}
 	return []engine.Warning{w}
 }
 
-func notReady(code, text, remedy, command string) engine.Warning {
-	return engine.Warning{
-		Code: code, Severity: engine.SeverityCritical, NotReady: true, Text: text, Remedy: remedy, Command: command,
-	}
+func newWarning(kind *warning.Kind, text, remedy, command string) engine.Warning {
+	return kind.Fill(engine.Warning{Text: text, Remedy: remedy, Command: command})
 }
 
 // alterStatements returns the statements with which an administrator sets an option of each database.

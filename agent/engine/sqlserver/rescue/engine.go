@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Engine watches one instance.
@@ -216,10 +217,8 @@ func (e *Engine) setPositionsLocked(state *engine.State, unit []sqlserver.Mirror
 // warningsLocked returns the warnings about the witnesses.
 func (e *Engine) warningsLocked(unit []sqlserver.MirroringRow) []engine.Warning {
 	var list []engine.Warning
-	warn := func(code string, severity engine.Severity, text, remedy string) {
-		list = append(list, engine.Warning{
-			Code: code, Severity: severity, NotReady: severity == engine.SeverityCritical, Text: text, Remedy: remedy,
-		})
+	warn := func(kind *warning.Kind, text, remedy string) {
+		list = append(list, kind.With(text, remedy))
 	}
 	principals := 0
 	by := map[WitnessKind][]string{}
@@ -232,26 +231,26 @@ func (e *Engine) warningsLocked(unit []sqlserver.MirroringRow) []engine.Warning 
 		}
 	}
 	if principals > 0 && principals < len(unit) {
-		warn("databases_split", engine.SeverityCritical,
+		warn(warning.DatabasesSplit,
 			fmt.Sprintf("split: %d of %d databases are principal here, the others at the partner", principals, len(unit)),
 			"move them to one host with ALTER DATABASE ... SET PARTNER FAILOVER")
 	}
 	if names := strings.Join(by[WitnessRemoved], ", "); names != "" {
-		warn("rescue_witness_removed", engine.SeverityCritical,
+		warn(warning.RescueWitnessRemoved,
 			names+": no witness, because it was gone; there is no automatic failover until one is back",
 			"bring SQL Server's witness back, or name a spare in rescue.spares")
 	}
 	if names := strings.Join(by[WitnessSpare], ", "); names != "" {
-		warn("rescue_spare_witness", engine.SeverityWarning, names+": the spare witness",
+		warn(warning.RescueSpareWitness, names+": the spare witness",
 			"bring the preferred witness back; the agent then restores it")
 	}
 	if names := strings.Join(by[WitnessManual], ", "); names != "" {
-		warn("rescue_witness_unmanaged", engine.SeverityWarning,
+		warn(warning.RescueWitnessUnmanaged,
 			names+": a witness, or none, that was set by hand; it is left alone",
 			"set the witness that rescue.witness names, or change that key")
 	}
 	if e.wait != "" {
-		warn("rescue_waiting", engine.SeverityWarning, "rescue waits: "+e.wait,
+		warn(warning.RescueWaiting, "rescue waits: "+e.wait,
 			"get every database SYNCHRONIZED with SAFETY FULL")
 	}
 	return list

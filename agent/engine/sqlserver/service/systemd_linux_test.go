@@ -80,5 +80,5 @@ func TestSystemdCommandsFixWarnings(t *testing.T) {
 		runShell(t, w.Command)
 	}
 	expectFixes(t, StartWarnings(timeoutContext(t), s.Service))
-	expectFixes(t, StartWarnings(timeoutContext(t), openWithoutKill(t, Config{Unit: "misspelled.service"})), codeCheckFailed)
+	expectFixes(t, StartWarnings(timeoutContext(t), openWithoutKill(t, Config{Unit: "misspelled.service"})), "service_check_failed")
 }

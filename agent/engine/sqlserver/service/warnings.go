@@ -6,16 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
-)
-
-// Codes of the warnings that [StartWarnings] returns.
-const (
-	codeStartsAtBoot      = "service_starts_at_boot"
-	codeRestartsOnFailure = "service_restarts_on_failure"
-	codeStartedByOther    = "service_started_by_other"
-	codeAgentRestarts     = "sql_agent_restarts_instance"
-	codeClusterManager    = "service_cluster_manager"
-	codeCheckFailed       = "service_check_failed"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // startChecker is a Service that can list what else starts its instance. It returns what it found even if a part of
@@ -38,19 +29,14 @@ func StartWarnings(ctx context.Context, s Service) []engine.Warning {
 	} else {
 		var text string
 		if text, err = s.RestartGate(ctx); text != "" {
-			list = append(list, engine.Warning{Code: codeStartedByOther, Text: text})
+			list = append(list, warning.ServiceStartedByOther.With(text, ""))
 		}
 	}
 	if err != nil {
-		list = append(list, engine.Warning{
-			Code: codeCheckFailed,
-			Text: "it is not known whether something else starts SQL Server: " +
+		list = append(list, warning.ServiceCheckFailed.With(
+			"it is not known whether something else starts SQL Server: "+
 				strings.ReplaceAll(err.Error(), "\n", "; "),
-			Remedy: "check the service's name in the configuration, and that the agent runs as root or as an administrator",
-		})
-	}
-	for i := range list {
-		list[i].Severity, list[i].NotReady = engine.SeverityCritical, true
+			"check the service's name in the configuration, and that the agent runs as root or as an administrator"))
 	}
 	return list
 }
@@ -60,9 +46,7 @@ func StartWarnings(ctx context.Context, s Service) []engine.Warning {
 func Advisory(list []engine.Warning) []engine.Warning {
 	list = slices.Clone(list)
 	for i := range list {
-		if list[i].Code != codeClusterManager {
-			list[i].Severity, list[i].NotReady = engine.SeverityWarning, false
-		}
+		list[i] = warning.Find(list[i].Code).If(true).Fill(list[i])
 	}
 	return list
 }

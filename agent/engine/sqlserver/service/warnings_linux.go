@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // pacemakerConfig is Pacemaker's copy of the cluster's configuration on each node.
@@ -93,25 +94,23 @@ func ownSettingWarnings(name string, unit map[string]string) []engine.Warning {
 	}
 	if setting != "" {
 		dir := "/etc/systemd/system/" + name + ".d"
-		list = append(list, engine.Warning{
-			Code:   codeRestartsOnFailure,
+		list = append(list, warning.ServiceRestartsOnFailure.Fill(engine.Warning{
 			Text:   fmt.Sprintf("systemd restarts %s (%s), even if the other host has taken over", name, setting),
 			Remedy: "turn that off with a drop-in; the agent restarts the instance when that is safe",
 			Command: fmt.Sprintf(`mkdir -p %s && printf '[Service]\nRestart=no\nRestartForceExitStatus=\n' >%s && `+
 				"systemctl daemon-reload", shellQuote(dir), shellQuote(dir+"/zz-witness-agent.conf")),
-		})
+		}))
 	}
 	if isEnabled(unit) {
 		command := "systemctl disable "
 		if unit["UnitFileState"] == "enabled-runtime" {
 			command += "--runtime "
 		}
-		list = append(list, engine.Warning{
-			Code:    codeStartsAtBoot,
+		list = append(list, warning.ServiceStartsAtBoot.Fill(engine.Warning{
 			Text:    fmt.Sprintf("systemd starts %s at boot, even if the other host has taken over", name),
 			Remedy:  "disable the unit; the agent starts the instance when that is safe",
 			Command: command + shellQuote(name),
-		})
+		}))
 	}
 	return list
 }
@@ -148,12 +147,11 @@ func startChain(name string, read unitReader, visited map[string]bool) ([]string
 
 func otherUnitWarning(name string, d dependency, chain []string) engine.Warning {
 	other := chain[0]
-	w := engine.Warning{
-		Code:    codeStartedByOther,
+	w := warning.ServiceStartedByOther.Fill(engine.Warning{
 		Text:    fmt.Sprintf("%s starts %s (%s), even if the other host has taken over", other, name, d.setting),
 		Remedy:  fmt.Sprintf("remove that dependency from %s, its drop-ins and its .wants directory; After= may stay", other),
 		Command: "systemctl edit --full " + shellQuote(other),
-	}
+	})
 	isTarget := func(unit string) bool { return strings.HasSuffix(unit, ".target") }
 	if !isTarget(other) && !slices.Contains(chain, "witness-agent.service") {
 		w.Remedy = fmt.Sprintf("remove that dependency from %s (After= may stay), or turn it off", other)
@@ -194,13 +192,12 @@ func pacemakerWarnings(ctx context.Context, path, unit string) ([]engine.Warning
 	}
 	var list []engine.Warning
 	for _, id := range ids {
-		list = append(list, engine.Warning{
-			Code: codeClusterManager,
+		list = append(list, warning.ServiceClusterManager.Fill(engine.Warning{
 			Text: fmt.Sprintf("Pacemaker manages SQL Server too (resource %s), and can start or promote a fenced instance", id),
 			Remedy: "remove the resource in a maintenance window, because Pacemaker stops it first " +
 				"(on SUSE: crm configure delete)",
 			Command: "pcs resource delete " + shellQuote(id),
-		})
+		}))
 	}
 	return list, nil
 }

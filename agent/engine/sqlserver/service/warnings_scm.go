@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // scmService is how Windows' service control manager would start one service.
@@ -44,46 +45,43 @@ func (i scmInstance) warnings() []engine.Warning {
 	list := i.service.warnings("")
 	for _, d := range i.dependents {
 		for _, w := range d.warnings(", and with it " + i.service.name + ", on which it depends") {
-			w.Code = codeStartedByOther
-			list = append(list, w)
+			list = append(list, warning.ServiceStartedByOther.Fill(w))
 		}
 	}
 	if i.restartKey != "" {
-		list = append(list, engine.Warning{
-			Code: codeAgentRestarts,
+		list = append(list, warning.SQLAgentRestartsInstance.Fill(engine.Warning{
 			Text: fmt.Sprintf("SQL Server Agent restarts %s when it stops unexpectedly, even if the other host has "+
 				"taken over", i.service.name),
 			Remedy: `turn off "Auto restart SQL Server" and restart SQL Server Agent, which witness-agent then starts ` +
 				"with the instance unless it is disabled" + inCmd,
 			Command: fmt.Sprintf(`reg add "HKLM\%s" /v RestartSQLServer /t REG_DWORD /d 0 /f`, i.restartKey),
-		})
+		}))
 	}
 	if i.clustered {
-		list = append(list, engine.Warning{
-			Code:   codeClusterManager,
-			Text:   i.service.name + " is a failover cluster instance, which the Windows cluster restarts after a fence",
-			Remedy: "use a standalone instance",
-		})
+		list = append(list, warning.ServiceClusterManager.With(
+			i.service.name+" is a failover cluster instance, which the Windows cluster restarts after a fence",
+			"use a standalone instance"))
 	}
 	return list
 }
 
 func (s scmService) warnings(consequence string) []engine.Warning {
 	var list []engine.Warning
-	add := func(code, text, remedy, command string) {
-		list = append(list, engine.Warning{
-			Code: code, Text: fmt.Sprintf(text, s.name) + consequence + ", even if the other host has taken over",
+	add := func(kind *warning.Kind, text, remedy, command string) {
+		list = append(list, kind.Fill(engine.Warning{
+			Text:   fmt.Sprintf(text, s.name) + consequence + ", even if the other host has taken over",
 			Remedy: remedy + inCmd, Command: fmt.Sprintf(command, s.name),
-		})
+		}))
 	}
 	if s.automatic {
-		add(codeStartsAtBoot, "Windows starts %s at boot", "set its start type to Manual", `sc config "%s" start= demand`)
+		add(warning.ServiceStartsAtBoot, "Windows starts %s at boot", "set its start type to Manual",
+			`sc config "%s" start= demand`)
 	}
 	if s.triggered {
-		add(codeStartedByOther, "a trigger starts %s", "delete its triggers", `sc triggerinfo "%s" delete`)
+		add(warning.ServiceStartedByOther, "a trigger starts %s", "delete its triggers", `sc triggerinfo "%s" delete`)
 	}
 	if s.recovers {
-		add(codeRestartsOnFailure, "Windows restarts %s when it fails", "remove its recovery actions",
+		add(warning.ServiceRestartsOnFailure, "Windows restarts %s when it fails", "remove its recovery actions",
 			`sc failure "%s" reset= 0 actions= ""`)
 	}
 	return list

@@ -33,13 +33,13 @@ func (s foreignService) RestartGate(context.Context) (string, error) { return s.
 func TestStartWarningsAreNotReady(t *testing.T) {
 	expectFixes(t, StartWarnings(t.Context(), foreignService{}))
 	list := StartWarnings(t.Context(), foreignService{text: "cron starts it", err: errors.New("denied")})
-	expectFixes(t, list, codeStartedByOther, codeCheckFailed)
-	list = append(list, engine.Warning{Code: codeClusterManager, Severity: engine.SeverityCritical, NotReady: true})
+	expectFixes(t, list, "service_started_by_other", "service_check_failed")
+	list = append(list, engine.Warning{Code: "service_cluster_manager", Severity: engine.SeverityCritical, NotReady: true})
 	for i, lowered := range Advisory(list) {
 		if !list[i].NotReady || list[i].Severity != engine.SeverityCritical {
 			t.Errorf("for mirroring: %+v", list[i])
 		}
-		if lowered.NotReady != (lowered.Code == codeClusterManager) {
+		if lowered.NotReady != (lowered.Code == "service_cluster_manager") {
 			t.Errorf("for a group: %+v", lowered)
 		}
 	}

@@ -8,24 +8,21 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // AccountWarnings names the accounts that can commit rows which only one host has.
 func (s *Session) AccountWarnings(ctx context.Context, agent string) (list []engine.Warning, err error) {
 	accounts, err := s.privilegedAccounts(ctx, agent)
 	if who := accounts.writeOnMirror; len(who) > 0 {
-		list = append(list, engine.Warning{
-			Code: "read_only_bypass", Severity: engine.SeverityWarning,
-			Text:   FirstFew(who) + " may write on the mirror despite read_only, and the primary would lack those rows",
-			Remedy: "revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles",
-		})
+		list = append(list, warning.ReadOnlyBypass.With(
+			FirstFew(who)+" may write on the mirror despite read_only, and the primary would lack those rows",
+			"revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles"))
 	}
 	if who := accounts.skipBinlog; len(who) > 0 {
-		list = append(list, engine.Warning{
-			Code: "binlog_bypass", Severity: engine.SeverityWarning,
-			Text:   FirstFew(who) + " may switch the binary log off (sql_log_bin), and the mirror would lack those rows",
-			Remedy: "revoke BINLOG ADMIN and SUPER from applications and their roles",
-		})
+		list = append(list, warning.BinlogBypass.With(
+			FirstFew(who)+" may switch the binary log off (sql_log_bin), and the mirror would lack those rows",
+			"revoke BINLOG ADMIN and SUPER from applications and their roles"))
 	}
 	return list, err
 }
@@ -49,11 +46,9 @@ func (s *Session) TableWarnings(ctx context.Context) ([]engine.Warning, error) {
 	for _, found := range rows {
 		names = append(names, found["name"]+" ("+found["engine"]+")")
 	}
-	return []engine.Warning{{
-		Code: "non_transactional_tables", Severity: engine.SeverityWarning,
-		Text:   "tables without transactions may lose or keep rows in a failover: " + FirstFew(names),
-		Remedy: "convert them with ALTER TABLE ... ENGINE=InnoDB",
-	}}, nil
+	return []engine.Warning{warning.NonTransactionalTables.With(
+		"tables without transactions may lose or keep rows in a failover: "+FirstFew(names),
+		"convert them with ALTER TABLE ... ENGINE=InnoDB")}, nil
 }
 
 // FirstFew joins the first names of a list that may be long.

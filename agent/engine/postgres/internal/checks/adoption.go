@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // adoptionSQL reads the settings that decide whether a running server can be adopted.
@@ -198,19 +199,14 @@ func (ch *Checker) AdoptionWarnings(
 		return nil, err
 	}
 	if rows[0].Bool(0) {
-		all = append(all, engine.Warning{
-			Code: "rewind_unavailable", Severity: engine.SeverityWarning,
-			Text:   "adopted without data checksums or wal_log_hints: after a failure it must be cloned, not rewound",
-			Remedy: "switch over or restart when convenient: the agent starts the server with wal_log_hints on",
-		})
+		all = append(all, warning.RewindUnavailable.With(
+			"adopted without data checksums or wal_log_hints: after a failure it must be cloned, not rewound",
+			"switch over or restart when convenient: the agent starts the server with wal_log_hints on"))
 	}
 	if dirs := rows[0].Text(1); filepath.Clean(dirs) != filepath.Clean(ch.Cfg.SocketDir) {
-		all = append(all, engine.Warning{
-			Code: "socket_dir_differs", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("its sockets are in %s, but will be in %s (socket_dir) when the agent next starts it",
-				dirs, ch.Cfg.SocketDir),
-			Remedy: "set socket_dir to the directory that local clients use",
-		})
+		all = append(all, warning.SocketDirDiffers.With(
+			fmt.Sprintf("its sockets are in %s, but will be in %s (socket_dir) when the agent next starts it",
+				dirs, ch.Cfg.SocketDir), "set socket_dir to the directory that local clients use"))
 	}
 	return all, nil
 }

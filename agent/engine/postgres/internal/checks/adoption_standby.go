@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -82,11 +83,9 @@ func RecoveryOverrideWarnings(ctx context.Context, r *postmaster.Run, ask sqlcon
 	var all []engine.Warning
 	for _, row := range rows {
 		if name := row.Text(0); pgconf.ControlsRecovery(name) && name != pgconf.TriggerFile {
-			all = append(all, engine.Warning{
-				Code: "recovery_setting_overridden", Severity: engine.SeverityWarning, NotReady: true,
-				Text:   name + " in " + row.Text(1) + " overrides the agent's value, and could delay or mislead a promotion",
-				Remedy: "if this lasts, move it before the agent's include and reload the server",
-			})
+			all = append(all, warning.RecoverySettingOverridden.With(
+				name+" in "+row.Text(1)+" overrides the agent's value, and could delay or mislead a promotion",
+				"if this lasts, move it before the agent's include and reload the server"))
 		}
 	}
 	return all, err

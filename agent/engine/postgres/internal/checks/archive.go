@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // archiveLate is how long a completed WAL segment may stay unarchived before a warning.
@@ -41,10 +42,8 @@ func (ch *Checker) ArchiveWarning(
 	if text == "" {
 		return nil, nil
 	}
-	return []engine.Warning{{
-		Code: "archive_failing", Severity: engine.SeverityWarning, Text: text,
-		Remedy: "fix archiving before a switchover; the server log has the output of archive_command",
-	}}, nil
+	return []engine.Warning{warning.ArchiveFailing.With(
+		text, "fix archiving before a switchover; the server log has the output of archive_command")}, nil
 }
 
 // segmentBytes returns the WAL segment size, or 0 if it is unknown.

@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Checker runs read-only checks on an instance.
@@ -25,18 +26,12 @@ func ConnectionWarnings(ctx context.Context, _ *postmaster.Run, ask sqlconn.Quer
 	if err != nil || !rows[0].Bool(2) {
 		return nil, err
 	}
-	return []engine.Warning{{
-		Code: "connections_exhausted", Severity: engine.SeverityWarning,
-		Text: fmt.Sprintf("%s of %s client connections are in use; more are refused",
+	// Clients come and go, but the agent's own sessions stay.
+	return []engine.Warning{warning.ConnectionsExhausted.If(rows[0].Bool(3)).With(
+		fmt.Sprintf("%s of %s client connections are in use; more are refused",
 			rows[0].Text(0), rows[0].Text(1)),
-		Remedy: "close idle connections, raise max_connections, or lower superuser_reserved_connections",
-		// Clients come and go, but the agent's own sessions stay.
-		NotReady: rows[0].Bool(3),
-	}}, nil
+		"close idle connections, raise max_connections, or lower superuser_reserved_connections")}, nil
 }
-
-// CodeCheckFailed is the warning code for a check that could not run.
-const CodeCheckFailed = "check_failed"
 
 // MaxWarningsOfKind is how many objects of one kind get a warning of their own.
 const MaxWarningsOfKind = 5

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // ConfigRow is one row of pg_file_settings: a line of the configuration files, or an error in them.
@@ -95,12 +96,9 @@ func ReadOnlyWarnings(files ConfigRows) []engine.Warning {
 	if !slices.Contains([]string{"on", "1", "t", "tr", "tru", "true", "y", "ye", "yes"}, value) {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "read_only_default", Severity: engine.SeverityCritical, NotReady: true,
-		Text: fmt.Sprintf("default_transaction_read_only is on (%s, line %s), so clients can write only if they override it",
-			s.File, s.line),
-		Remedy: "set it to off and reload the server",
-	}}
+	return []engine.Warning{warning.ReadOnlyDefault.With(
+		fmt.Sprintf("default_transaction_read_only is on (%s, line %s), so clients can write only if they override it",
+			s.File, s.line), "set it to off and reload the server")}
 }
 
 // LoginDelayWarnings reports a delay for every new session, which the agent's own sessions are exempt from.
@@ -109,9 +107,7 @@ func LoginDelayWarnings(files ConfigRows) []engine.Warning {
 	if !strings.ContainsAny(s.Value, "123456789") {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "connect_delayed", Severity: engine.SeverityWarning, NotReady: true,
-		Text:   fmt.Sprintf("post_auth_delay is %s (%s, line %s), which delays every new session", s.Value, s.File, s.line),
-		Remedy: "set it to 0 and reload the server",
-	}}
+	return []engine.Warning{warning.ConnectDelayed.With(
+		fmt.Sprintf("post_auth_delay is %s (%s, line %s), which delays every new session", s.Value, s.File, s.line),
+		"set it to 0 and reload the server")}
 }

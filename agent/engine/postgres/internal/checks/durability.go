@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // waitsForMirror reports whether a value of synchronous_commit makes a commit wait for the mirror's disk.
@@ -24,9 +25,6 @@ func LoweredText(value, scope string) string {
 		value, scope)
 }
 
-// CodeNotSynchronous is the warning code for a lowered synchronous_commit.
-const CodeNotSynchronous = "commits_not_synchronous"
-
 // ServerDurabilityWarnings names the server-wide settings through which a failover or a crash can lose an acknowledged
 // commit. ask must be a session that inherits synchronous_commit.
 func ServerDurabilityWarnings(
@@ -38,26 +36,19 @@ func ServerDurabilityWarnings(
 	}
 	var all []engine.Warning
 	if !rows[0].Bool(0) {
-		all = append(all, engine.Warning{
-			Code: "fsync_off", Severity: engine.SeverityCritical, NotReady: true,
-			Remedy: "set it to on and reload the server",
-			Text:   "fsync is off, so a crash of this host can lose or corrupt data that it has confirmed",
-		})
+		all = append(all, warning.FsyncOff.With(
+			"fsync is off, so a crash of this host can lose or corrupt data that it has confirmed",
+			"set it to on and reload the server"))
 	}
 	if !rows[0].Bool(1) {
-		all = append(all, engine.Warning{
-			Code: "full_page_writes_off", Severity: engine.SeverityWarning, Remedy: "set it to on and reload the server",
-			Text: "full_page_writes is off, so a crash can leave torn pages on most file systems, and pg_rewind " +
-				"refuses this server as its source",
-		})
+		all = append(all, warning.FullPageWritesOff.With(
+			"full_page_writes is off, so a crash can leave torn pages on most file systems, and pg_rewind "+
+				"refuses this server as its source", "set it to on and reload the server"))
 	}
 	value, remedy, err := LoweredForAll(ctx, ask, files)
 	if value != "" {
 		// A mirror would still take over with every commit, but the pair could not arm again.
-		all = append(all, engine.Warning{
-			Code: CodeNotSynchronous, Severity: engine.SeverityCritical, NotReady: primary,
-			Text: LoweredText(value, "all sessions"), Remedy: remedy,
-		})
+		all = append(all, warning.CommitsNotSynchronous.If(primary).With(LoweredText(value, "all sessions"), remedy))
 	}
 	return all, err
 }
@@ -115,13 +106,12 @@ func (ch *Checker) SubscriptionWarnings(
 		if waitsForMirror(value) {
 			continue
 		}
-		all = append(all, engine.Warning{
-			Code: "subscription_not_synchronous", Severity: engine.SeverityCritical,
+		all = append(all, warning.SubscriptionNotSynchronous.Fill(engine.Warning{
 			Text: fmt.Sprintf("subscription %s in database %s has synchronous_commit = %s, so it confirms rows to its "+
 				"publisher before the mirror has them, and a failover loses these rows permanently", name, database, value),
 			Command:     ch.Location("", "").PsqlIn(database, "ALTER SUBSCRIPTION "+name+" SET (synchronous_commit = on)"),
 			CommandHost: ch.HostName(),
-		})
+		}))
 	}
 	return LimitWarnings(all, "subscriptions have synchronous_commit below on; see pg_subscription"), err
 }
@@ -144,10 +134,11 @@ func (ch *Checker) RoleCommitWarnings(
 			continue
 		}
 		scope, alter := settingScope(row.Text(0), row.Text(1))
-		all = append(all, engine.Warning{
-			Code: CodeNotSynchronous, Severity: engine.SeverityCritical, Text: LoweredText(row.Text(2), scope),
-			Command: ch.Location("", "").Psql(alter + " RESET synchronous_commit"), CommandHost: ch.HostName(),
-		})
+		all = append(all, warning.CommitsNotSynchronous.Fill(engine.Warning{
+			Text:        LoweredText(row.Text(2), scope),
+			Command:     ch.Location("", "").Psql(alter + " RESET synchronous_commit"),
+			CommandHost: ch.HostName(),
+		}))
 	}
 	return LimitWarnings(all, "roles or databases have synchronous_commit below on; see pg_db_role_setting"), err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/slots"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // MinSlotWAL is the limit, in bytes, on even the fullest disk: a mirror needs some WAL to reconnect.
@@ -49,15 +50,10 @@ func (s SlotState) tooMuch() bool {
 	return s.Disk > 0 && s.Bound > MinSlotWAL && s.Bound > s.Free+s.Held-s.Between
 }
 
-// CodeFormerSlot is the warning code for a former mirror's replication slot.
-const CodeFormerSlot = "slot_of_former_mirror"
-
 // Warning returns the zero value if nothing is wrong.
 func (s SlotState) Warning() engine.Warning {
-	warn := func(code, remedy, format string, args ...any) engine.Warning {
-		return engine.Warning{
-			Code: code, Severity: engine.SeverityWarning, Text: fmt.Sprintf(format, args...), Remedy: remedy,
-		}
+	warn := func(kind *warning.Kind, remedy, format string, args ...any) engine.Warning {
+		return kind.With(fmt.Sprintf(format, args...), remedy)
 	}
 	who, remedy := "which is disconnected", "bring the mirror back"
 	if s.Active {
@@ -68,31 +64,31 @@ func (s SlotState) Warning() engine.Warning {
 	case s.Replica != "":
 		return s.replicaWarning()
 	case s.Keep && (s.Bound < 0 || s.tooMuch()):
-		return warn("slot_limit_unsafe", "lower it, or remove it from the configuration so that the agent chooses it",
+		return warn(warning.SlotLimitUnsafe, "lower it, or remove it from the configuration so that the agent chooses it",
 			"max_slot_wal_keep_size%s does not fit the WAL disk: a long outage of another host would fill it", s.boundText())
 	case s.Keep:
 	case s.Former && s.Held < slotFormer:
 	case s.Former:
-		return warn(CodeFormerSlot, "stop the database there, then drop the slot",
+		return warn(warning.SlotOfFormerMirror, "stop the database there, then drop the slot",
 			"slot %s keeps %s of WAL for a host that is not this pair's mirror any more", s.Name, engine.Bytes(s.Held))
 	case s.Status == "lost":
-		return warn("slot_lost", remedy, "slot %s has lost the mirror's WAL, because it kept more than "+
+		return warn(warning.SlotLost, remedy, "slot %s has lost the mirror's WAL, because it kept more than "+
 			"max_slot_wal_keep_size%s: the mirror is cloned again when it comes back", s.Name, s.boundText())
 	case s.Status == "unreserved":
-		return warn("slot_retains_wal", remedy, "%s, and exceeds its limit%s: an upcoming checkpoint will remove the "+
+		return warn(warning.SlotRetainsWal, remedy, "%s, and exceeds its limit%s: an upcoming checkpoint will remove the "+
 			"WAL, and the mirror must then be cloned again", keeps, s.boundText())
 	case s.Bound < 0:
 		text := "max_slot_wal_keep_size is -1, so a long outage of the mirror fills this primary's disk"
 		if s.Held > slotUnbounded || s.Disk > 0 && float64(s.Held) > slotDisk*float64(s.Disk) {
 			text = fmt.Sprintf("%s, and %s are free on the disk: %s", keeps, engine.Bytes(s.Free), text)
 		}
-		return warn("slot_limit_unsafe", "set it in postgresql.conf (8GB if in doubt) and reload", "%s", text)
+		return warn(warning.SlotLimitUnsafe, "set it in postgresql.conf (8GB if in doubt) and reload", "%s", text)
 	case s.tooMuch():
-		return warn("slot_limit_unsafe", "lower it, or remove it from the configuration so that the agent chooses it",
+		return warn(warning.SlotLimitUnsafe, "lower it, or remove it from the configuration so that the agent chooses it",
 			"max_slot_wal_keep_size is %s, and the WAL disk has %s left: a long outage of the mirror would fill it and "+
 				"stop this primary", engine.Bytes(s.Bound), engine.Bytes(s.Free))
 	case float64(s.Held) > slotShare*float64(s.Bound):
-		return warn("slot_retains_wal", remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has "+
+		return warn(warning.SlotRetainsWal, remedy, "%s: %.0f %% of max_slot_wal_keep_size%s, beyond which the mirror has "+
 			"to be cloned again", keeps, 100*float64(s.Held)/float64(max(1, s.Bound)), s.boundText())
 	}
 	return engine.Warning{}
@@ -101,20 +97,18 @@ func (s SlotState) Warning() engine.Warning {
 // replicaWarning returns at most a notice, because a replica must not hold up the pair's drills. The mirror's slot
 // reports an unsafe limit.
 func (s SlotState) replicaWarning() engine.Warning {
-	w := engine.Warning{Severity: engine.SeverityNotice, Remedy: "bring the replica back, or remove it"}
+	const remedy = "bring the replica back, or remove it"
 	switch {
 	case s.Status == "lost":
-		w.Code = "replica_slot_lost"
-		w.Text = fmt.Sprintf("replica %s fell behind by more than max_slot_wal_keep_size%s, and is cloned again when it "+
-			"comes back", s.Replica, s.boundText())
+		return warning.ReplicaSlotLost.With(
+			fmt.Sprintf("replica %s fell behind by more than max_slot_wal_keep_size%s, and is cloned again when it "+
+				"comes back", s.Replica, s.boundText()), remedy)
 	case s.Bound >= 0 && float64(s.Held) > slotShare*float64(s.Bound):
-		w.Code = "replica_slot_retains_wal"
-		w.Text = fmt.Sprintf("replica %s is behind by more than %.0f %% of max_slot_wal_keep_size%s, beyond which it has "+
-			"to be cloned again", s.Replica, 100*slotShare, s.boundText())
-	default:
-		return engine.Warning{}
+		return warning.ReplicaSlotRetainsWal.With(
+			fmt.Sprintf("replica %s is behind by more than %.0f %% of max_slot_wal_keep_size%s, beyond which it has "+
+				"to be cloned again", s.Replica, 100*slotShare, s.boundText()), remedy)
 	}
-	return w
+	return engine.Warning{}
 }
 
 func (s SlotState) boundText() string {

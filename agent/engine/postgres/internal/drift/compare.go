@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Description holds the configuration outside the database that decides how an instance serves clients. The partner
@@ -82,12 +83,6 @@ type problem struct {
 	Command string `json:"command,omitempty"`
 }
 
-const (
-	// CodeLockedOut marks a mirror that would refuse a client which the primary accepts.
-	CodeLockedOut          = "clients_locked_out"
-	codeCertificateExpired = "certificate_expired"
-)
-
 // Difference is something that clients would notice if the other host served them.
 type Difference struct {
 	Name    string // in a few words, for lists
@@ -118,10 +113,10 @@ func compareHosts(serves, follows Description) []Difference {
 	add := func(d ...Difference) { all = append(all, d...) }
 	for _, d := range follows.LocalProblems() {
 		// Clients that verify certificates depend on a valid one.
-		if d.Code == codeCertificateExpired && !slices.ContainsFunc(serves.Troubles, func(t problem) bool {
+		if d.Code == warning.CertificateExpired.Code && !slices.ContainsFunc(serves.Troubles, func(t problem) bool {
 			return t.Name == d.Name
 		}) {
-			d.Code = CodeLockedOut
+			d.Code = warning.ClientsLockedOut.Code
 		}
 		add(d)
 	}
@@ -142,7 +137,7 @@ func (d Description) LocalProblems() []Difference {
 	var all []Difference
 	for _, t := range d.Troubles {
 		if t.Code == "" {
-			t.Code, t.Remedy = "hosts_differ", "on "+d.Host+": "+t.Do
+			t.Code, t.Remedy = warning.HostsDiffer.Code, "on "+d.Host+": "+t.Do
 		}
 		all = append(all, Difference{
 			Name: t.Name, Code: t.Code, What: "on " + d.Host + " " + t.What, remedy: t.Remedy, command: t.Command, Host: d.Host,
@@ -150,7 +145,7 @@ func (d Description) LocalProblems() []Difference {
 	}
 	if names := d.waitForRestart(); len(names) > 0 {
 		all = append(all, Difference{
-			Name: "restart pending", Code: "restart_pending", command: d.restartCommand(),
+			Name: "restart pending", Code: warning.RestartPending.Code, command: d.restartCommand(),
 			What: fmt.Sprintf("%s needs a server restart to apply %s", d.Host, instance.JoinFew(names)),
 		})
 	}
@@ -168,7 +163,7 @@ func compareLibraries(serves, follows Description) []Difference {
 			continue
 		}
 		d := Difference{
-			Name: "library " + need.File, Code: "library_missing", Host: follows.Host,
+			Name: "library " + need.File, Code: warning.LibraryMissing.Code, Host: follows.Host,
 			What: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of),
 		}
 		if need.Package != "" {
@@ -199,7 +194,7 @@ func compareCollations(serves, follows Description) []Difference {
 	var all []Difference
 	for _, locale := range slices.Sorted(maps.Keys(locales)) {
 		d := Difference{
-			Name: "locale " + locale, Code: CodeLockedOut,
+			Name: "locale " + locale, Code: warning.ClientsLockedOut.Code,
 			command: follows.restartCommand(), // The server sees only the locales that existed at its start.
 			What: fmt.Sprintf("%s does not have the locale %s, without which no client can connect to %s", follows.Host, locale,
 				instance.JoinFew(locales[locale])),
@@ -212,7 +207,7 @@ func compareCollations(serves, follows Description) []Difference {
 	order := func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }
 	for _, key := range slices.SortedFunc(maps.Keys(versions), order) {
 		all = append(all, Difference{
-			Name: "collation " + key[0], Code: "collation_differs",
+			Name: "collation " + key[0], Code: warning.CollationDiffers.Code,
 			remedy: "run the same operating system release and updates on both hosts",
 			What: fmt.Sprintf("%s sorts text by %s %s and %s by %s in %s, so that indexes on text may miss rows after a "+
 				"failover", serves.Host, key[0], key[1], follows.Host, key[2], instance.JoinFew(versions[key])),

@@ -234,7 +234,7 @@ func TestLockouts(t *testing.T) {
 		if tt.change != nil {
 			tt.change(&serves, &follows)
 		}
-		found := slices.DeleteFunc(compareHosts(serves, follows), func(d Difference) bool { return d.Code != CodeLockedOut })
+		found := slices.DeleteFunc(compareHosts(serves, follows), func(d Difference) bool { return d.Code != "clients_locked_out" })
 		if tt.want == "" && len(found) > 0 ||
 			tt.want != "" && (len(found) != 1 || !strings.Contains(found[0].What, tt.want) || found[0].command == "") {
 			t.Errorf("%s: found %+v, want %q", tt.name, found, tt.want)

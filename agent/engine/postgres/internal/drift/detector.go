@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -122,7 +122,7 @@ func encodeDescription(d Description) ([]byte, error) {
 		const remedy = "keep pg_hba.conf the same on both hosts yourself"
 		d.Rules, d.LoadedRules = nil, nil
 		d.Troubles = append(slices.Clip(d.Troubles), problem{
-			Name: "login rules", Code: checks.CodeCheckFailed, What: "pg_hba.conf is too large to compare", Remedy: remedy,
+			Name: "login rules", Code: warning.CheckFailed.Code, What: "pg_hba.conf is too large to compare", Remedy: remedy,
 			Do: remedy,
 		})
 		text, err = json.Marshal(d)
@@ -157,7 +157,9 @@ func FindDifferences(own Description, partner engine.Partner) []Difference {
 }
 
 // EndsWithRestart reports whether "pair restart" may have removed a difference with this code.
-func EndsWithRestart(code string) bool { return code == "setting_differs" || code == "restart_pending" }
+func EndsWithRestart(code string) bool {
+	return code == warning.SettingDiffers.Code || code == warning.RestartPending.Code
+}
 
 const (
 	// maxDifferences limits the warnings about differences that lock no client out.
@@ -172,7 +174,7 @@ func asWarnings(all []Difference, partner engine.Partner) []engine.Warning {
 	prefix := "differs from " + partner.Host + ": "
 	var critical, others []engine.Warning
 	for _, d := range all {
-		w := engine.Warning{Code: d.Code, Severity: engine.SeverityWarning, Text: prefix + d.What, Remedy: d.remedy}
+		w := warning.Find(d.Code).With(prefix+d.What, d.remedy)
 		if len(d.command) > maxCommandLength {
 			w.Remedy, d.command = "the doctor prints the command that fixes it", "witness-agent doctor"
 		}
@@ -181,18 +183,15 @@ func asWarnings(all []Difference, partner engine.Partner) []engine.Warning {
 		}
 		switch {
 		case d.minor:
-		case d.Code == CodeLockedOut:
-			w.Severity = engine.SeverityCritical
+		case w.Severity == engine.SeverityCritical:
 			critical = append(critical, w)
 		default:
 			others = append(others, w)
 		}
 	}
 	if more := len(others) - maxDifferences; more > 0 {
-		others = append(others[:maxDifferences], engine.Warning{
-			Code: "hosts_differ", Severity: engine.SeverityWarning,
-			Text: fmt.Sprintf("%s%d more, which witness-agent doctor lists", prefix, more),
-		})
+		others = append(others[:maxDifferences], warning.HostsDiffer.With(
+			fmt.Sprintf("%s%d more, which witness-agent doctor lists", prefix, more), ""))
 	}
 	return append(critical, others...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // readEnvironment reads the names of the server's environment variables. Their values never leave the host.
@@ -59,7 +60,7 @@ func compareEnvironments(serves, follows Description) []Difference {
 		return nil
 	}
 	return []Difference{{
-		Name: "environment", Code: "environment_differs",
+		Name: "environment", Code: warning.EnvironmentDiffers.Code,
 		What: fmt.Sprintf("the server on %s lacks the environment variables %s, which commands such as archive_command "+
 			"may need after a failover", follows.Host, instance.JoinFew(missing)),
 		remedy: "set them under the key environment in the agent's configuration on " + follows.Host +

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // authRule is one rule of pg_hba.conf, without anything secret.
@@ -136,7 +137,7 @@ func compareRules(serves, follows Description) []Difference {
 	}
 	refusal := fmt.Sprintf("%s would refuse clients that %s accepts, such as %v", follows.Host, serves.Host, lockouts[0])
 	if len(all) > 0 && all[0].Host == follows.Host {
-		all[0].Code, all[0].What = CodeLockedOut, refusal+": "+all[0].What
+		all[0].Code, all[0].What = warning.ClientsLockedOut.Code, refusal+": "+all[0].What
 		return all
 	}
 	// The files match or do not parse, so one server must be using an earlier version of its file.
@@ -146,7 +147,7 @@ func compareRules(serves, follows Description) []Difference {
 	}
 	return append(all, Difference{
 		Name: "loaded pg_hba.conf rules",
-		Code: CodeLockedOut, What: refusal, command: stale.Place.Reload(), Host: stale.Host,
+		Code: warning.ClientsLockedOut.Code, What: refusal, command: stale.Place.Reload(), Host: stale.Host,
 		remedy: "make sure that pg_hba.conf of " + stale.Host + " is right, and reload it",
 	})
 }
@@ -308,7 +309,7 @@ type edit struct {
 }
 
 func (e edit) difference(found []string) Difference {
-	d := Difference{Name: "pg_hba.conf of " + e.target.Host, Code: "hba_differs", What: instance.JoinFew(found),
+	d := Difference{Name: "pg_hba.conf of " + e.target.Host, Code: warning.HBADiffers.Code, What: instance.JoinFew(found),
 		Host: e.target.Host}
 	scripts := map[string]string{}
 	var files []string
@@ -420,7 +421,7 @@ func comparePartnerRule(serves, follows Description) []Difference {
 				continue
 			}
 			return []Difference{{
-				Name: "replication from " + serves.Host, Code: "replication_rule_missing",
+				Name: "replication from " + serves.Host, Code: warning.ReplicationRuleMissing.Code,
 				command: "witness-agent doctor --fix", Host: follows.Host,
 				What: fmt.Sprintf("pg_hba.conf of %s does not allow %s from %s (%s) to %s, so %s cannot replicate after a "+
 					"failover", follows.Host, follows.Role, serves.Host, ip, database, serves.Host),
@@ -453,11 +454,11 @@ func compareMaps(serves, follows Description) []Difference {
 		for _, line := range lines {
 			words = append(words, instance.ShellWord(line))
 		}
-		code := "ident_differs"
+		code := warning.IdentDiffers.Code
 		if d.Host == follows.Host && slices.ContainsFunc(serves.Maps, func(m userMap) bool {
 			return !slices.Contains(follows.Maps, m) && m.usedBy(serves.Rules)
 		}) {
-			code = CodeLockedOut
+			code = warning.ClientsLockedOut.Code
 		}
 		all = append(all, Difference{
 			Name: "pg_ident.conf of " + d.Host, Code: code, Host: d.Host,

@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Describe reads this instance's description. Fields that cannot be read stay nil and are not compared.
@@ -74,7 +75,9 @@ func (r *reader) reportInvalidLine(file, line, why string) {
 	if slices.ContainsFunc(r.d.Troubles, func(t problem) bool { return t.Name == name }) {
 		return
 	}
-	t := problem{Name: name, Code: "config_invalid", Remedy: "correct that line, then reload", Command: r.d.Place.Reload()}
+	t := problem{
+		Name: name, Code: warning.ConfigInvalid.Code, Remedy: "correct that line, then reload", Command: r.d.Place.Reload(),
+	}
 	if mark, fix := detectBOM(file); mark != "" {
 		why, t.Remedy, t.Command = mark, "", fix+" && "+t.Command
 	}
@@ -158,7 +161,7 @@ func (r *reader) checkReloaded(name, content string, files []string) {
 		return
 	}
 	r.addProblem(problem{
-		Name: name, Code: "config_not_reloaded", Command: r.d.Place.Reload(),
+		Name: name, Code: warning.ConfigNotReloaded.Code, Command: r.d.Place.Reload(),
 		What: name + " was changed after the server had read it; the old content is still in effect",
 	})
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -211,7 +212,8 @@ func (r *reader) checkCertificates(ctx context.Context) error {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			r.addProblem(problem{
-				Name: "TLS", Code: "tls_file_missing", What: fmt.Sprintf("the server would not start again: %s: %v", name, err),
+				Name: "TLS", Code: warning.TLSFileMissing.Code,
+				What:   fmt.Sprintf("the server would not start again: %s: %v", name, err),
 				Remedy: "put the file there, then reload", Command: r.d.Place.Reload(),
 			})
 			continue
@@ -235,11 +237,11 @@ const snakeoil = "/etc/ssl/certs/ssl-cert-snakeoil.pem"
 
 func (r *reader) reportExpired(path string, end time.Time) {
 	t := problem{
-		Name: "TLS", Code: codeCertificateExpired, Remedy: "replace it, then reload", Command: r.d.Place.Reload(),
+		Name: "TLS", Code: warning.CertificateExpired.Code, Remedy: "replace it, then reload", Command: r.d.Place.Reload(),
 		What: fmt.Sprintf("the server's certificate, %s, expired on %s", path, end.UTC().Format(time.DateOnly)),
 	}
 	if path == snakeoil { // No client verifies it, so none is locked out.
-		t.Code, t.Remedy = "default_certificate_expired", ""
+		t.Code, t.Remedy = warning.DefaultCertificateExpired.Code, ""
 		t.Command = "make-ssl-cert generate-default-snakeoil --force-overwrite && " + t.Command
 	}
 	r.addProblem(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // servingSettings lists the settings that affect clients. It omits those that the agent manages, that must differ
@@ -74,9 +75,9 @@ func compareSettings(serves, follows Description) []Difference {
 }
 
 func otherValue(name string, want, have SettingValue, known bool, serves, follows Description) Difference {
-	d := Difference{Name: name, Code: "setting_differs", Host: follows.Host}
+	d := Difference{Name: name, Code: warning.SettingDiffers.Code, Host: follows.Host}
 	if name == "ssl" && want.Now == "on" {
-		d.Code = CodeLockedOut // This locks out clients that use sslmode=require or hostssl rules.
+		d.Code = warning.ClientsLockedOut.Code // This locks out clients that use sslmode=require or hostssl rules.
 	}
 	place := follows.Place
 	if !known && have.Digest { // Suggest adding it on the host that lacks it.

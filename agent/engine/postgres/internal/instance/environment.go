@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Environment returns the environment for the server and its tools. It skips an unreadable source, because a
@@ -42,10 +43,8 @@ func (in *Instance) environmentLayers() ([]map[string]string, error) {
 // EnvironmentWarnings reports unreadable sources of environment variables.
 func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlconn.QueryFunc) []engine.Warning {
 	if _, err := in.environmentLayers(); err != nil {
-		return []engine.Warning{{
-			Code: "environment_unreadable", Severity: engine.SeverityWarning, Remedy: "correct the file",
-			Text: "the server's next start will lack environment variables: " + err.Error(),
-		}}
+		return []engine.Warning{warning.EnvironmentUnreadable.With(
+			"the server's next start will lack environment variables: "+err.Error(), "correct the file")}
 	}
 	return nil
 }

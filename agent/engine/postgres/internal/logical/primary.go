@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // Checker reports the logical slots that would not survive a failover.
@@ -75,17 +76,12 @@ func (c Checker) checkPrimary(ctx context.Context, r *postmaster.Run, ask sqlcon
 		if HasFailoverSlots(c.Instance) {
 			remedy = "set failover = true on each subscription or slot"
 		}
-		all = append(all, engine.Warning{
-			Code: "logical_slots", Severity: engine.SeverityWarning, Text: checks.SlotsLost(joinNames(found.ordinary)),
-			Remedy: remedy,
-		})
+		all = append(all, warning.LogicalSlots.With(checks.SlotsLost(joinNames(found.ordinary)), remedy))
 	}
 	if len(found.lost) > 0 {
-		all = append(all, engine.Warning{
-			Code: "logical_slot_lost", Severity: engine.SeverityWarning,
-			Text:   "logical slots (" + joinNames(found.lost) + ") are invalidated, so their consumers cannot continue",
-			Remedy: "drop them and resynchronize the consumers; max_slot_wal_keep_size limits how far one may fall behind",
-		})
+		all = append(all, warning.LogicalSlotLost.With(
+			"logical slots ("+joinNames(found.lost)+") are invalidated, so their consumers cannot continue",
+			"drop them and resynchronize the consumers; max_slot_wal_keep_size limits how far one may fall behind"))
 	}
 	if len(found.failover) == 0 || !r.Governed() {
 		return all, nil
@@ -116,9 +112,7 @@ func checkHold(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([
 	} else if !can {
 		remedy = "update PostgreSQL to 17.7, 18.1 or later"
 	}
-	return []engine.Warning{{
-		Code: "logical_slots_not_held", Severity: engine.SeverityCritical, Remedy: remedy,
-		Text: "the agent does not control " + standbySlots + ", so logical consumers may receive changes that a " +
-			"failover loses, or hang without the mirror",
-	}}, nil
+	return []engine.Warning{warning.LogicalSlotsNotHeld.With(
+		"the agent does not control "+standbySlots+", so logical consumers may receive changes that a "+
+			"failover loses, or hang without the mirror", remedy)}, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // primaryTimeout bounds the query for the primary's slots, which delays the other checks.
@@ -58,10 +59,8 @@ func (c Checker) checkStandby(ctx context.Context, ask sqlconn.QueryFunc) ([]eng
 		return nil, err
 	case s.primary == "" && s.enabled && !c.IsReplica:
 		// The pair may be armed before the next check, and a switchover must not rely on this one.
-		return []engine.Warning{{
-			Code: "logical_slots_unchecked", Severity: engine.SeverityNotice, NotReady: true, BlocksSwitchover: true,
-			Text: "logical slots are compared with the primary's once this host streams",
-		}}, nil
+		return []engine.Warning{warning.LogicalSlotsUnchecked.With(
+			"logical slots are compared with the primary's once this host streams", "")}, nil
 	case s.primary == "", c.IsReplica && !s.enabled:
 		return nil, nil
 	}
@@ -82,11 +81,7 @@ func (c Checker) checkStandby(ctx context.Context, ask sqlconn.QueryFunc) ([]eng
 
 // warnUnsynchronized returns a warning that is critical on the mirror, so that a switchover needs confirmation.
 func (c Checker) warnUnsynchronized(text, remedy string) []engine.Warning {
-	severity := engine.SeverityCritical
-	if c.IsReplica {
-		severity = engine.SeverityNotice
-	}
-	return []engine.Warning{{Code: "logical_slot_not_synchronized", Severity: severity, Text: text, Remedy: remedy}}
+	return []engine.Warning{warning.LogicalSlotNotSynchronized.If(c.IsReplica).With(text, remedy)}
 }
 
 func (c Checker) listPrimarySlots(ctx context.Context, address string) (slotNames, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // manager describes one product.
@@ -69,10 +70,7 @@ func (c *Conflict) Warnings() []engine.Warning {
 	if c == nil {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: "other_manager", Severity: engine.SeverityCritical, Text: c.Text, Remedy: c.Remedy,
-		NotReady: true, BlocksSwitchover: true,
-	}}
+	return []engine.Warning{warning.OtherManager.With(c.Text, c.Remedy)}
 }
 
 // FindConflict returns nil unless another manager controls the instance. A daemon whose data directory is unknown

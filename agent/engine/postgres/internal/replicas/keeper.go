@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -154,8 +155,8 @@ func (k *Keeper) Observe(state *engine.State, hasKeepSlot bool) (due bool) {
 		state.ReplicasWait = len(k.others) > 0
 	}
 	state.Warnings = slices.Concat(state.Warnings,
-		warn("replica_slots_failed", "WAL may not be retained for all hosts", "see the server log", k.slotsErr),
-		warn("replica_rules_failed", "pg_hba.conf may not allow all hosts to replicate",
+		warn(warning.ReplicaSlotsFailed, "WAL may not be retained for all hosts", "see the server log", k.slotsErr),
+		warn(warning.ReplicaRulesFailed, "pg_hba.conf may not allow all hosts to replicate",
 			"correct that, or run witness-agent doctor --fix --partner HOST:PORT for each host", k.rulesErr))
 	if k.running || k.partner == (member{}) || clock.Since(k.slotsAt) < slotsInterval {
 		return false
@@ -164,13 +165,11 @@ func (k *Keeper) Observe(state *engine.State, hasKeepSlot bool) (due bool) {
 	return true
 }
 
-func warn(code, text, remedy string, err error) []engine.Warning {
+func warn(kind *warning.Kind, text, remedy string, err error) []engine.Warning {
 	if err == nil {
 		return nil
 	}
-	return []engine.Warning{{
-		Code: code, Severity: engine.SeverityWarning, Text: text + ": " + engine.OneLine(err.Error()), Remedy: remedy,
-	}}
+	return []engine.Warning{kind.With(text+": "+engine.OneLine(err.Error()), remedy)}
 }
 
 // Maintain runs one round. The rules come first, because a new replica connects as soon as it has a slot.

@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 // primaryTimeout bounds the requests to the primary, which may just have been lost.
@@ -38,11 +39,9 @@ func CopyBackupSlots(ctx context.Context, in *instance.Instance, ask sqlconn.Que
 			return nil, fmt.Errorf("copy the slot %s: %w", name, err)
 		}
 		if problem != "" {
-			warnings = append(warnings, engine.Warning{
-				Code: "backup_slot_behind", Severity: engine.SeverityWarning,
-				Text:   "a failover could leave a gap in the WAL streamed from slot " + name + ": " + problem,
-				Remedy: "start its WAL receiver, or remove the slot from backup_slots",
-			})
+			warnings = append(warnings, warning.BackupSlotBehind.With(
+				"a failover could leave a gap in the WAL streamed from slot "+name+": "+problem,
+				"start its WAL receiver, or remove the slot from backup_slots"))
 		}
 	}
 	return warnings, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -70,19 +71,17 @@ func (e *Engine) observeUnfinished(ctx context.Context, s *snapshot, state *engi
 	if !e.finisher.enabled.Load() || !primary && !state.Following {
 		return
 	}
-	warning := engine.Warning{
-		Code: "upgrade_unfinished", Severity: engine.SeverityNotice,
-		Text: "planner statistics are being rebuilt after the upgrade, so queries may be slow", Remedy: "wait",
-	}
+	w := warning.UpgradeUnfinished.With(
+		"planner statistics are being rebuilt after the upgrade, so queries may be slow", "wait")
 	systemID := state.SystemID
 	attempt := func(ctx context.Context) error { return e.finish(ctx, s, primary, systemID) }
 	if err := e.finisher.start(ctx, attempt); err != nil {
-		warning.Severity, warning.Text = engine.SeverityWarning, "could not finish the upgrade: "+engine.OneLine(err.Error())
-		warning.Remedy = "fix the cause; the agent retries"
+		w = warning.UpgradeUnfinished.If(true).With("could not finish the upgrade: "+engine.OneLine(err.Error()),
+			"fix the cause; the agent retries")
 	} else if !primary {
 		return
 	}
-	state.Warnings = append(slices.Clip(state.Warnings), warning)
+	state.Warnings = append(slices.Clip(state.Warnings), w)
 }
 
 // finish moves the systemd drop-ins, rebuilds a primary's statistics and deletes what the upgrade has left.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 
@@ -50,11 +51,12 @@ func (r *report) judgeGroupRules(groups []Group) {
 	for _, w := range r.groupProblems {
 		var fix []recipe.Step
 		switch {
-		case w.Code == "group_missing", strings.HasPrefix(w.Code, "database_"), strings.HasPrefix(w.Code, "delayed_"):
+		case w.Code == warning.GroupMissing.Code,
+			strings.HasPrefix(w.Code, "database_"), strings.HasPrefix(w.Code, "delayed_"):
 			continue // The check of that group or database has reported it, and knows where its remedy runs.
-		case w.Code == "group_unsupported":
+		case w.Code == warning.GroupUnsupported.Code:
 			fix = r.synchronousFix(groups)
-		case w.Code == "configuration_replica_missing":
+		case w.Code == warning.ConfigurationReplicaMissing.Code:
 			fix = r.addThirdFix(groups)
 		}
 		if len(fix) > 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
@@ -93,7 +94,7 @@ func safeRepairs(f facts) []repair {
 	}
 	var list []repair
 	for _, p := range f.sessionProblems() {
-		if p.Code == codePartnerTimeout && p.session.Role == sqlserver.RolePrincipal && p.session.Connected() {
+		if p.Code == warning.PartnerTimeoutShort.Code && p.session.Role == sqlserver.RolePrincipal && p.session.Connected() {
 			list = append(list, repair{"raise PARTNER TIMEOUT of " + p.session.Database, tsql.Statement{Text: p.Command}})
 		}
 	}

@@ -163,9 +163,6 @@ func (f facts) witnessURLs() []string {
 	return slices.DeleteFunc(urls, func(url string) bool { return url == "" || f.mode != sqlserver.ModeRescue })
 }
 
-// codePartnerTimeout is the mirroring engine's code for a PARTNER TIMEOUT that is too short.
-const codePartnerTimeout = "partner_timeout_short"
-
 type sessionProblem struct {
 	engine.Warning
 	session sqlserver.MirroringRow

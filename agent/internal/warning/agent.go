@@ -1,0 +1,48 @@
+package warning
+
+const agent section = "The agent and several engines"
+
+// The agent and several engines.
+var (
+	ChecksPending = agent.declare("checks_pending", notice|notReady|noSwitchover,
+		"no result yet after a start or role change")
+	ChecksStale = agent.declare("checks_stale", critical|notReady|noSwitchover,
+		"the readiness checks take over 2.5 s")
+	CheckFailed = agent.declare("check_failed", warning,
+		"a check for warnings failed").
+		vary("if it hangs, or readiness depends on it", warning|notReady)
+	HealthCheckFailed = agent.declare("health_check_failed", critical|notReady|noSwitchover,
+		"the database's state is unreadable for 3 s")
+	LoginRefused = agent.declare("login_refused", critical|notReady,
+		"PostgreSQL or SQL Server rejects the agent's login").
+		vary("on a standby", critical|notReady|noSwitchover)
+	EnvironmentUnreadable = agent.declare("environment_unreadable", warning,
+		"the server's saved environment cannot be read")
+	StateDirUnwritable = agent.declare("state_dir_unwritable", critical|notReady|noSwitchover,
+		"the epoch file could not be saved")
+	StateDirFull = agent.declare("state_dir_full", warning,
+		"the epoch file uses its reserved space")
+	MirrorUnreachable = agent.declare("mirror_unreachable", critical|notReady|noSwitchover,
+		"the primary cannot connect to the mirror's database")
+	PrimaryUnreachable = agent.declare("primary_unreachable", warning,
+		"a standby cannot connect to the primary's database")
+	ReplicationLoginRefused = agent.declare("replication_login_refused", warning,
+		"the partner rejects a new replication login").
+		vary("if the mirror rejects it", warning|noSwitchover)
+	HostCertificate = agent.declare("host_certificate", warning,
+		"the agent's certificate expires soon, or its files have a problem")
+	Other = agent.declare("other", warning,
+		"an engine or an older agent gave no code").
+		vary("for saved data", notice)
+	PromoteStep = agent.declare("promote_STEP", critical|notReady|noSwitchover,
+		"a required step of a promotion would fail").
+		vary("if the server could not start", critical|notReady|noSwitchover|noRestart)
+	ReleaseStep = agent.declare("release_STEP", critical|notReady,
+		"waiting commits could not be released").
+		vary("if the server could not start", critical|notReady|noRestart)
+	HandoverStep = agent.declare("handover_STEP", warning|noSwitchover,
+		"a required step of a handover would fail").
+		vary("if the server could not start", warning|noSwitchover|noRestart)
+	DeferredStep = agent.declare("PATH_STEP", warning,
+		"a deferred step has failed and is being retried")
+)

@@ -40,10 +40,10 @@ func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	case !w.epochReleased(r):
 		open = mayCommitAlone // nothing shows when the primary stopped
 	case lost > 0:
-		lost += w.lastReport(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
+		lost += w.lastKnown(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
 	}
 	t.Loss, t.LossMore = lost, open != certain
-	p, m := w.lastReport(r, r.Primary).Report.Engine, w.lastReport(r, r.Mirror).Report.Engine
+	p, m := w.lastKnown(r, r.Primary).Report.Engine, w.lastKnown(r, r.Mirror).Report.Engine
 	if (lost > 0 || t.LossMore) && p.SystemID == m.SystemID && p.Timeline == m.Timeline {
 		t.Log = m.measureLoss(p.knownEnd())
 	}
@@ -75,8 +75,7 @@ func (c *Cost) completedAt(at int64) *Cost {
 // lateService returns the command that completes the cost if the new primary starts serving after its procedure
 // has failed.
 func lateService(r Record, w Watch) (Body, bool) {
-	s := w.lastReport(r, r.Primary)
-	if r.Cost == nil || r.Cost.Served || !s.Heard || !s.Report.Serving || s.Report.Epoch != r.Epoch {
+	if r.Cost == nil || r.Cost.Served || !w.lastKnown(r, r.Primary).hasServed(r.Epoch) {
 		return nil, false
 	}
 	return EndProcedure{ID: r.Cost.Procedure, Done: true, Detail: fmt.Sprintf("%s serves epoch %d after all", r.Primary,

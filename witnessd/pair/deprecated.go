@@ -17,7 +17,7 @@ type Pulse struct {
 //
 // Deprecated: every report goes through [Step].
 func Steady(r Record, w Watch, now Instant) bool {
-	p, m := &w.lastReport(r, r.Primary).Report, &w.lastReport(r, r.Mirror).Report
+	p, m := &w.lastKnown(r, r.Primary).Report, &w.lastKnown(r, r.Mirror).Report
 	return r.Stage == StageReady && r.Procedure == nil && r.Drill == nil && r.Former == nil && !w.Pending.Active &&
 		r.LongestLease == r.Policy.Lease && !w.epochReleased(r) && w.Fresh(r, r.Primary, now) && w.Fresh(r, r.Mirror, now) &&
 		p.Serving && p.Epoch == r.Epoch && p.Request == RequestNone && m.Promise > 0

@@ -96,8 +96,7 @@ func (q *checklist) requireHealthy(r Record, w Watch, now Instant) {
 		}
 		return fmt.Sprintf("%s would take over", r.Mirror)
 	})
-	p, m := w.lastReport(r, r.Primary), w.lastReport(r, r.Mirror)
-	serves := w.Fresh(r, r.Primary, now) && p.Report.Serving && p.Report.Epoch == r.Epoch
+	m, serves := w.lastKnown(r, r.Mirror), w.Host(&r, r.Primary, now).Serves()
 	q.require(serves, "primary serves", ReasonNotServing, func() string {
 		if serves {
 			return fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch)
@@ -234,7 +233,7 @@ func (r Record) Clash(other Record) *Refusal {
 // DrillEstimate estimates the write downtime of the move to the mirror and of the failback. In a plug drill the
 // primary serves until its lease expires, one guard before the mirror may take over.
 func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) {
-	planned := promotionTime + w.lastReport(r, r.Mirror).Report.Engine.ServeIn
+	planned := promotionTime + w.lastKnown(r, r.Mirror).Report.Engine.ServeIn
 	if degree == DegreePlug {
 		return planned + r.Policy.Guard, planned
 	}
@@ -259,7 +258,7 @@ func advanceDrill(r Record, w Watch, now Instant) Body {
 	switch {
 	case now < w.earliestFailback(r):
 		return nil
-	case d.Step == DrillWriter && w.lastReport(r, d.Writer).drillReport(d).Writing, d.Step == DrillReturn:
+	case d.Step == DrillWriter && w.lastKnown(r, d.Writer).drillReport(d).Writing, d.Step == DrillReturn:
 		switch bad := d.checkMove(r, w, now); {
 		case bad == nil:
 			return StepDrill{ID: d.ID, Step: d.Step + 1, Cause: d.waitOverText(r)}
@@ -267,7 +266,7 @@ func advanceDrill(r Record, w Watch, now Instant) Body {
 			return d.abortWith(bad)
 		}
 		return nil
-	case moved && w.primaryServes(r):
+	case moved && w.lastKnown(r, r.Primary).hasServed(r.Epoch):
 		return StepDrill{ID: d.ID, Step: d.Step + 1, Cause: fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch)}
 	case late:
 		return d.abortWith(refuse(ReasonTimedOut, "", "step %v took longer than %v", d.Step, r.drillStepTimeout(d.Step)))
@@ -297,11 +296,6 @@ func (d *Drill) checkMove(r Record, w Watch, now Instant) *Refusal {
 		return bad
 	}
 	return SwitchoverVerdict(r, w, now).Refusal()
-}
-
-func (w *Watch) primaryServes(r Record) bool {
-	s := w.lastReport(r, r.Primary)
-	return s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch
 }
 
 // drillReport returns the host's report on this drill, or the zero value.
@@ -367,7 +361,7 @@ func (d *Drill) abortWith(why *Refusal) StepDrill {
 // finishDrill ends the drill once the writer has verified its rows, or the step has timed out.
 func finishDrill(r Record, w Watch, late bool) Body {
 	d := r.Drill
-	reported := w.lastReport(r, d.Writer).drillReport(d)
+	reported := w.lastKnown(r, d.Writer).drillReport(d)
 	whole := reported.Counted && (d.Trouble != nil || r.Armed()) // a successful drill leaves the pair armed
 	if !whole && !late {
 		return nil

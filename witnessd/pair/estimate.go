@@ -35,7 +35,7 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	}
 	lost, open := estimateLossAt(r, w, now)
 	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
-	if w.keepsCommits(r, &w.lastReport(r, r.Mirror).Report, now) {
+	if w.keepsCommits(r, &w.lastKnown(r, r.Mirror).Report, now) {
 		e.Loss.Open = fmt.Sprintf("%s lacks everything that %s has committed since the two diverged", r.Mirror, r.Primary)
 	} else if lost == 0 && open == certain {
 		e.Loss.Open = w.mirrorDoubt(r, now)
@@ -46,7 +46,7 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 // lastServed returns the last instant at which the primary or a predecessor could serve; 0: unknown to this
 // leader.
 func (w *Watch) lastServed(r Record) Instant {
-	if s := w.lastReport(r, r.Primary); s.Heard && s.Report.Serving && s.Report.Epoch == r.Epoch {
+	if s := w.lastKnown(r, r.Primary); s.hasServed(r.Epoch) {
 		return later(w.served, s.At)
 	}
 	return w.served
@@ -74,7 +74,7 @@ func servedBefore(r Record, last LastReport, e *ReportReceived) Instant {
 // servedBetweenReports returns when a serving primary with a long report interval last renewed its lease with the
 // mirror that sent e; 0: e does not tell.
 func (w *Watch) servedBetweenReports(r Record, e *ReportReceived) Instant {
-	p, m := w.lastReport(r, r.Primary), &e.Report
+	p, m := w.lastKnown(r, r.Primary), &e.Report
 	if m.Host != r.Mirror || !m.HearsPartner || m.Promise <= 0 || p.due == 0 || !p.Report.Serving {
 		return 0
 	}
@@ -83,8 +83,7 @@ func (w *Watch) servedBetweenReports(r Record, e *ReportReceived) Instant {
 
 // downtimeSoFar returns how long no primary is known to have served; 0 while the primary serves.
 func downtimeSoFar(r Record, w Watch, now Instant) time.Duration {
-	s := w.lastReport(r, r.Primary)
-	if s.Report.Serving && s.Report.Epoch == r.Epoch && w.Fresh(r, r.Primary, now) {
+	if w.Host(&r, r.Primary, now).Serves() {
 		return 0
 	}
 	return now.Sub(w.unservedSince(r))
@@ -108,7 +107,7 @@ func estimateOutage(r Record, w Watch, now Instant) time.Duration {
 	case w.epochReleased(r):
 		rest = 0
 	}
-	mirror := &w.lastReport(r, r.Mirror).Report.Engine
+	mirror := &w.lastKnown(r, r.Mirror).Report.Engine
 	if mirror.Warning != "" { // its replay may be paused or stalled until the promotion
 		return gone + rest + mirror.ServeIn + promotionTime
 	}
@@ -155,12 +154,12 @@ func (d uncertainty) text(r Record) string {
 // rtoDeadline returns the instant after which an ongoing outage exceeds the RTO even if the mirror takes over
 // immediately.
 func (w *Watch) rtoDeadline(r Record) Instant {
-	return w.unservedSince(r).Add(r.Policy.RTO - w.lastReport(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
+	return w.unservedSince(r).Add(r.Policy.RTO - w.lastKnown(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
 }
 
 // estimateLoss returns the minimum time span of commits that the mirror lacks, and why the span may be longer.
 func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
-	p, m := w.lastReport(r, r.Primary), w.lastReport(r, r.Mirror).Report.Engine
+	p, m := w.lastKnown(r, r.Primary), w.lastKnown(r, r.Mirror).Report.Engine
 	switch {
 	case w.epochReleased(r) && (w.ReleasedEverything || r.Right == RightLeased):
 		return 0, w.doubtAboutMirror(&r)

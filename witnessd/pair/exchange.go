@@ -7,7 +7,6 @@ import "fmt"
 
 // planExchange starts an operator's exchange. The procedure first has the primary expose the pair.
 func planExchange(r Record, w Watch, req ExchangeRequest, now Instant) (Body, *Refusal) {
-	_, serves := servingReport(r, &w, now)
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
@@ -17,7 +16,7 @@ func planExchange(r Record, w Watch, req ExchangeRequest, now Instant) (Body, *R
 		return nil, refuse(ReasonDrillUnderWay, "wait for it to finish", "a drill of pair %s is under way", r.Name)
 	case !r.IsReplica(req.Host):
 		return nil, r.refuseNoReplica(req.Host)
-	case !serves:
+	case !w.Host(&r, r.Primary, now).Serves():
 		return nil, refuse(ReasonNotServing, "see witnessctl pair explain "+r.Name, "%s is not known to accept writes",
 			r.Primary)
 	}
@@ -55,8 +54,8 @@ func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action
 // mayExchange requires a primary that no longer depends on the old mirror's leases, and a replica that has the current
 // policy, because it will grant leases (rule R12).
 func mayExchange(r Record, w Watch, h HostID, now Instant) bool {
-	p, serves := servingReport(r, &w, now)
-	return r.Right == RightSole && serves && p.Sole && w.knowsRecord(r, r.Primary) && !w.epochReleased(r) &&
+	p := w.Host(&r, r.Primary, now)
+	return r.Right == RightSole && p.Serves() && p.Current().Sole && w.knowsRecord(r, r.Primary) && !w.epochReleased(r) &&
 		w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
 }
 
@@ -117,7 +116,7 @@ func updateSpareTimer(r *Record, w *Watch, e *Applied, now Instant) {
 // planSpare returns the exchange that replaces a mirror which has been gone for too long.
 func planSpare(r Record, w Watch, now Instant) (Body, bool) {
 	if r.Right == RightLeased || r.Drill != nil || now < w.SpareDue(r) ||
-		w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Following {
+		w.Host(&r, r.Mirror, now).Follows() {
 		return nil, false
 	}
 	h := NextSpare(r, w, now)

@@ -9,15 +9,9 @@ import (
 // every change at once, so its last report holds until the next one is overdue. Whenever the leader needs to know
 // sooner that the host is still there, it brings that deadline forward and nudges the host until a report arrives.
 
-// Fresh reports whether a host's last report still holds.
-func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
-	s := w.lastReport(r, h)
-	return s.Heard && now <= s.freshUntil(&r.Policy)
-}
-
 // reportTimeout returns how long after its last report a host counts as reachable.
 func (w *Watch) reportTimeout(r Record, h HostID) time.Duration {
-	s := w.lastReport(r, h)
+	s := w.lastKnown(r, h)
 	return s.freshUntil(&r.Policy).Sub(s.At)
 }
 
@@ -34,16 +28,6 @@ func (w *Watch) ReportsCurrent(r Record, now Instant) bool {
 		}
 	}
 	return true
-}
-
-// awaitsFirstReports reports whether a healthy host may not have reported to this leader yet.
-func (w *Watch) awaitsFirstReports(now Instant) bool {
-	return w.InitialInterval > 0 && now < w.Since.Add(w.InitialInterval)
-}
-
-// isUnreachable is the opposite of Fresh, except for a host whose first report may still come.
-func (w *Watch) isUnreachable(r Record, h HostID, now Instant) bool {
-	return !w.Fresh(r, h, now) && (w.lastReport(r, h).Heard || !w.awaitsFirstReports(now))
 }
 
 func pollInterval(p *Policy) time.Duration { return p.Lease / 3 }
@@ -79,7 +63,7 @@ func (s *LastReport) nextNudge(p *Policy) Instant {
 func (w *Watch) pollHosts(r *Record, refresh bool, now Instant, acts []Action) []Action {
 	needed := refresh || r.Procedure != nil || r.Drill != nil || overrideOf(*r, w) != nil
 	siteAlarm := r.SiteStandby != "" && w.Fresh(*r, r.SiteStandby, now) &&
-		!w.lastReport(*r, r.SiteStandby).Report.HearsPartner
+		!w.lastKnown(*r, r.SiteStandby).Report.HearsPartner
 	for i := range w.Seen {
 		partner := &w.Seen[1-i]
 		partnerUrgent := partner.Report.Urgent && now <= partner.freshUntil(&r.Policy)

@@ -50,7 +50,7 @@ func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Acti
 	if !told || w.Pending.Active || agentAhead(r, w) != "" {
 		return w, nil
 	}
-	if s := w.lastReport(r, e.Host); !s.Heard || s.Report.Start != e.Start {
+	if s := w.lastKnown(r, e.Host); !s.Heard || s.Report.Start != e.Start {
 		return w, nil // the agent has restarted since
 	}
 	var h hookProgress
@@ -135,7 +135,7 @@ func hookApplied(r Record, w Watch, n Note) (Watch, []Action) {
 	h.recorded, h.noting = append(others, h.mark), false
 	w.hooks = &h
 	var nudges []Action
-	if w.lastReport(r, r.Primary).Report.Request != RequestNone {
+	if w.lastKnown(r, r.Primary).Report.Request != RequestNone {
 		nudges = append(nudges, Nudge{Host: r.Primary})
 	}
 	if n.Host == r.Mirror || r.IsReplica(n.Host) {

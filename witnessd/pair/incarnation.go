@@ -42,14 +42,14 @@ func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
 // incumbentOf returns the incarnation for which a host's name is reserved; empty: any may take the name.
 func incumbentOf(r Record, w *Watch, h HostID, now Instant) string {
-	own := w.lastReport(r, h)
+	own := w.lastKnown(r, h)
 	silence := now.Sub(own.At) - own.Report.Interval
 	if own.Heard && (silence <= r.LongestLease || w.Fresh(r, h, now)) {
 		return own.Report.Incarnation
 	}
 	// A host that cannot reach the witness may still be serving on its partner's lease.
 	if other := r.Partner(h); w.Fresh(r, other, now) {
-		if p := w.lastReport(r, other); p.Report.PartnerIncarnation != "" && p.Report.Epoch == r.Epoch {
+		if p := w.lastKnown(r, other); p.Report.PartnerIncarnation != "" && p.Report.Epoch == r.Epoch {
 			return p.Report.PartnerIncarnation
 		}
 	}
@@ -65,7 +65,7 @@ func incumbentOf(r Record, w *Watch, h HostID, now Instant) string {
 
 // Admits reports whether the leader accepts the incarnation that sent a report.
 func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
-	own := w.lastReport(r, rep.Host)
+	own := w.lastKnown(r, rep.Host)
 	switch {
 	case rep.Duplicate:
 		return false
@@ -81,7 +81,7 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 	// A new leader does not know the incumbent, nor does a partner's agent that has just started, so the incumbent gets
 	// one lease beyond its report interval. A rebooted host waits a lease after its start anyway (rule R7), so this
 	// delays it mostly if the leader or the partner came up after it.
-	if other := r.Partner(rep.Host); w.Fresh(r, other, now) && w.lastReport(r, other).Report.PartnerUnknown {
+	if other := r.Partner(rep.Host); w.Host(&r, other, now).Current().PartnerUnknown {
 		return false
 	}
 	return own.Heard || now >= w.Since.Add(r.LongestLease+w.InitialInterval)
@@ -89,7 +89,7 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 
 // refuseIncarnation returns the refusal for an incarnation that is not admitted, or false if it is admitted.
 func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
-	own := w.lastReport(r, e.Host)
+	own := w.lastKnown(r, e.Host)
 	if e.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, e.Incarnation) {
 		return Answer{}, false
 	}

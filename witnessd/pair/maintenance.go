@@ -21,7 +21,7 @@ func (r *Record) InMaintenance() bool {
 // orderTask returns the task for a host's next response.
 func orderTask(r *Record, w *Watch, h HostID) task.Order {
 	switch order := r.stepOrder(h); {
-	case r.RecloneWithdrawn != 0 && h == r.Primary && w.lastReport(*r, r.Mirror).Report.Revision < r.RecloneWithdrawn &&
+	case r.RecloneWithdrawn != 0 && h == r.Primary && w.lastKnown(*r, r.Mirror).Report.Revision < r.RecloneWithdrawn &&
 		!order.KeepsExposed():
 		return task.Order{Kind: task.Expose} // the mirror may still act on the order
 	case order.Kind == task.None && r.IsOutdated(h) && !r.IsOutdated(r.Primary):
@@ -48,7 +48,7 @@ func (r *Record) stepOrder(h HostID) task.Order {
 
 // readResult returns whether a host has completed its task, or else why it has failed; "" if it is still working.
 func readResult(r Record, w *Watch, h HostID, now Instant) (done bool, failure string) {
-	s := w.lastReport(r, h)
+	s := w.lastKnown(r, h)
 	switch result := s.Report.Task; {
 	case w.isLost(r, h, now):
 		return false, w.reportAgeText(r, h, now)
@@ -68,7 +68,7 @@ func (r *Report) supports(k ProcedureKind) bool {
 
 // lostAt returns when a procedure stops waiting for an unreachable host. That leaves time to restart its agent.
 func (w *Watch) lostAt(r Record, h HostID) Instant {
-	return later(w.Since, w.lastReport(r, h).At).Add(r.Policy.PromoteTimeout)
+	return later(w.Since, w.lastKnown(r, h).At).Add(r.Policy.PromoteTimeout)
 }
 
 func (w *Watch) isLost(r Record, h HostID, now Instant) bool {
@@ -77,7 +77,7 @@ func (w *Watch) isLost(r Record, h HostID, now Instant) bool {
 
 // checkMaintenance returns why a reclone or an upgrade that needs these hosts cannot start, or nil.
 func checkMaintenance(r Record, w *Watch, k ProcedureKind, hosts []HostID, now Instant) *Refusal {
-	switch _, serves := servingReport(r, w, now); {
+	switch {
 	case r.Stage != StageReady:
 		return refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
 	case r.Procedure != nil:
@@ -86,17 +86,17 @@ func checkMaintenance(r Record, w *Watch, k ProcedureKind, hosts []HostID, now I
 		return refuse(ReasonDrillUnderWay, "wait for it to finish", "a drill of pair %s is under way", r.Name)
 	case r.Former != nil:
 		return refuse(ReasonChangeUndecided, "try again", "the hosts of pair %s are applying new settings", r.Name)
-	case !serves:
+	case !w.Host(&r, r.Primary, now).Serves():
 		return refuse(ReasonNotServing, "see witnessctl pair explain "+r.Name, "%s is not known to accept writes", r.Primary)
 	}
 	for _, h := range hosts {
 		switch m, _ := r.Host(h); {
 		case !w.Fresh(r, h, now):
 			return refuse(ReasonHostSilent, "bring its agent back", "%s", w.reportAgeText(r, h, now))
-		case !w.lastReport(r, h).Report.supports(k):
+		case !w.lastKnown(r, h).Report.supports(k):
 			return refuse(ReasonBadSpec, fmt.Sprintf("witnessctl pair %v --help names the supported engines", k),
 				"%s cannot %v: engine %s does not support that, or the agent is of an earlier release", h, k, m.Engine)
-		case r.IsReplica(h) && !w.lastReport(r, h).Report.HearsPartner:
+		case r.IsReplica(h) && !w.lastKnown(r, h).Report.HearsPartner:
 			return refuse(ReasonHostSilent, "restore the link between the agents", "%s cannot reach the agent of %s", h,
 				r.Primary)
 		case r.IsOutdated(h):
@@ -169,7 +169,7 @@ func awaitArming(r Record, w *Watch, now Instant, late bool) Body {
 	if v := r.Procedure.Upgrade.Version; v != 0 {
 		cloned = fmt.Sprintf("%s and %s run version %d", r.Primary, r.Mirror, v)
 	}
-	follows := w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Following
+	follows := w.Host(&r, r.Mirror, now).Follows()
 	switch {
 	case follows && r.Armed():
 		return r.completeProcedure(cloned + ", and the pair is armed" + r.outdatedReplicasText())

@@ -32,17 +32,17 @@ func (w *Watch) MarksAreUrgent(r *Record, logged lineage.Marks, now Instant) boo
 	if latest == logged || w.Pending.Active || r.Procedure != nil || w.Waiting() != PriorityNone {
 		return false // the next command carries them
 	}
-	relayed := w.Fresh(*r, r.Mirror, now) && w.lastReport(*r, r.Mirror).Report.HearsPartner
+	relayed := w.Host(r, r.Mirror, now).Current().HearsPartner
 	return latest.Timeline.Compare(logged.Timeline) > 0 || !w.Fresh(*r, r.Primary, now) && !relayed
 }
 
 // marksFor returns the marks that a command carries. An epoch that begins with an accepted loss voids earlier marks.
 func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 	m, next := w.Marks(r), uint64(r.Epoch+1)
-	primary := w.lastReport(*r, r.Primary)
+	primary := w.lastKnown(*r, r.Primary)
 	switch b := body.(type) {
 	case Promote:
-		if b.Forced || w.lastReport(*r, b.To).Report.Engine.acceptsLoss() {
+		if b.Forced || w.lastKnown(*r, b.To).Report.Engine.acceptsLoss() {
 			m.Since = next
 		}
 	case PromoteReplica:
@@ -80,7 +80,7 @@ func (w *Watch) adoptMarks(b Adopt) (m lineage.Marks) {
 // markUnknownBranch protects a host that has lost its epoch file, but has a branch of which the adopted primary has
 // nothing. It may have been the last primary. The adopted one then counts as older than the pair.
 func (w *Watch) markUnknownBranch(r *Record, b Adopt) (m lineage.Marks) {
-	primary := &w.lastReport(*r, b.Primary).Report
+	primary := &w.lastKnown(*r, b.Primary).Report
 	for i := range w.hostCount() {
 		rep := &w.reportAt(i).Report
 		end := rep.Engine.History.End()
@@ -119,7 +119,7 @@ func (w *Watch) mirrorWasComplete(r *Record) bool {
 
 // checkMark refuses a mirror that is known to be older than the pair. Its engine checks again during the promotion.
 func (q *checklist) checkMark(r *Record, w *Watch) {
-	if !w.lastReport(*r, r.Mirror).Report.LacksMark || !w.mirrorWasComplete(r) {
+	if !w.lastKnown(*r, r.Mirror).Report.LacksMark || !w.mirrorWasComplete(r) {
 		return
 	}
 	q.require(r.isLossAccepted(), "mirror is not older than the pair", ReasonOlder, func() string {
@@ -129,7 +129,7 @@ func (q *checklist) checkMark(r *Record, w *Watch) {
 
 // doubtAboutMirror returns why a mirror that should have every acknowledged commit is not proved to have them.
 func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
-	m, p := &w.lastReport(*r, r.Mirror).Report, w.lastReport(*r, r.Primary)
+	m, p := &w.lastKnown(*r, r.Mirror).Report, w.lastKnown(*r, r.Primary)
 	switch {
 	case m.LacksMark || m.Engine.acceptsLoss():
 		return olderMirror
@@ -144,7 +144,7 @@ func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
 
 // planOlderPrimary gives a new epoch to a primary that has stepped down because it is older than the pair.
 func planOlderPrimary(r Record, w Watch, req PromoteReplicaRequest, now Instant) (Body, *Refusal) {
-	switch primary := &w.lastReport(r, r.Primary).Report; {
+	switch primary := &w.lastKnown(r, r.Primary).Report; {
 	case !w.Fresh(r, r.Primary, now):
 		return nil, refuse(ReasonPrimarySilent, "bring its agent back", "%s", w.reportAgeText(r, r.Primary, now))
 	case !primary.LacksMark || !w.epochReleased(r):

@@ -48,7 +48,7 @@ func (w *Watch) describeOlder(r *Record, rep *Report) Note {
 // expectsFailover reports whether the mirror may be about to take over. A pending note would delay that promotion,
 // whose own event names an older primary.
 func (w *Watch) expectsFailover(r *Record, now Instant) bool {
-	mirror := &w.lastReport(*r, r.Mirror).Report
+	mirror := w.Host(r, r.Mirror, now).Current()
 	return r.Mode == ModeAutomatic && w.mirrorWasComplete(r) && (w.epochReleased(*r) || !w.Fresh(*r, r.Primary, now)) &&
-		w.Fresh(*r, r.Mirror, now) && mirror.Engine.Promotable && !mirror.LacksMark
+		mirror.Engine.Promotable && !mirror.LacksMark
 }

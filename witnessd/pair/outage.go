@@ -97,8 +97,8 @@ const causeUnexplained = "it did not accept writes"
 // outageCause returns what proves that clients were refused during an open gap; empty: nothing does yet.
 func outageCause(r Record, w Watch, e *ReportReceived, restarted bool) string {
 	stopped := !e.Report.Serving
-	promised := w.Fresh(r, r.Mirror, e.Receipt) && w.lastReport(r, r.Mirror).Report.Promise > 0 ||
-		!w.lastReport(r, r.Mirror).Heard && w.awaitsFirstReports(e.Receipt)
+	mirror := w.Host(&r, r.Mirror, e.Receipt)
+	promised := mirror.Current().Promise > 0 || mirror.Contact == Awaited
 	switch {
 	case stopped && r.Right == RightLeased && e.Receipt >= w.LeaseUntil && !promised:
 		return "its lease ran out, and it was fenced"
@@ -120,7 +120,7 @@ func outageCause(r Record, w Watch, e *ReportReceived, restarted bool) string {
 func agentMayBeStarting(r Record, w Watch, e *ReportReceived) bool {
 	knewEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
 	noDatabase := e.Report.Engine.Run == "" && (w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat ||
-		w.Fresh(r, r.Mirror, e.Receipt) && !w.lastReport(r, r.Mirror).Report.Engine.Following)
+		w.Fresh(r, r.Mirror, e.Receipt) && !w.lastKnown(r, r.Mirror).Report.Engine.Following)
 	return !knewEarlierLeader && !noDatabase
 }
 
@@ -151,7 +151,7 @@ func outageApplied(r Record, w Watch, body Body) (Watch, []Action) {
 			break
 		}
 		w.outage.ended = Note{}
-		if w.lastReport(r, r.Primary).Report.Request != RequestNone {
+		if w.lastKnown(r, r.Primary).Report.Request != RequestNone {
 			return w, []Action{Nudge{Host: r.Primary}}
 		}
 	}
@@ -172,7 +172,7 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	if w.outage.ended.Kind != "" || w.outage.reported || now < w.downDue(r) {
 		return w, w.outage.ended
 	}
-	p, m := &w.lastReport(r, r.Primary).Report, &w.lastReport(r, r.Mirror).Report
+	p, m := &w.lastKnown(r, r.Primary).Report, &w.lastKnown(r, r.Mirror).Report
 	var why string
 	switch hasReport := w.Fresh(r, r.Primary, now); {
 	case hasReport && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:

@@ -25,30 +25,30 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
 	// A report from before this term may have waited in a relay since the partner was switched off.
-	reported := &w.lastReport(r, partner).Report
+	reported := &w.lastKnown(r, partner).Report
 	if !w.ReportsCurrent(r, now) || reported.Interval > 0 && reported.TermHeard != w.Term && w.Fresh(r, partner, now) {
 		return w, nil // with a long report interval, neither an old report nor a missing one shows whether it serves
 	}
-	serving := w.Fresh(r, partner, now) && reported.Serving && reported.Epoch == r.Epoch && reported.TermHeard == w.Term
+	serving := w.Host(&r, partner, now).Serves() && reported.TermHeard == w.Term
 	if r.Stage == StageReady && r.Primary == partner && serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
 	}
 	// A host that has become a replica lacks everything since, so a mirror that is in use overrules it too.
-	mirrorInUse := w.Fresh(r, r.Mirror, now) && (r.Right == RightLeased || w.lastReport(r, r.Mirror).Report.HearsPartner)
+	mirrorInUse := w.Fresh(r, r.Mirror, now) && (r.Right == RightLeased || w.lastKnown(r, r.Mirror).Report.HearsPartner)
 	if r.Stage == StageReady && r.IsReplica(a.Primary) && mirrorInUse {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
 			"what %[2]s committed alone is saved there when it rejoins", partner, host, r.Mirror)
 	}
 	// The adoption makes the right sole, which would block the failover of a primary that was lost a moment ago. So it
 	// waits until the primary has reported again, or the mirror may take over.
-	confirmed := serving && w.lastReport(r, partner).At >= w.lastReport(r, rep.Host).At
+	confirmed := serving && w.lastKnown(r, partner).At >= w.lastKnown(r, rep.Host).At
 	if r.IsReplica(host) && r.Right == RightLeased && !confirmed {
 		switch members := withoutReplicas(w); {
 		case mayFailOver(r, members, now):
 			a.Primary, a.Cause = r.Mirror, fmt.Sprintf("%s takes over from %s, which is lost; %s has been replaced, and "+
 				"what it committed alone is saved there when it rejoins", r.Mirror, partner, host)
-		case mayFailOverOnLoss(r, members, now) && w.lastReport(r, r.Mirror).At < w.LeaseUntil.Add(r.LongestLease):
+		case mayFailOverOnLoss(r, members, now) && w.lastKnown(r, r.Mirror).At < w.LeaseUntil.Add(r.LongestLease):
 			return w, nil // after that, the primary is evidently running on its mirror's leases
 		}
 	}

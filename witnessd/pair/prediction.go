@@ -59,7 +59,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	if l.Leader { // R4: the next leader assumes that this one granted a lease at the last moment
 		w.LeaseUntil = later(w.LeaseUntil, now.Add(electionTime+r.LongestLease))
 	}
-	p := w.lastReport(r, r.Primary)
+	p := w.lastKnown(r, r.Primary)
 	_, asked := requestedCommand(r, w, p.Report)
 	switch {
 	case l.Hosts[r.Primary] && l.Hosts[r.Mirror]:
@@ -70,13 +70,13 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 	case asked:
 		return unknownFate(ReasonChangeUndecided, fmt.Sprintf("%s has just requested to arm or expose", r.Primary))
-	case w.awaitsFirstReports(now) && !(w.Seen[0].Heard && w.Seen[1].Heard):
+	case w.Host(&r, r.Primary, now).Contact == Awaited, w.Host(&r, r.Mirror, now).Contact == Awaited:
 		return unknownFate(ReasonGrace, "the leader has just changed, and a host has not reported to it yet")
 	case l.Hosts[r.Primary], w.leasesExpired(r, now):
 		return predictTakeover(r, w, now, l)
 	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
 		return unknownFate(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
-	case !p.Report.Serving || p.Report.Epoch != r.Epoch:
+	case !w.Host(&r, r.Primary, now).Serves():
 		return unknownFate(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
 			r.Primary)))
 	case l.Hosts[r.Mirror] && r.Drill != nil && r.Drill.Step != DrillCount:
@@ -102,7 +102,7 @@ func PredictUninterrupted(r Record, w Watch, now Instant, l Lost) Prediction {
 // first prediction that fails this check, or else the prediction for the loss of the primary, which is FateMoves.
 // A strict pair's commits wait after any such loss by its owner's choice, so that counts only if they wait now.
 func PredictNextFault(r Record, w Watch, now Instant) Prediction {
-	if !w.lastReport(r, r.Primary).Report.CommitsWait && outdatedMember(&r, &w) == "" {
+	if !w.lastKnown(r, r.Primary).Report.CommitsWait && outdatedMember(&r, &w) == "" {
 		r.Policy.Strict = false
 	}
 	if p := PredictUninterrupted(r, w, now, Lost{Hosts: map[HostID]bool{r.Mirror: true}}); p.Fate != FateServes {
@@ -119,7 +119,7 @@ func unknownFate(reason Reason, detail string) Prediction {
 // leasesExpired reports whether the primary is unreachable and both its leases have expired, so that it cannot be
 // serving.
 func (w *Watch) leasesExpired(r Record, now Instant) bool {
-	m := w.lastReport(r, r.Mirror)
+	m := w.lastKnown(r, r.Mirror)
 	return r.Right == RightLeased && now >= w.LeaseUntil && !w.Fresh(r, r.Primary, now) &&
 		w.Fresh(r, r.Mirror, now) && m.Report.Epoch == r.Epoch && m.Report.Promise <= 0
 }
@@ -154,11 +154,11 @@ func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
 // predictService handles the case in which the primary survives and serves. With a leased right, it needs a lease
 // from the witness or from the mirror.
 func predictService(r Record, w Watch, now Instant, l Lost) Prediction {
-	p, m := w.lastReport(r, r.Primary).Report, w.lastReport(r, r.Mirror).Report
+	p := w.Host(&r, r.Primary, now).Current()
 	on := func(format string, args ...any) Prediction {
 		return Prediction{Fate: FateServes, Detail: fmt.Sprintf(format, args...)}
 	}
-	mirror := !l.Hosts[r.Mirror] && w.Fresh(r, r.Mirror, now) && p.HearsPartner && m.Engine.Following
+	mirror := !l.Hosts[r.Mirror] && p.HearsPartner && w.Host(&r, r.Mirror, now).Follows()
 	switch {
 	case !l.Witness && !l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateServes}

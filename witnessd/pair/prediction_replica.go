@@ -15,7 +15,7 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 		if r.Procedure != nil || w.Pending.Active {
 			return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 		}
-		if !w.lastReport(r, h).Report.HearsPartner { // the pair is about to be disarmed, or its outage has begun
+		if !w.lastKnown(r, h).Report.HearsPartner { // the pair is about to be disarmed, or its outage has begun
 			return unknownFate(ReasonPrimarySilent, fmt.Sprintf("site standby %s cannot reach %s", h, r.Primary))
 		}
 		if !l.Hosts[r.Primary] { // it may go on renewing its site lease
@@ -25,13 +25,13 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 			return unknownFate(ReasonGrace, w.reportAgeText(r, r.Mirror, now))
 		}
 		return Prediction{
-			Fate: FateMoves, To: h, Outage: r.Policy.SiteLimit + w.lastReport(r, h).Report.Engine.ServeIn + time.Second,
+			Fate: FateMoves, To: h, Outage: r.Policy.SiteLimit + w.lastKnown(r, h).Report.Engine.ServeIn + time.Second,
 			Detail: fmt.Sprintf("site failover to %s, which loses at most %v of commits", h, r.Policy.SiteLimit),
 		}
 	}
 	if h := FurthestReplica(r, w, now, func(c Replica) bool { return !l.Hosts[c.Host] }); h != "" {
 		down.Detail += fmt.Sprintf("; replica %s could be promoted by force", h)
-		if lag := w.lastReport(r, h).Report.Lag.Replayed; lag > 0 {
+		if lag := w.lastKnown(r, h).Report.Lag.Replayed; lag > 0 {
 			down.Detail += fmt.Sprintf(", and is up to %v behind", round(lag))
 		}
 	}
@@ -47,7 +47,7 @@ func predictWithReplicas(r Record, w Watch, now Instant, l Lost, p Prediction) P
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost, Detail: fmt.Sprintf(
 			"%s stops within %v: site failover makes it need %s or the witness", r.Primary, r.Policy.SiteLimit, h)}
 	}
-	alone := l.Hosts[r.Mirror] || p.Fate == FateMoves || w.lastReport(r, r.Primary).Report.CommitsWait
+	alone := l.Hosts[r.Mirror] || p.Fate == FateMoves || w.lastKnown(r, r.Primary).Report.CommitsWait
 	if p.To != "" {
 		alone = l.Hosts[chooseNewMirror(r, &w, p.To, l.Hosts, now)]
 	}

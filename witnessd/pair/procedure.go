@@ -134,7 +134,7 @@ func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body
 // planForcedFailover is the first part of rule R14. It makes the checks that are possible immediately. The others
 // follow after the primary has been asked to release.
 func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instant) (Body, *Refusal) {
-	mirror := w.lastReport(r, r.Mirror)
+	mirror := w.lastKnown(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
 	lesser := checkBestCopy(r, w, r.Mirror, req.HostOff, now)
 	switch {
@@ -305,7 +305,7 @@ func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 // promotionBlockedAfterRelease returns why a release will not lead to a promotion, or "" if it still may.
 // Reinstating the primary early is better than leaving it stopped until the step times out.
 func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
-	s := w.lastReport(r, r.Primary)
+	s := w.lastKnown(r, r.Primary)
 	own := s.Heard && s.Report.Released == r.Epoch // a release relayed by the mirror may lack ReleasedEverything
 	switch {
 	case !w.epochReleased(r):
@@ -321,16 +321,16 @@ func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
 // hasLostMirror reports whether both this leader and the primary have lost contact with the mirror. Clients have then
 // waited for a lease already, and should not wait for another.
 func (w *Watch) hasLostMirror(r Record, now Instant) bool {
-	return w.lastReport(r, r.Mirror).Heard && !w.Fresh(r, r.Mirror, now) &&
-		w.Fresh(r, r.Primary, now) && !w.lastReport(r, r.Primary).Report.HearsPartner
+	return w.lastKnown(r, r.Mirror).Heard && !w.Fresh(r, r.Mirror, now) &&
+		w.Fresh(r, r.Primary, now) && !w.lastKnown(r, r.Primary).Report.HearsPartner
 }
 
 // advancePromotion waits for the new primary to serve. If that host is lost first, the procedure ends so that it
 // does not block the next failover.
 func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
-	s := w.lastReport(r, r.Primary)
+	s := w.lastKnown(r, r.Primary)
 	switch {
-	case s.Heard && s.Report.Epoch == r.Epoch && s.Report.Serving:
+	case s.hasServed(r.Epoch):
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch))
 	case w.epochReleased(r):
 		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d before it accepted writes",
@@ -346,7 +346,7 @@ func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Actio
 }
 
 func advanceRemoval(r Record, w Watch, late bool) (Watch, []Action) {
-	s := w.lastReport(r, r.Primary)
+	s := w.lastKnown(r, r.Primary)
 	switch {
 	case s.Heard && s.Report.Unmanaged && s.Report.Revision == r.Revision: // ignore confirmations of earlier removals
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s confirmed that it is no longer managed", r.Primary)}, 0, nil)
@@ -406,10 +406,10 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	b := Promote{To: r.Mirror, Procedure: r.failoverID(), Toll: tollSoFar(r, w, now)}
 	if r.Procedure != nil {
 		b.Procedure = r.Procedure.ID
-		b.Forced = r.Procedure.AcceptLoss && (!w.mirrorWasComplete(&r) || w.lastReport(r, r.Mirror).Report.LacksMark)
+		b.Forced = r.Procedure.AcceptLoss && (!w.mirrorWasComplete(&r) || w.lastKnown(r, r.Mirror).Report.LacksMark)
 	}
 	switch {
-	case w.epochReleased(r) && w.lastReport(r, r.Primary).Report.LacksMark:
+	case w.epochReleased(r) && w.lastKnown(r, r.Primary).Report.LacksMark:
 		b.Cause = fmt.Sprintf("%s is older than the pair and released epoch %d", r.Primary, r.Epoch)
 	case w.epochReleased(r) && r.Procedure != nil:
 		b.Cause = fmt.Sprintf("%s stopped and released epoch %d", r.Primary, r.Epoch)
@@ -417,7 +417,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
 	default:
 		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last seen %s", r.Primary,
-			round(now.Sub(w.LeaseUntil)), lastSeenText(*w.lastReport(r, r.Primary), now))
+			round(now.Sub(w.LeaseUntil)), lastSeenText(*w.lastKnown(r, r.Primary), now))
 	}
 	if b.Forced {
 		b.Cause += passedOverText(r, &w, r.Mirror, now)
@@ -435,9 +435,8 @@ func lastSeenText(s LastReport, now Instant) string {
 // reinstateReason returns why the same primary should get a new epoch (rule R9), or "" if it should not. A
 // released epoch can never be served again, so this is the only way to recover if the mirror cannot take over.
 func reinstateReason(r Record, w Watch, now Instant) string {
-	s := w.lastReport(r, r.Primary)
-	if !w.epochReleased(r) || !w.Fresh(r, r.Primary, now) || s.Report.Epoch != r.Epoch ||
-		!s.Report.Engine.Promotable || s.Report.LacksMark {
+	p := w.Host(&r, r.Primary, now).Current()
+	if !w.epochReleased(r) || p.Epoch != r.Epoch || !p.Engine.Promotable || p.LacksMark {
 		return ""
 	}
 	switch {

@@ -60,7 +60,7 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 		}
 	}
 	t := Toll{Outage: max(0, now.Sub(cmp.Or(served, w.Since))), OutageMore: served == 0, LossMore: true}
-	s := w.lastReport(r, target)
+	s := w.lastKnown(r, target)
 	t.Log = s.Report.Engine.measureLoss(end)
 	// The agent derives the lag from Position, which may be far before the end of a stopped server's data.
 	if e := &s.Report.Engine; t.Log > 0 && e.Position >= e.knownEnd() && s.Report.Lag.Missing > 0 && served != 0 {
@@ -86,12 +86,12 @@ func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant
 	case !r.IsReplica(req.Target):
 		return nil, r.refuseNoReplica(req.Target)
 	}
-	switch primary, serves := servingReport(r, &w, now); {
-	case w.keepsCommits(r, &w.lastReport(r, req.Target).Report, now): // no switchover can reach it
-	case serves && primary.CommitsWait:
+	switch primary := w.Host(&r, r.Primary, now); {
+	case w.keepsCommits(r, &w.lastKnown(r, req.Target).Report, now): // no switchover can reach it
+	case primary.Serves() && primary.Current().CommitsWait:
 		return nil, refuse(ReasonPrimaryHeard, fmt.Sprintf("witnessctl pair replace-mirror %s --host %s loses nothing",
 			r.Name, req.Target), "%s is running, and its commits wait for a mirror", r.Primary)
-	case serves:
+	case primary.Serves():
 		return nil, refuse(ReasonPrimaryHeard, fmt.Sprintf("witnessctl pair switchover %s --to %s loses nothing", r.Name,
 			req.Target), "%s accepts writes: %s", r.Primary, w.reportAgeText(r, r.Primary, now))
 	}
@@ -158,7 +158,7 @@ func (q *checklist) checkReplicaTakeover(r Record, w *Watch, target HostID, now 
 		return
 	}
 	for _, m := range r.Hosts() {
-		s := w.lastReport(r, m.Host)
+		s := w.lastKnown(r, m.Host)
 		q.require(!w.Fresh(r, m.Host, now) || !s.Report.HearsPartner, "no host can reach the primary", ReasonPrimaryHeard,
 			func() string { return fmt.Sprintf("%s %s", m.Host, partnerContactText(*s, r.Primary)) })
 	}

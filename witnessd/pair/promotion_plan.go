@@ -31,7 +31,7 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 		}
 	}
 	_, bad := planForcedFailover(r, w, ForcedFailoverRequest{Target: target, AcceptLoss: true, CanFence: true}, now)
-	switch s := w.lastReport(r, r.Mirror); {
+	switch s := w.lastKnown(r, r.Mirror); {
 	case bad != nil:
 	case !w.Fresh(r, r.Mirror, now):
 		bad = refuse(ReasonMirrorSilent, "", "%s", w.reportAgeText(r, r.Mirror, now))
@@ -80,9 +80,9 @@ func checkBestCopy(r Record, w Watch, target, off HostID, now Instant) *Refusal 
 // commits that this primary lacks; otherwise "". Both sets were acknowledged, so only an operator can choose.
 func (w *Watch) findConflictingCopy(r Record, c Copy, now Instant) HostID {
 	switch {
-	case !w.keepsCommits(r, &w.lastReport(r, c.Host).Report, now):
+	case !w.keepsCommits(r, &w.lastKnown(r, c.Host).Report, now):
 		return ""
-	case w.Fresh(r, r.Primary, now) && w.lastReport(r, r.Primary).Report.Serving:
+	case w.Host(&r, r.Primary, now).Current().Serving:
 		return r.Primary
 	}
 	return c.Diverged
@@ -117,7 +117,7 @@ func (w *Watch) trackNamedTarget(req AdminRequest) {
 // awaitedCopy returns a standby whose next report may show that the procedure's target is not the best copy, or "".
 func (w *Watch) awaitedCopy(r Record, now Instant) HostID {
 	for _, m := range r.Hosts() {
-		s := w.lastReport(r, m.Host)
+		s := w.lastKnown(r, m.Host)
 		outdated := w.Fresh(r, m.Host, now) && (s.At < w.ReleasedAt || m.Host != r.Procedure.Target && s.At < w.step.Since)
 		expected := !s.Heard && r.IsReplica(m.Host) && (now < w.Since.Add(r.LongestLease) || w.awaitsFirstReports(now))
 		if m.Host != r.Primary && (outdated || expected) {
@@ -125,7 +125,7 @@ func (w *Watch) awaitedCopy(r Record, now Instant) HostID {
 		}
 	}
 	target := RankCopies(r, *w, now).Find(r.Procedure.Target)
-	if h := w.lastReport(r, target.Host).Report.Engine.History; h != nil && !h.Exact && target.Uncertain != "" {
+	if h := w.lastKnown(r, target.Host).Report.Engine.History; h != nil && !h.Exact && target.Uncertain != "" {
 		return target.Host // its agent is still searching for the end of its data
 	}
 	return ""

@@ -95,12 +95,12 @@ func RankCopies(r Record, w Watch, now Instant) Ranking {
 }
 
 func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
-	s := w.lastReport(r, h)
+	s := w.lastKnown(r, h)
 	e := &s.Report.Engine
 	replica, isReplica := r.Replicas.Find(h)
 	c := &rankedCopy{report: &s.Report, primary: h == r.Primary, mirror: h == r.Mirror, spare: replica.Spare}
 	c.Host, c.Reachable, c.Exact = h, w.Fresh(r, h, now), e.hasExactEnd()
-	if p := &w.lastReport(r, r.Primary).Report.Engine; p.SystemID == e.SystemID {
+	if p := &w.lastKnown(r, r.Primary).Report.Engine; p.SystemID == e.SystemID {
 		c.Unreplicated = e.measureUnreplicated(p)
 	}
 	if s.replicatedAt != 0 {
@@ -132,7 +132,7 @@ func (w *Watch) mirrorDoubt(r Record, now Instant) string {
 	if doubt := w.doubtAboutMirror(&r); doubt != certain {
 		return doubt.text(r)
 	}
-	if !w.lastReport(r, r.Mirror).Report.Engine.Promotable {
+	if !w.lastKnown(r, r.Mirror).Report.Engine.Promotable {
 		return fmt.Sprintf("%s cannot be promoted", r.Mirror)
 	}
 	for i := range w.hostCount() {

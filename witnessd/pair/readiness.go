@@ -40,7 +40,7 @@ func FailoverBlocker(r Record, w Watch, now Instant) *Precondition {
 // failedCheck returns the first failure that a reporting host has, the mirror's first; "" if there is none.
 func failedCheck(r Record, w Watch, now Instant, failure func(Engine) string) string {
 	for _, host := range [...]HostID{r.Mirror, r.Primary} {
-		if text := failure(w.lastReport(r, host).Report.Engine); text != "" && w.Fresh(r, host, now) {
+		if text := failure(w.Host(&r, host, now).Current().Engine); text != "" {
 			return fmt.Sprintf("%s: %s", host, text)
 		}
 	}
@@ -62,7 +62,7 @@ func (q *checklist) noCriticalWarning(r Record, w Watch, now Instant) {
 	if !w.Fresh(r, r.Mirror, now) {
 		return
 	}
-	text := w.lastReport(r, r.Mirror).Report.Engine.Critical
+	text := w.lastKnown(r, r.Mirror).Report.Engine.Critical
 	q.require(text == "", "mirror has no critical warning", ReasonCriticalWarning, func() string {
 		return fmt.Sprintf("%s: %s", r.Mirror, orElse(text, "no critical warning"))
 	})

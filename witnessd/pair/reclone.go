@@ -11,7 +11,7 @@ import (
 
 func planReclone(r Record, w Watch, req RecloneRequest, now Instant) (Body, *Refusal) {
 	// Such a standby acknowledges nothing, so the pair loses no protection while it is cloned.
-	detached := w.keepsCommits(r, &w.lastReport(r, req.Host).Report, now)
+	detached := w.keepsCommits(r, &w.lastKnown(r, req.Host).Report, now)
 	switch {
 	case !r.hasHost(req.Host):
 		return nil, refuse(ReasonBadSpec, "see witnessctl pair show "+r.Name, "%q is not a host of pair %s", req.Host, r.Name)

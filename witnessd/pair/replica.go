@@ -86,7 +86,7 @@ func (w *Watch) reportAt(i int) *LastReport {
 // replica, and so keeps rule R22.
 func announceReplica(r Record, w Watch, rep *Report) (Watch, []Action) {
 	known, _ := r.Host(rep.Host)
-	p := &w.lastReport(r, r.Primary).Report
+	p := &w.lastKnown(r, r.Primary).Report
 	m, changed := changedMember(r, *rep)
 	busy := r.Procedure != nil && !r.InMaintenance() // an upgrade learns from this that the replica was cloned
 	if !changed || w.Pending.Active || busy || p.Request == RequestExpose || agentAhead(r, w) != "" ||
@@ -134,7 +134,7 @@ func planReplica(r Record, w Watch, req AddReplicaRequest) (Body, *Refusal) {
 // strict.
 func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
-		switch s := w.lastReport(r, h); {
+		switch s := w.lastKnown(r, h); {
 		case !s.Heard && (h == r.Primary || r.Replicas == nil && !r.Policy.Strict):
 			return refuse(ReasonHostSilent, "bring its agent back, or replace the mirror first",
 				"%s has not reported whether its agent supports replicas", h)
@@ -207,7 +207,7 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 	if !q.checkPromotableReplica(r, w, h, now) {
 		return
 	}
-	rep := &w.lastReport(r, h).Report
+	rep := &w.lastKnown(r, h).Report
 	follows := rep.Engine.Following && rep.Followed == r.Epoch
 	q.require(follows, "replica is replicating", ReasonNotFollowing, func() string {
 		return fmt.Sprintf("%s %s from %s", h, either(follows, "is replicating", "is not replicating"), r.Primary)
@@ -242,7 +242,7 @@ func (q *checklist) checkPromotableReplica(r Record, w *Watch, h HostID, now Ins
 	if !q.requireFresh(r, *w, h, now) {
 		return false
 	}
-	s := w.lastReport(r, h)
+	s := w.lastKnown(r, h)
 	joined := c.ServiceAddress != "" && s.Report.Followed > 0
 	q.require(joined, "replica has joined the pair", ReasonNotFollowing, func() string {
 		return fmt.Sprintf("%s has %s from this pair", h, either(joined, "replicated", "never replicated"))
@@ -255,7 +255,7 @@ func (q *checklist) checkPromotableReplica(r Record, w *Watch, h HostID, now Ins
 
 // knowsRecord reports whether a host's last report was made after it had received the current record from this leader.
 func (w *Watch) knowsRecord(r Record, h HostID) bool {
-	rep := &w.lastReport(r, h).Report
+	rep := &w.lastKnown(r, h).Report
 	return rep.TermHeard == w.Term && rep.Epoch == r.Epoch && rep.Revision == r.Revision
 }
 

@@ -15,7 +15,7 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 		target = r.Primary
 	}
 	target = cmp.Or(req.Replica, target)
-	s := w.lastReport(r, target)
+	s := w.lastKnown(r, target)
 	switch {
 	case req.Replica != "" && !r.IsReplica(target):
 		return nil, r.refuseNoReplica(target)
@@ -34,7 +34,7 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 			s.Report.Engine.RestartBlocked)
 	}
 	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil && target == r.Mirror {
-		if w.lastReport(r, r.Primary).Report.Engine.RestartBlocked == "" {
+		if w.lastKnown(r, r.Primary).Report.Engine.RestartBlocked == "" {
 			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"
 		}
 		return nil, bad
@@ -48,7 +48,7 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 // advanceRestart waits for the next run of the target's database. The loss of the primary ends the procedure
 // immediately, so that it does not block a failover.
 func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
-	p, s := r.Procedure, w.lastReport(r, r.Procedure.Target)
+	p, s := r.Procedure, w.lastKnown(r, r.Procedure.Target)
 	restarted := s.Heard && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
 	switch {
 	case p.Epoch != r.Epoch:
@@ -79,7 +79,7 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 // needsRoleChange reports whether the witness would start a switchover or use a spare if no procedure were running.
 func needsRoleChange(r Record, w Watch, now Instant) bool {
 	_, spare := planSpare(r, w, now)
-	return spare || w.lastReport(r, r.Primary).Report.AskSwitchover
+	return spare || w.lastKnown(r, r.Primary).Report.AskSwitchover
 }
 
 // RestartOf returns the run of a host's database that must be stopped now, or "".

@@ -200,7 +200,7 @@ func decideTrial(r Record, w Watch, now Instant) (SettleShared, bool) {
 	}
 	var have, lack []string
 	for _, host := range []HostID{r.Primary, r.Mirror} {
-		s := w.lastReport(r, host)
+		s := w.lastKnown(r, host)
 		switch taken := s.Report.Shared; {
 		case !s.Heard || taken.Revision != r.Shared.Revision:
 			lack = append(lack, string(host))

@@ -9,12 +9,11 @@ import "fmt"
 // moves only if an operator could move it: the promotion then needs the primary's proof that the mirror has everything
 // (rule R5). A drained host takes over, as in a failover. A paused pair stays where it is.
 func shutdownSwitchover(r Record, w Watch, now Instant) (Procedure, bool) {
-	p := &w.lastReport(r, r.Primary).Report
-	if !p.AskSwitchover || p.Epoch != r.Epoch || r.Mode != ModeAutomatic ||
-		!w.Fresh(r, r.Primary, now) || w.epochReleased(r) {
+	p := w.Host(&r, r.Primary, now).Current()
+	if !p.AskSwitchover || p.Epoch != r.Epoch || r.Mode != ModeAutomatic || w.epochReleased(r) {
 		return Procedure{}, false
 	}
-	follows := w.lastReport(r, r.Mirror).Report.Engine.Following
+	follows := w.Host(&r, r.Mirror, now).Follows()
 	if !MaySwitchOver(r, w, now) && !(follows && mayFailOverOnLoss(r, w, now)) {
 		return Procedure{}, false
 	}
@@ -24,29 +23,22 @@ func shutdownSwitchover(r Record, w Watch, now Instant) (Procedure, bool) {
 	}, true
 }
 
-// servingReport returns the primary's report, and whether it is fresh and shows the primary serving the record's
-// epoch.
-func servingReport(r Record, w *Watch, now Instant) (*Report, bool) {
-	p := &w.lastReport(r, r.Primary).Report
-	return p, w.Fresh(r, r.Primary, now) && p.Serving && p.Epoch == r.Epoch
-}
-
 // MirrorIsOptional reports whether the primary has released commits because its mirror's host is drained or shutting
 // down, so that switching that host off delays no commit.
 func MirrorIsOptional(r Record, w Watch, now Instant) bool {
-	p, serves := servingReport(r, &w, now)
-	return serves && p.MirrorOptional && r.Right == RightSole
+	p := w.Host(&r, r.Primary, now)
+	return p.Serves() && p.Current().MirrorOptional && r.Right == RightSole
 }
 
 // AwaitsCommitRelease reports whether the primary will release commits for a drained mirror and has not yet. An agent
 // of an earlier release never does, nor does that of a strict pair, so nothing is awaited from them.
 func AwaitsCommitRelease(r Record, w Watch, now Instant) bool {
-	p, serves := servingReport(r, &w, now)
-	return serves && p.ReadsMirrorDrained && !r.Policy.Strict && !MirrorIsOptional(r, w, now)
+	p := w.Host(&r, r.Primary, now)
+	return p.Serves() && p.Current().ReadsMirrorDrained && !r.Policy.Strict && !MirrorIsOptional(r, w, now)
 }
 
 // SettledForDrain reports whether a pair whose mirror is on a drained host is as a drain leaves it: the mirror
 // replicates, and commits do not wait for it.
 func SettledForDrain(r Record, w Watch, now Instant) bool {
-	return MirrorIsOptional(r, w, now) && w.Fresh(r, r.Mirror, now) && w.lastReport(r, r.Mirror).Report.Engine.Following
+	return MirrorIsOptional(r, w, now) && w.Host(&r, r.Mirror, now).Follows()
 }

@@ -59,14 +59,14 @@ func (r *Record) dropSiteStandby(before *Record) {
 
 // SiteCandidate returns the site standby, or else the replica that the primary may name as one; "" if there is none.
 func SiteCandidate(r Record, w Watch, now Instant) HostID {
-	if r.Policy.SiteLimit == 0 || r.SiteStandby != "" || !w.lastReport(r, r.Primary).Report.StopsIfFrozen {
+	if r.Policy.SiteLimit == 0 || r.SiteStandby != "" || !w.lastKnown(r, r.Primary).Report.StopsIfFrozen {
 		return r.SiteStandby
 	}
 	var lagging HostID // too far behind for the primary to arm, so chosen only if there is no other
 	for _, c := range r.Replicas.All() {
 		switch {
 		case !r.mayBeSiteStandby(c.Host) || !ReplicaUsable(r, w, c.Host, now):
-		case w.lastReport(r, c.Host).Report.Lag.Missing <= r.Policy.SiteLimit/8:
+		case w.lastKnown(r, c.Host).Report.Lag.Missing <= r.Policy.SiteLimit/8:
 			return c.Host
 		case lagging == "":
 			lagging = c.Host
@@ -113,7 +113,7 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 	if !q.checkPromotableReplica(r, w, h, now) {
 		return
 	}
-	rep := &w.lastReport(r, h).Report
+	rep := &w.lastKnown(r, h).Report
 	q.require(rep.Followed == r.Epoch, "standby has replicated in this epoch", ReasonNotFollowing, func() string {
 		return fmt.Sprintf("%s last replicated in epoch %d; the pair is in epoch %d", h, rep.Followed, r.Epoch)
 	})
@@ -125,7 +125,7 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 // siteArmedText names the site standby, or explains why there is none.
 func siteArmedText(r Record, w *Watch, now Instant) string {
 	i := slices.IndexFunc(r.Replicas.All(), r.isRemoteSpare)
-	p, serves := servingReport(r, w, now)
+	p := w.Host(&r, r.Primary, now)
 	switch {
 	case r.SiteStandby != "":
 		return fmt.Sprintf("%s is the site standby, and lacks at most %v of commits", r.SiteStandby, r.Policy.SiteLimit)
@@ -135,10 +135,10 @@ func siteArmedText(r Record, w *Watch, now Instant) string {
 		return fmt.Sprintf("mode is %v", r.Mode)
 	case i < 0:
 		return fmt.Sprintf("no spare is in another site than %s and %s", r.Primary, r.Mirror)
-	case !serves:
+	case !p.Serves():
 		return fmt.Sprintf("%s had no site standby when it last served, so neither its writes nor the loss are bounded",
 			r.Primary)
-	case !p.StopsIfFrozen:
+	case !p.Current().StopsIfFrozen:
 		return fmt.Sprintf("no watchdog would stop %s if its agent froze; use the packaged systemd unit", r.Primary)
 	}
 	if h := SiteCandidate(r, *w, now); h != "" {
@@ -191,7 +191,7 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 	}
 	switch {
 	case w.Fresh(r, r.Primary, now), w.Fresh(r, r.Mirror, now),
-		confirmed && w.lastReport(r, p.Target).Report.SitePromise > 0:
+		confirmed && w.lastKnown(r, p.Target).Report.SitePromise > 0:
 		return proposeEnd(r, w, false, ReasonPrimaryHeard, fmt.Sprintf("%s or %s may be back", r.Primary, r.Mirror))
 	case late:
 		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s was not ready within %v", p.Target, p.Timeout))

@@ -74,7 +74,7 @@ func (w *Watch) releaseSlotIfDone(r *Record, now Instant) {
 	if s.until == Never && !w.Pending.Active {
 		s.until = now.Add(slotTimeout)
 	}
-	if s.until != 0 && (now >= s.until || w.lastReport(*r, r.Primary).Report.Revision > s.revision) {
+	if s.until != 0 && (now >= s.until || w.lastKnown(*r, r.Primary).Report.Revision > s.revision) {
 		s.revision, s.until = 0, 0
 	}
 }
@@ -83,7 +83,7 @@ func (w *Watch) releaseSlotIfDone(r *Record, now Instant) {
 // report that was delayed in the network, because the request carries the revision that it applies to.
 func handleAdmitted(r Record, w Watch, now Instant) (Watch, []Action) {
 	w.slot.waiting = PriorityNone
-	b, ok := requestedCommand(r, w, w.lastReport(r, r.Primary).Report)
+	b, ok := requestedCommand(r, w, w.lastKnown(r, r.Primary).Report)
 	if !ok || w.Pending.Active || agentAhead(r, w) != "" || !w.Fresh(r, r.Primary, now) {
 		return w, nil
 	}

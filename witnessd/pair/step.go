@@ -72,7 +72,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		return handleDuplicate(r, w, e)
 	}
 	// A delayed report must not replace a newer one.
-	seen := w.lastReport(r, e.Report.Host)
+	seen := w.lastKnown(r, e.Report.Host)
 	if last := seen.Report; last.Start == e.Report.Start && e.Report.Sequence <= last.Sequence {
 		return w, nil
 	}

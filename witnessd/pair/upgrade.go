@@ -200,7 +200,7 @@ func awaitConversion(r Record, w *Watch, now Instant) Body {
 		return r.enterStep(StepConfirm, converted)
 	case w.Fresh(r, r.Mirror, now):
 		return r.enterStep(StepOpen, converted)
-	case w.lastReport(r, r.Mirror).Heard, w.isLost(r, r.Mirror, now):
+	case w.lastKnown(r, r.Mirror).Heard, w.isLost(r, r.Mirror, now):
 		// Opening cannot be undone, and would leave a single copy.
 		return r.enterStep(StepRollback, w.reportAgeText(r, r.Mirror, now))
 	}
@@ -211,8 +211,8 @@ func awaitConversion(r Record, w *Watch, now Instant) Body {
 // reported as failed may have taken effect.
 func awaitService(r Record, w *Watch, now Instant, late bool) Body {
 	p := r.Procedure
-	rep, serves := servingReport(r, w, now)
-	serves = serves && rep.Engine.SystemID != ""
+	rep := &w.lastKnown(r, r.Primary).Report
+	serves := w.Host(&r, r.Primary, now).Serves() && rep.Engine.SystemID != ""
 	switch done, failure := readResult(r, w, r.Primary, now); {
 	case failure != "" && p.Step == StepOpen:
 		return r.enterStep(StepRollback, failure)

@@ -60,7 +60,7 @@ func (q *checklist) checkFailover(r Record, w Watch, now Instant) {
 // may acknowledge commits that the mirror lacks. A primary that has released its epoch has observed its own stop.
 // Otherwise the mirror's agent reports either a bound on the loss or that its configuration requires a release.
 func (q *checklist) checkLossBound(r Record, w Watch) {
-	e := w.lastReport(r, r.Mirror).Report.Engine
+	e := w.lastKnown(r, r.Mirror).Report.Engine
 	if e.LossBound <= 0 && !e.NeedsRelease {
 		return
 	}
@@ -113,7 +113,7 @@ func (q *checklist) checkLeaseExpired(r Record, w Watch, now Instant) {
 		})
 	default:
 		reason := ReasonLeaseOutstanding
-		if s := w.lastReport(r, r.Primary); !s.Heard {
+		if s := w.lastKnown(r, r.Primary); !s.Heard {
 			reason = ReasonGrace
 		}
 		q.requireLoss(false, "primary's lease has expired", reason, func() string {
@@ -125,7 +125,7 @@ func (q *checklist) checkLeaseExpired(r Record, w Watch, now Instant) {
 // checkMirror requires a fresh report from the mirror that carries this leader's term and the record's epoch. The
 // last report of an unreachable mirror may be outdated and is ignored.
 func (q *checklist) checkMirror(r Record, w Watch, now Instant) {
-	s := w.lastReport(r, r.Mirror)
+	s := w.lastKnown(r, r.Mirror)
 	fresh := w.Fresh(r, r.Mirror, now)
 	q.require(fresh, "mirror is reporting", ReasonMirrorSilent, func() string {
 		return w.reportAgeText(r, r.Mirror, now)
@@ -202,7 +202,7 @@ func (q *checklist) checkSwitchover(r Record, w Watch, now Instant) {
 		ReasonProcedureUnderWay, func() string {
 			return underWay(r, w)
 		})
-	m := w.lastReport(r, r.Mirror)
+	m := w.lastKnown(r, r.Mirror)
 	q.require(w.Fresh(r, r.Primary, now), "primary is reporting", ReasonPrimarySilent, func() string {
 		return w.reportAgeText(r, r.Primary, now)
 	})
@@ -271,7 +271,7 @@ func underWay(r Record, w Watch) string {
 
 // reportAgeText describes how long ago a host last reported.
 func (w *Watch) reportAgeText(r Record, h HostID, now Instant) string {
-	s, limit := w.lastReport(r, h), round(w.reportTimeout(r, h))
+	s, limit := w.lastKnown(r, h), round(w.reportTimeout(r, h))
 	ago := now.Sub(s.At)
 	switch {
 	case !s.Heard:

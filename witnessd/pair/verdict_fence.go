@@ -7,7 +7,7 @@ import "fmt"
 func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	q := newChecklist(QuestionFence,
 		fmt.Sprintf("would service on %s end in time if its agent were killed or frozen (G1)?", r.Primary))
-	s := w.lastReport(r, r.Primary)
+	s := w.lastKnown(r, r.Primary)
 	fresh, reason := w.Fresh(r, r.Primary, now), ReasonFenceNeedsAgent
 	if !fresh && s.Report.fencesWithoutAgent() {
 		reason = ReasonPrimarySilent

@@ -46,7 +46,7 @@ func (q *checklist) checkForming(r Record, w Watch, now Instant) {
 	if !w.Fresh(r, r.Primary, now) || !w.Fresh(r, r.Mirror, now) {
 		return
 	}
-	p, m := w.lastReport(r, r.Primary).Report.Engine, w.lastReport(r, r.Mirror).Report.Engine
+	p, m := w.lastKnown(r, r.Primary).Report.Engine, w.lastKnown(r, r.Mirror).Report.Engine
 	q.require(p.SystemID != "", "primary has data", ReasonPrimaryData, func() string {
 		return fmt.Sprintf("%s has %s", r.Primary, orElse(p.SystemID,
 			"no database: initialize it, or name the other host as primary"))
@@ -88,7 +88,7 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	epoch, primary, longest := r.Epoch, r.Primary, r.LongestLease
 	gap := Epoch(0)
 	for _, m := range r.Hosts() {
-		s, waived := *w.lastReport(r, m.Host), *w.hostState(&r, m.Host).waived
+		s, waived := *w.lastKnown(r, m.Host), *w.hostState(&r, m.Host).waived
 		q.require(s.Heard && s.Report.FileKnown || waived,
 			string(m.Host)+" has reported its epoch file", ReasonFileMissing, func() string {
 				return fmt.Sprintf("%s: %s", m.Host, fileText(s, waived))
@@ -143,12 +143,12 @@ func (q *checklist) checkUnlistedMirror(primary *Report, fresh, waived bool) {
 // checkWaivedCopies waits for a host without an epoch file whose data markUnknownBranch cannot protect: its history is
 // unknown, or it is another database, as after a major upgrade. Engines that report no history are not compared.
 func (q *checklist) checkWaivedCopies(r Record, w *Watch, primary HostID, now Instant) {
-	p := &w.lastReport(r, primary).Report
+	p := &w.lastKnown(r, primary).Report
 	if p.Serving || p.Engine.History == nil {
 		return
 	}
 	for _, m := range r.Hosts() {
-		rep := &w.lastReport(r, m.Host).Report
+		rep := &w.lastKnown(r, m.Host).Report
 		if m.Host == primary || rep.FileKnown || rep.Engine.SystemID == "" || !w.Fresh(r, m.Host, now) {
 			continue
 		}
@@ -198,7 +198,7 @@ func MayBeForgotten(r *Record, w *Watch, rep *Report) bool {
 // for the primary (see announceReplica), which may be lost, and the host could not be promoted without them.
 func unannouncedReplica(r Record, w *Watch) (Member, bool) {
 	for _, c := range r.Replicas.All() {
-		rep := &w.lastReport(r, c.Host).Report
+		rep := &w.lastKnown(r, c.Host).Report
 		if m := rep.Member; c.LinkAddress == "" && m.LinkAddress != "" && m.Instance == c.Instance && rep.Followed > 0 {
 			return m, true
 		}

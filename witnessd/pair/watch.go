@@ -125,19 +125,11 @@ func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Durati
 	return w
 }
 
-// lastReport returns a host's latest report, which is empty if the pair has no such host.
-func (w *Watch) lastReport(r Record, h HostID) *LastReport {
-	if i := r.memberIndex(h); i >= 0 {
-		return &w.Seen[i]
-	}
-	return w.hostState(&r, h).seen
-}
-
 // epochReleased reports whether the primary has released the current epoch.
 func (w *Watch) epochReleased(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
 
 // SeenOf returns a host's latest report, its age, and whether the host has reported to this leader.
 func (w *Watch) SeenOf(r Record, h HostID, now Instant) (Report, time.Duration, bool) {
-	s := w.lastReport(r, h)
+	s := w.lastKnown(r, h)
 	return s.Report, now.Sub(s.At), s.Heard
 }

@@ -16,7 +16,7 @@ func restoreMutants() []mutant {
 		{"restored-without-a-file", "R15", "The host that responds is the only one running.",
 			oneEdit(formFile,
 				"q.require(s.Heard && s.Report.FileKnown || waived,",
-				"q.require(s.Heard && s.Report.FileKnown || w.lastReport(r, r.PeerOf(m.Host)).Heard || waived,"),
+				"q.require(s.Heard && s.Report.FileKnown || w.lastKnown(r, r.PeerOf(m.Host)).Heard || waived,"),
 			[]command{scenario("TestRestoredWitness")}},
 		{"adopted-in-the-same-epoch", "R15", "The primary and its epoch are unchanged.",
 			oneEdit(formFile,

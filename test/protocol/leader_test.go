@@ -270,7 +270,7 @@ func (w *world) commitProposal(l *leader, p pair.Propose) {
 	w.proposed = nil
 	before := w.record
 	after, facts, err := w.applyCommand(p.Command, l.term)
-	if f := w.tokens[p.Token]; f != nil && p.Token != 0 {
+	if f := w.tokens[p.Token]; f != nil && p.Token != 0 && (err != nil || !l.watch.IsPreempting()) {
 		var refusal *pair.Refusal
 		if err != nil {
 			refusal = err.(*pair.Refusal)

@@ -86,7 +86,12 @@ func withoutPlannedWork(r pair.Record) (_ pair.Record, work string) {
 
 // proposedRepair names the change of roles with which the leader would answer an event, or returns "".
 func (w *world) proposedRepair(r pair.Record, ev pair.Event) string {
-	_, acts := pair.Step(r, w.leader.watch, ev, w.leader.instant())
+	watch, acts := pair.Step(r, w.leader.watch, ev, w.leader.instant())
+	if len(acts) > 0 && watch.IsPreempting() && !w.leader.watch.IsPreempting() {
+		c := acts[0].(pair.Propose).Command
+		after, _, _ := r.Apply(c, c.Term)
+		_, acts = pair.Step(after, watch, pair.Applied{Before: r, Body: c.Body}, w.leader.instant())
+	}
 	for _, a := range acts {
 		p, _ := a.(pair.Propose)
 		switch b := p.Command.Body.(type) {

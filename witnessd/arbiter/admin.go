@@ -112,7 +112,7 @@ func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 		return
 	}
 	call.basedOn = ps.record.Revision
-	if needsReports(a.Wish) && !t.refreshReports(ps) {
+	if !ps.watch.ReportsCurrentFor(*ps.record, a.Wish, t.now) && !t.refreshReports(ps) {
 		call.sendReply(Reply{}, errReportsPending)
 		return
 	}

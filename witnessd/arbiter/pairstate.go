@@ -132,7 +132,9 @@ func (t *Term) applyChange(c *ledger.Change) {
 			c.After.Name, c.Before.Revision, c.After.Revision, ps.record.Revision))
 	default:
 		t.unindexHosts(ps, *ps.record)
-		t.releaseClaims(ps)
+		if !ps.watch.IsPreempting() {
+			t.releaseClaims(ps)
+		}
 	}
 	ps.record, ps.drops, ps.dropAt, ps.unknownSince = new(c.After), 0, 0, 0
 	if t.answerAwaitsChange { // an answer may be waiting for this change
@@ -140,8 +142,12 @@ func (t *Term) applyChange(c *ledger.Change) {
 	}
 	t.addPair(ps)
 	waiter := ps.waiter
-	ps.waiter = nil
+	ps.waiter, ps.currentCall = nil, waiter
 	t.stepPair(ps, pair.Applied{Before: c.Before, Body: c.Body})
+	if ps.currentCall = nil; ps.waiter != nil {
+		return // the change has only made way for the waiter's own
+	}
+	t.releaseClaims(ps)
 	switch b := c.Body.(type) {
 	case pair.Create:
 		waiter = t.takeCreateCall(b.Name)

@@ -43,14 +43,3 @@ func (t *Term) runWithFreshReports(ctx context.Context, handle func(*adminCall))
 		}
 	}
 }
-
-// needsReports reports whether a request is decided on the state of the hosts.
-func needsReports(wish pair.AdminRequest) bool {
-	switch wish := wish.(type) {
-	case pair.CommandRequest, pair.WaiveEpochFileRequest, pair.StopDrillRequest:
-		return false
-	case pair.DecideUpgradeRequest:
-		return !wish.Rollback
-	}
-	return true
-}

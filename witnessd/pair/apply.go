@@ -254,7 +254,7 @@ func (r *Record) setMode(b SetMode) (Fact, *Refusal) {
 	switch {
 	case b.Mode < ModeAutomatic || b.Mode > ModeObserve:
 		return Fact{}, refuse(ReasonBadSpec, "", "mode is not valid")
-	case r.Procedure != nil:
+	case r.procedureBlocks(""):
 		return Fact{}, r.refuseBusy()
 	}
 	r.Mode, r.Pause = b.Mode, b.Pause

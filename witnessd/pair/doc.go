@@ -6,12 +6,12 @@
 //     [Watch].
 //
 // The package has no clock and does no I/O. Time is passed in as an [Instant] of the leader's boot-time clock,
-// and the record changes only through the Raft log. Comments cite the rules of docs/internals/rules.md (R1 to R31)
+// and the record changes only through the Raft log. Comments cite the rules of docs/internals/rules.md (R1 to R32)
 // where the code enforces them.
 //
 // To follow a heartbeat, read handleReport and then answerHeartbeat, which grants leases. To follow a failover,
 // read decideFormed, [FailoverVerdict] and applyPromote. A switchover passes through handleAdminCall,
-// planSwitchover and advanceProcedure.
+// planRequest and advanceProcedure. operation_table.go has the rules for operations that meet.
 //
 // The package does not know which node leads, does not confirm leadership (raftstore and arbiter enforce rule
 // R2), and never blocks.

@@ -119,7 +119,7 @@ func (q *checklist) requireHealthy(r Record, w Watch, now Instant) {
 // CheckNoWarnings refuses unless current reports show both hosts without an error or a warning. It is stricter than a
 // switchover's checks, for moves in which no operator is there to judge a warning such as a failing archive.
 func CheckNoWarnings(r Record, w Watch, now Instant) *Refusal {
-	if !w.ReportsCurrent(r, now) {
+	if !w.areMembersCurrent(&r, now) {
 		return refuse(ReasonHostSilent, "", "a host of pair %s has not sent a current report yet", r.Name)
 	}
 	q := newChecklist(QuestionSwitchover, "")
@@ -158,7 +158,11 @@ func (r *Record) CheckDrillDegree(d Degree) *Refusal {
 		"pair %s is strict, so commits would wait for the %v in which %s is unreachable", r.Name, r.Silence(), r.Primary)
 }
 
-func planDrill(r Record, w Watch, req DrillRequest, now Instant) (Body, *Refusal) {
+func (DrillRequest) claim(*Record) claim {
+	return claim{name: "a drill", touches: scopeHosts, need: needPlanned}
+}
+
+func (req DrillRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	if req.Degree != DegreeSwitchover && req.Degree != DegreePlug {
 		return nil, refuse(ReasonBadSpec, "choose switchover or plug", "the drill's degree is not valid")
 	}
@@ -175,7 +179,11 @@ func planDrill(r Record, w Watch, req DrillRequest, now Instant) (Body, *Refusal
 	}}, nil
 }
 
-func planDrillStop(r Record, req StopDrillRequest) (Body, *Refusal) {
+func (StopDrillRequest) claim(*Record) claim {
+	return claim{ignoresReports: true}
+}
+
+func (req StopDrillRequest) plan(r Record, _ Watch, _ Instant) (Body, *Refusal) {
 	if r.Drill == nil {
 		return nil, refuse(ReasonNoDrill, "", "no drill of pair %s is under way", r.Name)
 	}
@@ -214,6 +222,14 @@ func (w *Watch) earliestFailback(r Record) Instant {
 	return w.drill.Since.Add(drillFailbackDelay)
 }
 
+// plugPulledUntil returns when the silence of a plug drill is over at the latest; 0: no plug is pulled.
+func (w *Watch) plugPulledUntil(r *Record) Instant {
+	if d := r.Drill; d != nil && d.Degree == DegreePlug && r.Mirror == d.Home && d.Step <= DrillReturn {
+		return w.drill.Since.Add(r.Silence())
+	}
+	return 0
+}
+
 // Clash returns a refusal if two pairs must not be drilled at the same time because they have hosts at the same
 // site. All hosts without a site count as one site.
 func (r Record) Clash(other Record) *Refusal {
@@ -240,11 +256,10 @@ func DrillEstimate(r Record, w Watch, degree Degree) (away, home time.Duration) 
 	return planned, planned
 }
 
-// advanceDrill returns the command that advances or ends the running drill, or nil. It must not be called during
-// a procedure.
+// advanceDrill returns the command that advances or ends the running drill, or nil.
 func advanceDrill(r Record, w Watch, now Instant) Body {
 	d := r.Drill
-	if d == nil {
+	if d == nil || r.isBusy() && d.Step != DrillCount {
 		return nil
 	}
 	late := now.Sub(w.drill.Since) >= r.drillStepTimeout(d.Step)
@@ -311,9 +326,12 @@ func (d *Drill) planMove(r Record, w Watch, now Instant) Body {
 	if last := r.Last; last != nil && last.Procedure.Epoch == r.Epoch && OfDrill(last.Procedure.ID) {
 		return d.abortWith(&Refusal{Reason: last.Reason, Detail: "the switchover failed: " + last.Detail})
 	}
-	body, bad := planSwitchover(r, w, SwitchoverRequest{By: d.By, Reason: "drill " + d.ID}, now)
+	body, bad := SwitchoverRequest{By: d.By, Reason: "drill " + d.ID}.plan(r, w, now)
 	if bad != nil {
 		return d.abortWith(bad)
+	}
+	if r.Procedure != nil {
+		return r.failProcedure(ReasonAborted, "it made way for a drill")
 	}
 	start := body.(StartProcedure)
 	start.Procedure.ID = d.procedureID(r)

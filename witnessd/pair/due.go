@@ -11,7 +11,7 @@ const Never = Instant(math.MaxInt64)
 func Due(r Record, w Watch, now Instant) Instant {
 	next := Never
 	deadlines := []Instant{
-		w.LeaseUntil,
+		w.LeaseUntil, w.Since.Add(r.LongestLease),
 		w.Seen[0].freshUntil(&r.Policy), w.Seen[1].freshUntil(&r.Policy), w.Since.Add(w.InitialInterval),
 		w.Seen[0].nextNudge(&r.Policy), w.Seen[1].nextNudge(&r.Policy), w.slot.until,
 		w.ReleasedAt.Add(r.LongestLease),
@@ -24,10 +24,9 @@ func Due(r Record, w Watch, now Instant) Instant {
 	}
 	for i := range w.replicas {
 		s := &w.replicas[i].seen
-		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy),
-			w.SpareDue(r), w.Since.Add(r.LongestLease))
+		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy), w.SpareDue(r))
 	}
-	if r.InMaintenance() {
+	if r.Procedure != nil {
 		for _, m := range r.Hosts() {
 			deadlines = append(deadlines, w.lostAt(r, m.Host))
 		}

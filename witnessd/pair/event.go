@@ -80,9 +80,6 @@ func (Admitted) isEvent()        {}
 func (AdminCall) isEvent()       {}
 func (FenceDone) isEvent()       {}
 
-// AdminRequest is an operation that an operator can request. Only the types below implement it.
-type AdminRequest interface{ isAdminRequest() }
-
 // SwitchoverRequest asks for a planned change of primary.
 type SwitchoverRequest struct {
 	Target   HostID // empty: the mirror
@@ -196,21 +193,6 @@ type DecideUpgradeRequest struct {
 	Rollback  bool
 	By        string
 }
-
-func (RecloneRequest) isAdminRequest()        {}
-func (UpgradeRequest) isAdminRequest()        {}
-func (DecideUpgradeRequest) isAdminRequest()  {}
-func (AddReplicaRequest) isAdminRequest()     {}
-func (ExchangeRequest) isAdminRequest()       {}
-func (PromoteReplicaRequest) isAdminRequest() {}
-func (SwitchoverRequest) isAdminRequest()     {}
-func (ForcedFailoverRequest) isAdminRequest() {}
-func (RemoveRequest) isAdminRequest()         {}
-func (RestartRequest) isAdminRequest()        {}
-func (WaiveEpochFileRequest) isAdminRequest() {}
-func (CommandRequest) isAdminRequest()        {}
-func (DrillRequest) isAdminRequest()          {}
-func (StopDrillRequest) isAdminRequest()      {}
 
 // Action is an output of [Step] that the arbiter must execute. Only the types below implement it.
 type Action interface{ isAction() }

@@ -5,15 +5,18 @@ import "fmt"
 // Rule R20: the mirror and a replica change places. That is a replacement of the mirror (rule R16), after which the
 // primary arms the pair as usual (rule R8).
 
-// planExchange starts an operator's exchange. The procedure first has the primary expose the pair.
-func planExchange(r Record, w Watch, req ExchangeRequest, now Instant) (Body, *Refusal) {
+func (req ExchangeRequest) claim(*Record) claim {
+	return claim{
+		name: "a mirror exchange", touches: scopeHosts | scopeMirror, need: needMirror,
+		replica: req.Host, campaign: req.Campaign,
+	}
+}
+
+// plan starts an operator's exchange. The procedure first has the primary expose the pair.
+func (req ExchangeRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
-		return nil, r.refuseBusy()
-	case r.Drill != nil:
-		return nil, refuse(ReasonDrillUnderWay, "wait for it to finish", "a drill of pair %s is under way", r.Name)
 	case !r.IsReplica(req.Host):
 		return nil, r.refuseNoReplica(req.Host)
 	case !w.Host(&r, r.Primary, now).Serves():
@@ -30,15 +33,10 @@ func planExchange(r Record, w Watch, req ExchangeRequest, now Instant) (Body, *R
 	}}, nil
 }
 
-// advanceExchange waits until the primary relies on a sole right. The loss of the primary ends the procedure
-// immediately, so that it does not block a failover.
+// advanceExchange waits until the primary relies on a sole right.
 func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	p := r.Procedure
 	switch {
-	case w.epochReleased(r):
-		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s has stepped down", r.Primary))
-	case now >= w.LeaseUntil && w.isUnreachable(r, r.Primary, now):
-		return proposeEnd(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s has become unreachable", r.Primary))
 	case mayExchange(r, w, p.Target, now):
 		return propose(r, w, ExchangeMirror{Host: p.Target, Cause: orElse(p.Reason, "requested by an operator")}, 0, nil)
 	case !late:
@@ -55,8 +53,8 @@ func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action
 // policy, because it will grant leases (rule R12).
 func mayExchange(r Record, w Watch, h HostID, now Instant) bool {
 	p := w.Host(&r, r.Primary, now)
-	return r.Right == RightSole && p.Serves() && p.Current().Sole && w.knowsRecord(r, r.Primary) && !w.epochReleased(r) &&
-		w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
+	return r.Right == RightSole && p.Serves() && p.Current().Sole && w.knowsRecord(r, r.Primary) &&
+		!w.epochReleased(r) && w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
 }
 
 // IsLocalSpare reports whether a replica is a spare in the site of the primary or the mirror.
@@ -89,7 +87,7 @@ func (w *Watch) SpareDue(r Record) Instant {
 	if w.mirrorOff {
 		return w.Since
 	}
-	return later(w.Since, w.mirrorFollowed).Add(r.Policy.SpareTimeout())
+	return max(w.Since, w.mirrorFollowed, w.plugPulledUntil(&r)).Add(r.Policy.SpareTimeout())
 }
 
 // trackMirror records until when the mirror is known to replicate.
@@ -114,14 +112,13 @@ func updateSpareTimer(r *Record, w *Watch, e *Applied, now Instant) {
 }
 
 // planSpare returns the exchange that replaces a mirror which has been gone for too long.
-func planSpare(r Record, w Watch, now Instant) (Body, bool) {
-	if r.Right == RightLeased || r.Drill != nil || now < w.SpareDue(r) ||
-		w.Host(&r, r.Mirror, now).Follows() {
-		return nil, false
+func planSpare(r Record, w Watch, now Instant) (ExchangeMirror, bool) {
+	if r.Right == RightLeased || now < w.SpareDue(r) || w.Host(&r, r.Mirror, now).Follows() {
+		return ExchangeMirror{}, false
 	}
 	h := NextSpare(r, w, now)
 	if h == "" || !mayExchange(r, w, h, now) {
-		return nil, false
+		return ExchangeMirror{}, false
 	}
 	if w.mirrorOff {
 		return ExchangeMirror{Host: h, Cause: fmt.Sprintf("%s has been off since the forced failover", r.Mirror)}, true

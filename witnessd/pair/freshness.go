@@ -19,15 +19,30 @@ func (w *Watch) reportTimeout(r Record, h HostID) time.Duration {
 // lease, or reports that often anyway, or is unreachable. An operator's request should wait for this after a [Refresh]:
 // a switchover to a mirror that was lost since its last report would stop the primary for nothing.
 func (w *Watch) ReportsCurrent(r Record, now Instant) bool {
-	for i := range w.Seen {
-		switch s := &w.Seen[i]; {
-		case !s.Heard && w.awaitsFirstReports(now):
-			return false
-		case s.due != 0 && now.Sub(s.At) > pollInterval(&r.Policy) && now <= s.freshUntil(&r.Policy):
+	for i := range w.hostCount() {
+		if !w.isCurrent(w.reportAt(i), &r.Policy, now) {
 			return false
 		}
 	}
 	return true
+}
+
+// ReportsCurrentFor is [Watch.ReportsCurrent] for the hosts on which a request depends.
+func (w *Watch) ReportsCurrentFor(r Record, req AdminRequest, now Instant) bool {
+	c := req.claim(&r)
+	return c.ignoresReports ||
+		w.areMembersCurrent(&r, now) && (!r.IsReplica(c.replica) || w.isCurrent(w.lastKnown(r, c.replica), &r.Policy, now))
+}
+
+func (w *Watch) areMembersCurrent(r *Record, now Instant) bool {
+	return w.isCurrent(&w.Seen[0], &r.Policy, now) && w.isCurrent(&w.Seen[1], &r.Policy, now)
+}
+
+func (w *Watch) isCurrent(s *LastReport, p *Policy, now Instant) bool {
+	if !s.Heard {
+		return now >= w.Since.Add(w.InitialInterval)
+	}
+	return s.due == 0 || now.Sub(s.At) <= pollInterval(p) || now > s.freshUntil(p)
 }
 
 func pollInterval(p *Policy) time.Duration { return p.Lease / 3 }

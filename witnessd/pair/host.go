@@ -23,7 +23,7 @@ func (w *Watch) Host(r *Record, h HostID, now Instant) HostView {
 	switch {
 	case v.seen.Heard && now <= v.seen.freshUntil(&r.Policy):
 		v.Contact = Reporting
-	case !v.seen.Heard && w.awaitsFirstReports(now):
+	case !v.seen.Heard && now < w.Since.Add(max(w.InitialInterval, r.LongestLease)):
 		v.Contact = Awaited
 	}
 	return v
@@ -57,9 +57,4 @@ func (w *Watch) Fresh(r Record, h HostID, now Instant) bool {
 
 func (w *Watch) isUnreachable(r Record, h HostID, now Instant) bool {
 	return w.Host(&r, h, now).Contact == Unreachable
-}
-
-// awaitsFirstReports reports whether a healthy host may not have reported to this leader yet.
-func (w *Watch) awaitsFirstReports(now Instant) bool {
-	return w.InitialInterval > 0 && now < w.Since.Add(w.InitialInterval)
 }

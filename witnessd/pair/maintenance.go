@@ -80,12 +80,6 @@ func checkMaintenance(r Record, w *Watch, k ProcedureKind, hosts []HostID, now I
 	switch {
 	case r.Stage != StageReady:
 		return refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
-		return r.refuseBusy()
-	case r.Drill != nil:
-		return refuse(ReasonDrillUnderWay, "wait for it to finish", "a drill of pair %s is under way", r.Name)
-	case r.Former != nil:
-		return refuse(ReasonChangeUndecided, "try again", "the hosts of pair %s are applying new settings", r.Name)
 	case !w.Host(&r, r.Primary, now).Serves():
 		return refuse(ReasonNotServing, "see witnessctl pair explain "+r.Name, "%s is not known to accept writes", r.Primary)
 	}
@@ -107,34 +101,9 @@ func checkMaintenance(r Record, w *Watch, k ProcedureKind, hosts []HostID, now I
 	return nil
 }
 
-// checkMaintenanceAllows refuses a change to what was checked when the running reclone or upgrade started.
-func checkMaintenanceAllows(r *Record, b Body) *Refusal {
-	if !r.InMaintenance() {
-		return nil
-	}
-	switch b := b.(type) {
-	case SetReplica, RemoveReplica, Share:
-		return r.refuseBusy()
-	case SetPolicy:
-		if b.Policy.Protection != r.Policy.Protection {
-			return r.refuseBusy()
-		}
-	}
-	return nil
-}
-
-// advanceMaintenance ends the procedure as soon as it would block a failover, and otherwise advances it.
 func advanceMaintenance(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
-	p, leased := r.Procedure, r.Right == RightLeased
-	stuck := w.idle && now.Sub(w.idleSince) >= r.Policy.PromoteTimeout
 	var b Body
-	switch {
-	case w.epochReleased(r):
-		b = r.failProcedure(ReasonReleased, fmt.Sprintf("%s has stepped down", r.Primary))
-	case leased && now >= w.LeaseUntil && w.isUnreachable(r, r.Primary, now), w.isLost(r, r.Primary, now):
-		b = r.failProcedure(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
-	case leased && stuck, (leased || r.IsReplica(p.Target)) && needsRoleChange(r, w, now):
-		b = r.failProcedure(ReasonAborted, "the pair needs another primary or mirror first")
+	switch p := r.Procedure; {
 	case p.Step == StepExpose:
 		b = awaitExposure(r, &w, now, late)
 	case p.Step == StepArm:

@@ -29,7 +29,7 @@ func (w *Watch) trackMarks(r *Record, rep *Report) {
 func (w *Watch) MarksAreUrgent(r *Record, logged lineage.Marks, now Instant) bool {
 	logged = logged.Merge(r.Marks)
 	latest := logged.Merge(w.marks)
-	if latest == logged || w.Pending.Active || r.Procedure != nil || w.Waiting() != PriorityNone {
+	if latest == logged || w.Pending.Active || r.Procedure != nil && !r.InMaintenance() || w.Waiting() != PriorityNone {
 		return false // the next command carries them
 	}
 	relayed := w.Host(r, r.Mirror, now).Current().HearsPartner

@@ -26,7 +26,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
 	// A report from before this term may have waited in a relay since the partner was switched off.
 	reported := &w.lastKnown(r, partner).Report
-	if !w.ReportsCurrent(r, now) || reported.Interval > 0 && reported.TermHeard != w.Term && w.Fresh(r, partner, now) {
+	if !w.areMembersCurrent(&r, now) || reported.Interval > 0 && reported.TermHeard != w.Term && w.Fresh(r, partner, now) {
 		return w, nil // with a long report interval, neither an old report nor a missing one shows whether it serves
 	}
 	serving := w.Host(&r, partner, now).Serves() && reported.TermHeard == w.Term

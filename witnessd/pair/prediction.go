@@ -66,7 +66,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return predictSiteLoss(r, w, now, l)
 	case r.Stage != StageReady:
 		return unknownFate(ReasonForming, stageText(r, w, now))
-	case w.Pending.Active, r.Procedure != nil:
+	case w.Pending.Active, r.isBusy():
 		return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 	case asked:
 		return unknownFate(ReasonChangeUndecided, fmt.Sprintf("%s has just requested to arm or expose", r.Primary))

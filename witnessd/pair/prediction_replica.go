@@ -12,7 +12,7 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 		return down
 	}
 	if h := r.SiteStandby; h != "" && !l.Hosts[h] && SiteVerdict(r, w, now).Ready() {
-		if r.Procedure != nil || w.Pending.Active {
+		if r.isBusy() || r.worksOn(h) || w.Pending.Active {
 			return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 		}
 		if !w.lastKnown(r, h).Report.HearsPartner { // the pair is about to be disarmed, or its outage has begun

@@ -1,112 +1,15 @@
 package pair
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 )
 
-// handleAdminCall checks that an operator's request is based on the current state, and then proposes or refuses
-// it.
-func handleAdminCall(r Record, w Watch, e AdminCall, now Instant) (Watch, []Action) {
-	if bad := checkCallIsCurrent(r, w, e); bad != nil {
-		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
-	}
-	var body Body
-	var bad *Refusal
-	switch wish := e.Wish.(type) {
-	case SwitchoverRequest:
-		body, bad = planSwitchover(r, w, wish, now)
-	case ForcedFailoverRequest:
-		body, bad = planForcedFailover(r, w, wish, now)
-	case RemoveRequest:
-		body, bad = planRemoval(r, w, wish, now)
-	case RestartRequest:
-		body, bad = planRestart(r, w, wish, now)
-	case RecloneRequest:
-		body, bad = planReclone(r, w, wish, now)
-	case UpgradeRequest:
-		body, bad = planUpgrade(r, w, wish, now)
-	case DecideUpgradeRequest:
-		body, bad = planUpgradeDecision(r, w, wish, now)
-	case DrillRequest:
-		body, bad = planDrill(r, w, wish, now)
-	case StopDrillRequest:
-		body, bad = planDrillStop(r, wish)
-	case AddReplicaRequest:
-		body, bad = planReplica(r, w, wish)
-	case ExchangeRequest:
-		body, bad = planExchange(r, w, wish, now)
-	case PromoteReplicaRequest:
-		body, bad = planForcedReplica(r, w, wish, now)
-	case WaiveEpochFileRequest:
-		return waiveEpochFile(r, w, e.Token, wish)
-	case CommandRequest:
-		body, bad = wish.Body, cmp.Or(validateBody(wish.Body), checkReplicaCommand(r, &w, wish.Body))
-	default:
-		panic(fmt.Sprintf("pair: unknown admin request %T", wish))
-	}
-	if bad := cmp.Or(checkMaintenanceAllows(&r, body), bad); bad != nil {
-		return w, []Action{Reply{Token: e.Token, Refusal: bad}}
-	}
-	if isNoOp(r, body) {
-		return w, []Action{Reply{Token: e.Token}}
-	}
-	w.trackNamedTarget(e.Wish)
-	return propose(r, w, body, e.Token, nil)
+func (req SwitchoverRequest) claim(*Record) claim {
+	return claim{name: "a switchover", touches: scopeHosts, need: needPlanned, campaign: req.Campaign}
 }
 
-// isNoOp reports whether the command would change nothing. Such a command is not recorded in the history.
-func isNoOp(r Record, b Body) bool {
-	switch b := b.(type) {
-	case nil:
-		return true
-	case SetMode:
-		return r.Mode == b.Mode && r.Pause == b.Pause
-	case SetPolicy:
-		return r.Policy == b.Policy
-	case SetReplica:
-		c, exists := r.Replicas.Find(b.Replica.Host)
-		return exists && c.Spare == b.Replica.Spare && c.Delay == b.Replica.Delay
-	default:
-		return false
-	}
-}
-
-// validateBody rejects a command that Apply would certainly refuse. Proposing it would briefly block other
-// decisions.
-func validateBody(b Body) *Refusal {
-	switch b := b.(type) {
-	case SetPolicy:
-		if bad := b.Policy.Validate(); len(bad) > 0 {
-			return refuse(ReasonBadSpec, b.Policy.chooseRemedy(), "%s", bad[0])
-		}
-	case Share:
-		return checkShared(b)
-	}
-	return nil
-}
-
-func checkCallIsCurrent(r Record, w Watch, e AdminCall) *Refusal {
-	why := agentAhead(r, w)
-	switch {
-	case r.Stage == StageRemoved:
-		return refuse(ReasonRemoved, "", "pair %s was removed", r.Name)
-	case why != "":
-		// Each command raises the revision, so a record that has lost history would eventually appear up to date.
-		return refuse(ReasonAhead, "see docs/guides/recovery.md", "%s", why)
-	case e.Revision != 0 && e.Revision != r.Revision:
-		return StaleRevision(r, e.Revision)
-	case e.Epoch != 0 && e.Epoch != r.Epoch:
-		return refuse(ReasonStaleEpoch, reloadAndRetry, "the request is based on epoch %d of pair %s, which is now at %d",
-			e.Epoch, r.Name, r.Epoch)
-	case w.Pending.Active:
-		return refuse(ReasonChangeUndecided, "try again", "another change to pair %s is being committed", r.Name)
-	}
-	return nil
-}
-
-func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body, *Refusal) {
+func (req SwitchoverRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	target := req.Target
 	if target == "" {
 		target = r.Mirror
@@ -131,17 +34,19 @@ func planSwitchover(r Record, w Watch, req SwitchoverRequest, now Instant) (Body
 	}}, nil
 }
 
-// planForcedFailover is the first part of rule R14. It makes the checks that are possible immediately. The others
+func (ForcedFailoverRequest) claim(*Record) claim {
+	return claim{name: "a forced failover", touches: scopeHosts, need: needForced}
+}
+
+// plan is the first part of rule R14. It makes the checks that are possible immediately. The others
 // follow after the primary has been asked to release.
-func planForcedFailover(r Record, w Watch, req ForcedFailoverRequest, now Instant) (Body, *Refusal) {
+func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	mirror := w.lastKnown(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
 	lesser := checkBestCopy(r, w, r.Mirror, req.HostOff, now)
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
-		return nil, r.refuseBusy()
 	case r.IsOutdated(r.Mirror):
 		return nil, refuse(ReasonNotPromotable, "bring the primary back, or see docs/guides/postgresql-upgrade.md", "%s",
 			r.outdatedText(r.Mirror))
@@ -180,14 +85,16 @@ func (w ForcedFailoverRequest) sparedText() string {
 	return "; " + w.Spared
 }
 
-func planRemoval(r Record, w Watch, req RemoveRequest, now Instant) (Body, *Refusal) {
+func (RemoveRequest) claim(*Record) claim {
+	return claim{name: "the removal of the pair", touches: scopeHosts, need: needPlanned}
+}
+
+func (req RemoveRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	switch {
 	case r.Stage == StageForming:
 		return Remove{Cause: "removed before it began, by " + req.By}, nil
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonRestored, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
-		return nil, r.refuseBusy()
 	case req.HostOff != "" && req.HostOff != r.Primary:
 		return nil, refuse(ReasonBadSpec, "type the name of the host that is off",
 			"%s is not the primary of pair %s (%s is)", req.HostOff, r.Name, r.Primary)
@@ -200,26 +107,6 @@ func planRemoval(r Record, w Watch, req RemoveRequest, now Instant) (Body, *Refu
 		ID: r.procedureID(), Kind: KindRemove, Step: StepUnmanage, Epoch: r.Epoch, Target: r.Primary,
 		Timeout: r.Policy.ReleaseTimeout, HostOff: req.HostOff, By: req.By, Reason: req.Reason,
 	}}, nil
-}
-
-// waiveEpochFile lets a restored pair proceed without an epoch file that an operator confirms to be permanently
-// lost.
-func waiveEpochFile(r Record, w Watch, token uint64, req WaiveEpochFileRequest) (Watch, []Action) {
-	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror && awaitsAdoption(r, w) {
-		w.waivedMirror = req.Host
-		return w, []Action{Reply{Token: token}}
-	}
-	switch {
-	case !r.hasHost(req.Host):
-		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec,
-			fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host), "%s is not a host of pair %s",
-			req.Host, r.Name)}}
-	case !awaitsAdoption(r, w):
-		return w, []Action{Reply{Token: token, Refusal: refuse(ReasonBadSpec, "", "pair %s is not waiting for epoch files",
-			r.Name)}}
-	}
-	*w.hostState(&r, req.Host).waived = true
-	return w, []Action{Reply{Token: token}}
 }
 
 // procedureID returns an id that is never reused, because each revision of a pair is committed only once.
@@ -248,36 +135,27 @@ func trackProcedureStep(r Record, w Watch, now Instant) Watch {
 
 // advanceProcedure moves the running procedure to its next step, or ends it. The caller has already checked that
 // no promotion is possible now.
-func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
-	p := *r.Procedure
-	late := now.Sub(w.step.Since) >= p.Timeout
+func advanceProcedure(r Record, w Watch, op *operation, now Instant) (Watch, []Action) {
+	p := r.Procedure
+	if b := op.planPreemption(r, w, now); b != nil {
+		return propose(r, w, b, 0, nil)
+	}
 	if w.requiresBestCopy(&r) {
 		if bad := checkBestCopy(r, w, p.Target, p.HostOff, now); bad != nil {
 			return proposeEnd(r, w, false, bad.Reason, bad.Detail)
 		}
 	}
-	switch {
-	case r.SiteLeasesWithheld():
-		return advanceSiteFailover(r, w, now, late)
-	case r.promotesReplica():
-		return advanceForcedReplica(r, w, now, late)
-	case r.SiteStandby != "" && maySiteFailOver(r, &w, now):
-		return proposeEnd(r, w, false, ReasonHostsLost, "both hosts are unreachable")
-	case r.InMaintenance():
-		return advanceMaintenance(r, w, now, late)
-	}
-	switch p.Step {
-	case StepExpose:
-		return advanceExchange(r, w, now, late)
-	case StepPromote:
-		return advancePromotion(r, w, now, late)
-	case StepUnmanage:
-		return advanceRemoval(r, w, late)
-	case StepFence:
+	late := now.Sub(w.step.Since) >= p.Timeout
+	return op.advance(r, w, now, late)
+}
+
+// advanceRelease handles a switchover or a forced failover until the mirror may be promoted.
+func advanceRelease(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
+	p := r.Procedure
+	if p.Step == StepFence {
 		return advanceFencing(r, w, late)
-	case StepRestart:
-		return advanceRestart(r, w, now, late)
-	case StepRelease:
+	}
+	if p.Step == StepRelease {
 		if p.Epoch != r.Epoch {
 			return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
 		}
@@ -293,7 +171,6 @@ func advanceProcedure(r Record, w Watch, now Instant) (Watch, []Action) {
 			}
 			return forceWithoutRelease(r, w)
 		}
-	case StepWithhold, StepCheck, StepConvert, StepConfirm, StepOpen, StepRollback, StepClone, StepArm:
 	}
 	if late {
 		v := FailoverVerdict(r, w, now)
@@ -321,7 +198,7 @@ func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
 // hasLostMirror reports whether both this leader and the primary have lost contact with the mirror. Clients have then
 // waited for a lease already, and should not wait for another.
 func (w *Watch) hasLostMirror(r Record, now Instant) bool {
-	return w.lastKnown(r, r.Mirror).Heard && !w.Fresh(r, r.Mirror, now) &&
+	return w.isUnreachable(r, r.Mirror, now) &&
 		w.Fresh(r, r.Primary, now) && !w.lastKnown(r, r.Primary).Report.HearsPartner
 }
 
@@ -345,7 +222,7 @@ func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Actio
 	return w, nil
 }
 
-func advanceRemoval(r Record, w Watch, late bool) (Watch, []Action) {
+func advanceRemoval(r Record, w Watch, _ Instant, late bool) (Watch, []Action) {
 	s := w.lastKnown(r, r.Primary)
 	switch {
 	case s.Heard && s.Report.Unmanaged && s.Report.Revision == r.Revision: // ignore confirmations of earlier removals

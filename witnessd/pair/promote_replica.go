@@ -71,16 +71,17 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 
 // CheckReplicaPromotion returns why a request to promote a replica would be refused now, or nil.
 func CheckReplicaPromotion(r Record, w Watch, req PromoteReplicaRequest, now Instant) *Refusal {
-	_, bad := planForcedReplica(r, w, req, now)
-	return bad
+	return CheckRequest(r, w, req, now)
 }
 
-func planForcedReplica(r Record, w Watch, req PromoteReplicaRequest, now Instant) (Body, *Refusal) {
+func (req PromoteReplicaRequest) claim(*Record) claim {
+	return claim{name: "a forced promotion", touches: scopeHosts, need: needForced, replica: req.Target}
+}
+
+func (req PromoteReplicaRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
-		return nil, r.refuseBusy()
 	case req.Target == r.Primary:
 		return planOlderPrimary(r, w, req, now)
 	case !r.IsReplica(req.Target):

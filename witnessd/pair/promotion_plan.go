@@ -30,7 +30,7 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 			plan.Mirror = spare // see Watch.mirrorOff
 		}
 	}
-	_, bad := planForcedFailover(r, w, ForcedFailoverRequest{Target: target, AcceptLoss: true, CanFence: true}, now)
+	bad := CheckRequest(r, w, ForcedFailoverRequest{Target: target, AcceptLoss: true, CanFence: true}, now)
 	switch s := w.lastKnown(r, r.Mirror); {
 	case bad != nil:
 	case !w.Fresh(r, r.Mirror, now):
@@ -104,22 +104,12 @@ func (w *Watch) requiresBestCopy(r *Record) bool {
 		(p.Kind == KindForced || p.Kind == KindForcedReplica && p.Campaign != "")
 }
 
-// trackNamedTarget records whether an accepted request has named the host to promote.
-func (w *Watch) trackNamedTarget(req AdminRequest) {
-	switch req := req.(type) {
-	case ForcedFailoverRequest:
-		w.targetNamed = req.Target != ""
-	case PromoteReplicaRequest:
-		w.targetNamed = !req.RequireBest
-	}
-}
-
 // awaitedCopy returns a standby whose next report may show that the procedure's target is not the best copy, or "".
 func (w *Watch) awaitedCopy(r Record, now Instant) HostID {
 	for _, m := range r.Hosts() {
 		s := w.lastKnown(r, m.Host)
 		outdated := w.Fresh(r, m.Host, now) && (s.At < w.ReleasedAt || m.Host != r.Procedure.Target && s.At < w.step.Since)
-		expected := !s.Heard && r.IsReplica(m.Host) && (now < w.Since.Add(r.LongestLease) || w.awaitsFirstReports(now))
+		expected := r.IsReplica(m.Host) && w.Host(&r, m.Host, now).Contact == Awaited
 		if m.Host != r.Primary && (outdated || expected) {
 			return m.Host
 		}

@@ -6,7 +6,7 @@ import "fmt"
 // neither host reports a NotReady warning. It is for display. The leader decides by rule R5 alone (mayFailOver),
 // because a safe attempt is better than none.
 func ReadinessVerdict(r Record, w Watch, now Instant) Verdict {
-	q := checklist{verdict: FailoverVerdict(r, w, now)}
+	q := checklist{verdict: FailoverVerdict(r.withoutBackgroundWork(), w, now)}
 	q.checksPass(r, w, now, "readiness checks pass", func(e Engine) string { return e.NotReady })
 	if h := outdatedMember(&r, &w); h != "" {
 		q.require(false, "agents support strict pairs", ReasonCheckFailed, func() string {

@@ -9,7 +9,14 @@ import (
 // A reclone of the mirror has the steps expose, clone and arm: a new clone lacks acknowledged commits until it has
 // caught up, so the pair must not be armed meanwhile (rule R8). A replica needs only the clone.
 
-func planReclone(r Record, w Watch, req RecloneRequest, now Instant) (Body, *Refusal) {
+func (req RecloneRequest) claim(r *Record) claim {
+	if r.IsReplica(req.Host) {
+		return claim{touches: scopeProcedure, replica: req.Host}
+	}
+	return claim{name: "a reclone of the mirror", touches: scopeAll, need: needPlanned}
+}
+
+func (req RecloneRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	// Such a standby acknowledges nothing, so the pair loses no protection while it is cloned.
 	detached := w.keepsCommits(r, &w.lastKnown(r, req.Host).Report, now)
 	switch {

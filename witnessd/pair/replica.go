@@ -96,8 +96,14 @@ func announceReplica(r Record, w Watch, rep *Report) (Watch, []Action) {
 	return propose(r, w, Announce{Member: m}, 0, nil)
 }
 
-// planReplica adds a replica, or changes the options of an existing one.
-func planReplica(r Record, w Watch, req AddReplicaRequest) (Body, *Refusal) {
+func (req AddReplicaRequest) claim(r *Record) claim {
+	c := CommandRequest{Body: SetReplica{Replica: req.Replica}}.claim(r)
+	c.ignoresReports = false
+	return c
+}
+
+// plan adds a replica, or changes the options of an existing one.
+func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
 	c := req.Replica
 	b := SetReplica{Replica: Replica{Member: Member{Host: c.Host, Instance: c.Instance}, Spare: c.Spare, Delay: c.Delay},
 		By: req.By}
@@ -174,6 +180,8 @@ func checkReplicaCommand(r Record, w *Watch, body Body) *Refusal {
 					r.Name, b.Member.Host),
 				"the mirror of pair %s can be replaced only by one of its replicas", r.Name)
 		}
+		_, bad := r.replaceMirror(b) // on a copy
+		return bad
 	case RemoveReplica:
 		_, bad := r.removeReplica(b) // on a copy
 		return bad
@@ -227,6 +235,9 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 		}
 		return fmt.Sprintf("%s is %s %s behind", h, either(near, "not more than", "more than"), limit)
 	})
+	if r.worksOn(h) {
+		q.require(false, "replica is free", ReasonProcedureUnderWay, func() string { return underWay(r, *w) })
+	}
 	q.require(!rep.Drained, "replica is not drained", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s is %s", h, either(rep.Drained, "drained", "not drained"))
 	})

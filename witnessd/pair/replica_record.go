@@ -144,7 +144,7 @@ func (r *Record) setReplica(b SetReplica) (Fact, *Refusal) {
 		limit *= 3 // a restored pair also lists hosts that have left since the backup (rule R25)
 	}
 	switch {
-	case r.Procedure != nil:
+	case r.procedureBlocks(c.Host):
 		return Fact{}, r.refuseBusy()
 	case !validName(string(c.Host)) || !validName(c.Instance):
 		return Fact{}, refuse(ReasonBadSpec, "use the host and instance names from the agent's configuration",
@@ -179,7 +179,7 @@ func (r *Record) removeReplica(b RemoveReplica) (Fact, *Refusal) {
 	switch {
 	case r.Stage != StageReady:
 		return Fact{}, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
+	case r.procedureBlocks(b.Host):
 		return Fact{}, r.refuseBusy()
 	case !r.IsReplica(b.Host):
 		return Fact{}, r.refuseNoReplica(b.Host)

@@ -15,6 +15,7 @@ func withReplicaFields(r *pair.Report) {
 	r.KnowsReplicas, r.StopsIfFrozen, r.Sole, r.Followed, r.PrimaryPosition = true, true, true, r.Epoch, 100
 	r.Engine.MaxReplicas, r.Engine.Position, r.Engine.Run = pair.MaximumReplicas, 100, "1"
 	r.Lag.Replayed = time.Second
+	r.CanReclone, r.CanUpgrade = true, true
 	if r.Member.Place = "site=north"; r.Host == "s" {
 		r.Member.Place = "site=south"
 	}

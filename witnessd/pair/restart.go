@@ -9,7 +9,14 @@ import (
 // replication. Then a switchover promotes it, and the former primary restarts as the new mirror. The record
 // identifies the run to stop, so that a new leader does not stop the next run too (rule R13).
 
-func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Refusal) {
+func (req RestartRequest) claim(*Record) claim {
+	if req.Replica != "" {
+		return claim{touches: scopeProcedure, replica: req.Replica}
+	}
+	return claim{name: "a restart", touches: scopeHosts, need: needPlanned, campaign: req.Campaign}
+}
+
+func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	target := r.Mirror
 	if req.Interrupt {
 		target = r.Primary
@@ -21,8 +28,6 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 		return nil, r.refuseNoReplica(target)
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.Procedure != nil:
-		return nil, r.refuseBusy()
 	case !w.Fresh(r, target, now):
 		return nil, refuse(ReasonHostSilent, "bring its agent back", "%s", w.reportAgeText(r, target, now))
 	case s.Report.Engine.Run == "":
@@ -45,11 +50,10 @@ func planRestart(r Record, w Watch, req RestartRequest, now Instant) (Body, *Ref
 	}}, nil
 }
 
-// advanceRestart waits for the next run of the target's database. The loss of the primary ends the procedure
-// immediately, so that it does not block a failover.
+// advanceRestart waits for the next run of the target's database.
 func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	p, s := r.Procedure, w.lastKnown(r, r.Procedure.Target)
-	restarted := s.Heard && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
+	restarted := w.Fresh(r, p.Target, now) && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
 	switch {
 	case p.Epoch != r.Epoch:
 		return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
@@ -57,12 +61,6 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
 	case r.IsReplica(p.Target) && restarted && s.Report.Engine.Following:
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("replica %s has restarted and is replicating", p.Target))
-	case r.IsReplica(p.Target) && needsRoleChange(r, w, now):
-		return proposeEnd(r, w, false, ReasonAborted, "the pair needs another primary or mirror first")
-	case w.epochReleased(r):
-		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d", r.Primary, r.Epoch))
-	case w.isUnreachable(r, r.Primary, now) && now >= w.LeaseUntil:
-		return proposeEnd(r, w, false, ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
 	case p.Target == r.Mirror && restarted && s.Report.Engine.Following && s.Report.Engine.Promotable &&
 		s.Report.Engine.SwitchoverBlocked == "":
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepRelease, Timeout: r.Policy.ReleaseTimeout,
@@ -74,12 +72,6 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 			fmt.Sprintf("the database of %s did not restart within %v", p.Target, p.Timeout))
 	}
 	return w, nil
-}
-
-// needsRoleChange reports whether the witness would start a switchover or use a spare if no procedure were running.
-func needsRoleChange(r Record, w Watch, now Instant) bool {
-	_, spare := planSpare(r, w, now)
-	return spare || w.lastKnown(r, r.Primary).Report.AskSwitchover
 }
 
 // RestartOf returns the run of a host's database that must be stopped now, or "".

@@ -156,19 +156,15 @@ func maySiteFailOver(r Record, w *Watch, now Instant) bool {
 	return !q.failed
 }
 
-// decideReplicas returns the command by which the witness uses a replica by itself.
-func decideReplicas(r Record, w Watch, now Instant) (Body, bool) {
-	switch {
-	case r.Replicas == nil:
-		return nil, false
-	case !maySiteFailOver(r, &w, now):
-		return planSpare(r, w, now)
+func planSiteFailover(r Record, w Watch, now Instant) (Procedure, bool) {
+	if r.SiteStandby == "" || !maySiteFailOver(r, &w, now) {
+		return Procedure{}, false
 	}
-	return StartProcedure{Procedure: Procedure{
+	return Procedure{
 		ID: r.procedureID(), Kind: KindSiteFailover, Step: StepWithhold, Epoch: r.Epoch, Target: r.SiteStandby,
 		Timeout: 3 * r.LongestLease, AcceptLoss: true,
 		Reason: fmt.Sprintf("%s and %s are unreachable, and the site lease has expired", r.Primary, r.Mirror),
-	}}, true
+	}, true
 }
 
 // advanceSiteFailover promotes the standby once it has confirmed that it withholds site leases. Any sign that the

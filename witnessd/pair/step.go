@@ -44,7 +44,12 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 	case Admitted:
 		w, acts = handleAdmitted(r, w, now)
 	case Applied:
-		w, acts = handleApplied(r, w, e, now)
+		waiting := w.Pending.next
+		if w, acts = handleApplied(r, w, e, now); waiting != nil {
+			var more []Action
+			w, more = handleAdminCall(r, w, *waiting, now)
+			acts = append(acts, more...)
+		}
 	case Dropped:
 		w.Pending = Pending{}
 		w = duplicateDropped(hookDropped(w))
@@ -366,24 +371,25 @@ func decideFormed(r Record, w Watch, now Instant) (Watch, []Action) {
 		return propose(r, w, planPromotion(r, w, now), 0, nil)
 	}
 	if r.Procedure != nil {
-		return advanceProcedure(r, w, now)
+		op := r.runningProcedure()
+		next, acts := advanceProcedure(r, w, &op, now)
+		if len(acts) > 0 || op.stopsPrimary {
+			return next, acts
+		}
+		return decideRoutine(r, next, now)
 	}
 	if b, ok := lateService(r, w); ok {
 		return propose(r, w, b, 0, nil)
 	}
+	if due := planRepair(r, w, now); due.body != nil {
+		return propose(r, w, due.body, 0, nil)
+	}
+	return decideRoutine(r, w, now)
+}
+
+// decideRoutine proposes what can wait for a repair, but not for the end of a long procedure.
+func decideRoutine(r Record, w Watch, now Instant) (Watch, []Action) {
 	if b, ok := decideTrial(r, w, now); ok {
-		return propose(r, w, b, 0, nil)
-	}
-	if why := reinstateReason(r, w, now); why != "" {
-		return propose(r, w, Reinstate{Cause: why}, 0, nil)
-	}
-	if p, ok := shutdownSwitchover(r, w, now); ok {
-		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
-	}
-	if p, ok := planStuckPrimaryFailover(r, w, now); ok {
-		return propose(r, w, StartProcedure{Procedure: p}, 0, nil)
-	}
-	if b, ok := decideReplicas(r, w, now); ok {
 		return propose(r, w, b, 0, nil)
 	}
 	if b := advanceDrill(r, w, now); b != nil {

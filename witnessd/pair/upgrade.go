@@ -63,7 +63,11 @@ func (q *checklist) checkVersion(r *Record, h HostID) {
 	}
 }
 
-func planUpgrade(r Record, w Watch, req UpgradeRequest, now Instant) (Body, *Refusal) {
+func (UpgradeRequest) claim(*Record) claim {
+	return claim{touches: scopeAll} // it needs every copy, so nothing makes way
+}
+
+func (req UpgradeRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	var hosts []HostID
 	for _, m := range r.Hosts() {
 		hosts = append(hosts, m.Host)
@@ -96,8 +100,12 @@ func planUpgrade(r Record, w Watch, req UpgradeRequest, now Instant) (Body, *Ref
 	}}, nil
 }
 
-// planUpgradeDecision returns no command if the upgrade has already taken the requested direction.
-func planUpgradeDecision(r Record, w Watch, req DecideUpgradeRequest, now Instant) (Body, *Refusal) {
+func (req DecideUpgradeRequest) claim(*Record) claim {
+	return claim{ignoresReports: req.Rollback}
+}
+
+// plan returns no command if the upgrade has already taken the requested direction.
+func (req DecideUpgradeRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	p := r.Procedure
 	if p == nil || p.Kind != KindUpgrade || p.ID != req.Procedure {
 		return nil, r.noProcedure(req.Procedure)
@@ -198,13 +206,33 @@ func awaitConversion(r Record, w *Watch, now Instant) Body {
 		return nil
 	case r.Procedure.Upgrade.Hold:
 		return r.enterStep(StepConfirm, converted)
-	case w.Fresh(r, r.Mirror, now):
-		return r.enterStep(StepOpen, converted)
-	case w.lastKnown(r, r.Mirror).Heard, w.isLost(r, r.Mirror, now):
-		// Opening cannot be undone, and would leave a single copy.
-		return r.enterStep(StepRollback, w.reportAgeText(r, r.Mirror, now))
 	}
-	return nil // a new leader waits for the mirror's first report
+	switch w.Host(&r, r.Mirror, now).Contact {
+	case Reporting:
+		return r.enterStep(StepOpen, converted)
+	case Unreachable: // opening cannot be undone, and would leave a single copy
+		return r.enterStep(StepRollback, w.reportAgeText(r, r.Mirror, now))
+	case Awaited:
+	}
+	return nil
+}
+
+// abortConversion lets an operator who cancels see the rollback through. A repair cannot wait for that.
+func abortConversion(r Record, n need, why *Refusal) Body {
+	if n == needCancel {
+		return r.enterStep(StepRollback, why.Detail)
+	}
+	return r.failProcedure(why.Reason, why.Detail)
+}
+
+// abortUpgradeClone counts the upgrade as done if a spare replicates the new version before the mirror does.
+func abortUpgradeClone(r Record, n need, why *Refusal) Body {
+	detail := fmt.Sprintf("%s was upgraded to version %d, and the agents clone the remaining standbys; %s", r.Primary,
+		r.Procedure.Upgrade.Version, why.Detail)
+	if n == needMirror && r.Replicas != nil {
+		return r.completeProcedure(detail)
+	}
+	return r.failProcedure(why.Reason, detail)
 }
 
 // awaitService waits for the primary to serve again. Its data shows with which version, because a commit that was

@@ -25,7 +25,7 @@ func mayFailOver(r Record, w Watch, now Instant) bool {
 // mayFailOverOnLoss reports whether a failover would be allowed if the primary were lost.
 func mayFailOverOnLoss(r Record, w Watch, now Instant) bool {
 	q := checklist{brief: true}
-	q.checkFailover(r, w, now)
+	q.checkFailover(r.withoutBackgroundWork(), w, now)
 	return !q.failedOnLoss
 }
 
@@ -193,6 +193,7 @@ func MaySwitchOver(r Record, w Watch, now Instant) bool {
 }
 
 func (q *checklist) checkSwitchover(r Record, w Watch, now Instant) {
+	r = r.withoutBackgroundWork()
 	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return stageText(r, w, now) })
 	why := agentAhead(r, w)
 	q.require(why == "", "record is not behind its agents", ReasonAhead, func() string {

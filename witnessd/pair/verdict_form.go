@@ -122,6 +122,20 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	return a, q.verdict
 }
 
+func (WaiveEpochFileRequest) claim(*Record) claim { return claim{ignoresReports: true} }
+
+// plan returns no command, because a waiver holds only for this leader; see trackRequest.
+func (req WaiveEpochFileRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
+	switch rep := newestFile(&w); {
+	case !r.hasHost(req.Host) && !(namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror):
+		return nil, refuse(ReasonBadSpec, fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host),
+			"%s is not a host of pair %s", req.Host, r.Name)
+	case !awaitsAdoption(r, w):
+		return nil, refuse(ReasonBadSpec, "", "pair %s is not waiting for epoch files", r.Name)
+	}
+	return nil, nil
+}
+
 // namesUnlistedMirror reports whether the mirror of a pair without replicas was replaced after the backup. The record
 // cannot add the new mirror as unlistedHost does, because the report does not name its instance.
 func namesUnlistedMirror(r *Record, rep *Report) bool {

@@ -35,6 +35,8 @@ type Pending struct {
 	MovesEpoch bool // rule R3: no lease while this is set
 	// presumesOff is set if the command starts a forced promotion of a replica; see isPresumedOff.
 	presumesOff bool
+	// next is the request for which the command makes way.
+	next *AdminCall
 }
 
 // stepClock times a procedure's step on the current leader's clock (rule R13).

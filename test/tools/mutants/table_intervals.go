@@ -10,10 +10,10 @@ func intervalMutants() []mutant {
 		{"crash-release-without-response", "R9", "The witness answered the last report, so it is still reachable.",
 			oneEdit("agent/hold/release.go", "case s.hasWitnessLease(now):", "case s.witnessExpected(now):"), long},
 		{"operation-uses-old-reports", "R13", "Any unexpired report is recent enough for a switchover.",
-			oneEdit(freshnessFile, "case s.due != 0 && now.Sub(s.At)", "case false && now.Sub(s.At)"), long},
+			oneEdit(freshnessFile, "return s.due == 0 || now.Sub(s.At)", "return true || now.Sub(s.At)"), long},
 		{"poll-not-repeated", "R13", "The change already prompted both hosts to report.",
 			oneEdit(freshnessFile, " || s.Report.Revision < r.Revision {", " {"), long},
 		{"old-report-overrules-break-glass", "R18", "The primary's report has not expired, so it still accepts writes.",
-			oneEdit("witnessd/pair/override.go", "if !w.ReportsCurrent(r, now) || ", "if "), long},
+			oneEdit("witnessd/pair/override.go", "if !w.areMembersCurrent(&r, now) || ", "if "), long},
 	}
 }

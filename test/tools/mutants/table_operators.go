@@ -43,7 +43,7 @@ func operatorMutants() []mutant {
 			[]command{scenario("TestForcedFailover")}},
 		{"stale-operator-epoch-accepted", "R14",
 			"The operator wants the other host, even if the epoch has changed since the request.",
-			oneEdit(procedureFile, "case e.Epoch != 0 && e.Epoch != r.Epoch:", "case e.Epoch > r.Epoch:"),
+			oneEdit("witnessd/pair/request.go", "case e.Epoch != 0 && e.Epoch != r.Epoch:", "case e.Epoch > r.Epoch:"),
 			[]command{scenario("TestMutantsOfOrders")}},
 		{"abort-without-reinstatement", "R13 R9", "After an aborted switchover the primary resumes by itself.",
 			oneEdit(procedureFile, "case now.Sub(w.ReleasedAt) >= r.LongestLease, w.hasLostMirror(r, now):",

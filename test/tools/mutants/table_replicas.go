@@ -27,7 +27,7 @@ func replicaMutants() []mutant {
 			oneEdit(exchangeFile, " || now < w.SpareDue(r)", ""),
 			[]command{scenario("TestSpare")}},
 		{"exchange-before-primary-knows", "R20", "The primary has the right that the record shows.",
-			oneEdit(exchangeFile, "p.Sole && w.knowsRecord(r, r.Primary)", "p.Serving"),
+			oneEdit(exchangeFile, "p.Current().Sole && w.knowsRecord(r, r.Primary)", "true"),
 			[]command{scenario("TestExchange")}},
 		{"restore-trusts-listed-hosts", "R25", "The backup lists every host.",
 			oneEdit(formFile, "s.Report.Epoch >= r.Epoch && !r.hasHost(c.Host)", "false"),

@@ -2,11 +2,8 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -51,33 +48,4 @@ func (s *Service) DecideUpgrade(
 		return nil, err
 	}
 	return &witnessv1.DecideUpgradeResponse{Pair: m}, nil
-}
-
-// maintenanceWaitsFor is waitsFor for the steps of reclones and upgrades.
-func maintenanceWaitsFor(l arbiter.PairSnapshot) string {
-	r, p := l.Record, l.Record.Procedure
-	switch p.Step {
-	case pair.StepCheck:
-		return fmt.Sprintf("every host checks the upgrade to version %d", p.Upgrade.Version)
-	case pair.StepConvert:
-		return fmt.Sprintf("%s stops and converts its data", r.Primary)
-	case pair.StepConfirm:
-		return fmt.Sprintf("%s stays stopped until: witnessctl pair upgrade %s --continue (or --rollback)", r.Primary, r.Name)
-	case pair.StepOpen:
-		return fmt.Sprintf("%s starts accepting writes with version %d", r.Primary, p.Upgrade.Version)
-	case pair.StepRollback:
-		return fmt.Sprintf("%s returns to the old version", r.Primary)
-	case pair.StepClone:
-		host := p.Target
-		if p.Kind == pair.KindUpgrade {
-			host = r.Mirror
-		}
-		report, _, _ := l.Watch.SeenOf(r, host, l.Now)
-		shown, _ := report.Shown.(*witnessv1.PairReport)
-		return strings.TrimSuffix(fmt.Sprintf("%s is being cloned: %s", host, shown.GetEngine().GetStep()), ": ")
-	case pair.StepArm:
-		return fmt.Sprintf("%s catches up", r.Mirror)
-	default:
-		return p.Step.String()
-	}
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -105,46 +104,16 @@ func (s *Service) procedureOf(id string) (record pair.Record, ended ledger.Event
 	return record, ended
 }
 
-// waitsFor describes what a procedure is waiting for.
+// waitsFor describes what a procedure is waiting for, with the progress of a clone.
 func waitsFor(l arbiter.PairSnapshot, id string) string {
-	r := l.Record
-	p := r.Procedure
+	p := l.Record.Procedure
 	if p == nil || p.ID != id {
 		return ""
 	}
-	if (p.Kind == pair.KindForcedReplica || p.Kind == pair.KindSiteFailover) && p.Step != pair.StepPromote {
-		return replicaPromotionWaitsFor(r)
+	a := l.Record.Activities()[0]
+	if p.Step != pair.StepClone {
+		return a.WaitsFor
 	}
-	switch p.Step {
-	case pair.StepExpose:
-		return string(r.Primary) + " stops depending on " + string(r.Mirror)
-	case pair.StepRelease:
-		return string(r.Primary) + " stops and steps down"
-	case pair.StepWithhold:
-		return "the leases of " + string(r.Primary) + " expire"
-	case pair.StepFence:
-		return "the fencing command cuts " + string(r.Primary) + " off"
-	case pair.StepPromote:
-		return string(r.Primary) + " starts accepting writes"
-	case pair.StepUnmanage:
-		return "the agent of " + string(r.Primary) + " stops managing its instance"
-	case pair.StepRestart:
-		return "the database of " + string(p.Target) + " restarts"
-	default:
-		return maintenanceWaitsFor(l)
-	}
-}
-
-// replicaPromotionWaitsFor is waitsFor until a replica is promoted.
-func replicaPromotionWaitsFor(r pair.Record) string {
-	switch p := r.Procedure; {
-	case p.Kind == pair.KindSiteFailover:
-		return string(p.Target) + " confirms that it grants no more site leases"
-	case p.Step == pair.StepFence:
-		return "the fencing command cuts " + strings.Join(convert.FromHostIDs(p.Fence), " and ") + " off"
-	case slices.Contains(p.Off, r.Primary):
-		return "the leases of " + string(r.Primary) + " expire, and the remaining hosts confirm"
-	default:
-		return string(r.Primary) + " stops and steps down"
-	}
+	shown, _ := l.Watch.Host(&l.Record, a.Host, l.Now).Current().Shown.(*witnessv1.PairReport)
+	return strings.TrimSuffix(a.WaitsFor+": "+shown.GetEngine().GetStep(), ": ")
 }

@@ -78,14 +78,14 @@ func (w *Watch) adoptMarks(b Adopt) (m lineage.Marks) {
 }
 
 // markUnknownBranch protects a host that has lost its epoch file, but has a branch of which the adopted primary has
-// nothing. It may have been the last primary. The adopted one then counts as older than the pair.
+// nothing, or more of that primary's last branch. The adopted one then counts as older than the pair.
 func (w *Watch) markUnknownBranch(r *Record, b Adopt) (m lineage.Marks) {
 	primary := &w.lastKnown(*r, b.Primary).Report
 	for i := range w.hostCount() {
 		rep := &w.reportAt(i).Report
-		end := rep.Engine.History.End()
+		end, own := rep.Engine.History.End(), primary.Engine.History
 		if !b.Override && !primary.Serving && !rep.FileKnown && !rep.Engine.isOtherDatabase(&primary.Engine) &&
-			!end.IsZero() && primary.Engine.History.EndOf(end).IsZero() {
+			!end.IsZero() && !own.Contains(end) && (own.EndOf(end).IsZero() || end.SameBranch(own.End())) {
 			m = m.Merge(lineage.Marks{Acknowledged: lineage.Mark{Epoch: uint64(b.Epoch), Point: end}})
 		}
 	}

@@ -159,6 +159,7 @@ func TestAhead(t *testing.T) {
 func TestAdoptionComparesWaivedCopy(t *testing.T) {
 	older := &lineage.History{Ends: []lineage.Point{{Branch: 1, Offset: 10}}}
 	newer := &lineage.History{Ends: []lineage.Point{{Branch: 1, Offset: 10}, {Branch: 2, Offset: 20}}}
+	longer := &lineage.History{Ends: []lineage.Point{{Branch: 1, Offset: 20}}}
 	for name, test := range map[string]struct {
 		b             pair.Engine
 		waits, marked bool
@@ -166,6 +167,7 @@ func TestAdoptionComparesWaivedCopy(t *testing.T) {
 		"empty":            {},
 		"same data":        {b: pair.Engine{SystemID: "7", History: older}},
 		"later branch":     {b: pair.Engine{SystemID: "7", History: newer}, marked: true},
+		"longer branch":    {b: pair.Engine{SystemID: "7", History: longer}, marked: true},
 		"unknown identity": {b: pair.Engine{History: newer}, marked: true},
 		"unknown history":  {b: pair.Engine{SystemID: "7"}, waits: true},
 		"upgraded":         {b: pair.Engine{SystemID: "8", History: older}, waits: true},
@@ -178,7 +180,7 @@ func TestAdoptionComparesWaivedCopy(t *testing.T) {
 			l.sendReport("b", func(r *pair.Report) { r.FileKnown, r.Epoch, r.Engine = false, 0, test.b })
 			l.mustSubmit(pair.WaiveEpochFileRequest{Host: "b"})
 			l.step(pair.Refresh{})
-			waits, marked := l.r.Stage == pair.StageRestored, l.r.Marks.Acknowledged.Point == newer.End()
+			waits, marked := l.r.Stage == pair.StageRestored, l.r.Marks.Acknowledged.Offset == 20
 			if waits != test.waits || marked != test.marked {
 				t.Errorf("waits: %v, marked: %v", waits, marked)
 			}

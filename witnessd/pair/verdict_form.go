@@ -158,12 +158,13 @@ func (q *checklist) checkUnlistedMirror(primary *Report, fresh, waived bool) {
 // unknown, or it is another database, as after a major upgrade. Engines that report no history are not compared.
 func (q *checklist) checkWaivedCopies(r Record, w *Watch, primary HostID, now Instant) {
 	p := &w.lastKnown(r, primary).Report
-	if p.Serving || p.Engine.History == nil {
+	if w.Host(&r, primary, now).Current().Serving {
 		return
 	}
 	for _, m := range r.Hosts() {
-		rep := &w.lastKnown(r, m.Host).Report
-		if m.Host == primary || rep.FileKnown || rep.Engine.SystemID == "" || !w.Fresh(r, m.Host, now) {
+		rep := w.Host(&r, m.Host, now).Current()
+		hasHistories := p.Engine.History != nil || rep.Engine.History != nil
+		if m.Host == primary || rep.FileKnown || rep.Engine.SystemID == "" || !hasHistories {
 			continue
 		}
 		ok := !rep.Engine.History.End().IsZero() && !rep.Engine.isOtherDatabase(&p.Engine)

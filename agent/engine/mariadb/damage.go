@@ -4,6 +4,7 @@ package mariadb
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 )
 
@@ -18,3 +19,21 @@ var damageMessage = regexp.MustCompile(`\[ERROR\] .*(` +
 	`InnoDB: Plugin initialization aborted.* Data structure corruption|` +
 	`InnoDB: (Invalid log header checksum|No valid checkpoint|Missing FILE_CHECKPOINT)|` +
 	`(Missing valid id at start of file|checksum mismatch|Size of control file).* aria control file)`)
+
+// errPrepared means that InnoDB has prepared transactions, but the server did not look for them in the binlog. A
+// shutdown closes the binlog before InnoDB writes its last commit records, so a kill in between has this result. Crash
+// recovery resolves them correctly; the server's advice, --tc-heuristic-recover, would guess.
+var errPrepared = errors.New("the server has skipped crash recovery")
+
+var preparedMessage = regexp.MustCompile(`\[ERROR\] Found \d+ prepared transactions!`)
+
+// classifyStartError wraps the error of a server that exited during startup in the cause that its log shows.
+func classifyStartError(err error, log string) error {
+	switch {
+	case damageMessage.MatchString(log):
+		return fmt.Errorf("%w: %w", errDamaged, err)
+	case preparedMessage.MatchString(log):
+		return fmt.Errorf("%w: %w", errPrepared, err)
+	}
+	return err
+}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 )
 
 // TestDamagedFiles checks that a former primary or a mirror whose files are corrupt is cloned, and that a server that
@@ -42,5 +43,46 @@ func TestDamagedFiles(t *testing.T) {
 	})
 	if err == nil || errors.Is(err, errDamaged) || cloned {
 		t.Errorf("with the port in use: cloned %t, error %v", cloned, err)
+	}
+}
+
+// TestInterruptedShutdown: a server that was killed between closing its binlog and writing InnoDB's commit records
+// starts again in either role.
+func TestInterruptedShutdown(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	interrupt := func(statement string) {
+		t.Helper()
+		b.mustExec("stop slave io_thread")
+		done := a.startWaitingCommit(statement) // It is in the binlog, and prepared in InnoDB.
+		a.crash()
+		<-done
+		files, err := binlog.Files(a.inst.ReadMeta().Binlog)
+		check(t, err)
+		f, err := os.OpenFile(files[len(files)-1], os.O_WRONLY, 0)
+		check(t, err)
+		const flagsOffset = 21
+		_, err = f.WriteAt([]byte{0}, flagsOffset)
+		check(t, errors.Join(err, f.Close()))
+		// Only a shutdown writes the GTID state. Without that file, the server would run crash recovery by itself.
+		check(t, os.WriteFile(a.inst.ReadMeta().Binlog+".state", nil, 0o644))
+		check(t, os.Chown(a.inst.ReadMeta().Binlog+".state", a.user.UID, a.user.GID))
+	}
+	interrupt("insert into shop.t values (1, 'logged')")
+	a.becomePrimary(b)
+	if len(a.missingRows([]int64{1})) > 0 {
+		t.Error("a transaction in the binlog was rolled back")
+	}
+	b.becomeMirror(a)
+	a.holdFor(b)
+	interrupt("insert into shop.t values (2, 'not replicated')")
+	b.becomePrimary(a)
+	if steps := a.becomeMirror(b); strings.Contains(steps, "clone") {
+		t.Errorf("rejoined by %q", steps)
+	}
+	awaitSameRows(t, a, b)
+	log, err := os.ReadFile(a.Engine.cfg.LogFile)
+	if n := len(preparedMessage.FindAll(log, -1)); n != 2 {
+		t.Errorf("the server refused %d starts, want 2: %v", n, err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -212,7 +213,21 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 	if err := e.inst.CheckData(); err != nil {
 		return nil, err
 	}
-	if r, err = e.startServer(ctx, truncate); err != nil {
+	r, err = e.startAndAwait(ctx, truncate)
+	if base := e.inst.ReadMeta().Binlog; errors.Is(err, errPrepared) && binlog.WasClosed(base) {
+		e.log.WarnContext(ctx, "the last shutdown was interrupted; starting the server again with crash recovery")
+		if failed := e.user.Do(func() error { return binlog.MarkInUse(base) }); failed != nil {
+			return nil, errors.Join(err, failed)
+		}
+		return e.startAndAwait(ctx, truncate)
+	}
+	return r, err
+}
+
+// startAndAwait starts the server, and waits until it accepts the agent's login.
+func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run, error) {
+	r, err := e.startServer(ctx, truncate)
+	if err != nil {
 		return nil, err
 	}
 	err = e.awaitReady(ctx, r)
@@ -220,8 +235,8 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 		r.Asked.Store(true)
 		err = errors.Join(err, r.Send(unix.SIGKILL))
 	}
-	if err != nil && ctx.Err() == nil && !r.Alive() && damageMessage.MatchString(e.logSince()) {
-		err = fmt.Errorf("%w: %w", errDamaged, err)
+	if err != nil && ctx.Err() == nil && !r.Alive() {
+		err = classifyStartError(err, e.logSince())
 	}
 	return r, err
 }

@@ -1,6 +1,8 @@
 package binlog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -118,19 +120,42 @@ func (m Missing) Measure(own string) (d engine.Divergence) {
 	return d
 }
 
+// The server sets flagInUse in the first event of a file until it closes the file. No checksum covers that flag.
+const flagsOffset, flagInUse = len(magic) + eventHeader - 2, 1
+
 // WasClosed reports whether the server closed the last file of a binlog, as it does in a clean shutdown.
 func WasClosed(base string) bool {
-	files, err := Files(base)
-	if err != nil || len(files) == 0 {
-		return false
-	}
-	f, err := os.Open(files[len(files)-1])
+	f, flags, err := openLast(base, os.O_RDONLY)
 	if err != nil {
 		return false
 	}
 	defer f.Close()
-	const flags, inUse = len(magic) + eventHeader - 2, 1
-	var head [flags + 1]byte
-	_, err = io.ReadFull(f, head[:])
-	return err == nil && string(head[:len(magic)]) == magic && head[flags]&inUse == 0
+	return flags&flagInUse == 0
+}
+
+// MarkInUse makes a stopped server run crash recovery with its binlog at the next start.
+func MarkInUse(base string) error {
+	f, flags, err := openLast(base, os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt([]byte{flags | flagInUse}, int64(flagsOffset))
+	return errors.Join(err, f.Close())
+}
+
+// openLast opens the last file of a binlog, and returns the byte at flagsOffset.
+func openLast(base string, mode int) (*os.File, byte, error) {
+	files, err := Files(base)
+	if err != nil || len(files) == 0 {
+		return nil, 0, cmp.Or(err, os.ErrNotExist)
+	}
+	f, err := os.OpenFile(files[len(files)-1], mode, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	var head [flagsOffset + 1]byte
+	if _, err := io.ReadFull(f, head[:]); err != nil || string(head[:len(magic)]) != magic {
+		return nil, 0, errors.Join(fmt.Errorf("%s has no binlog header", f.Name()), err, f.Close())
+	}
+	return f, head[flagsOffset], nil
 }

@@ -95,6 +95,10 @@ func TestJudge(t *testing.T) {
 			s.send(workload.Append, "a", 12) // at 1400
 		}
 	}
+	onlyOnStandby := func(s *script, target string) {
+		w := s.send(workload.Insert, "", 0)
+		w.Outcome, w.Target, s.Copies[1].Effects[w.ID] = workload.Unknown, target, &workload.Effect{Row: true}
+	}
 	stale := []Permit{{Until: later, StaleReads: true}}
 	for _, c := range []struct {
 		name, want string
@@ -159,10 +163,10 @@ func TestJudge(t *testing.T) {
 		{"standby is behind", "progress: commits that a has yet", func(s *script) { delete(s.Copies[1].Effects, 12) }},
 		{"standby has a gap", "safety: commits that a has skipped", func(s *script) { delete(s.Copies[1].Effects, 5) }},
 		{"standby differs", "other data", func(s *script) { s.Copies[1].Heads[3] = 1 }},
-		{"standby was not rewound", "safety: commits on a that the primary lacks", func(s *script) {
-			s.send(workload.Insert, "a", 0).Outcome = workload.Unknown
-			s.Copies[1].Effects[13] = &workload.Effect{Row: true}
-		}},
+		{"standby was not rewound", "safety: commits on a that the primary lacks", func(s *script) { onlyOnStandby(s, "a") }},
+		{"standby has a waiting commit", "progress: commits on a that may", func(s *script) { onlyOnStandby(s, "b") }},
+		{"primary has passed it", "safety: commits on a", func(s *script) { onlyOnStandby(s, "b"); s.commit("b") }},
+		{"diverged", "safety: commits on a", func(s *script) { onlyOnStandby(s, ""); delete(s.Copies[1].Effects, 12) }},
 		{"damage", "safety: the copy on a is damaged", func(s *script) { s.Copies[1].Damage = "bad page" }},
 
 		{"ready", "", func(s *script) { claim(s, 500, 9000) }},

@@ -24,6 +24,8 @@ func (j *judge) checkCopies() {
 		extra := filterOps(j.ops, func(op workload.Op) bool { return c.Has(op.ID) && !j.final.Has(op.ID) })
 		missing := filterOps(j.ops, func(op workload.Op) bool { return !c.Has(op.ID) && j.final.Has(op.ID) })
 		switch {
+		case len(extra) > 0 && len(missing) == 0 && len(filterOps(extra, j.mayStillWait)) == len(extra):
+			j.addOps(Progress, "commits on "+c.Host+" that may still wait for the mirror", extra)
 		case len(extra) > 0:
 			j.addOps(Safety, "commits on "+c.Host+" that the primary lacks", extra)
 		case len(missing) == 0:
@@ -34,6 +36,13 @@ func (j *judge) checkCopies() {
 			j.addOps(Progress, "commits that "+c.Host+" has yet to apply", missing)
 		}
 	}
+}
+
+// mayStillWait reports whether the primary may have logged a commit without showing it yet. A replica can apply such a
+// commit first.
+func (j *judge) mayStillWait(op workload.Op) bool {
+	return op.Outcome == workload.Unknown && (op.Target == "" || op.Target == j.final.Host) &&
+		len(j.listCommitsAfter(op)) == 0
 }
 
 // hasSkipped reports whether the copy has a transaction that began after a missing one was acknowledged.

@@ -11,6 +11,8 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 	name, m := p.GetName(), findHost(p, p.GetMirror())
 	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
 	switch _, older := olderState(p); {
+	case blockedPrimaryRemedy(p) != "":
+		return blockedPrimaryRemedy(p)
 	case older:
 		return olderRemedy(p)
 	case CommitsWait(p) && p.GetProcedure() == nil:
@@ -35,6 +37,20 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 		return ""
 	}
 	return joinClauses(mirrorRemedy(p), exchangeRemedy(p))
+}
+
+// blockedPrimaryRemedy is for a stopped primary that its agent refuses to start, while the mirror cannot take over
+// either. It returns "" for any other pair.
+func blockedPrimaryRemedy(p *witnessv1.Pair) string {
+	primary, m := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
+	e := primary.GetReport().GetEngine()
+	blocked := primary.GetFresh() && !e.GetRunning() && e.GetNotPromotable() != ""
+	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && m.GetReport().GetEngine().GetNotPromotable() != ""
+	if !blocked || !mirrorUnfit || p.GetProcedure() != nil || len(Options(p)) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s cannot take over, so fix what keeps %s from starting: %s", p.GetMirror(), p.GetPrimary(),
+		e.GetNotPromotable())
 }
 
 // mirrorRemedy returns how to make the mirror a synchronous standby again, or "" if it is one.

@@ -3,18 +3,31 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // waitingRemedy lists the ways to end the wait of a strict pair's commits.
 func waitingRemedy(p *witnessv1.Pair) string {
-	first := "bring " + p.GetMirror() + " back"
-	if m := findHost(p, p.GetMirror()); isReplicating(m) || m.GetFresh() && m.GetReport().GetEngine().GetStep() != "" {
-		first = "wait until " + p.GetMirror() + " has caught up"
-	}
-	return joinClauses(first, exchangeRemedy(p),
+	others := joinClauses(exchangeRemedy(p),
 		"or commit without a synchronous standby: witnessctl pair set "+p.GetName()+" --strict=false")
+	m := findHost(p, p.GetMirror())
+	switch rejoins := m.GetFresh() && m.GetReport().GetEngine().GetStep() != ""; {
+	case rejoins && IsCloneBlocked(p):
+		return strings.TrimPrefix(others, "or ")
+	case rejoins, isReplicating(m):
+		return "wait until " + p.GetMirror() + " has caught up; " + others
+	}
+	return "bring " + p.GetMirror() + " back; " + others
+}
+
+// IsCloneBlocked reports whether the waiting commits of a strict pair keep a clone from finishing.
+func IsCloneBlocked(p *witnessv1.Pair) bool {
+	return CommitsWait(p) && slices.ContainsFunc(currentWarnings(p.GetHosts()), func(w *witnessv1.Warning) bool {
+		return w.GetCode() == "clone_blocked"
+	})
 }
 
 // exchangeRemedy names a replica that could replace a mirror that does not replicate, or returns "".

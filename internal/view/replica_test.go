@@ -137,6 +137,34 @@ func TestReplicaRemedies(t *testing.T) {
 	}
 }
 
+// TestNoAdviceToWaitForever covers states that only an operator can end.
+func TestNoAdviceToWaitForever(t *testing.T) {
+	expect := func(p *witnessv1.Pair, want string) {
+		t.Helper()
+		if got := view.FailoverRemedy(p); !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want it to begin with %q", got, want)
+		}
+	}
+	p := nodetest.Pair("sales", nodetest.CommitsWait)
+	p.Hosts[1].Fresh, p.Hosts[1].Report.Engine.Step = true, "clone"
+	expect(p, "wait until db2")
+	p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{{Host: "db1", Code: "clone_blocked"}}
+	expect(p, "commit without a synchronous standby")
+
+	p = nodetest.Pair("sales")
+	primary, mirror := p.GetHosts()[0].GetReport(), p.GetHosts()[1].GetReport()
+	p.FailoverReady, primary.Serving, primary.Engine.Running = false, false, false
+	mirror.LacksMark, mirror.HearsPartner = true, true
+	expect(p, "wait until db2")
+	primary.Engine.NotPromotable = "it has rebooted"
+	const blocked = "db2 cannot take over, so fix what keeps db1 from starting: it has rebooted"
+	expect(p, blocked)
+	mirror.LacksMark, mirror.Engine.NotPromotable = false, "it was rolled back"
+	expect(p, blocked)
+	p.Hosts[1].Fresh = false
+	expect(p, "start db2")
+}
+
 func TestConnectionStringWithReplicas(t *testing.T) {
 	p := withReplicas()
 	p.Replicas[1].Replica.Member.ServiceAddress, p.Replicas[2].Replica.Member.ServiceAddress = "", "db5:5433"

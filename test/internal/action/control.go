@@ -3,10 +3,13 @@ package action
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/check"
@@ -200,7 +203,7 @@ func (r *Run) listLeftovers(p *witnessv1.Pair) (commands []string) {
 // operatorDelay lets every host report its data before the operator compares the copies.
 const operatorDelay = 8 * time.Second
 
-// operate does what docs/operations.md asks of an operator. It forces a failover only after a revert, because the pair
+// operate does what docs/operations.md asks of an operator. It accepts a loss only after a revert, because the pair
 // must recover from every other fault by itself.
 func operate(c *Call) {
 	p := c.Seen()
@@ -211,6 +214,12 @@ func operate(c *Call) {
 	for _, command := range c.listLeftovers(p) {
 		c.Ctl("%s", command)
 	}
+	if view.IsCloneBlocked(p) {
+		c.Ctl("pair set sales --strict=false")
+		c.AwaitPair("the mirror is cloned", fleet.Armed)
+		c.Retry("the pair is strict again", func() error { c.Ctl("pair set sales --strict"); return c.Err })
+		return
+	}
 	if !c.hasRun("revert") || time.Since(c.Repaired) < operatorDelay || p.GetProcedure() != nil ||
 		len(p.GetCopies()) == 0 {
 		return
@@ -220,8 +229,23 @@ func operate(c *Call) {
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
 	case strings.Contains(text, "--accept-loss"): // the product asks for a decision
-		c.Ctl("pair failover sales --to %s --force --epoch %d --accept-loss", best.GetHost(), p.GetEpoch())
+		if !c.deleteMetadata(best.GetHost(), text) {
+			c.Ctl("pair failover sales --to %s --force --epoch %d --accept-loss", best.GetHost(), p.GetEpoch())
+		}
+	default:
+		c.deleteMetadata(p.GetPrimary(), view.FailoverRemedy(p))
 	}
+}
+
+// deleteMetadata accepts what a MariaDB host may have lost, if the advice names its file. It reports whether it did.
+func (c *Call) deleteMetadata(host, advice string) bool {
+	path := filepath.Join(c.Lab.Host(host).Path(fleet.DataDir), "data", "witness-agent.json")
+	if !strings.Contains(advice, path) {
+		return false
+	}
+	c.Logf("$ rm -f %s", path)
+	c.Must(os.RemoveAll(path))
+	return true
 }
 
 func (r *Run) hasRun(names ...string) bool {

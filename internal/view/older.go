@@ -88,6 +88,10 @@ func Options(p *witnessv1.Pair) []Option {
 	if !findHost(p, p.GetMirror()).GetFresh() {
 		options = append(options, Option{Text: "start " + p.GetMirror() + " and its agent: it may have the commits"})
 	}
+	if copies := p.GetCopies(); len(copies) > 0 && promotionObstacle(p, copies[0]) != "" {
+		options = append(options, Option{Text: fmt.Sprintf("make %s, the best copy, promotable and then promote it; it %s",
+			copies[0].GetHost(), promotionObstacle(p, copies[0]))})
+	}
 	if best != "" {
 		text := "promote " + best + ", the best standby, and give up whatever it lacks"
 		options = append(options,

@@ -18,3 +18,11 @@ func TestPausedPairShowsSavedData(t *testing.T) {
 		}
 	}
 }
+
+func TestChoicesIncludeUnpromotableBestCopy(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.OlderPrimary)
+	p.Copies[0].Promotable, p.Hosts[1].Report.Engine.NotPromotable = false, "it has rebooted"
+	if got := view.Options(p); len(got) != 3 || !strings.HasSuffix(got[1].Text, "it has rebooted") {
+		t.Errorf("no choice keeps the data of db2: %q", got)
+	}
+}

@@ -229,3 +229,18 @@ func TestCloneOutdated(t *testing.T) {
 		t.Errorf("%d clones; the mirror follows: %v", clones, err)
 	}
 }
+
+// TestCloneStreamsWithoutAgent: the agent exits once it has started a clone, and the next one finds it streaming.
+func TestCloneStreamsWithoutAgent(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("create table streamed ()")
+	a.awaitConfirmed()
+	check(t, os.WriteFile(b.inst.Path(pgconf.IncompleteFile), nil, 0o600))
+	run := mustRun(t, b).ID
+	b.reopenEngine()
+	check(t, b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil))
+	if got := b.observeState(); got.Data != engine.DataPresent || !got.Promotable || got.Run != run {
+		t.Errorf("want a promotable mirror without a restart, got %+v", got)
+	}
+}

@@ -120,8 +120,7 @@ func (f *follower) follow(ctx context.Context) error {
 	if r, err := f.alreadyStreaming(ctx); err != nil {
 		return err
 	} else if r != nil {
-		f.cloneHistory().Forget() // It may have begun to stream after the last call gave up.
-		return f.dropOwnSlots(ctx, r)
+		return f.finishFollow(ctx, r) // It may have begun to stream after the last call ended.
 	}
 	up, err := f.connectUpstream(ctx, f.peer)
 	if err != nil {
@@ -442,8 +441,7 @@ const streamTimeout = 15 * time.Second
 // errSlow means that the wait timed out without any known fault.
 var errSlow = errors.New("no WAL has arrived yet; the agent keeps waiting and takes no new base backup")
 
-// awaitStreaming waits until the standby is consistent and streaming, then removes what only a primary or an unfinished
-// clone needs.
+// awaitStreaming waits until the standby is consistent and streaming, and then finishes the call.
 func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error {
 	err := f.awaitConsistent(ctx, r)
 	if err == nil && !f.restored { // A backup is consistent long before it has every acknowledged commit.
@@ -458,6 +456,11 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 	if err := f.awaitChanges(ctx, r); err != nil {
 		return err
 	}
+	return f.finishFollow(ctx, r)
+}
+
+// finishFollow removes from a consistent, streaming standby what only a primary or an unfinished clone needs.
+func (f *follower) finishFollow(ctx context.Context, r *postmaster.Run) error {
 	f.cloneHistory().Forget()
 	f.logCountError(f.canceled.Reset())
 	return errors.Join(f.markComplete(), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))

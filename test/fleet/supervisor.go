@@ -98,7 +98,7 @@ func (s *supervisor) start() error {
 	}
 	// Nice=-10, because test machines are busy.
 	p.before = append([]string{"nice", "-n", "-10"}, p.before...)
-	agent, err := h.fleet.startService(h.Name, p, h.hasStateDiskFailed)
+	agent, err := h.fleet.startService(h.Name, p, func() bool { return s.hasLostPower() || h.hasStateDiskFailed() })
 	if err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.Name, err)
 	}
@@ -134,12 +134,17 @@ func (s *supervisor) watchAgent(agent *process) {
 	}
 }
 
+// hasLostPower reports whether a power cut has begun. The cut removes the host's address before it kills the agent, so
+// an agent that is just starting may fail to listen.
+func (s *supervisor) hasLostPower() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.skipStopPost
+}
+
 // afterEnd runs ExecStopPost. Its child processes keep running.
 func (s *supervisor) afterEnd() {
-	s.mu.Lock()
-	skipStopPost := s.skipStopPost
-	s.mu.Unlock()
-	if skipStopPost || s.host.Supervision.AtEnd == nil {
+	if s.hasLostPower() || s.host.Supervision.AtEnd == nil {
 		return
 	}
 	p, err := startProcess(s.host.agentProgram(append(slices.Clone(s.host.Supervision.AtEnd), s.host.config)...))

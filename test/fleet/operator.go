@@ -82,8 +82,11 @@ func (h *Host) IsServerRunning() bool {
 func (h *Host) HoldReplay(ctx context.Context) (release func(), err error) {
 	k, ok := h.engine.(*mariadbKit)
 	if !ok {
-		_, err := h.SQL(ctx, "select pg_wal_replay_pause()")
-		return func() { _, _ = h.SQL(ctx, "select pg_wal_replay_resume()") }, err // it may have been promoted
+		postgres, err := h.requirePostgres()
+		if err == nil {
+			_, err = h.SQL(ctx, "select pg_wal_replay_pause()")
+		}
+		return func() { postgres.resumeReplay(ctx) }, err
 	}
 	backup := exec.CommandContext(ctx, filepath.Join(k.base, "bin", "mariadb"), "--no-defaults", "--skip-reconnect",
 		"--socket="+k.socketPath(), "--init-command=IF @@read_only THEN FLUSH TABLES WITH READ LOCK; END IF")

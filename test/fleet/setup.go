@@ -137,10 +137,7 @@ func chownLike(path, other string) error {
 
 // run runs one of PostgreSQL's programs on the host as the database's user.
 func (k *postgresKit) run(ctx context.Context, program string, args ...string) error {
-	args = append([]string{"--reuid", postgrestest.OSUser(), "--regid", postgrestest.OSUser(), "--init-groups",
-		filepath.Join(k.own, program)}, args...)
-	cmd := exec.CommandContext(ctx, "setpriv", args...)
-	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8"}
+	cmd := k.command(ctx, program, args...)
 	// Use files, because the server that pg_ctl starts would keep a pipe open.
 	out, err := os.CreateTemp(k.h.dir, program)
 	if err != nil {
@@ -158,6 +155,26 @@ func (k *postgresKit) run(ctx context.Context, program string, args ...string) e
 		return fmt.Errorf("%s on %s: %w: %s", program, k.h.Name, err, reply)
 	}
 	return nil
+}
+
+// command returns one of PostgreSQL's binaries, to be run as the server's user.
+func (k *postgresKit) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	args = append([]string{"--reuid", postgrestest.OSUser(), "--regid", postgrestest.OSUser(), "--init-groups",
+		filepath.Join(k.own, program)}, args...)
+	cmd := exec.CommandContext(ctx, "setpriv", args...)
+	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8"}
+	return cmd
+}
+
+// resumeReplay uses the Unix socket, because the fence admits no client to a standby that is not replicating.
+func (k *postgresKit) resumeReplay(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	out, err := k.command(ctx, "psql", "-Xw", "-h", k.socketDir(), "-p", k.h.databasePort(), "-U", "postgres",
+		"-c", "select pg_wal_replay_resume()").CombinedOutput()
+	if err != nil { // The server may have been stopped or promoted, which also ends the pause.
+		k.h.fleet.logf("resume replay on %s: %v: %s", k.h.Name, err, out)
+	}
 }
 
 // StartServer starts the host's PostgreSQL as an administrator does, without the agent. Settings are NAME=VALUE.

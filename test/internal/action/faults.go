@@ -189,7 +189,7 @@ func processFaults() []Action {
 			Can: func(c *Call) bool { return hasServers(c) && c.isFree(c.Host.Name, partProcess) },
 			Start: func(c *Call) {
 				if release, err := c.Host.HoldReplay(c.Ctx); err == nil {
-					c.Defer(release)
+					c.Defer(func() { c.Yield(release) }) // a frozen server responds only after its own repair
 				} else {
 					c.Logf("error: %v", err)
 					c.Expect(check.Inconclusive, c.Config.Drawn, "%v", err)

@@ -68,12 +68,12 @@ func procedureCommands() []Action {
 		{
 			Name: "force", RPCs: "ForceFailover", Aims: switchoverAims + "|withhold", Weight: 2,
 			Form:  "{|power-cut@primary 1s|cut=mirror@primary 3s power-cut@primary 4s} %@mirror",
-			Start: forceFailover, Loss: permitForced,
+			Start: forceFailover, Loss: permitForced, Can: hasEpoch,
 		},
 		{
 			Name: "promote", RPCs: "PromoteReplica", Aims: "promote|epoch|commit", Weight: 2, Fits: hasReplicas,
 			Form:  "{|cut=replicas@both 1s} power-cut@both 5s %@replica",
-			Start: forceFailover, Loss: permitForced,
+			Start: forceFailover, Loss: permitForced, Can: hasEpoch,
 		},
 		{
 			Name: "restart", RPCs: "Restart", Form: "%{|=interrupt}", Aims: switchoverAims + "|restart",
@@ -123,6 +123,9 @@ func (c *Call) findInOutput(pattern *regexp.Regexp, out string) []string {
 	}
 	return match
 }
+
+// hasEpoch reports whether the pair has formed. Until then there is no epoch that a command could name.
+func hasEpoch(c *Call) bool { return c.Prior.GetEpoch() > 0 }
 
 // forceFailover confirms only hosts that are really off, and keeps them off until the witness can tell them.
 func forceFailover(c *Call) {

@@ -92,7 +92,8 @@ func (t *trial) measureDrill(c *action.Call) {
 	err := t.Lab.Command(t.Ctx, "pair", "drill", fleet.PairName, "--"+c.Arg, "--confirm", c.Host.Name)
 	t.expect(err == nil, "%v", err)
 	var result *struct {
-		Away        int64 `json:"writer_gap_ms"`
+		Away        int64 `json:"outage_ms"`
+		Gap         int64 `json:"writer_gap_ms"` // the part of Away in which the drilled host accepted no writes
 		Back        int64 `json:"home_outage_ms"`
 		Lost, Twice int
 	}
@@ -107,9 +108,10 @@ func (t *trial) measureDrill(c *action.Call) {
 		return
 	}
 	t.Expect(check.Safety, result.Lost+result.Twice == 0, "the drill's writer lost or duplicated rows: %+v", result)
-	for i, ms := range []int64{result.Away, result.Back} {
+	t.addFigure(c.Arg, time.Duration(result.Away)*time.Millisecond)
+	t.addFigure(c.Arg+" failback", time.Duration(result.Back)*time.Millisecond)
+	for i, ms := range []int64{result.Gap, result.Back} {
 		name, reported := c.Arg+[]string{"", " failback"}[i], time.Duration(ms)*time.Millisecond
-		t.addFigure(name, reported)
 		t.Expect(check.Timing, (reported-seen[i]).Abs() <= t.Scale(maxDrillError), "%s: the drill reports %v, clients saw %v",
 			name, reported, seen[i])
 	}

@@ -40,17 +40,22 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 }
 
 // blockedPrimaryRemedy is for a stopped primary that its agent refuses to start, while the mirror cannot take over
-// either. It returns "" for any other pair.
+// automatically. It returns "" for any other pair.
 func blockedPrimaryRemedy(p *witnessv1.Pair) string {
 	primary, m := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
 	e := primary.GetReport().GetEngine()
 	blocked := primary.GetFresh() && !e.GetRunning() && e.GetNotPromotable() != ""
 	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && m.GetReport().GetEngine().GetNotPromotable() != ""
-	if !blocked || !mirrorUnfit || p.GetProcedure() != nil || len(Options(p)) > 0 {
-		return ""
+	fix := fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable())
+	switch best := bestStandby(p); {
+	case !blocked || p.GetProcedure() != nil || len(Options(p)) > 0:
+	case best != "" && p.GetRight() == witnessv1.Right_RIGHT_SOLE:
+		return fmt.Sprintf("%s; but if %s has lost data, %s may have more: first compare their positions, and to "+
+			"promote it and give up whatever it lacks, run %s", fix, p.GetPrimary(), best, forceCommand(p, best))
+	case mirrorUnfit:
+		return p.GetMirror() + " cannot take over, so " + fix
 	}
-	return fmt.Sprintf("%s cannot take over, so fix what keeps %s from starting: %s", p.GetMirror(), p.GetPrimary(),
-		e.GetNotPromotable())
+	return ""
 }
 
 // mirrorRemedy returns how to make the mirror a synchronous standby again, or "" if it is one.

@@ -163,6 +163,9 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	expect(p, blocked)
 	p.Hosts[1].Fresh = false
 	expect(p, "start db2")
+	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE
+	p.Copies = []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Promotable: true}}
+	expect(p, "fix what keeps db1 from starting: it has rebooted; but if db1 has lost data, db2 may have more")
 }
 
 func TestConnectionStringWithReplicas(t *testing.T) {

@@ -331,7 +331,7 @@ func (e *Engine) allowWrites(ctx context.Context, p *promotion) error {
 // dataLossRisk returns why this instance may lack acknowledged commits, or "" if it has them all.
 func (e *Engine) dataLossRisk() string {
 	n := e.inst.ReadMeta()
-	accept := "; if the primary is permanently lost, delete " + e.inst.Path(instance.MetaFile) +
+	accept := "; if every host that may have more is permanently lost, delete " + e.inst.Path(instance.MetaFile) +
 		" to continue with the local data"
 	if n.Torn {
 		return "the record of this copy's last role is damaged or unreadable, so it may lack acknowledged commits" + accept

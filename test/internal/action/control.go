@@ -214,6 +214,7 @@ func operate(c *Call) {
 	for _, command := range c.listLeftovers(p) {
 		c.Ctl("%s", command)
 	}
+	c.upgradeStuckAgents(p)
 	if view.IsCloneBlocked(p) {
 		c.Ctl("pair set sales --strict=false")
 		c.AwaitPair("the mirror is cloned", fleet.Armed)
@@ -225,7 +226,12 @@ func operate(c *Call) {
 		return
 	}
 	best, text := p.GetCopies()[0], c.Ctl("pair show sales")
+	_, advised, _ := strings.Cut(view.FailoverRemedy(p), "give up whatever it lacks, run witnessctl ")
 	switch {
+	case advised != "" && slices.ContainsFunc(c.calls, func(other *Call) bool {
+		return other.reverted != nil && other.Host.Name == p.GetPrimary()
+	}):
+		c.Ctl("%s", advised)
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
 	case strings.Contains(text, "--accept-loss"): // the product asks for a decision
@@ -234,6 +240,19 @@ func operate(c *Call) {
 		}
 	default:
 		c.deleteMetadata(p.GetPrimary(), view.FailoverRemedy(p))
+	}
+}
+
+// upgradeStuckAgents replaces the agents of earlier releases that fail on a master.info which a power loss has torn.
+func (c *Call) upgradeStuckAgents(p *witnessv1.Pair) {
+	for _, h := range c.Lab.Pair.AllHosts() {
+		state, _ := sample{Pair: p}.findHost(h.Name)
+		isEarlier := c.Lab.Program(h.Name, "") == c.Config.Release
+		if isEarlier && strings.Contains(state.GetReport().GetComplaint(), "Error 1201") {
+			c.Logf("upgrade the agent on %s", h.Name)
+			c.Lab.SetPrograms(h.Name, "")
+			h.RestartAgent()
+		}
 	}
 }
 

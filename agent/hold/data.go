@@ -18,6 +18,8 @@ type DataFile struct {
 	// Received is a mark on the last branch that this standby has received from its current primary. That primary must
 	// have everything that this copy has of the branch.
 	Received lineage.Mark `json:"received,omitzero"`
+	// Unmarked is set from a rejoin until a mark names the branch that this standby receives.
+	Unmarked bool `json:"unmarked,omitempty"`
 	// Former is the last mark of an earlier epoch that this host knew as a standby. It protects a former primary.
 	Former lineage.Mark `json:"former,omitzero"`
 	// Keeps is set from a refused rejoin until an operator decides. The marks above then outlast any change of primary.
@@ -39,11 +41,13 @@ type dataState struct {
 	attempted lineage.Mark // the mark of the latest OpPromote
 	refused   lineage.Mark // a mark that keeps this host from being the primary
 	timeline  uint64       // the timeline that this host has announced for its next promotion; 0: none
+	// unmarked is DataFile.Unmarked as the previous start left it, until the history of this copy is known.
+	unmarked bool
 }
 
 func newDataState(f DataFile) dataState {
 	marks := lineage.Marks{Since: f.Since, Acknowledged: f.Former}
-	return dataState{marks: marks.Merge(lineage.Marks{Acknowledged: f.Received})}
+	return dataState{marks: marks.Merge(lineage.Marks{Acknowledged: f.Received}), unmarked: f.Unmarked}
 }
 
 // mergeMarks takes the marks of a message. A sender whose epoch this host has not entered may be overruled yet.
@@ -70,7 +74,7 @@ func (s *State) leaveEpochData(epoch Epoch, primary string) {
 	f := &s.File
 	f.Data.Keeps = f.Data.Keeps && primary != s.Self
 	if !f.Data.Keeps && (primary != f.Primary || f.Hosts != nil && epoch > f.Epoch+1) {
-		f.Data.Received = lineage.Mark{}
+		f.Data.Received, f.Data.Unmarked, s.data.unmarked = lineage.Mark{}, false, false
 	}
 	s.data.timeline = 0
 }
@@ -109,6 +113,7 @@ func (s *State) advanceMarks(now Instant, o *out) {
 	case s.File.Data.Keeps:
 	case s.File.Primary != s.Self:
 		s.saveFormerMark(o)
+		s.protectUnmarked(o)
 		s.markReceived(o)
 	case s.isServing(now):
 		s.markAcknowledged()
@@ -143,16 +148,29 @@ func (s *State) saveFormerMark(o *out) {
 	}
 }
 
+// protectUnmarked covers a database that went on replicating after its agent had died, before the first mark. All that
+// it holds is from the primary that it had joined. The mark has no epoch, so it is never passed on as acknowledged.
+func (s *State) protectUnmarked(o *out) {
+	end := s.engine.History.End()
+	if !s.data.unmarked || end.IsZero() {
+		return
+	}
+	if s.data.unmarked = false; s.engine.Role != RolePrimary && !end.SameBranch(s.File.Data.Received.Point) {
+		s.File.Data.Received = lineage.Mark{Point: end}
+		s.saveFile(o)
+	}
+}
+
 // markReceived records the branch that a standby receives. The mirror also extends the mark to its own end on that
 // branch, which has no lag. A replica must not, because it can be ahead of the mirror.
 func (s *State) markReceived(o *out) {
 	mark, received := &s.data.marks.Acknowledged, &s.File.Data.Received
 	end := s.engine.History.EndOf(mark.Point)
-	if mark.Epoch == uint64(s.File.Epoch) && !end.IsZero() && !end.SameBranch(received.Point) {
-		*received = *mark
+	if mark.Epoch == uint64(s.File.Epoch) && !end.IsZero() && (s.File.Data.Unmarked || !end.SameBranch(received.Point)) {
+		*received, s.File.Data.Unmarked = *mark, false
 		s.saveFile(o)
 	}
-	if end.SameBranch(received.Point) && !s.IsReplica() {
+	if end.SameBranch(received.Point) && received.Epoch > 0 && !s.IsReplica() {
 		mark.Offset = max(mark.Offset, end.Offset)
 	}
 }
@@ -207,6 +225,7 @@ func (s *State) noteDataResult(e *EngineDone, o *out) {
 			f.Keeps, f.Received = false, lineage.Mark{}
 		}
 		d.refused, f.LossAccepted = lineage.Mark{}, f.LossAccepted && !current
+		f.Unmarked = current && f.Since > 0 && f.Received.Epoch < uint64(s.File.Epoch)
 	}
 	if f != s.File.Data {
 		s.File.Data = f

@@ -88,6 +88,25 @@ func TestRevertedPrimary(t *testing.T) {
 				t.Error("acknowledged writes were lost")
 			}
 		}},
+		{"the mirror's agent has seen no mark: its commits are still kept", func(t *testing.T, w *world) {
+			a := w.hosts["a"]
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
+			for i := 0; i < 20_000 && !a.file.Data.Unmarked; i++ {
+				w.run(time.Millisecond)
+			}
+			a.killAgent()
+			w.run(10 * time.Second)
+			w.snapshotAfterBatch("b")()
+			a.powerOff()
+			w.electLeader(time.Second)
+			w.run(time.Second)
+			w.hosts["b"].boot()
+			w.run(20 * time.Second)
+			a.boot()
+			if w.run(30 * time.Second); !a.report().KeepsCommits {
+				t.Error("a has rejoined")
+			}
+		}},
 		{"exposed: the mark is logged when it falls silent", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.snapshotAfterBatch("a")()

@@ -16,6 +16,8 @@ func markMutants() []mutant {
 			oneEdit(markFile, "!w.Fresh(*r, r.Primary, now) && !relayed", "false && !relayed"), primary},
 		{"older-primary-reinstated", "R27", "A primary that has stepped down in a paused pair gets a new epoch.",
 			oneEdit(procedureFile, " || p.LacksMark {", " {"), primary},
+		{"unmarked-commits-discarded", "R28", "A standby receives nothing before its agent has seen a mark.",
+			oneEdit(dataFile, "\t\ts.protectUnmarked(o)\n", ""), primary},
 		{"marks-outlive-accepted-loss", "R27", "A mark holds forever.",
 			oneEdit(markFile, "if b.Forced || w.lastKnown", "if w.lastKnown"), mirror},
 		{"rebooted-mirror-lost-nothing", "R27", "The mirror has the mark, so it has everything.",

@@ -268,9 +268,10 @@ func (c Campaign) primaryArriving(r pair.Record, current pair.HostID) bool {
 	empty := func(host pair.HostID) bool {
 		return c.Kind == Drain && slices.Contains(c.Hosts, host) || current != "" && host == current
 	}
-	p := r.Procedure
-	return p != nil && p.Campaign != c.ID && p.Target != r.Primary && empty(p.Target) ||
-		r.Drill != nil && empty(r.Drill.Home)
+	return slices.ContainsFunc(r.Activities(), func(a pair.Activity) bool {
+		own := r.Procedure != nil && r.Procedure.ID == a.ID && r.Procedure.Campaign == c.ID
+		return !own && empty(a.FuturePrimary)
+	}) || r.Drill != nil && empty(r.Drill.Home)
 }
 
 func hasMember(r pair.Record, host pair.HostID) bool {

@@ -297,6 +297,20 @@ func TestPrimaryOnItsWay(t *testing.T) {
 	f.wantRequests()
 }
 
+func TestRecloneIsNoArrivingPrimary(t *testing.T) {
+	f := newFleet(t, 1, campaign.Drain)
+	f.changeRecord("id-0", func(r *pair.Record) {
+		r.Primary, r.Mirror, r.Procedure = "b", "a", &pair.Procedure{Kind: pair.KindReclone, Target: "a"}
+	})
+	for range 5 {
+		if _, done := f.runNext(); done != nil {
+			return
+		}
+		f.now = f.now.Add(time.Minute)
+	}
+	t.Error("the drain waits for the reclone")
+}
+
 // TestKeep checks that campaigns are retained while they affect a host.
 func TestKeep(t *testing.T) {
 	step := func(id pair.ID, host pair.HostID) []campaign.Step {

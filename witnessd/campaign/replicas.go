@@ -19,16 +19,10 @@ func checkReplicating(p Pair, host pair.HostID, now pair.Instant) *pair.Refusal 
 		Detail: fmt.Sprintf("%s is not known to replicate from %s", host, r.Primary)}
 }
 
-// awaitsFirstReport reports whether a host that a new leader knows nothing of may yet be healthy.
-func awaitsFirstReport(p Pair, host pair.HostID, now pair.Instant) bool {
-	_, _, reported := p.Watch.SeenOf(p.Record, host, now)
-	return !reported && now.Sub(p.Watch.Since) < max(p.Watch.InitialInterval, p.Record.Policy.Lease)
-}
-
 // restartReplica starts a replica's step, or fails it at once: no replica may hold up its pair.
 func (c Campaign) restartReplica(p Pair, step Step, now pair.Instant) Action {
 	request := c.restartRequest(step.Host)
-	if awaitsFirstReport(p, step.Host, now) {
+	if p.Watch.Host(&p.Record, step.Host, now).Contact == pair.Awaited {
 		return Refresh{Pair: step.Pair}
 	}
 	if bad := checkRequest(p, request, now); bad != nil {

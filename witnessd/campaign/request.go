@@ -33,7 +33,7 @@ func (c Campaign) requestReason() string {
 
 // submitWhenCurrent sends a request, or first asks for the reports on which it should be decided.
 func submitWhenCurrent(p Pair, request pair.AdminRequest, now pair.Instant) Action {
-	if !p.Watch.ReportsCurrent(p.Record, now) {
+	if !p.Watch.ReportsCurrentFor(p.Record, request, now) {
 		return Refresh{Pair: p.Record.ID}
 	}
 	return Submit{Pair: p.Record.ID, Wish: request}

@@ -41,8 +41,8 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		}
 		if prediction.Fate != pair.FateServes {
 			// The step names the primary, so that it does not replace the step that has moved the pair.
-			risks = append(risks, Step{Pair: r.ID, Host: r.Primary, State: Left, Reason: prediction.Reason,
-				Detail: prediction.Detail[:min(len(prediction.Detail), maxReasonBytes)]})
+			bad := &pair.Refusal{Reason: prediction.Reason, Detail: prediction.Detail}
+			risks = append(risks, Step{Pair: r.ID, Host: r.Primary}.withRefusal(Left, bad))
 		}
 	}
 	return risks

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -29,11 +30,16 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 		"primary silent":             {func(p *campaign.Pair) { p.Watch.Seen[0].At = 1 }, nil, "p0 may not keep serving"},
 		"primary never reported":     {func(p *campaign.Pair) { p.Watch.Seen[0] = pair.LastReport{} }, nil, "p0 may not"},
 		"primary not serving":        {func(p *campaign.Pair) { p.Watch.Seen[0].Report.Serving = false }, nil, "p0 may not"},
-		"drill":                      {func(p *campaign.Pair) { p.Record.Drill = &pair.Drill{Home: "a"} }, nil, "p0 may not"},
 		"one node on the host":       {healthy, nodes("10.0.0.2:7400", "w2:7400", "w3:7400"), ""},
 		"and another one down":       {healthy, nodes("10.0.0.2:7400", "w2:7400", ""), "would lose x with"},
 		"two nodes on the host":      {healthy, nodes("10.0.0.2:7400", "B:7400", "w3:7400"), "1 voting nodes left"},
 		"loopback proves no machine": {healthy, nodes("127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"), ""},
+		"drill": {func(p *campaign.Pair) {
+			p.Record.Drill = &pair.Drill{Home: "a", Step: pair.DrillHome}
+		}, nil, "p0 may not"},
+		"long text": {func(p *campaign.Pair) {
+			p.Watch.Seen[0].Report.Serving, p.Watch.Seen[0].Report.Complaint = false, "x"+strings.Repeat("ü", 200)
+		}, nil, "p0 may not"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFleet(t, 1, campaign.Drain)
@@ -45,6 +51,11 @@ func TestDrainOfAMirrorHost(t *testing.T) {
 				f.sendReports()
 				test.change(&f.pairs[0])
 				f.w, acts = campaign.Next(f.c, f.w, campaign.FleetView{Pairs: f.pairs, Nodes: test.nodes, Now: f.now})
+			}
+			for _, step := range acts[0].(campaign.Finish).Left {
+				if !utf8.ValidString(step.Detail) {
+					t.Errorf("cannot be marshaled: %q", step.Detail)
+				}
 			}
 			o := acts[0].(campaign.Finish).Outcome
 			if o.Done != (test.why == "") || !strings.Contains(o.Detail, test.why) {

@@ -128,7 +128,7 @@ func (c Campaign) planPromotion(p Pair, now pair.Instant) (pair.PromoteReplicaRe
 		return request, &pair.Refusal{Reason: pair.ReasonNoSpare, Detail: "it has no replica that matches " + c.To}
 	}
 	for _, x := range r.Replicas.All() {
-		if eligible(x) && awaitsFirstReport(p, x.Host, now) {
+		if eligible(x) && p.Watch.Host(&p.Record, x.Host, now).Contact == pair.Awaited {
 			return request, &pair.Refusal{Reason: pair.ReasonGrace, Do: "try again",
 				Detail: fmt.Sprintf("%s may have more, and has not reported to the new leader yet", x.Host)}
 		}

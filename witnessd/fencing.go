@@ -32,6 +32,7 @@ func (f Fencing) newRunner(log *slog.Logger) func(context.Context, pair.HostID, 
 		cmd.WaitDelay = time.Second // child processes may keep the output pipe open
 		out, err := cmd.CombinedOutput()
 		output := strings.Join(strings.Fields(string(out[:min(len(out), maxFenceOutput)])), " ")
+		output = strings.ToValidUTF8(output, "?") // it may enter the Raft log
 		log.InfoContext(ctx, "fencing command output", "host", string(host), "procedure", p.ID, "output", output)
 		switch {
 		case err == nil:

@@ -2,21 +2,26 @@ package arbiter
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // fenceDenialReason returns why a caller with these labels may not run the fencing command, or "" if it may. The
-// command cuts the host off from the clients of all its pairs.
+// command cuts the host off from the clients of all its pairs, and from its cluster.
 func (t *Term) fenceDenialReason(host pair.HostID, limits []string) string {
-	for _, other := range t.ensureHost(host).pairs {
-		if !t.Ledger.HasLabels(other.record.ID, limits) {
-			return fmt.Sprintf("the fencing command is not run, because it would also cut %s off for a pair without %s; it "+
-				"requires an admin with access to all pairs of that host", host, strings.Join(limits, " and "))
-		}
+	h, foreign := t.ensureHost(host), ""
+	switch {
+	case slices.ContainsFunc(h.pairs, func(ps *pairState) bool { return !t.Ledger.HasLabels(ps.record.ID, limits) }):
+		foreign = "pair"
+	case h.cluster != nil && !t.Ledger.HasLabels(h.cluster.record.ID, limits):
+		foreign = "cluster"
+	default:
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("the fencing command is not run, because it would also cut %s off for a %s without %s; it "+
+		"requires an admin with access to everything on that host", host, foreign, strings.Join(limits, " and "))
 }
 
 // startFence runs the fencing command in a goroutine and reports its result to the loop.

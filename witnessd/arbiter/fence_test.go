@@ -8,6 +8,7 @@ import (
 
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -20,6 +21,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 		name    string
 		limits  []string      // the caller's labels
 		other   []string      // labels of the other pair on the host
+		cluster bool          // the host is also a node of a cluster without labels
 		early   bool          // the primary still reports at the time of the request
 		leader  bool          // is lost after that
 		off     pair.HostID   // is stated to be off
@@ -31,6 +33,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 		{name: "another team's, stated to be off", limits: payroll, off: "a", want: pair.FactPromoted},
 		{name: "another team's, silent only later", limits: payroll, early: true, want: pair.FactProcedureFailed},
 		{name: "the same team's", limits: payroll, other: payroll, fenced: 1, want: pair.FactPromoted},
+		{name: "another team's cluster", limits: payroll, other: payroll, cluster: true, refused: true},
 		{name: "no limit", fenced: 1, want: pair.FactPromoted},
 		{name: "another team's, and a new leader", limits: payroll, early: true, leader: true, want: pair.FactProcedureFailed},
 		{name: "the same team's, and a new leader", limits: payroll, other: payroll, early: true, leader: true, fenced: 1,
@@ -55,6 +58,12 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+				if tt.cluster {
+					add := arbiter.ClusterRequest{Cluster: "files", Request: cluster.AddNode{Host: "a"}}
+					if _, _, err := o.ChangeCluster(t.Context(), add); err != nil {
+						t.Fatal(err)
+					}
+				}
 				runAndSettle(func() {
 					a.sendHeartbeat(func(r *pair.Report) { r.Request, r.RequestRevision = pair.RequestExpose, r.Revision })
 				})
@@ -69,7 +78,7 @@ func TestFencingSparesOthersPairs(t *testing.T) {
 				}
 				if tt.refused {
 					wantRefusal(t, err, pair.ReasonHostOffUnconfirmed)
-					if !strings.Contains(err.Error(), "for a pair without team=payroll") {
+					if !strings.Contains(err.Error(), "without team=payroll") {
 						t.Errorf("the refusal does not say why: %v", err)
 					}
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -36,7 +37,7 @@ func (c *Console) offerActions(ctx context.Context, explained *witnessv1.Explain
 	switch {
 	case p.GetDrill() != nil:
 		return offers{Buttons: []button{{"stop-drill", "Stop the drill"}}}
-	case p.GetProcedure() != nil:
+	case view.IsBusy(p):
 		return offers{Refusal: "A procedure is in progress."}
 	}
 	o.addIf(switchover.ok || switchover.waivable, button{"switchover", "Switch over"}, "No switchover", switchover)

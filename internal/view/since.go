@@ -11,7 +11,7 @@ import (
 func Since(p *witnessv1.Pair) time.Time {
 	at := p.GetAsOf().GetAt().AsTime()
 	switch s := StateOf(p); {
-	case p.GetProcedure() != nil:
+	case p.GetProcedure() != nil && (IsBusy(p) || s.Level == Attention):
 		return p.GetProcedure().GetStarted().AsTime()
 	case s.Word == "primary unreachable":
 		return lastReportTime(findHost(p, p.GetPrimary()), at)

@@ -118,7 +118,7 @@ func outageState(p *witnessv1.Pair) (State, bool) {
 	switch {
 	case CommitsWait(p):
 		return waitingState(p), true
-	case p.GetProcedure() != nil:
+	case IsBusy(p):
 		return State{}, false
 	case !primary.GetFresh():
 		return State{"primary unreachable", Outage, overdueText(primary, p.GetPrimary()) + blockedSuffix(p)}, true
@@ -148,7 +148,7 @@ func standbyAcceptsWrites(p *witnessv1.Pair, h *witnessv1.HostState) bool {
 func recordedState(p *witnessv1.Pair) State {
 	stale := p.GetAsOf().GetStale()
 	switch {
-	case p.GetProcedure() != nil:
+	case IsBusy(p):
 		return State{procedureState(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
 	case p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
 		return State{"observing", Attention, joinClauses(pausedBy(p), savedDataNote(p))}
@@ -160,6 +160,8 @@ func recordedState(p *witnessv1.Pair) State {
 		return State{"not ready", Problem, Blocked(p)}
 	case !stale && Critical(p) != "":
 		return State{"at risk", Problem, Critical(p)}
+	case p.GetProcedure() != nil:
+		return State{procedureState(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
 	case firstHostError(p) != "":
 		return State{"armed", Attention, firstHostError(p)}
 	case !stale && !Protected(p):
@@ -174,6 +176,17 @@ func recordedState(p *witnessv1.Pair) State {
 		return State{"armed", Attention, sharedPlaceNote(p)}
 	default:
 		return State{"armed", Fine, ""}
+	}
+}
+
+// IsBusy reports whether a procedure occupies the primary and the mirror. Work on a replica does not, and must not hide
+// their state.
+func IsBusy(p *witnessv1.Pair) bool {
+	switch q := p.GetProcedure(); q.GetKind() {
+	case witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
+		return FindReplica(p, q.GetTarget()) == nil
+	default:
+		return q != nil
 	}
 }
 

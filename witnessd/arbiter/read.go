@@ -125,7 +125,7 @@ func State(r pair.Record) string {
 	switch {
 	case r.Stage != pair.StageReady:
 		return r.Stage.String()
-	case r.Procedure != nil:
+	case r.Procedure != nil && !r.Activities()[0].Background:
 		return "changing"
 	case r.Mode != pair.ModeAutomatic:
 		return r.Mode.String()

@@ -198,6 +198,8 @@ func askDrill(s *schedule, r *rand.Rand) {
 
 func askStopDrill(s *schedule, r *rand.Rand) { s.submitRequest(s.anyPair(r), pair.StopDrillRequest{}) }
 
+func askCancel(s *schedule, r *rand.Rand) { s.submitRequest(s.anyPair(r), pair.CancelRequest{}) }
+
 // askReclone sometimes starts a clone that takes half a minute.
 func askReclone(s *schedule, r *rand.Rand) {
 	h := s.anyPart(r)

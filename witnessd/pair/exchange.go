@@ -1,6 +1,10 @@
 package pair
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/task"
+)
 
 // Rule R20: the mirror and a replica change places. That is a replacement of the mirror (rule R16), after which the
 // primary arms the pair as usual (rule R8).
@@ -90,10 +94,12 @@ func (w *Watch) SpareDue(r Record) Instant {
 	return max(w.Since, w.mirrorFollowed, w.plugPulledUntil(&r)).Add(r.Policy.SpareTimeout())
 }
 
-// trackMirror records until when the mirror is known to replicate.
+// trackMirror records until when the mirror is known to replicate. A reclone counts too, unless commits wait for it:
+// a spare would otherwise abort every clone that takes longer than the policy's time.
 func trackMirror(r *Record, w *Watch, e *ReportReceived) {
 	w.mirrorOff = w.mirrorOff && e.Report.Host != r.Mirror
-	if r.Replicas != nil && e.Report.Host == r.Mirror && e.Report.Engine.Following {
+	recloning := r.stepOrder(r.Mirror).Kind == task.Reclone && !r.Policy.Strict
+	if r.Replicas != nil && e.Report.Host == r.Mirror && (e.Report.Engine.Following || recloning) {
 		w.mirrorFollowed = e.Receipt.Add(e.Report.Interval)
 	}
 }

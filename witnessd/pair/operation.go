@@ -139,8 +139,9 @@ type repair struct {
 	why  Refusal // for the operation that makes way
 }
 
-// planRepair returns the repair, other than a failover, that is due in a pair without a procedure.
-func planRepair(r Record, w Watch, now Instant) repair {
+// planRepair returns the repair, other than a failover, that would be due if no procedure were running.
+func planRepair(actual Record, w Watch, now Instant) repair {
+	r := actual.withoutProcedure()
 	if why := reinstateReason(r, w, now); why != "" {
 		return repair{Reinstate{Cause: why}, needFailover, Refusal{Reason: ReasonReleased, Detail: why}}
 	}
@@ -153,7 +154,7 @@ func planRepair(r Record, w Watch, now Instant) repair {
 	if p, ok := planSiteFailover(r, w, now); ok {
 		return repair{StartProcedure{Procedure: p}, needSiteFailover, Refusal{Reason: ReasonHostsLost, Detail: p.Reason}}
 	}
-	if b, ok := planSpare(r, w, now); ok {
+	if b, ok := planSpare(actual, w, now); ok { // never the spare that is being worked on
 		return repair{b, needMirror, *refuse(ReasonAborted, "", "spare %s becomes the mirror: %s", b.Host, b.Cause)}
 	}
 	return repair{}
@@ -164,7 +165,7 @@ func (op *operation) planPreemption(r Record, w Watch, now Instant) Body {
 	if why := w.checkPrimaryLost(r, now); why != nil && op.yields&needFailover != 0 {
 		return op.abortFor(r, needFailover, why)
 	}
-	if due := planRepair(r.withoutProcedure(), w, now); op.yields&due.need != 0 {
+	if due := planRepair(r, w, now); op.yields&due.need != 0 {
 		return op.abortFor(r, due.need, &due.why)
 	}
 	return nil
@@ -205,7 +206,7 @@ func (req CancelRequest) plan(r Record, _ Watch, _ Instant) (Body, *Refusal) {
 	}
 	if len(running) == 0 {
 		return nil, refuse(ReasonNoProcedure, "see witnessctl pair show "+r.Name, "%s under way for pair %s",
-			either(req.ID == "", "nothing is", req.ID+" is not"), r.Name)
+			either(req.ID == "", "nothing is", "no operation with that id is"), r.Name)
 	}
 	bad := running[0].refuseBusy(r)
 	bad.Detail += ", and cannot be canceled"

@@ -2,6 +2,7 @@ package pair_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,6 +46,7 @@ func TestRequestsMeetReclone(t *testing.T) {
 		"replica, switchover":         {"d", pair.SwitchoverRequest{}, "", 2, false},
 		"replica, invalid switchover": {"d", pair.SwitchoverRequest{Target: "z"}, pair.ReasonBadSpec, 0, true},
 		"replica, exchange":           {"d", pair.ExchangeRequest{Host: "c"}, "", 2, false},
+		"replica, exchange with it":   {"d", pair.ExchangeRequest{Host: "d"}, busy, 0, true},
 		"replica, another reclone":    {"d", pair.RecloneRequest{Host: "c"}, busy, 0, true},
 		"replica, cancel":             {"d", pair.CancelRequest{}, "", 1, false},
 		"replica, outdated cancel":    {"d", pair.CancelRequest{ID: "earlier"}, pair.ReasonNoProcedure, 0, true},
@@ -111,6 +113,35 @@ func TestForcedPromotionPreemptsRecloneOfMirror(t *testing.T) {
 	l.mustSubmit(pair.PromoteReplicaRequest{Target: "c", AcceptLoss: true, HostsOff: []pair.HostID{"a", "b"}})
 	l.sendReport("c", withReplicaFields, isolated)
 	l.wantEpoch("c", 2)
+}
+
+func TestSpareWaitsForRecloneUntilMirrorIsLost(t *testing.T) {
+	l := leaderRunning(t, pair.KindReclone, pair.StepClone, "b")
+	l.mustSubmit(l.protectionRequest(pair.Protection{SpareAfter: 10 * time.Second}))
+	run := func(hosts ...pair.HostID) {
+		for range 15 {
+			l.after(time.Second)
+			for _, h := range hosts {
+				l.sendReport(h, withReplicaFields, func(r *pair.Report) { r.Engine.Following = h == "c" })
+			}
+		}
+	}
+	if run("a", "b", "c"); !l.isWorking() {
+		t.Fatalf("the reclone has ended: %+v", l.r.Last)
+	}
+	if run("a", "c"); l.r.Mirror != "c" {
+		t.Errorf("the mirror is %s", l.r.Mirror)
+	}
+}
+
+func TestSwitchoverTimeoutNamesItsCause(t *testing.T) {
+	l := armedLeader(t)
+	l.mustSubmit(pair.SwitchoverRequest{})
+	l.after(l.r.Policy.ReleaseTimeout)
+	l.sendReport("a", func(r *pair.Report) { r.Complaint = "replay is paused" })
+	if got := l.r.Last; got == nil || !strings.HasSuffix(got.Detail, "a still accepts writes: replay is paused") {
+		t.Errorf("outcome %+v", got)
+	}
 }
 
 func TestCancelUpgrade(t *testing.T) {

@@ -176,7 +176,7 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	var why string
 	switch hasReport := w.Fresh(r, r.Primary, now); {
 	case hasReport && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:
-		why = "does not accept writes: " + orElse(p.Complaint, "its agent gives no reason")
+		why = "does not accept writes: " + cmp.Or(p.Complaint, p.Engine.NotPromotable, "its agent gives no reason")
 	case !hasReport && w.Fresh(r, r.Mirror, now) && !m.HearsPartner && !m.Engine.Following:
 		why = fmt.Sprintf("is unreachable from the witness and from %s", r.Mirror)
 	default:

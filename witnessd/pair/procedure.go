@@ -172,6 +172,10 @@ func advanceRelease(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 			return forceWithoutRelease(r, w)
 		}
 	}
+	if primary := w.Host(&r, r.Primary, now); late && primary.Serves() && primary.Current().Complaint != "" {
+		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("step %v took longer than %v; %s still accepts writes: %s",
+			p.Step, p.Timeout, r.Primary, primary.Current().Complaint))
+	}
 	if late {
 		v := FailoverVerdict(r, w, now)
 		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("step %v took longer than %v (%v)", p.Step, p.Timeout, v))

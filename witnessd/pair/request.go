@@ -19,7 +19,7 @@ type claim struct {
 	touches  scope
 	need     need   // 0: no operation makes way
 	replica  HostID // a host besides the members whose report decides, if any
-	campaign string // a campaign does not preempt its own work
+	campaign string // see Procedure
 	// ignoresReports is set if the state of the hosts does not matter.
 	ignoresReports bool
 }
@@ -51,8 +51,11 @@ func planRequest(r Record, w Watch, req AdminRequest, now Instant) (b Body, pree
 		return nil, false, nil
 	}
 	conflicts := slices.DeleteFunc(r.runningOperations(), func(op operation) bool { return op.occupies&c.touches == 0 })
+	// A request does not preempt its own campaign, or the work that makes its replica usable.
+	dependent := c.campaign != "" && r.Procedure != nil && r.Procedure.Campaign == c.campaign ||
+		r.worksOn(c.replica) && n != needForced
 	for _, op := range conflicts {
-		if op.yields&n == 0 || c.campaign != "" && r.Procedure != nil && r.Procedure.Campaign == c.campaign {
+		if op.yields&n == 0 || dependent {
 			return nil, false, op.refuseBusy(r)
 		}
 	}

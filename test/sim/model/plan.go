@@ -100,6 +100,7 @@ var ignoredFields = map[string]bool{
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,
 	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // shared configuration
 	partnerMessageType + ".Addresses": true, "Procedure.Campaign": true,
+	"Pending.next": true, // any request can arrive in any state, so also after a preemption
 	// No pair is drilled here.
 	"Record.Drill": true, "Record.Drilled": true, "Record.DrillDone": true, "Policy.Drills": true, "Report.Drill": true,
 	"Watch.drill": true,

@@ -11,7 +11,7 @@ func markMutants() []mutant {
 		{"unconfirmed-commits-marked", "R27", "The primary's own end is the best mark.",
 			oneEdit(dataFile, "if s.trustedSole() && e.Commits == CommitsAlone {", "if true {"), []command{sim()}},
 		{"mirror-end-is-no-mark", "R27", "The primary's marks are enough.",
-			oneEdit(dataFile, "end.SameBranch(received.Point) && !s.IsReplica() {", "false {"), primary},
+			oneEdit(dataFile, "end.SameBranch(received.Point) && received.Epoch > 0 && !s.IsReplica() {", "false {"), primary},
 		{"mark-not-logged-on-silence", "R27", "The next batch will log it.",
 			oneEdit(markFile, "!w.Fresh(*r, r.Primary, now) && !relayed", "false && !relayed"), primary},
 		{"older-primary-reinstated", "R27", "A primary that has stepped down in a paused pair gets a new epoch.",

@@ -66,7 +66,7 @@ func (s Scheduler) duePairs() []pair.Record {
 	}
 	var due []pair.Record
 	for r := range s.Ledger.All() {
-		if opened, open := r.Policy.Drills.Opened(now); open && lastDrill(r) < opened && r.Drill == nil {
+		if opened, open := r.Policy.Drills.Opened(now); open && lastDrill(r) < opened && r.Activities() == nil {
 			due = append(due, r)
 		}
 	}

@@ -107,6 +107,7 @@ func allActions() []action {
 		{"decide-upgrade", repair, procedures, 5, func(s *schedule, r *rand.Rand) { s.decideUpgrade(s.anyPair(r), r) }},
 		{"restart", operation, procedures, 7, askRestart},
 		{"configure", command, procedures, 2, askConfigure},
+		{"cancel", command, procedures, 4, askCancel},
 	}
 }
 

@@ -108,7 +108,8 @@ func changeSeeds() map[string][]proto.Message {
 			&witnessv1.StartDrillRequest{Pair: "sales", Degree: 2, By: "ann", Reason: "the quarter's", ExpectedEpoch: 1},
 			&witnessv1.StartDrillRequest{Pair: "sales", Degree: -1, Reason: long}, &witnessv1.StartDrillRequest{Pair: long},
 		},
-		"AdminService.StopDrill": {&witnessv1.StopDrillRequest{Pair: "sales", By: long}, &witnessv1.StopDrillRequest{}},
+		"AdminService.CancelOperation": {&witnessv1.CancelOperationRequest{Pair: "sales", Operation: long}},
+		"AdminService.StopDrill":       {&witnessv1.StopDrillRequest{Pair: "sales", By: long}, &witnessv1.StopDrillRequest{}},
 		"AdminService.ExplainDrill": {
 			&witnessv1.ExplainDrillRequest{Pair: "sales", Degree: 2}, &witnessv1.ExplainDrillRequest{Pair: "id-gone", Degree: 9},
 		},

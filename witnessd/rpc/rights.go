@@ -95,6 +95,8 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_Reclone_FullMethodName:        adminRight(scopePair),
 		witnessv1.AdminService_Upgrade_FullMethodName:        adminRight(scopePair),
 		witnessv1.AdminService_DecideUpgrade_FullMethodName:  adminRight(scopePair),
+		// It can roll an upgrade back.
+		witnessv1.AdminService_CancelOperation_FullMethodName: adminRight(scopePair),
 		// A new host has no labels that show who owns it.
 		witnessv1.AdminService_SetReplica_FullMethodName:    adminRight(scopeWitness),
 		witnessv1.AdminService_ReplaceMirror_FullMethodName: adminRight(scopeWitness),

@@ -202,6 +202,7 @@ func memberCommands() []Action {
 				ctl("pair reclone sales HOST")(c)
 			},
 		},
+		{Name: "cancel", RPCs: "CancelOperation", Form: "reclone@mirror {300ms|1s} %", Start: ctl("pair cancel sales")},
 		{
 			Name: "exchange", RPCs: "ReplaceMirror", Form: "%@replica", Aims: "expose|exposed|armed", Weight: 2,
 			Fits: hasReplicas, Start: ctl("pair replace-mirror sales --host HOST"),

@@ -19,7 +19,7 @@ func (r *runner) pairCommand() *cobra.Command {
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
 		r.pairSwitchover(), r.pairDrill(), r.pairFailover(), r.pairPause(), r.pairResume(), r.pairRemove(),
 		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt(),
-		r.pairReclone(), r.pairUpgrade())
+		r.pairReclone(), r.pairUpgrade(), r.pairCancel())
 }
 
 // staleFlag defines --stale. It is for reads only: changes always go through the leader.

@@ -23,7 +23,7 @@ configured clone method, and saves the old data. NAME may be omitted if the host
 The primary keeps accepting writes. Before a mirror is touched, the pair is exposed, so there is no automatic
 failover until the clone has caught up. The command waits until the pair is armed again.
 
-The clone goes on if this command is interrupted. To abort it, restart the agent on HOST.`,
+The clone goes on if this command is interrupted. To abort it, run witnessctl pair cancel.`,
 		Example: `  witnessctl pair reclone sales db2 --reason "checksum errors"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {

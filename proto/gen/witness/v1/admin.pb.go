@@ -6795,6 +6795,143 @@ func (x *DecideUpgradeResponse) GetPair() *Pair {
 	return nil
 }
 
+// CancelOperationRequest ends a pair's running operation.
+type CancelOperationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's name or id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The id of the procedure or drill; empty: whichever can be canceled, a procedure first.
+	Operation string `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
+	// The requester, recorded in the history.
+	By string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	// Why, recorded in the history.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Revision that the pair must still have; zero skips the check.
+	ExpectedRevision uint64 `protobuf:"varint,5,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// Epoch that the pair must still have; zero skips the check.
+	ExpectedEpoch uint64 `protobuf:"varint,6,opt,name=expected_epoch,json=expectedEpoch,proto3" json:"expected_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelOperationRequest) Reset() {
+	*x = CancelOperationRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelOperationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelOperationRequest) ProtoMessage() {}
+
+func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
+func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *CancelOperationRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *CancelOperationRequest) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *CancelOperationRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *CancelOperationRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *CancelOperationRequest) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *CancelOperationRequest) GetExpectedEpoch() uint64 {
+	if x != nil {
+		return x.ExpectedEpoch
+	}
+	return 0
+}
+
+// CancelOperationResponse returns the pair.
+type CancelOperationResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair after the request. An upgrade may still be rolling back, and a drill verifying its rows.
+	Pair          *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelOperationResponse) Reset() {
+	*x = CancelOperationResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelOperationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelOperationResponse) ProtoMessage() {}
+
+func (x *CancelOperationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelOperationResponse.ProtoReflect.Descriptor instead.
+func (*CancelOperationResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *CancelOperationResponse) GetPair() *Pair {
+	if x != nil {
+		return x.Pair
+	}
+	return nil
+}
+
 var File_witness_v1_admin_proto protoreflect.FileDescriptor
 
 const file_witness_v1_admin_proto_rawDesc = "" +
@@ -7290,6 +7427,15 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\"=\n" +
 	"\x15DecideUpgradeResponse\x12$\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"\xc6\x01\n" +
+	"\x16CancelOperationRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1c\n" +
+	"\toperation\x18\x02 \x01(\tR\toperation\x12\x0e\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12+\n" +
+	"\x11expected_revision\x18\x05 \x01(\x04R\x10expectedRevision\x12%\n" +
+	"\x0eexpected_epoch\x18\x06 \x01(\x04R\rexpectedEpoch\"?\n" +
+	"\x17CancelOperationResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair*^\n" +
 	"\x04Fate\x12\x14\n" +
 	"\x10FATE_UNSPECIFIED\x10\x00\x12\r\n" +
@@ -7297,7 +7443,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\fFATE_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
 	"FATE_MOVES\x10\x03\x12\x0f\n" +
-	"\vFATE_SERVES\x10\x042\xa7\x1a\n" +
+	"\vFATE_SERVES\x10\x042\x83\x1b\n" +
 	"\fAdminService\x12K\n" +
 	"\n" +
 	"CreatePair\x12\x1d.witness.v1.CreatePairRequest\x1a\x1e.witness.v1.CreatePairResponse\x12B\n" +
@@ -7317,7 +7463,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\aRestart\x12\x1a.witness.v1.RestartRequest\x1a\x1b.witness.v1.RestartResponse\x12B\n" +
 	"\aReclone\x12\x1a.witness.v1.RecloneRequest\x1a\x1b.witness.v1.RecloneResponse\x12B\n" +
 	"\aUpgrade\x12\x1a.witness.v1.UpgradeRequest\x1a\x1b.witness.v1.UpgradeResponse\x12T\n" +
-	"\rDecideUpgrade\x12 .witness.v1.DecideUpgradeRequest\x1a!.witness.v1.DecideUpgradeResponse\x12T\n" +
+	"\rDecideUpgrade\x12 .witness.v1.DecideUpgradeRequest\x1a!.witness.v1.DecideUpgradeResponse\x12Z\n" +
+	"\x0fCancelOperation\x12\".witness.v1.CancelOperationRequest\x1a#.witness.v1.CancelOperationResponse\x12T\n" +
 	"\rReplaceMirror\x12 .witness.v1.ReplaceMirrorRequest\x1a!.witness.v1.ReplaceMirrorResponse\x12K\n" +
 	"\n" +
 	"SetReplica\x12\x1d.witness.v1.SetReplicaRequest\x1a\x1e.witness.v1.SetReplicaResponse\x12T\n" +
@@ -7368,7 +7515,7 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_witness_v1_admin_proto_goTypes = []any{
 	(Fate)(0),                        // 0: witness.v1.Fate
 	(*AsOf)(nil),                     // 1: witness.v1.AsOf
@@ -7461,90 +7608,92 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*UpgradeResponse)(nil),          // 88: witness.v1.UpgradeResponse
 	(*DecideUpgradeRequest)(nil),     // 89: witness.v1.DecideUpgradeRequest
 	(*DecideUpgradeResponse)(nil),    // 90: witness.v1.DecideUpgradeResponse
-	(*durationpb.Duration)(nil),      // 91: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 92: google.protobuf.Timestamp
-	(Stage)(0),                       // 93: witness.v1.Stage
-	(*Member)(nil),                   // 94: witness.v1.Member
-	(Right)(0),                       // 95: witness.v1.Right
-	(Mode)(0),                        // 96: witness.v1.Mode
-	(*Policy)(nil),                   // 97: witness.v1.Policy
-	(*Procedure)(nil),                // 98: witness.v1.Procedure
-	(*Outcome)(nil),                  // 99: witness.v1.Outcome
-	(*Shared)(nil),                   // 100: witness.v1.Shared
-	(*HostDrain)(nil),                // 101: witness.v1.HostDrain
-	(*Drill)(nil),                    // 102: witness.v1.Drill
-	(*Campaign)(nil),                 // 103: witness.v1.Campaign
-	(ProcedureKind)(0),               // 104: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 105: witness.v1.PairReport
-	(*Hello)(nil),                    // 106: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 107: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 108: witness.v1.Setting
-	(DrillDegree)(0),                 // 109: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 110: witness.v1.Replica
-	(*Cluster)(nil),                  // 111: witness.v1.Cluster
-	(Handover)(0),                    // 112: witness.v1.Handover
-	(*ExplainCampaignRequest)(nil),   // 113: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 114: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 115: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 116: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 117: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 118: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 119: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 120: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 121: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 122: witness.v1.WatchCampaignResponse
+	(*CancelOperationRequest)(nil),   // 91: witness.v1.CancelOperationRequest
+	(*CancelOperationResponse)(nil),  // 92: witness.v1.CancelOperationResponse
+	(*durationpb.Duration)(nil),      // 93: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 94: google.protobuf.Timestamp
+	(Stage)(0),                       // 95: witness.v1.Stage
+	(*Member)(nil),                   // 96: witness.v1.Member
+	(Right)(0),                       // 97: witness.v1.Right
+	(Mode)(0),                        // 98: witness.v1.Mode
+	(*Policy)(nil),                   // 99: witness.v1.Policy
+	(*Procedure)(nil),                // 100: witness.v1.Procedure
+	(*Outcome)(nil),                  // 101: witness.v1.Outcome
+	(*Shared)(nil),                   // 102: witness.v1.Shared
+	(*HostDrain)(nil),                // 103: witness.v1.HostDrain
+	(*Drill)(nil),                    // 104: witness.v1.Drill
+	(*Campaign)(nil),                 // 105: witness.v1.Campaign
+	(ProcedureKind)(0),               // 106: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 107: witness.v1.PairReport
+	(*Hello)(nil),                    // 108: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 109: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 110: witness.v1.Setting
+	(DrillDegree)(0),                 // 111: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 112: witness.v1.Replica
+	(*Cluster)(nil),                  // 113: witness.v1.Cluster
+	(Handover)(0),                    // 114: witness.v1.Handover
+	(*ExplainCampaignRequest)(nil),   // 115: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 116: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 117: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 118: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 119: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 120: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 121: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 122: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 123: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 124: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	91,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	92,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	93,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	94,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	95,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	96,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	93,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	94,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	95,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	96,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	97,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	98,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
 	8,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	97,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	91,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	98,  // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	99,  // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	92,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	92,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	99,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	93,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	100, // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	101, // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	94,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	94,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
 	9,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
 	23,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	91,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	93,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	100, // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	102, // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
 	4,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
 	5,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	101, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	102, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	92,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	103, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	104, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	94,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
 	26,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
 	63,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
 	23,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
-	91,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
+	93,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
 	3,   // 27: witness.v1.Pair.copies:type_name -> witness.v1.CopyState
-	103, // 28: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
-	91,  // 29: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
-	91,  // 30: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	91,  // 31: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	104, // 32: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	92,  // 33: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	91,  // 34: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	91,  // 35: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	105, // 28: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	93,  // 29: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
+	93,  // 30: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	93,  // 31: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	106, // 32: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	94,  // 33: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	93,  // 34: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	93,  // 35: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
 	2,   // 36: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	91,  // 37: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	105, // 38: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	106, // 39: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	93,  // 37: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	107, // 38: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	108, // 39: witness.v1.HostState.agent:type_name -> witness.v1.Hello
 	11,  // 40: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
 	10,  // 41: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	92,  // 42: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	92,  // 43: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	94,  // 44: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	96,  // 45: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	97,  // 46: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	94,  // 42: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	94,  // 43: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	96,  // 44: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	98,  // 45: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	99,  // 46: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
 	2,   // 47: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 48: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	107, // 49: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	109, // 49: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
 	2,   // 50: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
 	1,   // 51: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
 	2,   // 52: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
@@ -7556,154 +7705,157 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	1,   // 58: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
 	26,  // 59: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
 	0,   // 60: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	91,  // 61: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	93,  // 61: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
 	2,   // 62: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
 	2,   // 63: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	96,  // 64: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	98,  // 64: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
 	2,   // 65: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
 	2,   // 66: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	97,  // 67: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	99,  // 67: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
 	2,   // 68: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	108, // 69: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	110, // 69: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
 	2,   // 70: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
 	2,   // 71: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	94,  // 72: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	96,  // 72: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
 	2,   // 73: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
 	2,   // 74: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 75: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	109, // 76: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	111, // 76: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
 	2,   // 77: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
 	22,  // 78: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	91,  // 79: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	91,  // 80: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	91,  // 81: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	109, // 82: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	93,  // 79: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	93,  // 80: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	93,  // 81: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	111, // 82: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
 	2,   // 83: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
 	2,   // 84: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
 	57,  // 85: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
 	57,  // 86: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	98,  // 87: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	99,  // 88: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	100, // 87: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	101, // 88: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
 	1,   // 89: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	92,  // 90: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	94,  // 90: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
 	58,  // 91: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
 	1,   // 92: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
 	58,  // 93: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	110, // 94: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	112, // 94: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
 	9,   // 95: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	91,  // 96: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	93,  // 96: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
 	23,  // 97: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	110, // 98: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	112, // 98: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
 	2,   // 99: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
 	2,   // 100: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
 	2,   // 101: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	91,  // 102: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	91,  // 103: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	93,  // 102: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	93,  // 103: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
 	23,  // 104: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
 	2,   // 105: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	111, // 106: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	111, // 107: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	113, // 106: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	113, // 107: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
 	76,  // 108: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
 	1,   // 109: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
 	26,  // 110: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	111, // 111: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	113, // 111: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
 	1,   // 112: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	112, // 113: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	111, // 114: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	111, // 115: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	111, // 116: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	114, // 113: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	113, // 114: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	113, // 115: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	113, // 116: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
 	2,   // 117: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
 	2,   // 118: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
 	2,   // 119: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
-	12,  // 120: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	14,  // 121: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	16,  // 122: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	18,  // 123: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	20,  // 124: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	24,  // 125: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	27,  // 126: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	29,  // 127: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	31,  // 128: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	33,  // 129: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	35,  // 130: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	37,  // 131: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	39,  // 132: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	85,  // 133: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
-	87,  // 134: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
-	89,  // 135: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
-	41,  // 136: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	64,  // 137: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	66,  // 138: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	68,  // 139: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	70,  // 140: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	43,  // 141: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	6,   // 142: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	45,  // 143: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	53,  // 144: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	55,  // 145: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	113, // 146: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	114, // 147: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	115, // 148: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	116, // 149: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	117, // 150: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	47,  // 151: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	49,  // 152: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	51,  // 153: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	72,  // 154: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	74,  // 155: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	77,  // 156: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	79,  // 157: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	81,  // 158: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	83,  // 159: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	59,  // 160: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	61,  // 161: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	13,  // 162: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	15,  // 163: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	17,  // 164: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	19,  // 165: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	21,  // 166: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	25,  // 167: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	28,  // 168: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	30,  // 169: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	32,  // 170: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	34,  // 171: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	36,  // 172: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	38,  // 173: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	40,  // 174: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	86,  // 175: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
-	88,  // 176: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
-	90,  // 177: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
-	42,  // 178: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	65,  // 179: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	67,  // 180: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	69,  // 181: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	71,  // 182: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	44,  // 183: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	7,   // 184: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	46,  // 185: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	54,  // 186: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	56,  // 187: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	118, // 188: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	119, // 189: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	120, // 190: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	121, // 191: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	122, // 192: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	48,  // 193: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	50,  // 194: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	52,  // 195: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	73,  // 196: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	75,  // 197: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	78,  // 198: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	80,  // 199: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	82,  // 200: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	84,  // 201: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	60,  // 202: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	62,  // 203: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	162, // [162:204] is the sub-list for method output_type
-	120, // [120:162] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	2,   // 120: witness.v1.CancelOperationResponse.pair:type_name -> witness.v1.Pair
+	12,  // 121: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	14,  // 122: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	16,  // 123: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	18,  // 124: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	20,  // 125: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	24,  // 126: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	27,  // 127: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	29,  // 128: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	31,  // 129: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	33,  // 130: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	35,  // 131: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	37,  // 132: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	39,  // 133: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	85,  // 134: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	87,  // 135: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	89,  // 136: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	91,  // 137: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
+	41,  // 138: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	64,  // 139: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	66,  // 140: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	68,  // 141: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	70,  // 142: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	43,  // 143: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	6,   // 144: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	45,  // 145: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	53,  // 146: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	55,  // 147: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	115, // 148: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	116, // 149: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	117, // 150: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	118, // 151: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	119, // 152: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	47,  // 153: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	49,  // 154: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	51,  // 155: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	72,  // 156: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	74,  // 157: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	77,  // 158: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	79,  // 159: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	81,  // 160: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	83,  // 161: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	59,  // 162: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	61,  // 163: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	13,  // 164: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	15,  // 165: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	17,  // 166: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	19,  // 167: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	21,  // 168: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	25,  // 169: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	28,  // 170: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	30,  // 171: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	32,  // 172: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	34,  // 173: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	36,  // 174: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	38,  // 175: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	40,  // 176: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	86,  // 177: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	88,  // 178: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	90,  // 179: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	92,  // 180: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
+	42,  // 181: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	65,  // 182: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	67,  // 183: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	69,  // 184: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	71,  // 185: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	44,  // 186: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	7,   // 187: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	46,  // 188: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	54,  // 189: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	56,  // 190: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	120, // 191: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	121, // 192: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	122, // 193: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	123, // 194: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	124, // 195: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	48,  // 196: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	50,  // 197: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	52,  // 198: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	73,  // 199: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	75,  // 200: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	78,  // 201: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	80,  // 202: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	82,  // 203: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	84,  // 204: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	60,  // 205: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	62,  // 206: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	164, // [164:207] is the sub-list for method output_type
+	121, // [121:164] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -7727,7 +7879,7 @@ func file_witness_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   90,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ const (
 	AdminService_Reclone_FullMethodName          = "/witness.v1.AdminService/Reclone"
 	AdminService_Upgrade_FullMethodName          = "/witness.v1.AdminService/Upgrade"
 	AdminService_DecideUpgrade_FullMethodName    = "/witness.v1.AdminService/DecideUpgrade"
+	AdminService_CancelOperation_FullMethodName  = "/witness.v1.AdminService/CancelOperation"
 	AdminService_ReplaceMirror_FullMethodName    = "/witness.v1.AdminService/ReplaceMirror"
 	AdminService_SetReplica_FullMethodName       = "/witness.v1.AdminService/SetReplica"
 	AdminService_RemoveReplica_FullMethodName    = "/witness.v1.AdminService/RemoveReplica"
@@ -112,6 +113,8 @@ type AdminServiceClient interface {
 	Upgrade(ctx context.Context, in *UpgradeRequest, opts ...grpc.CallOption) (*UpgradeResponse, error)
 	// DecideUpgrade continues an upgrade that is on hold, or rolls back one that has not opened the new version.
 	DecideUpgrade(ctx context.Context, in *DecideUpgradeRequest, opts ...grpc.CallOption) (*DecideUpgradeResponse, error)
+	// CancelOperation ends a running procedure or drill that can be canceled.
+	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
 	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(ctx context.Context, in *ReplaceMirrorRequest, opts ...grpc.CallOption) (*ReplaceMirrorResponse, error)
 	// SetReplica adds a replica, or changes the options of an existing one.
@@ -340,6 +343,16 @@ func (c *adminServiceClient) DecideUpgrade(ctx context.Context, in *DecideUpgrad
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DecideUpgradeResponse)
 	err := c.cc.Invoke(ctx, AdminService_DecideUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelOperationResponse)
+	err := c.cc.Invoke(ctx, AdminService_CancelOperation_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -682,6 +695,8 @@ type AdminServiceServer interface {
 	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// DecideUpgrade continues an upgrade that is on hold, or rolls back one that has not opened the new version.
 	DecideUpgrade(context.Context, *DecideUpgradeRequest) (*DecideUpgradeResponse, error)
+	// CancelOperation ends a running procedure or drill that can be canceled.
+	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
 	// ReplaceMirror replaces the mirror with another host.
 	ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error)
 	// SetReplica adds a replica, or changes the options of an existing one.
@@ -794,6 +809,9 @@ func (UnimplementedAdminServiceServer) Upgrade(context.Context, *UpgradeRequest)
 }
 func (UnimplementedAdminServiceServer) DecideUpgrade(context.Context, *DecideUpgradeRequest) (*DecideUpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DecideUpgrade not implemented")
+}
+func (UnimplementedAdminServiceServer) CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelOperation not implemented")
 }
 func (UnimplementedAdminServiceServer) ReplaceMirror(context.Context, *ReplaceMirrorRequest) (*ReplaceMirrorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplaceMirror not implemented")
@@ -1171,6 +1189,24 @@ func _AdminService_DecideUpgrade_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).DecideUpgrade(ctx, req.(*DecideUpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_CancelOperation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelOperationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).CancelOperation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_CancelOperation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).CancelOperation(ctx, req.(*CancelOperationRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1688,6 +1724,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DecideUpgrade",
 			Handler:    _AdminService_DecideUpgrade_Handler,
+		},
+		{
+			MethodName: "CancelOperation",
+			Handler:    _AdminService_CancelOperation_Handler,
 		},
 		{
 			MethodName: "ReplaceMirror",

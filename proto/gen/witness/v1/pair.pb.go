@@ -1011,7 +1011,7 @@ type EngineState struct {
 	Async bool `protobuf:"varint,36,opt,name=async,proto3" json:"async,omitempty"`
 	// Primary: it is not ready for replicas to connect.
 	ReplicasWait bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
-	// Primary: how long recent commits waited for the mirror's acknowledgment, for display; absent: not measured.
+	// Primary: how long the last commits waited for the mirror's acknowledgment, for display; absent: not measured.
 	CommitWait *durationpb.Duration `protobuf:"bytes,45,opt,name=commit_wait,json=commitWait,proto3" json:"commit_wait,omitempty"`
 	// What the copy holds, also while its server is stopped; absent: unknown.
 	History       *DataHistory `protobuf:"bytes,70,opt,name=history,proto3" json:"history,omitempty"`

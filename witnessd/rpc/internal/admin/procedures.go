@@ -44,6 +44,19 @@ func (s *Service) WatchProcedure(
 	})
 }
 
+// CancelOperation ends a running procedure or drill.
+func (s *Service) CancelOperation(
+	ctx context.Context, req *witnessv1.CancelOperationRequest,
+) (*witnessv1.CancelOperationResponse, error) {
+	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CancelRequest{
+		ID: req.GetOperation(), By: req.GetBy(), Reason: req.GetReason(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &witnessv1.CancelOperationResponse{Pair: m}, nil
+}
+
 // readProcedure finds a procedure in its pair's record or, if others have followed it, in the history.
 func (s *Service) readProcedure(ctx context.Context, id string) (*witnessv1.ProcedureState, error) {
 	unknown := s.Refuse(&pair.Refusal{Reason: pair.ReasonNoProcedure,

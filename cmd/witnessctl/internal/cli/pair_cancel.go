@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func (r *runner) pairCancel() *cobra.Command {
+	q := &witnessv1.CancelOperationRequest{}
+	var e expectedState
+	cmd := &cobra.Command{
+		Use: "cancel NAME", Short: "end a running reclone, restart, exchange, upgrade or drill",
+		Long: `Cancel the pair's running operation. An unfinished reclone leaves the old data in place. An upgrade rolls
+back, unless the new version may have accepted writes. A change of primary cannot be canceled.
+
+The command returns once the witness has recorded the request; pair show reports what the hosts still do.
+To stop a scheduled or rolling operation, see witnessctl fleet.`,
+		Example: `  witnessctl pair cancel sales --reason "the clone saturates the network"`,
+		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
+	}
+	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		q.Pair, q.By = args[0], r.globals.by
+		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.CancelOperation, q, e.retryReasons()...)
+		if err != nil {
+			return err
+		}
+		return r.printChangedPair(a)
+	})
+	cmd.Flags().StringVar(&q.Operation, "id", "", "cancel only the procedure or drill with this `ID`")
+	reasonFlag(cmd.Flags(), &q.Reason)
+	e.defineFlags(cmd.Flags())
+	return cmd
+}

@@ -188,8 +188,10 @@ type CampaignOrder struct {
 	// Drain: replicate asynchronously to the mirrors on the hosts until the undrain, or for one hour, so that a hard
 	// power-off delays no commit. Those pairs cannot fail over meanwhile. Otherwise they arm again.
 	ReleaseCommits bool `protobuf:"varint,10,opt,name=release_commits,json=releaseCommits,proto3" json:"release_commits,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Restart: replaces pairs, which must be empty. An earlier release thus refuses the order with BAD_REQUEST.
+	Selector      *PairSelector `protobuf:"bytes,11,opt,name=selector,proto3" json:"selector,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CampaignOrder) Reset() {
@@ -292,6 +294,68 @@ func (x *CampaignOrder) GetReleaseCommits() bool {
 	return false
 }
 
+func (x *CampaignOrder) GetSelector() *PairSelector {
+	if x != nil {
+		return x.Selector
+	}
+	return nil
+}
+
+// PairSelector selects among the pairs that the caller may see. One that matches no pair is refused.
+type PairSelector struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A pair's name must match one of these shell patterns, such as test-*.
+	Patterns []string `protobuf:"bytes,1,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	// Select only pairs with settings that are pending a restart.
+	RestartPending bool `protobuf:"varint,2,opt,name=restart_pending,json=restartPending,proto3" json:"restart_pending,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PairSelector) Reset() {
+	*x = PairSelector{}
+	mi := &file_witness_v1_campaign_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PairSelector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PairSelector) ProtoMessage() {}
+
+func (x *PairSelector) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_campaign_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PairSelector.ProtoReflect.Descriptor instead.
+func (*PairSelector) Descriptor() ([]byte, []int) {
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PairSelector) GetPatterns() []string {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
+func (x *PairSelector) GetRestartPending() bool {
+	if x != nil {
+		return x.RestartPending
+	}
+	return false
+}
+
 // Campaign is a rolling operation that the witness runs on many pairs, a few at a time. It survives leader changes and
 // starts no further steps after the first failure. A site failover runs all steps at once, whatever fails.
 type Campaign struct {
@@ -326,7 +390,7 @@ type Campaign struct {
 
 func (x *Campaign) Reset() {
 	*x = Campaign{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[1]
+	mi := &file_witness_v1_campaign_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +402,7 @@ func (x *Campaign) String() string {
 func (*Campaign) ProtoMessage() {}
 
 func (x *Campaign) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[1]
+	mi := &file_witness_v1_campaign_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +415,7 @@ func (x *Campaign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Campaign.ProtoReflect.Descriptor instead.
 func (*Campaign) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{1}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Campaign) GetId() string {
@@ -464,7 +528,7 @@ type CampaignStep struct {
 
 func (x *CampaignStep) Reset() {
 	*x = CampaignStep{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[2]
+	mi := &file_witness_v1_campaign_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +540,7 @@ func (x *CampaignStep) String() string {
 func (*CampaignStep) ProtoMessage() {}
 
 func (x *CampaignStep) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[2]
+	mi := &file_witness_v1_campaign_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +553,7 @@ func (x *CampaignStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignStep.ProtoReflect.Descriptor instead.
 func (*CampaignStep) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{2}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CampaignStep) GetPair() string {
@@ -563,7 +627,7 @@ type CampaignLoss struct {
 
 func (x *CampaignLoss) Reset() {
 	*x = CampaignLoss{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[3]
+	mi := &file_witness_v1_campaign_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +639,7 @@ func (x *CampaignLoss) String() string {
 func (*CampaignLoss) ProtoMessage() {}
 
 func (x *CampaignLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[3]
+	mi := &file_witness_v1_campaign_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +652,7 @@ func (x *CampaignLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignLoss.ProtoReflect.Descriptor instead.
 func (*CampaignLoss) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{3}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CampaignLoss) GetTime() *durationpb.Duration {
@@ -629,7 +693,7 @@ type CampaignOutcome struct {
 
 func (x *CampaignOutcome) Reset() {
 	*x = CampaignOutcome{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[4]
+	mi := &file_witness_v1_campaign_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +705,7 @@ func (x *CampaignOutcome) String() string {
 func (*CampaignOutcome) ProtoMessage() {}
 
 func (x *CampaignOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[4]
+	mi := &file_witness_v1_campaign_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +718,7 @@ func (x *CampaignOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CampaignOutcome.ProtoReflect.Descriptor instead.
 func (*CampaignOutcome) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{4}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CampaignOutcome) GetDone() bool {
@@ -707,7 +771,7 @@ type HostDrain struct {
 
 func (x *HostDrain) Reset() {
 	*x = HostDrain{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[5]
+	mi := &file_witness_v1_campaign_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +783,7 @@ func (x *HostDrain) String() string {
 func (*HostDrain) ProtoMessage() {}
 
 func (x *HostDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[5]
+	mi := &file_witness_v1_campaign_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +796,7 @@ func (x *HostDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDrain.ProtoReflect.Descriptor instead.
 func (*HostDrain) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HostDrain) GetHost() string {
@@ -788,7 +852,7 @@ type ExplainCampaignRequest struct {
 
 func (x *ExplainCampaignRequest) Reset() {
 	*x = ExplainCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[6]
+	mi := &file_witness_v1_campaign_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +864,7 @@ func (x *ExplainCampaignRequest) String() string {
 func (*ExplainCampaignRequest) ProtoMessage() {}
 
 func (x *ExplainCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[6]
+	mi := &file_witness_v1_campaign_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +877,7 @@ func (x *ExplainCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainCampaignRequest.ProtoReflect.Descriptor instead.
 func (*ExplainCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExplainCampaignRequest) GetOrder() *CampaignOrder {
@@ -834,7 +898,7 @@ type ExplainCampaignResponse struct {
 
 func (x *ExplainCampaignResponse) Reset() {
 	*x = ExplainCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[7]
+	mi := &file_witness_v1_campaign_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -846,7 +910,7 @@ func (x *ExplainCampaignResponse) String() string {
 func (*ExplainCampaignResponse) ProtoMessage() {}
 
 func (x *ExplainCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[7]
+	mi := &file_witness_v1_campaign_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -859,7 +923,7 @@ func (x *ExplainCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainCampaignResponse.ProtoReflect.Descriptor instead.
 func (*ExplainCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExplainCampaignResponse) GetCampaign() *Campaign {
@@ -886,7 +950,7 @@ type StartCampaignRequest struct {
 
 func (x *StartCampaignRequest) Reset() {
 	*x = StartCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[8]
+	mi := &file_witness_v1_campaign_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +962,7 @@ func (x *StartCampaignRequest) String() string {
 func (*StartCampaignRequest) ProtoMessage() {}
 
 func (x *StartCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[8]
+	mi := &file_witness_v1_campaign_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +975,7 @@ func (x *StartCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCampaignRequest.ProtoReflect.Descriptor instead.
 func (*StartCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StartCampaignRequest) GetOrder() *CampaignOrder {
@@ -955,7 +1019,7 @@ type ScheduledOrder struct {
 
 func (x *ScheduledOrder) Reset() {
 	*x = ScheduledOrder{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	mi := &file_witness_v1_campaign_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -967,7 +1031,7 @@ func (x *ScheduledOrder) String() string {
 func (*ScheduledOrder) ProtoMessage() {}
 
 func (x *ScheduledOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[9]
+	mi := &file_witness_v1_campaign_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -980,7 +1044,7 @@ func (x *ScheduledOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledOrder.ProtoReflect.Descriptor instead.
 func (*ScheduledOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScheduledOrder) GetOrder() *CampaignOrder {
@@ -1008,7 +1072,7 @@ type StartCampaignResponse struct {
 
 func (x *StartCampaignResponse) Reset() {
 	*x = StartCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[10]
+	mi := &file_witness_v1_campaign_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1084,7 @@ func (x *StartCampaignResponse) String() string {
 func (*StartCampaignResponse) ProtoMessage() {}
 
 func (x *StartCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[10]
+	mi := &file_witness_v1_campaign_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1097,7 @@ func (x *StartCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartCampaignResponse.ProtoReflect.Descriptor instead.
 func (*StartCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StartCampaignResponse) GetCampaign() *Campaign {
@@ -1056,7 +1120,7 @@ type StopCampaignRequest struct {
 
 func (x *StopCampaignRequest) Reset() {
 	*x = StopCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[11]
+	mi := &file_witness_v1_campaign_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1132,7 @@ func (x *StopCampaignRequest) String() string {
 func (*StopCampaignRequest) ProtoMessage() {}
 
 func (x *StopCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[11]
+	mi := &file_witness_v1_campaign_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1145,7 @@ func (x *StopCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCampaignRequest.ProtoReflect.Descriptor instead.
 func (*StopCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StopCampaignRequest) GetCampaign() string {
@@ -1109,7 +1173,7 @@ type StopCampaignResponse struct {
 
 func (x *StopCampaignResponse) Reset() {
 	*x = StopCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[12]
+	mi := &file_witness_v1_campaign_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1121,7 +1185,7 @@ func (x *StopCampaignResponse) String() string {
 func (*StopCampaignResponse) ProtoMessage() {}
 
 func (x *StopCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[12]
+	mi := &file_witness_v1_campaign_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1134,7 +1198,7 @@ func (x *StopCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCampaignResponse.ProtoReflect.Descriptor instead.
 func (*StopCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StopCampaignResponse) GetCampaign() *Campaign {
@@ -1155,7 +1219,7 @@ type ListCampaignsRequest struct {
 
 func (x *ListCampaignsRequest) Reset() {
 	*x = ListCampaignsRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[13]
+	mi := &file_witness_v1_campaign_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1231,7 @@ func (x *ListCampaignsRequest) String() string {
 func (*ListCampaignsRequest) ProtoMessage() {}
 
 func (x *ListCampaignsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[13]
+	mi := &file_witness_v1_campaign_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1244,7 @@ func (x *ListCampaignsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCampaignsRequest.ProtoReflect.Descriptor instead.
 func (*ListCampaignsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListCampaignsRequest) GetCampaign() string {
@@ -1205,7 +1269,7 @@ type ListCampaignsResponse struct {
 
 func (x *ListCampaignsResponse) Reset() {
 	*x = ListCampaignsResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[14]
+	mi := &file_witness_v1_campaign_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1281,7 @@ func (x *ListCampaignsResponse) String() string {
 func (*ListCampaignsResponse) ProtoMessage() {}
 
 func (x *ListCampaignsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[14]
+	mi := &file_witness_v1_campaign_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1294,7 @@ func (x *ListCampaignsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCampaignsResponse.ProtoReflect.Descriptor instead.
 func (*ListCampaignsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListCampaignsResponse) GetCampaigns() []*Campaign {
@@ -1265,7 +1329,7 @@ type WatchCampaignRequest struct {
 
 func (x *WatchCampaignRequest) Reset() {
 	*x = WatchCampaignRequest{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[15]
+	mi := &file_witness_v1_campaign_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1341,7 @@ func (x *WatchCampaignRequest) String() string {
 func (*WatchCampaignRequest) ProtoMessage() {}
 
 func (x *WatchCampaignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[15]
+	mi := &file_witness_v1_campaign_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1354,7 @@ func (x *WatchCampaignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCampaignRequest.ProtoReflect.Descriptor instead.
 func (*WatchCampaignRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchCampaignRequest) GetCampaign() string {
@@ -1311,7 +1375,7 @@ type WatchCampaignResponse struct {
 
 func (x *WatchCampaignResponse) Reset() {
 	*x = WatchCampaignResponse{}
-	mi := &file_witness_v1_campaign_proto_msgTypes[16]
+	mi := &file_witness_v1_campaign_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1387,7 @@ func (x *WatchCampaignResponse) String() string {
 func (*WatchCampaignResponse) ProtoMessage() {}
 
 func (x *WatchCampaignResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_campaign_proto_msgTypes[16]
+	mi := &file_witness_v1_campaign_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1400,7 @@ func (x *WatchCampaignResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCampaignResponse.ProtoReflect.Descriptor instead.
 func (*WatchCampaignResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_campaign_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchCampaignResponse) GetCampaign() *Campaign {
@@ -1351,7 +1415,7 @@ var File_witness_v1_campaign_proto protoreflect.FileDescriptor
 const file_witness_v1_campaign_proto_rawDesc = "" +
 	"\n" +
 	"\x19witness/v1/campaign.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa5\x02\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdb\x02\n" +
 	"\rCampaignOrder\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
 	"\x05where\x18\x02 \x03(\tR\x05where\x12\x14\n" +
@@ -1364,7 +1428,11 @@ const file_witness_v1_campaign_proto_rawDesc = "" +
 	"acceptLoss\x12\x19\n" +
 	"\bsite_off\x18\t \x01(\tR\asiteOff\x12'\n" +
 	"\x0frelease_commits\x18\n" +
-	" \x01(\bR\x0ereleaseCommits\"\xa4\x03\n" +
+	" \x01(\bR\x0ereleaseCommits\x124\n" +
+	"\bselector\x18\v \x01(\v2\x18.witness.v1.PairSelectorR\bselector\"S\n" +
+	"\fPairSelector\x12\x1a\n" +
+	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12'\n" +
+	"\x0frestart_pending\x18\x02 \x01(\bR\x0erestartPending\"\xa4\x03\n" +
 	"\bCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.witness.v1.CampaignKindR\x04kind\x12\x14\n" +
@@ -1470,59 +1538,61 @@ func file_witness_v1_campaign_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_campaign_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_witness_v1_campaign_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_witness_v1_campaign_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_witness_v1_campaign_proto_goTypes = []any{
 	(CampaignKind)(0),               // 0: witness.v1.CampaignKind
 	(CampaignState)(0),              // 1: witness.v1.CampaignState
 	(*CampaignOrder)(nil),           // 2: witness.v1.CampaignOrder
-	(*Campaign)(nil),                // 3: witness.v1.Campaign
-	(*CampaignStep)(nil),            // 4: witness.v1.CampaignStep
-	(*CampaignLoss)(nil),            // 5: witness.v1.CampaignLoss
-	(*CampaignOutcome)(nil),         // 6: witness.v1.CampaignOutcome
-	(*HostDrain)(nil),               // 7: witness.v1.HostDrain
-	(*ExplainCampaignRequest)(nil),  // 8: witness.v1.ExplainCampaignRequest
-	(*ExplainCampaignResponse)(nil), // 9: witness.v1.ExplainCampaignResponse
-	(*StartCampaignRequest)(nil),    // 10: witness.v1.StartCampaignRequest
-	(*ScheduledOrder)(nil),          // 11: witness.v1.ScheduledOrder
-	(*StartCampaignResponse)(nil),   // 12: witness.v1.StartCampaignResponse
-	(*StopCampaignRequest)(nil),     // 13: witness.v1.StopCampaignRequest
-	(*StopCampaignResponse)(nil),    // 14: witness.v1.StopCampaignResponse
-	(*ListCampaignsRequest)(nil),    // 15: witness.v1.ListCampaignsRequest
-	(*ListCampaignsResponse)(nil),   // 16: witness.v1.ListCampaignsResponse
-	(*WatchCampaignRequest)(nil),    // 17: witness.v1.WatchCampaignRequest
-	(*WatchCampaignResponse)(nil),   // 18: witness.v1.WatchCampaignResponse
-	(*timestamppb.Timestamp)(nil),   // 19: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 20: google.protobuf.Duration
+	(*PairSelector)(nil),            // 3: witness.v1.PairSelector
+	(*Campaign)(nil),                // 4: witness.v1.Campaign
+	(*CampaignStep)(nil),            // 5: witness.v1.CampaignStep
+	(*CampaignLoss)(nil),            // 6: witness.v1.CampaignLoss
+	(*CampaignOutcome)(nil),         // 7: witness.v1.CampaignOutcome
+	(*HostDrain)(nil),               // 8: witness.v1.HostDrain
+	(*ExplainCampaignRequest)(nil),  // 9: witness.v1.ExplainCampaignRequest
+	(*ExplainCampaignResponse)(nil), // 10: witness.v1.ExplainCampaignResponse
+	(*StartCampaignRequest)(nil),    // 11: witness.v1.StartCampaignRequest
+	(*ScheduledOrder)(nil),          // 12: witness.v1.ScheduledOrder
+	(*StartCampaignResponse)(nil),   // 13: witness.v1.StartCampaignResponse
+	(*StopCampaignRequest)(nil),     // 14: witness.v1.StopCampaignRequest
+	(*StopCampaignResponse)(nil),    // 15: witness.v1.StopCampaignResponse
+	(*ListCampaignsRequest)(nil),    // 16: witness.v1.ListCampaignsRequest
+	(*ListCampaignsResponse)(nil),   // 17: witness.v1.ListCampaignsResponse
+	(*WatchCampaignRequest)(nil),    // 18: witness.v1.WatchCampaignRequest
+	(*WatchCampaignResponse)(nil),   // 19: witness.v1.WatchCampaignResponse
+	(*timestamppb.Timestamp)(nil),   // 20: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 21: google.protobuf.Duration
 }
 var file_witness_v1_campaign_proto_depIdxs = []int32{
 	0,  // 0: witness.v1.CampaignOrder.kind:type_name -> witness.v1.CampaignKind
-	0,  // 1: witness.v1.Campaign.kind:type_name -> witness.v1.CampaignKind
-	19, // 2: witness.v1.Campaign.started:type_name -> google.protobuf.Timestamp
-	4,  // 3: witness.v1.Campaign.steps:type_name -> witness.v1.CampaignStep
-	6,  // 4: witness.v1.Campaign.outcome:type_name -> witness.v1.CampaignOutcome
-	19, // 5: witness.v1.Campaign.at:type_name -> google.protobuf.Timestamp
-	1,  // 6: witness.v1.CampaignStep.state:type_name -> witness.v1.CampaignState
-	5,  // 7: witness.v1.CampaignStep.loss:type_name -> witness.v1.CampaignLoss
-	20, // 8: witness.v1.CampaignLoss.time:type_name -> google.protobuf.Duration
-	19, // 9: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
-	19, // 10: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	19, // 11: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
-	2,  // 12: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	3,  // 13: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	2,  // 14: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
-	11, // 15: witness.v1.StartCampaignRequest.scheduled:type_name -> witness.v1.ScheduledOrder
-	2,  // 16: witness.v1.ScheduledOrder.order:type_name -> witness.v1.CampaignOrder
-	19, // 17: witness.v1.ScheduledOrder.at:type_name -> google.protobuf.Timestamp
-	3,  // 18: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 19: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	3,  // 20: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
-	7,  // 21: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
-	3,  // 22: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	3,  // 1: witness.v1.CampaignOrder.selector:type_name -> witness.v1.PairSelector
+	0,  // 2: witness.v1.Campaign.kind:type_name -> witness.v1.CampaignKind
+	20, // 3: witness.v1.Campaign.started:type_name -> google.protobuf.Timestamp
+	5,  // 4: witness.v1.Campaign.steps:type_name -> witness.v1.CampaignStep
+	7,  // 5: witness.v1.Campaign.outcome:type_name -> witness.v1.CampaignOutcome
+	20, // 6: witness.v1.Campaign.at:type_name -> google.protobuf.Timestamp
+	1,  // 7: witness.v1.CampaignStep.state:type_name -> witness.v1.CampaignState
+	6,  // 8: witness.v1.CampaignStep.loss:type_name -> witness.v1.CampaignLoss
+	21, // 9: witness.v1.CampaignLoss.time:type_name -> google.protobuf.Duration
+	20, // 10: witness.v1.CampaignOutcome.ended:type_name -> google.protobuf.Timestamp
+	20, // 11: witness.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	20, // 12: witness.v1.HostDrain.commits_released_until:type_name -> google.protobuf.Timestamp
+	2,  // 13: witness.v1.ExplainCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	4,  // 14: witness.v1.ExplainCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	2,  // 15: witness.v1.StartCampaignRequest.order:type_name -> witness.v1.CampaignOrder
+	12, // 16: witness.v1.StartCampaignRequest.scheduled:type_name -> witness.v1.ScheduledOrder
+	2,  // 17: witness.v1.ScheduledOrder.order:type_name -> witness.v1.CampaignOrder
+	20, // 18: witness.v1.ScheduledOrder.at:type_name -> google.protobuf.Timestamp
+	4,  // 19: witness.v1.StartCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	4,  // 20: witness.v1.StopCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	4,  // 21: witness.v1.ListCampaignsResponse.campaigns:type_name -> witness.v1.Campaign
+	8,  // 22: witness.v1.ListCampaignsResponse.drained:type_name -> witness.v1.HostDrain
+	4,  // 23: witness.v1.WatchCampaignResponse.campaign:type_name -> witness.v1.Campaign
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_campaign_proto_init() }
@@ -1530,15 +1600,15 @@ func file_witness_v1_campaign_proto_init() {
 	if File_witness_v1_campaign_proto != nil {
 		return
 	}
-	file_witness_v1_campaign_proto_msgTypes[1].OneofWrappers = []any{}
 	file_witness_v1_campaign_proto_msgTypes[2].OneofWrappers = []any{}
+	file_witness_v1_campaign_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_campaign_proto_rawDesc), len(file_witness_v1_campaign_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,7 +12,7 @@ import (
 
 // progressFailure means that no data is at risk, but a pair lacks service or protection that it should have.
 type progressFailure struct {
-	reason string // the same for each occurrence; see knownFailuresFile
+	reason string // the same for each occurrence; see reduce
 	detail string
 }
 
@@ -133,7 +133,7 @@ func (s *schedule) recoverAll() {
 	s.assistUntil(recoveryTimeout, s.isSettled)
 	for _, w := range s.pairs {
 		if !w.isSettled() {
-			w.stall(w.deadEndReason(), "long after the last fault it does not serve, armed: %s", w.summary())
+			w.stall("dead end", "long after the last fault it does not serve, armed: %s", w.summary())
 			return
 		}
 	}
@@ -150,17 +150,6 @@ func (s *schedule) recoverAll() {
 }
 
 const recoveryTimeout = 150 * time.Second
-
-// deadEndReason tells known dead ends apart, so that listing one of them excuses no other.
-func (w *world) deadEndReason() string {
-	for _, h := range w.parts {
-		_, listed := w.record.Host(pair.HostID(h.file.Primary))
-		if w.record.Stage == pair.StageRestored && h.known && !listed {
-			return "restored pair lacks its primary"
-		}
-	}
-	return "dead end"
-}
 
 // assistUntil is runUntil with an operator.
 func (s *schedule) assistUntil(limit time.Duration, ok func() bool) bool {

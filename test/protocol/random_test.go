@@ -2,24 +2,18 @@ package protocol
 
 import (
 	"flag"
-	"fmt"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 )
 
-const (
-	defaultSeeds      = 60
-	knownFailuresFile = "known-failures.txt"
-)
+// extraSeeds limits the further schedules that a test plays while an event that it wants has not occurred.
+const extraSeeds = 600
 
 var (
-	seeds   = flag.Int("seeds", defaultSeeds, "number of schedules of TestExplore; other random tests play fewer")
+	seeds   = flag.Int("seeds", 60, "number of schedules of TestExplore; other random tests play fewer")
 	first   = flag.Uint64("first", 1, "seed of the first schedule")
 	seed    = flag.Uint64("seed", 0, "run only this schedule and print its trace")
 	reduced = flag.Bool("reduce", false, "with -seed: leave out the actions that its failure does not need")
@@ -64,7 +58,7 @@ func TestRandomReverts(t *testing.T) { explore(t, *seeds/4, "revert") }
 
 // TestCampaignsAndDrills checks that each ends, and that no two pairs at one site are drilled at once.
 func TestCampaignsAndDrills(t *testing.T) {
-	if n := explore(t, *seeds/5); *seed == 0 && min(n["campaign done"], n["drill done"]) < *seeds/50 {
+	if n := explore(t, *seeds/5, "campaign done", "drill done"); *seed == 0 && min(n["campaign done"], n["drill done"]) < *seeds/50 {
 		t.Error("too few campaigns or drills have succeeded")
 	}
 }
@@ -76,13 +70,15 @@ func TestSitePredictions(t *testing.T) { explorePredictions(t, *seeds/10) }
 func explorePredictions(t *testing.T, many int) {
 	t.Helper()
 	n := explore(t, many, "predicted down", "predicted moves", "predicted serves")
-	if n["predicted unknown"] > (n["predicted down"]+n["predicted moves"]+n["predicted serves"])/3 {
+	const luck = 8 // the pairs of two schedules
+	if n["predicted unknown"] > luck+(n["predicted down"]+n["predicted moves"]+n["predicted serves"])/3 {
 		t.Error("too many predictions are unknown")
 	}
 }
 
 // explore plays schedules of the test's scope, and returns how often each event was counted. The wanted events must
-// occur, so that the test cannot pass because nothing has happened.
+// occur, so that the test cannot pass because nothing has happened. Any change can shift what a seed draws, so it goes
+// on with further seeds until they have.
 func explore(t *testing.T, many int, wanted ...string) map[string]int {
 	t.Helper()
 	if *seed != 0 {
@@ -90,35 +86,42 @@ func explore(t *testing.T, many int, wanted ...string) map[string]int {
 		return nil
 	}
 	many = max(many, 10)
-	known, counts := readKnownFailures(t), map[string]int{}
 	failFast := flag.Lookup("test.failfast").Value.String() == "true"
 	var mu sync.Mutex
-	var taken atomic.Int64
+	counts, played := map[string]int{}, 0
+	isDoneLocked := func() bool {
+		wanted = slices.DeleteFunc(wanted, func(event string) bool { return counts[event] > 0 })
+		if played < many {
+			return failFast && t.Failed()
+		}
+		return len(wanted) == 0 || t.Failed() || played == many+extraSeeds
+	}
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
-			for n := taken.Add(1); n <= int64(many) && !(failFast && t.Failed()); n = taken.Add(1) {
-				seed := *first + uint64(n) - 1
+			mu.Lock()
+			for !isDoneLocked() {
+				seed := *first + uint64(played)
+				played++
+				mu.Unlock()
 				s := scopes[t.Name()].generate(seed)
 				s.play()
-				s.judge(t, seed, known)
+				s.judge(t, seed)
 				mu.Lock()
 				for event, n := range s.counts {
 					counts[event] += n
 				}
-				mu.Unlock()
 			}
+			mu.Unlock()
 		})
 	}
 	workers.Wait()
+	t.Logf("%d schedules from seed %d: %v", played, *first, counts)
 	if t.Failed() {
 		t.Fatalf("replay: go test ./test/protocol -run '^%s$' -seed N -reduce", t.Name())
 	}
-	t.Logf("%d schedules from seed %d: %v", many, *first, counts)
-	for _, event := range wanted {
-		if counts[event] == 0 && (*first == 1 || many >= 200) { // a few fresh seeds may lack it by chance
-			t.Errorf("no schedule had the event %q", event)
-		}
+	if len(wanted) > 0 {
+		t.Errorf("no schedule had the events %q", wanted)
 	}
 	return counts
 }
@@ -132,60 +135,16 @@ func replay(t *testing.T) {
 	}
 	s.play()
 	t.Logf("trace:\n%s", s)
-	s.judge(t, *seed, nil)
+	s.judge(t, *seed)
 }
 
-// judge fails the test for any violation of safety, and for a failure of progress that is not known. One of the default
-// seeds must be listed itself; for any other, the reason must be.
-func (s *schedule) judge(t *testing.T, seed uint64, known []knownFailure) {
+// judge fails the test for a violation of safety, or else for each failure of progress.
+func (s *schedule) judge(t *testing.T, seed uint64) {
 	if len(s.faults) > 0 {
 		t.Errorf("seed %d: SAFETY: %s", seed, s.faults[0])
 		return
 	}
 	for _, got := range s.stalls {
-		if slices.ContainsFunc(known, func(k knownFailure) bool {
-			return k.reason == got.reason && (seed > defaultSeeds || k.test == t.Name() && k.seed == seed)
-		}) {
-			t.Logf("seed %d: known: %s", seed, got.reason)
-		} else {
-			t.Errorf("seed %d: PROGRESS: %s: %s", seed, got.reason, got.detail)
-		}
-	}
-}
-
-type knownFailure struct {
-	test   string
-	seed   uint64
-	reason string
-}
-
-func readKnownFailures(t *testing.T) (known []knownFailure) {
-	t.Helper()
-	text, err := os.ReadFile(knownFailuresFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		var k knownFailure
-		if _, err := fmt.Sscanf(line, "%s %d %q", &k.test, &k.seed, &k.reason); err != nil || scopes[k.test].endings == nil {
-			t.Fatalf("%s: %q is not a random test, a seed and a quoted reason", knownFailuresFile, line)
-		}
-		known = append(known, k)
-	}
-	return known
-}
-
-// TestKnownFailures checks that each listed seed still fails for its reason.
-func TestKnownFailures(t *testing.T) {
-	for _, k := range readKnownFailures(t) {
-		s := scopes[k.test].generate(k.seed)
-		if s.play(); len(s.faults) > 0 {
-			t.Errorf("%v: SAFETY: %s", k, s.faults[0])
-		} else if !slices.ContainsFunc(s.stalls, func(got progressFailure) bool { return got.reason == k.reason }) {
-			t.Errorf("%v no longer fails in that way; update %s", k, knownFailuresFile)
-		}
+		t.Errorf("seed %d: PROGRESS: %s: %s", seed, got.reason, got.detail)
 	}
 }

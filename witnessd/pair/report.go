@@ -73,15 +73,6 @@ func (e Engine) isOtherDatabase(than *Engine) bool {
 	return e.SystemID != "" && than.SystemID != "" && e.SystemID != than.SystemID
 }
 
-// isAheadOf reports whether the instance has changes that another copy of its database lacks. It returns false if
-// the two cannot be compared.
-func (e Engine) isAheadOf(than Engine) bool {
-	if e.SystemID != than.SystemID || e.Following || e.Timeline == 0 || than.Timeline == 0 {
-		return false
-	}
-	return e.Timeline > than.Timeline || e.Timeline == than.Timeline && e.Position > than.Position
-}
-
 // Report is an agent's state for one pair in one heartbeat. It describes the host at the time of sending and
 // carries no decision.
 type Report struct {

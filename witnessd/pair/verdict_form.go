@@ -56,14 +56,7 @@ func (q *checklist) checkForming(r Record, w Watch, now Instant) {
 			return fmt.Sprintf("%s holds database %s, %s holds %s; nothing was touched", r.Mirror,
 				orElse(m.SystemID, "none"), r.Primary, orElse(p.SystemID, "none"))
 		})
-	// The primary's data replaces the mirror's. When a pair is re-created, it is easy to name the wrong host as
-	// primary.
-	q.require(!m.isAheadOf(p), "primary has the newer data", ReasonPrimaryData, func() string {
-		return fmt.Sprintf("%s is at %d:%X, %s at %d:%X; nothing was touched: remove the pair and create it with %s as "+
-			"primary, or, if that host's data is not needed, empty its data directory",
-			r.Primary, p.Timeline, p.Position, r.Mirror,
-			m.Timeline, m.Position, r.Mirror)
-	})
+	q.checkPrimaryIsNewer(&r, &p, &m)
 }
 
 // requireFresh adds the precondition that a host is reporting, and returns whether it holds. If it does not, the

@@ -1,0 +1,41 @@
+package pair
+
+import (
+	"testing"
+
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+func TestMeasureFirstGap(t *testing.T) {
+	holding := func(exact bool, ends ...[2]uint64) Engine {
+		e := Engine{Stopped: true, History: &lineage.History{Exact: exact}}
+		for _, end := range ends {
+			e.Timeline, e.Position = end[0], end[1]
+			e.History.Ends = append(e.History.Ends, lineage.Point{Branch: end[0], Offset: end[1]})
+		}
+		return e
+	}
+	type at = [2]uint64
+	running := holding(false, at{9, 20})
+	running.Stopped, running.Commits = false, "alone"
+	newer, older, unknown := gap{excluded: true}, gap{proved: true}, gap{}
+	for name, test := range map[string]struct {
+		primary, mirror Engine
+		want            gap
+	}{
+		"equal":                     {holding(true, at{9, 20}), holding(true, at{9, 20}), newer},
+		"mirror has more":           {holding(true, at{9, 10}), holding(true, at{9, 20}), older},
+		"crashed primary":           {holding(false, at{9, 10}), holding(true, at{9, 20}), unknown},
+		"crashed mirror":            {holding(true, at{9, 20}), holding(false, at{9, 10}), unknown},
+		"beside a running primary":  {running, holding(false, at{9, 10}), newer},
+		"mirror drew a lower ID":    {holding(true, at{9, 10}), holding(true, at{9, 10}, at{3, 20}), older},
+		"primary drew a lower ID":   {holding(true, at{9, 10}, at{3, 20}), holding(true, at{9, 11}), newer},
+		"both were promoted":        {holding(true, at{1, 5}, at{3, 20}), holding(true, at{1, 5}, at{2, 10}), unknown},
+		"checkpoint of an old host": {Engine{Timeline: 9, Position: 10, Stopped: true}, running, unknown},
+		"mirror runs unmanaged":     {holding(true, at{9, 10}), Engine{Timeline: 3, Position: 20, Commits: "alone"}, older},
+	} {
+		if got := measureFirstGap(&test.primary, &test.mirror); got != test.want {
+			t.Errorf("%s: %+v, want %+v", name, got, test.want)
+		}
+	}
+}

@@ -73,6 +73,26 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
+// TestPowerCutAfterCleanStop: the next boot trusts the files of a MariaDB that was shut down, so they must be on disk.
+func TestPowerCutAfterCleanStop(t *testing.T) {
+	requireRoot(t)
+	l := newPowerLab(t, "mariadb", "")
+	write := l.primary.engine.(*mariadbKit).clientCommand(t.Context(), "mariadb",
+		"--execute=CREATE DATABASE old; CREATE TABLE old.t ENGINE=MyISAM SELECT 'payroll' AS v")
+	l.must(l.primary.space.runInside(write.Run))
+	hasRow := func() bool {
+		rows, _ := os.ReadFile(filepath.Join(l.mirror.Path(DataDir), "data", "old", "t.MYD"))
+		return strings.Contains(string(rows), "payroll")
+	}
+	await(t, "the row on the mirror", hasRow)
+	l.ctl("pair", "remove", PairName)
+	await(t, "the mirror to stop", func() bool { return !l.mirror.IsServerRunning() })
+	l.writeFor(2 * time.Second)
+	if l.must(CutPower([]*Host{l.mirror}, nil)); !hasRow() {
+		t.Error("the power cut has lost the row")
+	}
+}
+
 // markDelay is how long clients write after a snapshot, so that the witness has logged a later position.
 const markDelay = 7 * time.Second
 

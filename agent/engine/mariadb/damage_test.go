@@ -56,7 +56,9 @@ func TestInterruptedShutdown(t *testing.T) {
 		b.mustExec("stop slave io_thread")
 		done := a.startWaitingCommit(statement) // It is in the binlog, and prepared in InnoDB.
 		a.crash()
-		<-done
+		if <-done == nil {
+			t.Fatal("the commit was acknowledged without the mirror")
+		}
 		files, err := binlog.Files(a.inst.ReadMeta().Binlog)
 		check(t, err)
 		f, err := os.OpenFile(files[len(files)-1], os.O_WRONLY, 0)

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
@@ -16,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // errInconsistent means that a standby's files may not match its position after a power loss.
@@ -74,6 +77,19 @@ func recordBoot(n *instance.Meta) {
 		n.PowerLost = true
 	}
 	n.Started = boot
+}
+
+// writebackDelay exceeds the time for which the kernel keeps changed pages in memory, which is 30 s by default.
+const writebackDelay = 10 * time.Minute
+
+// syncAfterExit flushes what even a clean shutdown leaves in the page cache, because recordBoot trusts the files of a
+// server that has closed its binlog. It runs in the background, so that a switchover does not wait for it.
+func (e *Engine) syncAfterExit(ctx context.Context) {
+	e.tasks.Go(ctx, nil, func(ctx context.Context) {
+		if err := e.inst.SyncFilesChangedSince(clock.Now().Add(-writebackDelay)); err != nil {
+			e.log.WarnContext(ctx, "cannot sync the stopped server's files", slog.Any("error", err))
+		}
+	})
 }
 
 // checkUnsyncedFiles returns errInconsistent if a power loss may have undone changes that the position includes.

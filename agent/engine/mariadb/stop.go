@@ -105,6 +105,7 @@ func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 	}
 	select {
 	case <-r.Gone:
+		e.syncAfterExit(ctx)
 		return nil
 	case <-ctx.Done():
 	}

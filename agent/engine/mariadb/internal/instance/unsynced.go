@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -106,6 +107,20 @@ func (in *Instance) FindUnsyncedFiles() (found UnsyncedFiles, err error) {
 		}
 	}
 	return found, err
+}
+
+// SyncFilesChangedSince flushes the files of the database directories that were changed after a time.
+func (in *Instance) SyncFilesChangedSince(since time.Time) error {
+	names, err := fs.Glob(os.DirFS(in.cfg.DataDir), "*/*")
+	for _, name := range names {
+		if filepath.Ext(name) == ".ibd" { // The redo log covers it.
+			continue
+		}
+		if info, errStat := os.Stat(in.Path(name)); errStat == nil && info.ModTime().After(since) {
+			err = cmp.Or(err, copies.SyncTree(in.Path(name)))
+		}
+	}
+	return err
 }
 
 func isEmptied(name string) bool {

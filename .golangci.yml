@@ -156,7 +156,7 @@ linters:
     paths: [^proto/gen/]
     rules:
       # Main ends the process and starts the context; a CLI prints.
-      - path: ^cmd/
+      - path: ^cmd/[^/]+/[^/]+$
         linters: [forbidigo]
         text: ^use of .(os\.Exit|context\.|time\.)
       # Whole-system tests are programs too, and people read what they print.

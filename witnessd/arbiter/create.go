@@ -84,7 +84,7 @@ func checkSameSpec(r pair.Record, spec pair.Create) *pair.Refusal {
 	// These can be set only after the creation, or were not specified.
 	spec.Policy.Strict, spec.Policy.SiteLimit = r.Policy.Strict, r.Policy.SiteLimit
 	spec.Policy.SpareAfter = cmp.Or(spec.Policy.SpareAfter, r.Policy.SpareAfter)
-	spec.Policy.Preference = r.Policy.Preference
+	spec.Policy.Preference, spec.Policy.Sites = r.Policy.Preference, r.Policy.Sites
 	if r.Policy != spec.Policy {
 		return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "change its policy instead",
 			Detail: fmt.Sprintf("pair %s exists with another policy (profile %s)", r.Name, r.Policy.Profile)}

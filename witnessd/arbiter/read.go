@@ -17,6 +17,8 @@ type PairSnapshot struct {
 	Agents [2]Agent
 	// ReplicaAgents are those of the record's replicas, by host.
 	ReplicaAgents map[pair.HostID]Agent
+	// Nodes are the witness's nodes, shared by the snapshots of all pairs. A snapshot of one pair has none.
+	Nodes []pair.Node
 }
 
 // Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
@@ -86,8 +88,13 @@ func (t *Term) snapshotAllPairs() []PairSnapshot {
 	}
 	t.catchUp()
 	all := make([]PairSnapshot, 0, len(t.names))
-	for _, name := range slices.Sorted(maps.Keys(t.names)) {
+	var nodes []pair.Node
+	if t.Nodes != nil {
+		nodes = t.Nodes()
+	}
+	for i, name := range slices.Sorted(maps.Keys(t.names)) {
 		all = append(all, t.snapshotPair(t.names[name]))
+		all[i].Nodes = nodes
 	}
 	t.allPairs = all
 	return all
@@ -120,18 +127,18 @@ func States() []string {
 	return []string{"forming", "restored", "changing", "manual", "observe", "armed", "exposed"}
 }
 
-// State summarizes a pair that is not removed in one word, for metrics.
+// State summarizes the recorded condition of a pair that is not removed in one word, for metrics.
 func State(r pair.Record) string {
-	switch {
+	switch c := pair.RecordedCondition(&r); {
 	case r.Stage != pair.StageReady:
 		return r.Stage.String()
-	case r.Procedure != nil && !r.Activities()[0].Background:
+	case c.IsBusy():
 		return "changing"
-	case r.Mode != pair.ModeAutomatic:
+	case c.Protection == pair.ProtectionPaused:
 		return r.Mode.String()
-	case r.Right == pair.RightLeased:
-		return "armed"
-	default:
+	case c.Protection == pair.ProtectionExposed:
 		return "exposed"
+	default:
+		return "armed"
 	}
 }

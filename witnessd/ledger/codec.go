@@ -177,6 +177,7 @@ func fromCommand(c pair.Command) *logv1.PairCommand {
 	case pair.Promote:
 		m.Body = &logv1.PairCommand_Promote{Promote: &logv1.Promote{
 			To: string(b.To), Procedure: b.Procedure, Forced: b.Forced, Cause: b.Cause, Toll: fromToll(b.Toll),
+			Reason: string(b.Reason),
 		}}
 	case pair.Reinstate:
 		m.Body = &logv1.PairCommand_Reinstate{Reinstate: &logv1.Reinstate{Cause: b.Cause}}
@@ -273,7 +274,7 @@ func (d *decoder) decodeBody(m *logv1.PairCommand) pair.Body {
 		return pair.Expose{Host: pair.HostID(b.Expose.GetHost()), Cause: b.Expose.GetCause()}
 	case *logv1.PairCommand_Promote:
 		return pair.Promote{
-			To: pair.HostID(b.Promote.GetTo()), Procedure: b.Promote.GetProcedure(),
+			To: pair.HostID(b.Promote.GetTo()), Procedure: b.Promote.GetProcedure(), Reason: pair.Reason(b.Promote.GetReason()),
 			Forced: b.Promote.GetForced(), Cause: b.Promote.GetCause(), Toll: toToll(b.Promote.GetToll()),
 		}
 	case *logv1.PairCommand_Reinstate:

@@ -69,6 +69,7 @@ func fromEvent(e *Event) *logv1.Event {
 		Kind: string(e.Fact.Kind), Pair: string(e.Fact.Pair), PairName: e.Fact.PairName,
 		Revision: uint64(e.Fact.Revision), Epoch: uint64(e.Fact.Epoch), Host: string(e.Fact.Host),
 		Procedure: e.Fact.Procedure, Cause: e.Fact.Cause, By: e.Fact.By, Asked: fromAsked(e.Asked), Hash: fromHash(e.Hash),
+		ProcedureKind: logv1.ProcedureKind(e.Fact.ProcedureKind), Reason: string(e.Fact.Reason),
 	}
 }
 
@@ -78,6 +79,7 @@ func toEvent(m *logv1.Event) (*Event, error) {
 		Kind: pair.FactKind(m.GetKind()), Pair: pair.ID(m.GetPair()), PairName: m.GetPairName(),
 		Revision: pair.Revision(m.GetRevision()), Epoch: pair.Epoch(m.GetEpoch()),
 		Host: pair.HostID(m.GetHost()), Procedure: m.GetProcedure(), Cause: m.GetCause(), By: m.GetBy(),
+		ProcedureKind: pair.ProcedureKind(m.GetProcedureKind()), Reason: pair.Reason(m.GetReason()),
 	}, Asked: toAsked(m.GetAsked()), Hash: hash}, err
 }
 
@@ -159,6 +161,7 @@ func fromPolicy(p pair.Policy) *logv1.Policy {
 		Drills:           fromWindow(p.Drills),
 		Strict:           p.Strict, SpareAfterNs: int64(p.SpareAfter), SiteLimitNs: int64(p.SiteLimit),
 		PreferredPrimary: string(p.Preference.Host), FailbackWindow: p.Preference.Window,
+		PrimarySite: p.Sites.Primary, MirrorSite: p.Sites.Mirror, SitesDeclared: p.Sites.Declared,
 	}
 }
 
@@ -175,6 +178,7 @@ func (d *decoder) decodePolicy(m *logv1.Policy) pair.Policy {
 		},
 		Drills:     d.decodeWindow(m.GetDrills()),
 		Preference: pair.Preference{Host: pair.HostID(m.GetPreferredPrimary()), Window: m.GetFailbackWindow()},
+		Sites:      pair.Sites{Primary: m.GetPrimarySite(), Mirror: m.GetMirrorSite(), Declared: m.GetSitesDeclared()},
 		Protection: pair.Protection{
 			Strict: m.GetStrict(), SpareAfter: time.Duration(m.GetSpareAfterNs()), SiteLimit: time.Duration(m.GetSiteLimitNs()),
 		},

@@ -147,7 +147,7 @@ func (l *Ledger) Events(f EventFilter) []Event {
 	if f.Among != nil || f.Lasting {
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(e *Event) bool {
 			return f.Among != nil && !f.Among[e.Fact.Pair] || f.Lasting && !isLongTerm(e.Fact) ||
-				f.Incidents && !endsIncident(e.Fact)
+				f.Incidents && !endsIncident(e)
 		})
 	}
 	if f.Limit > 0 && len(chosen) > f.Limit {

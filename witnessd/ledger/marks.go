@@ -6,7 +6,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// levelMarks is the format level that adds the marks of rule R27.
+// levelMarks is the format level that adds the marks of rule R27, a pair's sites, and the typed causes of events.
 const levelMarks = 9
 
 // SupportsMarks reports whether every node can decode marks.

@@ -1,10 +1,11 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -32,16 +33,24 @@ func (s *state) measuredCost(before, after pair.Record) string {
 }
 
 // endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill, or moves or
-// withholds a cluster's vote. Stored events name the kind of their procedure only at the start of their text.
-func endsIncident(f pair.Fact) bool {
-	switch f.Kind {
+// withholds a cluster's vote.
+func endsIncident(e *Event) bool {
+	switch e.Fact.Kind {
 	case pair.FactOutage, pair.FactBreakGlass, pair.FactDrillDone, pair.FactDrillFailed,
 		cluster.FactVoteMoved, cluster.FactNoVote, cluster.FactForced:
 		return true
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
 		kinds := []pair.ProcedureKind{pair.KindFailover, pair.KindForced, pair.KindForcedReplica, pair.KindSiteFailover}
-		return slices.ContainsFunc(kinds, func(k pair.ProcedureKind) bool { return strings.HasPrefix(f.Cause, k.String()) })
+		kind, _ := e.TypedCause()
+		return slices.Contains(kinds, kind)
 	default:
 		return false
 	}
+}
+
+// TypedCause returns the kind of the event's procedure and its reason code, also if it was stored without them.
+func (e *Event) TypedCause() (pair.ProcedureKind, pair.Reason) {
+	f := &e.Fact
+	return cmp.Or(f.ProcedureKind, pair.ProcedureKind(oldtext.ProcedureKind(string(f.Kind), f.Cause))),
+		cmp.Or(f.Reason, pair.Reason(oldtext.Reason(string(f.Kind), f.Cause)))
 }

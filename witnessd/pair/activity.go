@@ -7,8 +7,9 @@ import (
 
 // Activity describes a running operation.
 type Activity struct {
-	ID       string // of the procedure or drill; empty for a change of settings
-	Name     string // as in the manual's table of operations
+	ID       string        // of the procedure or drill; empty for a change of settings
+	Name     string        // as in the manual's table of operations
+	Kind     ProcedureKind // 0: it is not a procedure
 	Step     string
 	WaitsFor string
 	Host     HostID // the host that it works on, if there is one
@@ -17,6 +18,8 @@ type Activity struct {
 	Cancelable    bool
 	// Background is set if it occupies neither the primary nor the mirror.
 	Background bool
+	// StopsPrimary is set if it accounts for a primary that does not serve.
+	StopsPrimary bool
 	// Exception is how it can prolong the outage that the loss of a host causes; empty: it cannot.
 	Exception string
 }
@@ -25,7 +28,7 @@ type Activity struct {
 func (r *Record) Activities() (list []Activity) {
 	for _, op := range r.runningOperations() {
 		a := op.describeActivity(*r)
-		a.Name, a.Exception = op.name, op.exception
+		a.Name, a.Exception, a.StopsPrimary = op.name, op.exception, op.stopsPrimary
 		a.Cancelable, a.Background = op.yields&needCancel != 0, op.occupies&(scopeRoles|scopeMirror) == 0
 		if op.promotesTarget {
 			a.FuturePrimary = r.Procedure.Target
@@ -41,7 +44,7 @@ func (op *operation) describeActivity(r Record) Activity {
 		return op.describe(r)
 	}
 	p := r.Procedure
-	a := Activity{ID: p.ID, Step: p.Step.String(), Host: p.Target}
+	a := Activity{ID: p.ID, Kind: p.Kind, Step: p.Step.String(), Host: p.Target}
 	if p.Kind == KindUpgrade && p.Step == StepClone {
 		a.Host = r.Mirror
 	}

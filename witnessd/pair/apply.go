@@ -17,10 +17,10 @@ import (
 //
 //   - Text in the Record must stay byte-identical. That is the output of costText, which ends up in
 //     Outcome.Detail.
-//   - The hash chain covers every field of a Fact except PairName and Cause, so those fields and the number and
-//     order of facts must not change.
-//   - Fact.Cause is not hashed, but each node stores it in its history and snapshots, and clients match on parts
-//     of it (the procedure's kind, "mode is now manual", "clients were"). Keep its wording too.
+//   - The hash chain covers every field of a Fact except PairName, Cause and its typed form, so those fields and the
+//     number and order of facts must not change.
+//   - Fact.Cause is not hashed, but each node stores it in its history and snapshots, and older clients match on
+//     parts of it (the procedure's kind, "mode is now manual", "clients were"). Keep its wording too.
 //
 // Refusals are not stored, apart from their Reason, and text that the leader puts into a Command is replicated
 // through the log. Both can be reworded.
@@ -35,6 +35,10 @@ func (r Record) Apply(c Command, entry Term) (Record, []Fact, error) {
 	}
 	next.dropSiteStandby(&r)
 	next.applyMarks(c)
+	if next.Marks.Since > 0 { // no node is left that could not store the results
+		next.rememberSites(&r, c.Body)
+		fact.addTypedCause(&r, &next, c.Body)
+	}
 	if _, note := c.Body.(Note); !note {
 		next.Revision++
 		next.Changed = max(r.Changed, c.At)
@@ -289,6 +293,9 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	if p := b.Policy.Preference; before.Preference != p {
 		f.Cause += fmt.Sprintf(", preferred primary %s, failback %s", cmp.Or(p.Host, "none"), cmp.Or(p.Window, "off"))
 	}
+	if before.Sites != b.Policy.Sites {
+		f.Cause += ", sites " + cmp.Or(b.Policy.Sites.String(), "auto")
+	}
 	f.By = b.By
 	return f, nil
 }
@@ -437,51 +444,6 @@ func (r *Record) refuseBusy() *Refusal {
 
 func (r *Record) noProcedure(id string) *Refusal {
 	return refuse(ReasonNoProcedure, "", "procedure %s is not under way for pair %s", id, r.Name)
-}
-
-// CheckSpec validates the specification of a new pair. It returns nil if the pair can be created.
-func CheckSpec(b Create) *Refusal {
-	a, z := b.Members[0], b.Members[1]
-	switch {
-	case !validName(b.Name):
-		return refuse(ReasonBadSpec, "use up to 63 ASCII letters, digits, '-', '_' and '.'",
-			"pair name %q is not valid", b.Name)
-	case !validName(string(a.Host)) || !validName(string(z.Host)):
-		return refuse(ReasonBadSpec, "specify two hosts, using `host` from each agent's configuration",
-			"host names %q and %q are not both valid", a.Host, z.Host)
-	case a.Host == z.Host:
-		return refuse(ReasonBadSpec, "name two different hosts", "pair %s names host %s twice", b.Name, a.Host)
-	case !validName(a.Instance) || !validName(z.Instance):
-		return refuse(ReasonBadSpec, "use the instance names from the agents' configurations",
-			"instance names %q and %q are not both valid", a.Instance, z.Instance)
-	case b.Primary != a.Host && b.Primary != z.Host:
-		return refuse(ReasonBadSpec, "name one of the two hosts as primary", "primary %q is neither %s nor %s",
-			b.Primary, a.Host, z.Host)
-	case b.Policy.Strict || b.Policy.SiteLimit != 0:
-		return refuse(ReasonBadSpec, "create the pair first, then use witnessctl pair set",
-			"a new pair cannot be strict or have site failover")
-	case b.Mode < ModeAutomatic || b.Mode > ModeObserve:
-		return refuse(ReasonBadSpec, "", "mode is not valid")
-	}
-	if bad := b.Policy.Validate(); len(bad) > 0 {
-		return refuse(ReasonBadSpec, b.Policy.chooseRemedy(), "%s", bad[0])
-	}
-	return nil
-}
-
-// validName reports whether a name is short and safe to use in a shell, a file name and a table.
-func validName(s string) bool {
-	if s == "" || len(s) > 63 || s[0] == '.' || s[0] == '-' {
-		return false
-	}
-	for _, c := range s {
-		switch {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.':
-		default:
-			return false
-		}
-	}
-	return true
 }
 
 func orNone(s string) string {

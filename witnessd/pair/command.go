@@ -55,7 +55,8 @@ type Promote struct {
 	// Forced is set if commits may be lost. The command is then refused unless the procedure accepts loss.
 	Forced bool
 	Cause  string
-	Toll   *Toll // the cost so far; nil if a node is too old to decode it
+	Toll   *Toll  // the cost so far; nil if a node is too old to decode it
+	Reason Reason // Cause as a code; likewise empty
 }
 
 // Reinstate re-promotes the same primary in a new epoch (rule R9).

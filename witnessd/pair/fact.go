@@ -94,6 +94,10 @@ type Fact struct {
 	Procedure string // the id of the procedure concerned, if any
 	Cause     string // a sentence without a final period
 	By        string // operator, empty for the witness itself
+
+	// These give Cause in typed form, where they apply. They are zero while a node of an earlier release is left.
+	ProcedureKind ProcedureKind
+	Reason        Reason
 }
 
 // String formats the fact for display.
@@ -118,4 +122,45 @@ func (r Record) newFact(kind FactKind, host HostID, format string, args ...any) 
 		f.By = r.Procedure.By
 	}
 	return f
+}
+
+// addTypedCause completes a command's fact from the records before and after it.
+func (f *Fact) addTypedCause(before, after *Record, body Body) {
+	if c := after.Cost; c != nil && c.Procedure == f.Procedure {
+		f.ProcedureKind = c.Kind
+	}
+	for _, p := range [...]*Procedure{before.Procedure, after.Procedure} {
+		if p != nil && p.ID == f.Procedure {
+			f.ProcedureKind = p.Kind
+		}
+	}
+	switch b := body.(type) {
+	case Promote:
+		f.Reason = b.Reason
+	case PromoteReplica:
+		f.Reason = ReasonHostsLost
+	case Reinstate:
+		f.Reason = ReasonReleased
+	case EndProcedure:
+		f.Reason = b.Reason
+	case ExchangeMirror:
+		if before.Procedure == nil {
+			f.Reason = ReasonNotFollowing
+		}
+	case SetMode:
+		if b.Mode != ModeAutomatic {
+			f.Reason = ReasonNotAutomatic
+		}
+	}
+}
+
+// promotionReason tells whether the old primary has stepped down, or its leases have expired.
+func (w *Watch) promotionReason(r Record) Reason {
+	switch {
+	case r.Marks.Since == 0: // a node may be too old to decode it
+		return ReasonNone
+	case w.epochReleased(r):
+		return ReasonReleased
+	}
+	return ReasonPrimarySilent
 }

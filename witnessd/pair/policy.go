@@ -30,6 +30,7 @@ type Policy struct {
 	Drills Window
 	Protection
 	Preference Preference
+	Sites      Sites
 }
 
 // Preference names the host that should be the primary. It has no effect on a failover.
@@ -85,7 +86,7 @@ func timingProfiles() map[string]Policy {
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
-	p.Preference = Preference{}
+	p.Preference, p.Sites = Preference{}, Sites{}
 	for name, profile := range timingProfiles() {
 		p.Profile, p.Targets, p.Drills, p.Protection = name, profile.Targets, profile.Drills, Protection{}
 		if p == profile {

@@ -82,3 +82,16 @@ func switchoverRefusal(r Record, w Watch, now Instant, acceptWarnings bool) *Ref
 	}
 	return bad
 }
+
+// CheckModeChange returns why the pair would refuse a pause, or a resume if it is paused; nil: it would not.
+func CheckModeChange(r Record, w Watch, now Instant) *Refusal {
+	w.Pending = Pending{} // a request waits for that
+	if bad := checkCallIsCurrent(r, w, AdminCall{}); bad != nil {
+		return bad
+	}
+	change := SetMode{Mode: ModeAutomatic}
+	if r.Mode == ModeAutomatic {
+		change.Mode = ModeManual
+	}
+	return CheckRequest(r, w, CommandRequest{Body: change}, now)
+}

@@ -271,7 +271,7 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 		// R4: a committed change of epoch counts as a grant to the new primary at the moment of its commit.
 		w.LeaseUntil = now.Add(r.LongestLease)
 		w.Released, w.ReleasedEverything, w.ReleasedAt = 0, false, 0
-		w.idle = false
+		w.idle, w.epochSince = false, now
 		w.served = w.lastServed(e.Before)
 		if e.Before.Stage != StageReady {
 			w.served = now // the time before the pair was ready is no outage

@@ -70,6 +70,8 @@ type Watch struct {
 	challenges [2]challenge
 	refusedAt  [2]Instant // when a newcomer was last refused; only predictions use it
 
+	epochSince Instant // when this leader applied the current epoch; 0: an earlier one did. For display only.
+
 	// Released is the highest epoch that either host has reported as released.
 	Released           Epoch
 	ReleasedEverything bool

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
@@ -43,6 +44,9 @@ type eventData struct {
 	BasedOn   string `json:"based_on"`
 	Outcome   string `json:"outcome"`
 	Hash      []byte `json:"hash"`
+
+	ProcedureKind string `json:"procedure_kind,omitempty"`
+	Reason        string `json:"reason,omitempty"`
 }
 
 // Missed is the type of the message that reports events pruned from the history before delivery.
@@ -60,13 +64,17 @@ type missedData struct {
 // newEventMessage builds an event's message. The id is the same on every node and attempt. It includes the event's
 // time, because sequence numbers are reused after a restore.
 func newEventMessage(e ledger.Event) message {
-	f := e.Fact
+	f, kindName := e.Fact, ""
+	kind, reason := e.TypedCause()
+	if kind != 0 {
+		kindName = witnessv1.ProcedureKind(kind).String()
+	}
 	return newMessage(fmt.Sprintf("evt_%d_%d", e.Sequence, e.At), string(f.Kind), e.At, eventData{
 		Sequence: formatUint(e.Sequence), At: formatTimestamp(e.At), Kind: string(f.Kind), Pair: string(f.Pair),
 		PairName: f.PairName, Revision: formatUint(uint64(f.Revision)), Epoch: formatUint(uint64(f.Epoch)),
 		Host: string(f.Host), Procedure: f.Procedure, Cause: f.Cause, By: f.By,
 		Call: e.Asked.Call, From: e.Asked.From, Request: e.Asked.Request, BasedOn: formatUint(uint64(e.Asked.BasedOn)),
-		Outcome: e.Asked.Outcome, Hash: e.HashBytes(),
+		Outcome: e.Asked.Outcome, Hash: e.HashBytes(), ProcedureKind: kindName, Reason: string(reason),
 	})
 }
 

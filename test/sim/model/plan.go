@@ -95,6 +95,8 @@ var ignoredFields = map[string]bool{
 	"replicaWatch.duplicate": true, "replicaWatch.refusedAt": true,
 	lastReportType + ".replicatedAt": true, // for display
 	"Report.Urgent":                  true, // no host announces a long interval here
+	// Only the condition reads these.
+	"Watch.epochSince": true, "Policy.Sites": true,
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,

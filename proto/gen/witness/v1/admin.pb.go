@@ -223,8 +223,8 @@ type Pair struct {
 	EpochChanged *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=epoch_changed,json=epochChanged,proto3" json:"epoch_changed,omitempty"`
 	// The hosts' reports to this leader, in the order of members; empty in a stale response.
 	Hosts []*HostState `protobuf:"bytes,18,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// The mirror would be promoted if the primary were lost now, and the readiness checks of both hosts pass; never set
-	// in a stale response.
+	// The mirror would be promoted if the primary were lost now, the readiness checks of both hosts pass, and the
+	// witness would keep its quorum without either machine; never set in a stale response.
 	FailoverReady bool `protobuf:"varint,19,opt,name=failover_ready,json=failoverReady,proto3" json:"failover_ready,omitempty"`
 	// The first failed precondition for failover; absent if there is none, and in a stale response.
 	FailoverBlocked *Precondition `protobuf:"bytes,20,opt,name=failover_blocked,json=failoverBlocked,proto3" json:"failover_blocked,omitempty"`
@@ -251,7 +251,8 @@ type Pair struct {
 	// The last finished drill succeeded.
 	DrillDone bool `protobuf:"varint,32,opt,name=drill_done,json=drillDone,proto3" json:"drill_done,omitempty"`
 	// FATE_MOVES if the primary accepts writes and the pair would survive the loss of either host; otherwise the adverse
-	// prediction, as in ListPredictions. Absent in a stale response and from nodes of earlier releases.
+	// prediction, as in ListPredictions. It overlooks what never passes: that the pair is strict, and a machine that is
+	// needed for the quorum even while all nodes are up. Absent in a stale response and from nodes of earlier releases.
 	NextFault *Prediction `protobuf:"bytes,33,opt,name=next_fault,json=nextFault,proto3" json:"next_fault,omitempty"`
 	// The replicas. They are not in members or hosts.
 	Replicas []*ReplicaState `protobuf:"bytes,34,rep,name=replicas,proto3" json:"replicas,omitempty"`
@@ -270,6 +271,8 @@ type Pair struct {
 	// All copies, the best first. Set by ExplainPromotion, and while the pair is not ready to fail over or a standby
 	// refuses to rejoin. Empty in a stale response and from nodes of earlier releases.
 	Copies []*CopyState `protobuf:"bytes,50,rep,name=copies,proto3" json:"copies,omitempty"`
+	// Service, protection and running operations. Absent from nodes of earlier releases.
+	Condition *Condition `protobuf:"bytes,51,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
 	// The switchover or restart that is scheduled for the pair, without its steps. Only GetPair and ExplainPair set it.
 	Scheduled     *Campaign `protobuf:"bytes,80,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -582,6 +585,13 @@ func (x *Pair) GetCommitsWait() bool {
 func (x *Pair) GetCopies() []*CopyState {
 	if x != nil {
 		return x.Copies
+	}
+	return nil
+}
+
+func (x *Pair) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
 	}
 	return nil
 }
@@ -1900,7 +1910,9 @@ type ExplainPairResponse struct {
 	// The pair at the same moment.
 	Pair *Pair `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
 	// One for each question, automatic failover first.
-	Verdicts      []*Verdict `protobuf:"bytes,2,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
+	Verdicts []*Verdict `protobuf:"bytes,2,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
+	// Whether the pair could be paused now, or resumed if it is paused. Absent from nodes of earlier releases.
+	ModeChange    *Precondition `protobuf:"bytes,3,opt,name=mode_change,json=modeChange,proto3,oneof" json:"mode_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1945,6 +1957,13 @@ func (x *ExplainPairResponse) GetPair() *Pair {
 func (x *ExplainPairResponse) GetVerdicts() []*Verdict {
 	if x != nil {
 		return x.Verdicts
+	}
+	return nil
+}
+
+func (x *ExplainPairResponse) GetModeChange() *Precondition {
+	if x != nil {
+		return x.ModeChange
 	}
 	return nil
 }
@@ -4483,7 +4502,12 @@ type Event struct {
 	Outcome string `protobuf:"bytes,16,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// Hash chain over all events up to this one, as defined in docs/reference/security.md. Empty: recorded by an older
 	// release.
-	Hash          []byte `protobuf:"bytes,17,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash []byte `protobuf:"bytes,17,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The kind of the procedure concerned; absent if there is none, or it is unknown. Not covered by the hash.
+	ProcedureKind *ProcedureKind `protobuf:"varint,18,opt,name=procedure_kind,json=procedureKind,proto3,enum=witness.v1.ProcedureKind,oneof" json:"procedure_kind,omitempty"`
+	// The cause as a reason code, for PROMOTED, REINSTATED, MIRROR_REPLACED by a spare, MODE_CHANGED by a pause and
+	// PROCEDURE_FAILED. May be absent if an earlier release recorded the event. Not covered by the hash.
+	Reason        *string `protobuf:"bytes,19,opt,name=reason,proto3,oneof" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4635,6 +4659,20 @@ func (x *Event) GetHash() []byte {
 		return x.Hash
 	}
 	return nil
+}
+
+func (x *Event) GetProcedureKind() ProcedureKind {
+	if x != nil && x.ProcedureKind != nil {
+		return *x.ProcedureKind
+	}
+	return ProcedureKind_PROCEDURE_KIND_UNSPECIFIED
+}
+
+func (x *Event) GetReason() string {
+	if x != nil && x.Reason != nil {
+		return *x.Reason
+	}
+	return ""
 }
 
 // ListEventsRequest requests a part of the history.
@@ -6937,7 +6975,7 @@ var File_witness_v1_admin_proto protoreflect.FileDescriptor
 const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/admin.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\"\xcb\x01\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x1awitness/v1/condition.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\"\xcb\x01\n" +
 	"\x04AsOf\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -6945,7 +6983,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05stale\x18\x05 \x01(\bR\x05stale\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12*\n" +
-	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x88\x0e\n" +
+	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xd0\x0e\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12'\n" +
@@ -6991,8 +7029,11 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"next_spare\x18& \x01(\tR\tnextSpare\x124\n" +
 	"\bspare_in\x18' \x01(\v2\x19.google.protobuf.DurationR\aspareIn\x12!\n" +
 	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\x12-\n" +
-	"\x06copies\x182 \x03(\v2\x15.witness.v1.CopyStateR\x06copies\x127\n" +
-	"\tscheduled\x18P \x01(\v2\x14.witness.v1.CampaignH\x00R\tscheduled\x88\x01\x01B\f\n" +
+	"\x06copies\x182 \x03(\v2\x15.witness.v1.CopyStateR\x06copies\x128\n" +
+	"\tcondition\x183 \x01(\v2\x15.witness.v1.ConditionH\x00R\tcondition\x88\x01\x01\x127\n" +
+	"\tscheduled\x18P \x01(\v2\x14.witness.v1.CampaignH\x01R\tscheduled\x88\x01\x01B\f\n" +
+	"\n" +
+	"_conditionB\f\n" +
 	"\n" +
 	"_scheduled\"\xdd\x02\n" +
 	"\tCopyState\x12\x12\n" +
@@ -7088,10 +7129,13 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\aremoved\x18\x04 \x03(\tR\aremoved\x12%\n" +
 	"\x05as_of\x18\x05 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"(\n" +
 	"\x12ExplainPairRequest\x12\x12\n" +
-	"\x04pair\x18\x01 \x01(\tR\x04pair\"l\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\"\xbc\x01\n" +
 	"\x13ExplainPairResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x12/\n" +
-	"\bverdicts\x18\x02 \x03(\v2\x13.witness.v1.VerdictR\bverdicts\"\xa1\x01\n" +
+	"\bverdicts\x18\x02 \x03(\v2\x13.witness.v1.VerdictR\bverdicts\x12>\n" +
+	"\vmode_change\x18\x03 \x01(\v2\x18.witness.v1.PreconditionH\x00R\n" +
+	"modeChange\x88\x01\x01B\x0e\n" +
+	"\f_mode_change\"\xa1\x01\n" +
 	"\aVerdict\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\tR\bquestion\x12\x0e\n" +
 	"\x02ok\x18\x02 \x01(\bR\x02ok\x12\x14\n" +
@@ -7259,7 +7303,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\tprocedure\x18\x03 \x01(\v2\x15.witness.v1.ProcedureR\tprocedure\x12-\n" +
 	"\aoutcome\x18\x04 \x01(\v2\x13.witness.v1.OutcomeR\aoutcome\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12%\n" +
-	"\x05as_of\x18\x06 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"\xa9\x03\n" +
+	"\x05as_of\x18\x06 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"\xab\x04\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
@@ -7278,7 +7322,11 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\arequest\x18\x0e \x01(\tR\arequest\x12\x19\n" +
 	"\bbased_on\x18\x0f \x01(\x04R\abasedOn\x12\x18\n" +
 	"\aoutcome\x18\x10 \x01(\tR\aoutcome\x12\x12\n" +
-	"\x04hash\x18\x11 \x01(\fR\x04hash\"\xb0\x01\n" +
+	"\x04hash\x18\x11 \x01(\fR\x04hash\x12E\n" +
+	"\x0eprocedure_kind\x18\x12 \x01(\x0e2\x19.witness.v1.ProcedureKindH\x00R\rprocedureKind\x88\x01\x01\x12\x1b\n" +
+	"\x06reason\x18\x13 \x01(\tH\x01R\x06reason\x88\x01\x01B\x11\n" +
+	"\x0f_procedure_kindB\t\n" +
+	"\a_reason\"\xb0\x01\n" +
 	"\x11ListEventsRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x19\n" +
 	"\x05after\x18\x02 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x14\n" +
@@ -7622,26 +7670,27 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*Shared)(nil),                   // 102: witness.v1.Shared
 	(*HostDrain)(nil),                // 103: witness.v1.HostDrain
 	(*Drill)(nil),                    // 104: witness.v1.Drill
-	(*Campaign)(nil),                 // 105: witness.v1.Campaign
-	(ProcedureKind)(0),               // 106: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 107: witness.v1.PairReport
-	(*Hello)(nil),                    // 108: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 109: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 110: witness.v1.Setting
-	(DrillDegree)(0),                 // 111: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 112: witness.v1.Replica
-	(*Cluster)(nil),                  // 113: witness.v1.Cluster
-	(Handover)(0),                    // 114: witness.v1.Handover
-	(*ExplainCampaignRequest)(nil),   // 115: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 116: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 117: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 118: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 119: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 120: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 121: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 122: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 123: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 124: witness.v1.WatchCampaignResponse
+	(*Condition)(nil),                // 105: witness.v1.Condition
+	(*Campaign)(nil),                 // 106: witness.v1.Campaign
+	(ProcedureKind)(0),               // 107: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 108: witness.v1.PairReport
+	(*Hello)(nil),                    // 109: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 110: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 111: witness.v1.Setting
+	(DrillDegree)(0),                 // 112: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 113: witness.v1.Replica
+	(*Cluster)(nil),                  // 114: witness.v1.Cluster
+	(Handover)(0),                    // 115: witness.v1.Handover
+	(*ExplainCampaignRequest)(nil),   // 116: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 117: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 118: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 119: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 120: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 121: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 122: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 123: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 124: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 125: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
 	93,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
@@ -7672,190 +7721,193 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	23,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
 	93,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
 	3,   // 27: witness.v1.Pair.copies:type_name -> witness.v1.CopyState
-	105, // 28: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
-	93,  // 29: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
-	93,  // 30: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	93,  // 31: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	106, // 32: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	94,  // 33: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	93,  // 34: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	93,  // 35: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
-	2,   // 36: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	93,  // 37: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	107, // 38: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	108, // 39: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	11,  // 40: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	10,  // 41: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	94,  // 42: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	94,  // 43: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	96,  // 44: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	98,  // 45: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	99,  // 46: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 47: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 48: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	109, // 49: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 50: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 51: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 52: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 53: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 54: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	22,  // 55: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	23,  // 56: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	26,  // 57: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 58: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	26,  // 59: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
-	0,   // 60: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	93,  // 61: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 62: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 63: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	98,  // 64: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 65: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 66: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	99,  // 67: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 68: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	110, // 69: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 70: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 71: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	96,  // 72: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 73: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 74: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 75: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	111, // 76: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 77: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	22,  // 78: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	93,  // 79: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	93,  // 80: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	93,  // 81: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	111, // 82: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 83: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 84: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	57,  // 85: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	57,  // 86: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	100, // 87: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	101, // 88: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 89: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	94,  // 90: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	58,  // 91: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 92: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	58,  // 93: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	112, // 94: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
-	9,   // 95: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	93,  // 96: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
-	23,  // 97: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	112, // 98: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
-	2,   // 99: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 100: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 101: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	93,  // 102: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	93,  // 103: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
-	23,  // 104: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
-	2,   // 105: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	113, // 106: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	113, // 107: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	76,  // 108: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
-	1,   // 109: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
-	26,  // 110: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	113, // 111: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
-	1,   // 112: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	114, // 113: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	113, // 114: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	113, // 115: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	113, // 116: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
-	2,   // 117: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
-	2,   // 118: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
-	2,   // 119: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
-	2,   // 120: witness.v1.CancelOperationResponse.pair:type_name -> witness.v1.Pair
-	12,  // 121: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	14,  // 122: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	16,  // 123: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	18,  // 124: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	20,  // 125: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	24,  // 126: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	27,  // 127: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	29,  // 128: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	31,  // 129: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	33,  // 130: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	35,  // 131: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	37,  // 132: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	39,  // 133: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	85,  // 134: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
-	87,  // 135: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
-	89,  // 136: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
-	91,  // 137: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
-	41,  // 138: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	64,  // 139: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	66,  // 140: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	68,  // 141: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	70,  // 142: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	43,  // 143: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	6,   // 144: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	45,  // 145: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	53,  // 146: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	55,  // 147: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	115, // 148: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	116, // 149: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	117, // 150: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	118, // 151: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	119, // 152: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	47,  // 153: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	49,  // 154: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	51,  // 155: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	72,  // 156: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	74,  // 157: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	77,  // 158: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	79,  // 159: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	81,  // 160: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	83,  // 161: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	59,  // 162: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	61,  // 163: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	13,  // 164: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	15,  // 165: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	17,  // 166: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	19,  // 167: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	21,  // 168: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	25,  // 169: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	28,  // 170: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	30,  // 171: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	32,  // 172: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	34,  // 173: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	36,  // 174: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	38,  // 175: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	40,  // 176: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	86,  // 177: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
-	88,  // 178: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
-	90,  // 179: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
-	92,  // 180: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
-	42,  // 181: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	65,  // 182: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	67,  // 183: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	69,  // 184: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	71,  // 185: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	44,  // 186: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	7,   // 187: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	46,  // 188: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	54,  // 189: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	56,  // 190: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	120, // 191: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	121, // 192: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	122, // 193: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	123, // 194: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	124, // 195: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	48,  // 196: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	50,  // 197: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	52,  // 198: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	73,  // 199: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	75,  // 200: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	78,  // 201: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	80,  // 202: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	82,  // 203: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	84,  // 204: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	60,  // 205: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	62,  // 206: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	164, // [164:207] is the sub-list for method output_type
-	121, // [121:164] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	105, // 28: witness.v1.Pair.condition:type_name -> witness.v1.Condition
+	106, // 29: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	93,  // 30: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
+	93,  // 31: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	93,  // 32: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	107, // 33: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	94,  // 34: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	93,  // 35: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	93,  // 36: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	2,   // 37: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
+	93,  // 38: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	108, // 39: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	109, // 40: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	11,  // 41: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	10,  // 42: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
+	94,  // 43: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	94,  // 44: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	96,  // 45: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	98,  // 46: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	99,  // 47: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 48: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 49: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	110, // 50: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 51: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 52: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 53: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 54: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 55: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	22,  // 56: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	23,  // 57: witness.v1.ExplainPairResponse.mode_change:type_name -> witness.v1.Precondition
+	23,  // 58: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	26,  // 59: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 60: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	26,  // 61: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
+	0,   // 62: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	93,  // 63: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 64: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 65: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	98,  // 66: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 67: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 68: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	99,  // 69: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 70: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	111, // 71: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 72: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 73: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	96,  // 74: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 75: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 76: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 77: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	112, // 78: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 79: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	22,  // 80: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	93,  // 81: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	93,  // 82: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	93,  // 83: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	112, // 84: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 85: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 86: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	57,  // 87: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	57,  // 88: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	100, // 89: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	101, // 90: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 91: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	94,  // 92: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	107, // 93: witness.v1.Event.procedure_kind:type_name -> witness.v1.ProcedureKind
+	58,  // 94: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 95: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	58,  // 96: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	113, // 97: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	9,   // 98: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
+	93,  // 99: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	23,  // 100: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
+	113, // 101: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	2,   // 102: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 103: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 104: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
+	93,  // 105: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	93,  // 106: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	23,  // 107: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
+	2,   // 108: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
+	114, // 109: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	114, // 110: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	76,  // 111: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
+	1,   // 112: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
+	26,  // 113: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
+	114, // 114: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	1,   // 115: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
+	115, // 116: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	114, // 117: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	114, // 118: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	114, // 119: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	2,   // 120: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
+	2,   // 121: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
+	2,   // 122: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
+	2,   // 123: witness.v1.CancelOperationResponse.pair:type_name -> witness.v1.Pair
+	12,  // 124: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	14,  // 125: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	16,  // 126: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	18,  // 127: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	20,  // 128: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	24,  // 129: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	27,  // 130: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	29,  // 131: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	31,  // 132: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	33,  // 133: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	35,  // 134: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	37,  // 135: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	39,  // 136: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	85,  // 137: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	87,  // 138: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	89,  // 139: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	91,  // 140: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
+	41,  // 141: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	64,  // 142: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	66,  // 143: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	68,  // 144: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	70,  // 145: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	43,  // 146: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	6,   // 147: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	45,  // 148: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	53,  // 149: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	55,  // 150: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	116, // 151: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	117, // 152: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	118, // 153: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	119, // 154: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	120, // 155: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	47,  // 156: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	49,  // 157: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	51,  // 158: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	72,  // 159: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	74,  // 160: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	77,  // 161: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	79,  // 162: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	81,  // 163: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	83,  // 164: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	59,  // 165: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	61,  // 166: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	13,  // 167: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	15,  // 168: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	17,  // 169: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	19,  // 170: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	21,  // 171: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	25,  // 172: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	28,  // 173: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	30,  // 174: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	32,  // 175: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	34,  // 176: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	36,  // 177: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	38,  // 178: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	40,  // 179: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	86,  // 180: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	88,  // 181: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	90,  // 182: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	92,  // 183: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
+	42,  // 184: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	65,  // 185: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	67,  // 186: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	69,  // 187: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	71,  // 188: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	44,  // 189: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	7,   // 190: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	46,  // 191: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	54,  // 192: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	56,  // 193: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	121, // 194: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	122, // 195: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	123, // 196: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	124, // 197: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	125, // 198: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	48,  // 199: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	50,  // 200: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	52,  // 201: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	73,  // 202: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	75,  // 203: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	78,  // 204: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	80,  // 205: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	82,  // 206: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	84,  // 207: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	60,  // 208: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	62,  // 209: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	167, // [167:210] is the sub-list for method output_type
+	124, // [124:167] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -7866,10 +7918,13 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_agent_proto_init()
 	file_witness_v1_campaign_proto_init()
 	file_witness_v1_cluster_proto_init()
+	file_witness_v1_condition_proto_init()
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
 	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[58].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[60].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[62].OneofWrappers = []any{}

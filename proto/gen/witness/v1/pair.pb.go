@@ -706,8 +706,11 @@ type Policy struct {
 	// When the witness switches back to that host, in UTC: "daily 02:00-04:00" or "sat,sun 22:00-02:00"; empty: never.
 	// Absent in a response: never; in a request: unchanged.
 	FailbackWindow *string `protobuf:"bytes,25,opt,name=failback_window,json=failbackWindow,proto3,oneof" json:"failback_window,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The sites in which primary and mirror should be: "north,south", or "north" for both. Empty in a request: accept the
+	// present sites. Absent in a response: none were declared; in a request: unchanged.
+	Sites         *string `protobuf:"bytes,26,opt,name=sites,proto3,oneof" json:"sites,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -841,6 +844,13 @@ func (x *Policy) GetPreferredPrimary() string {
 func (x *Policy) GetFailbackWindow() string {
 	if x != nil && x.FailbackWindow != nil {
 		return *x.FailbackWindow
+	}
+	return ""
+}
+
+func (x *Policy) GetSites() string {
+	if x != nil && x.Sites != nil {
+		return *x.Sites
 	}
 	return ""
 }
@@ -1998,7 +2008,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x120\n" +
-	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xc0\x06\n" +
+	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xe5\x06\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12/\n" +
@@ -2015,10 +2025,12 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"spareAfter\x12>\n" +
 	"\rsite_failover\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\fsiteFailover\x120\n" +
 	"\x11preferred_primary\x18\x18 \x01(\tH\x01R\x10preferredPrimary\x88\x01\x01\x12,\n" +
-	"\x0ffailback_window\x18\x19 \x01(\tH\x02R\x0efailbackWindow\x88\x01\x01B\t\n" +
+	"\x0ffailback_window\x18\x19 \x01(\tH\x02R\x0efailbackWindow\x88\x01\x01\x12\x19\n" +
+	"\x05sites\x18\x1a \x01(\tH\x03R\x05sites\x88\x01\x01B\t\n" +
 	"\a_strictB\x14\n" +
 	"\x12_preferred_primaryB\x12\n" +
-	"\x10_failback_window\"\xcf\x01\n" +
+	"\x10_failback_windowB\b\n" +
+	"\x06_sites\"\xcf\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12!\n" +

@@ -1838,7 +1838,9 @@ type Promote struct {
 	// The reason, recorded in the history.
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The impact up to the decision, which cannot be reconstructed later. Since level 3.
-	Toll          *Toll `protobuf:"bytes,5,opt,name=toll,proto3" json:"toll,omitempty"`
+	Toll *Toll `protobuf:"bytes,5,opt,name=toll,proto3" json:"toll,omitempty"`
+	// The cause as a reason code, which only the leader knows. Since level 9.
+	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1906,6 +1908,13 @@ func (x *Promote) GetToll() *Toll {
 		return x.Toll
 	}
 	return nil
+}
+
+func (x *Promote) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // Toll is the write downtime and data loss caused by a change of primary.
@@ -5384,8 +5393,14 @@ type Policy struct {
 	PreferredPrimary string `protobuf:"bytes,14,opt,name=preferred_primary,json=preferredPrimary,proto3" json:"preferred_primary,omitempty"`
 	// When the witness switches back to that host; empty: never. Since level 8.
 	FailbackWindow string `protobuf:"bytes,15,opt,name=failback_window,json=failbackWindow,proto3" json:"failback_window,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The site in which the primary should be; empty: where it is. Since level 9.
+	PrimarySite string `protobuf:"bytes,16,opt,name=primary_site,json=primarySite,proto3" json:"primary_site,omitempty"`
+	// Likewise for the mirror. Since level 9.
+	MirrorSite string `protobuf:"bytes,17,opt,name=mirror_site,json=mirrorSite,proto3" json:"mirror_site,omitempty"`
+	// An operator has named these sites, so they are kept when the pair is back in them. Since level 9.
+	SitesDeclared bool `protobuf:"varint,18,opt,name=sites_declared,json=sitesDeclared,proto3" json:"sites_declared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -5521,6 +5536,27 @@ func (x *Policy) GetFailbackWindow() string {
 		return x.FailbackWindow
 	}
 	return ""
+}
+
+func (x *Policy) GetPrimarySite() string {
+	if x != nil {
+		return x.PrimarySite
+	}
+	return ""
+}
+
+func (x *Policy) GetMirrorSite() string {
+	if x != nil {
+		return x.MirrorSite
+	}
+	return ""
+}
+
+func (x *Policy) GetSitesDeclared() bool {
+	if x != nil {
+		return x.SitesDeclared
+	}
+	return false
 }
 
 // Pause records who paused automatic failover, and why.
@@ -6251,7 +6287,11 @@ type Event struct {
 	// The request; set only for an audit entry.
 	Asked *Asked `protobuf:"bytes,12,opt,name=asked,proto3" json:"asked,omitempty"`
 	// The chain up to this event (package chain); durable because an export is compared with it. Absent before level 2.
-	Hash          []byte `protobuf:"bytes,13,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash []byte `protobuf:"bytes,13,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The kind of the procedure, which the record forgets. Since level 9.
+	ProcedureKind ProcedureKind `protobuf:"varint,14,opt,name=procedure_kind,json=procedureKind,proto3,enum=witnesslog.v1.ProcedureKind" json:"procedure_kind,omitempty"`
+	// The cause as a reason code. Since level 9.
+	Reason        string `protobuf:"bytes,15,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6375,6 +6415,20 @@ func (x *Event) GetHash() []byte {
 		return x.Hash
 	}
 	return nil
+}
+
+func (x *Event) GetProcedureKind() ProcedureKind {
+	if x != nil {
+		return x.ProcedureKind
+	}
+	return ProcedureKind_PROCEDURE_KIND_UNSPECIFIED
+}
+
+func (x *Event) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // SnapshotPart is one part of a snapshot. A snapshot comes in parts so that neither side needs to hold the whole of it
@@ -7383,13 +7437,14 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"2\n" +
 	"\x06Expose\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
-	"\x05cause\x18\x02 \x01(\tR\x05cause\"\x8e\x01\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xa6\x01\n" +
 	"\aPromote\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1c\n" +
 	"\tprocedure\x18\x02 \x01(\tR\tprocedure\x12\x16\n" +
 	"\x06forced\x18\x03 \x01(\bR\x06forced\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12'\n" +
-	"\x04toll\x18\x05 \x01(\v2\x13.witnesslog.v1.TollR\x04toll\"\x8c\x01\n" +
+	"\x04toll\x18\x05 \x01(\v2\x13.witnesslog.v1.TollR\x04toll\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x8c\x01\n" +
 	"\x04Toll\x12\x1b\n" +
 	"\toutage_ns\x18\x01 \x01(\x03R\boutageNs\x12\x1f\n" +
 	"\voutage_more\x18\x02 \x01(\bR\n" +
@@ -7620,7 +7675,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x01(\tR\x05place\"\x9d\x04\n" +
+	"\x05place\x18\a \x01(\tR\x05place\"\x88\x05\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x12!\n" +
 	"\fheartbeat_ns\x18\x02 \x01(\x03R\vheartbeatNs\x12\x19\n" +
@@ -7637,7 +7692,11 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0espare_after_ns\x18\f \x01(\x03R\fspareAfterNs\x12\"\n" +
 	"\rsite_limit_ns\x18\r \x01(\x03R\vsiteLimitNs\x12+\n" +
 	"\x11preferred_primary\x18\x0e \x01(\tR\x10preferredPrimary\x12'\n" +
-	"\x0ffailback_window\x18\x0f \x01(\tR\x0efailbackWindow\"/\n" +
+	"\x0ffailback_window\x18\x0f \x01(\tR\x0efailbackWindow\x12!\n" +
+	"\fprimary_site\x18\x10 \x01(\tR\vprimarySite\x12\x1f\n" +
+	"\vmirror_site\x18\x11 \x01(\tR\n" +
+	"mirrorSite\x12%\n" +
+	"\x0esites_declared\x18\x12 \x01(\bR\rsitesDeclared\"/\n" +
 	"\x05Pause\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x9e\x05\n" +
@@ -7707,7 +7766,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x10upgraded_version\x18\x1a \x01(\rR\x0fupgradedVersion\x12,\n" +
 	"\x12outdated_system_id\x18\x1b \x01(\tR\x10outdatedSystemId\x12+\n" +
 	"\x11reclone_withdrawn\x18\x1c \x01(\x04R\x10recloneWithdrawn\x12*\n" +
-	"\x05marks\x18\x1d \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\xc7\x02\n" +
+	"\x05marks\x18\x1d \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\xa4\x03\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -7722,7 +7781,9 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	" \x01(\tR\x05cause\x12\x0e\n" +
 	"\x02by\x18\v \x01(\tR\x02by\x12*\n" +
 	"\x05asked\x18\f \x01(\v2\x14.witnesslog.v1.AskedR\x05asked\x12\x12\n" +
-	"\x04hash\x18\r \x01(\fR\x04hash\"\x81\x04\n" +
+	"\x04hash\x18\r \x01(\fR\x04hash\x12C\n" +
+	"\x0eprocedure_kind\x18\x0e \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\rprocedureKind\x12\x16\n" +
+	"\x06reason\x18\x0f \x01(\tR\x06reason\"\x81\x04\n" +
 	"\fSnapshotPart\x127\n" +
 	"\x06header\x18\x01 \x01(\v2\x1d.witnesslog.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04node\x18\x02 \x01(\v2\x13.witnesslog.v1.NodeH\x00R\x04node\x12)\n" +
@@ -8085,26 +8146,27 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	29,  // 107: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
 	85,  // 108: witnesslog.v1.Pair.marks:type_name -> witnesslog.v1.Marks
 	61,  // 109: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	78,  // 110: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	68,  // 111: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	75,  // 112: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	76,  // 113: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	79,  // 114: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	53,  // 115: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	58,  // 116: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	54,  // 117: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	62,  // 118: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	81,  // 119: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
-	81,  // 120: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
-	59,  // 121: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
-	82,  // 122: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
-	84,  // 123: witnesslog.v1.AdvanceMarks.pairs:type_name -> witnesslog.v1.PairMarks
-	85,  // 124: witnesslog.v1.PairMarks.marks:type_name -> witnesslog.v1.Marks
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	3,   // 110: witnesslog.v1.Event.procedure_kind:type_name -> witnesslog.v1.ProcedureKind
+	78,  // 111: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	68,  // 112: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	75,  // 113: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	76,  // 114: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	79,  // 115: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	53,  // 116: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	58,  // 117: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	54,  // 118: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	62,  // 119: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	81,  // 120: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
+	81,  // 121: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
+	59,  // 122: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
+	82,  // 123: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
+	84,  // 124: witnesslog.v1.AdvanceMarks.pairs:type_name -> witnesslog.v1.PairMarks
+	85,  // 125: witnesslog.v1.PairMarks.marks:type_name -> witnesslog.v1.Marks
+	126, // [126:126] is the sub-list for method output_type
+	126, // [126:126] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }

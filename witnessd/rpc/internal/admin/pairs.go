@@ -92,8 +92,8 @@ func (s *Service) CreatePair(
 		return nil, s.Refuse(bad, req.GetName())
 	}
 	policy, bad := convert.ToPolicy(pair.DefaultPolicy(), req.GetPolicy())
-	if m := req.GetPolicy(); m.GetPreferredPrimary()+m.GetFailbackWindow() != "" {
-		bad = apierr.BadRequest("set it after the pair has been created", "a new pair cannot have a preferred primary")
+	if m := req.GetPolicy(); m.GetPreferredPrimary()+m.GetFailbackWindow()+m.GetSites() != "" {
+		bad = apierr.BadRequest("set it after the pair has been created", "a new pair cannot have a preferred primary or site")
 	}
 	if bad == nil {
 		bad = s.checkPolicySupport(policy)
@@ -221,9 +221,11 @@ func (s *Service) ExplainPair(
 	if err != nil {
 		return nil, err
 	}
+	live.Nodes = s.Nodes()
 	m := &witnessv1.ExplainPairResponse{Pair: s.addArrivals(ctx, s.pairMessage(live, s.asOf(false)))}
-	m.Pair.Scheduled = s.findScheduled(live.Record.ID)
+	m.Pair.Scheduled, m.ModeChange = s.findScheduled(live.Record.ID), convert.FromModeChange(live)
 	for _, v := range pair.Explain(live.Record, live.Watch, live.Now) {
+		v = v.WithQuorum(live.Record, live.Watch, live.Now, live.Nodes)
 		m.Verdicts = append(m.Verdicts, convert.FromVerdict(s.explainDrain(live.Record, v)))
 	}
 	return m, nil
@@ -304,6 +306,9 @@ func (s *Service) SetPolicy(
 		policy, bad := convert.ToPolicy(r.Policy, req.GetPolicy())
 		if m := req.GetPolicy(); bad == nil && m != nil {
 			policy.Preference, bad = failback.ChangePreference(r, m.PreferredPrimary, m.FailbackWindow)
+		}
+		if m := req.GetPolicy(); bad == nil && m != nil && m.Sites != nil {
+			policy.Sites, bad = pair.ParseSites(&r, m.GetSites())
 		}
 		if bad == nil {
 			bad = s.checkPolicySupport(policy)
@@ -413,6 +418,9 @@ func (s *Service) AdoptPair(
 
 // pairMessage converts the leader's view of a pair and adds its labels and drains.
 func (s *Service) pairMessage(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
+	if l.Nodes == nil {
+		l.Nodes = s.Nodes()
+	}
 	m := convert.FromLive(l, asOf)
 	m.Labels, m.Drained = s.Ledger.Labels(l.Record.ID), s.hostDrains(l.Record)
 	return m
@@ -428,6 +436,8 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 // checkPolicySupport refuses the settings of later format levels until every node can read them.
 func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
+	case p.Sites != (pair.Sites{}):
+		return apierr.RequireSupport(s.Ledger.SupportsMarks(), "declared sites")
 	case p.Preference != (pair.Preference{}):
 		return apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "preferred primaries")
 	case p.Protection != (pair.Protection{}):

@@ -139,11 +139,13 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate", "Pair.scheduled",
-			"Prediction.host", "Prediction.outage",
+			"Prediction.host", "Prediction.outage", "Pair.condition",
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
-			"DrillOrder.silence", "Replica.delay", "ClusterAnswer.partner_report"}},
+			"DrillOrder.silence", "Policy.sites", "Replica.delay", "ClusterAnswer.partner_report"}},
+		"condition": {fromCondition(newFilled[pair.Condition](r)), []string{ // only agents' warnings have these
+			"Warning.command_host", "Warning.not_ready", "Warning.blocks_switchover", "Warning.blocks_restart"}},
 		"replica": {fromReplica(newFilled[pair.Replica](r)), nil},
 		"copy":    {fromCopy(newFilled[pair.Copy](r)), nil},
 		"verdict": {FromVerdict(verdict), nil},
@@ -275,8 +277,8 @@ func TestRoundTrip(t *testing.T) {
 			t.Fatalf("got %+v, %v\nwant %+v", got, bad, agent)
 		}
 		policy := newFilled[pair.Policy](r)
-		policy.Profile = CustomProfile
-		policy.Preference = pair.Preference{} // package failback reads it, because that needs the record
+		policy.Profile, policy.Sites = CustomProfile, pair.Sites{} // see ParseSites
+		policy.Preference = pair.Preference{}                      // package failback reads it, because that needs the record
 		if got, bad := ToPolicy(pair.DefaultPolicy(), fromPolicy(policy)); bad != nil || got != policy {
 			t.Fatalf("got %+v, %v\nwant %+v", got, bad, policy)
 		}

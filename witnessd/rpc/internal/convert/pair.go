@@ -63,6 +63,7 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
 		p.Targets, p.Drills, p.Protection, p.Preference = base.Targets, base.Drills, base.Protection, base.Preference
+		p.Sites = base.Sites
 	}
 	if m != nil && m.Strict != nil {
 		p.Strict = m.GetStrict()
@@ -172,17 +173,27 @@ func fromPrecondition(p pair.Precondition) *witnessv1.Precondition {
 
 // FromEvent converts an event of the history.
 func FromEvent(e ledger.Event) *witnessv1.Event {
-	return &witnessv1.Event{
+	m := &witnessv1.Event{
 		Sequence: e.Sequence, At: Timestamp(e.At),
 		Kind: string(e.Fact.Kind), Pair: string(e.Fact.Pair), PairName: e.Fact.PairName,
 		Revision: uint64(e.Fact.Revision), Epoch: uint64(e.Fact.Epoch), Host: string(e.Fact.Host),
 		Procedure: e.Fact.Procedure, Cause: e.Fact.Cause, By: e.Fact.By, Call: e.Asked.Call, From: e.Asked.From,
 		Request: e.Asked.Request, BasedOn: uint64(e.Asked.BasedOn), Outcome: e.Asked.Outcome, Hash: e.HashBytes(),
 	}
+	kind, reason := e.TypedCause()
+	if kind != 0 {
+		m.ProcedureKind = new(witnessv1.ProcedureKind(kind))
+	}
+	if reason != "" {
+		m.Reason = new(string(reason))
+	}
+	return m
 }
 
 // FromRecord converts the replicated record of a pair.
-func FromRecord(r pair.Record) *witnessv1.Pair {
+func FromRecord(r pair.Record) *witnessv1.Pair { return fromPair(r, pair.RecordedCondition(&r)) }
+
+func fromPair(r pair.Record, condition pair.Condition) *witnessv1.Pair {
 	m := &witnessv1.Pair{
 		Id: string(r.ID), Name: r.Name, Stage: witnessv1.Stage(r.Stage),
 		Revision: uint64(r.Revision), Epoch: uint64(r.Epoch), Primary: string(r.Primary), Mirror: string(r.Mirror),
@@ -193,6 +204,10 @@ func FromRecord(r pair.Record) *witnessv1.Pair {
 		Changed: Timestamp(r.Changed), EpochChanged: Timestamp(r.EpochChanged), Shared: fromShared(r),
 		Cost: fromCost(r.Cost), SharedPlaces: r.SharedPlaces(), Drill: fromDrill(r.Drill),
 		Drilled: Timestamp(r.Drilled), DrillDone: r.DrillDone, SiteStandby: string(r.SiteStandby),
+		Condition: fromCondition(condition),
+	}
+	if r.Policy.Sites.Declared { // not in fromPolicy, because agents have no use for them
+		m.Policy.Sites = new(r.Policy.Sites.String())
 	}
 	for _, c := range r.Replicas.All() {
 		m.Replicas = append(m.Replicas, &witnessv1.ReplicaState{Replica: fromReplica(c)})
@@ -205,7 +220,8 @@ func FromRecord(r pair.Record) *witnessv1.Pair {
 
 // FromLive converts a pair's record together with its hosts' latest reports.
 func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
-	m := FromRecord(l.Record)
+	condition := pair.ConditionOf(l.Record, l.Watch, l.Now, l.Nodes)
+	m := fromPair(l.Record, condition)
 	m.AsOf = asOf
 	for i, member := range l.Record.Members {
 		m.Hosts = append(m.Hosts, fromSeen(l, member.Host, l.Agents[i]))
@@ -214,13 +230,14 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 		addReplicaState(c, l)
 	}
 	m.LeaseLeft = durationpb.New(max(0, l.Watch.LeaseUntil.Sub(l.Now)))
-	blocked := pair.FailoverBlocker(l.Record, l.Watch, l.Now)
+	blocked := condition.Blocked
 	if m.FailoverReady = blocked == nil; blocked != nil {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
-	m.NextFault = FromPrediction(l.Record, pair.PredictNextFault(l.Record, l.Watch, l.Now))
+	m.NextFault = FromPrediction(l.Record, condition.NextFault)
+	m.CommitsWait = condition.Service == pair.ServiceCommitsWait
 	if l.Record.Stage == pair.StageReady {
-		m.Estimate = fromEstimate(pair.EstimateOf(l.Record, l.Watch, l.Now, blocked))
+		m.Estimate = fromEstimate(condition.Estimate)
 		addProtection(m, l)
 		addCopies(m, l)
 	} else {

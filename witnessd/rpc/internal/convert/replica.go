@@ -107,20 +107,16 @@ func addReplicaState(m *witnessv1.ReplicaState, l arbiter.PairSnapshot) {
 	}
 }
 
-// addProtection adds the state of a ready pair's strict commits, spares and site failover.
+// addProtection adds the state of a ready pair's spares and site failover.
 func addProtection(m *witnessv1.Pair, l arbiter.PairSnapshot) {
 	r, w := l.Record, l.Watch
-	if r.Policy.Strict {
-		primary, _, _ := w.SeenOf(r, r.Primary, l.Now)
-		m.CommitsWait = primary.CommitsWait && w.Fresh(r, r.Primary, l.Now)
-	}
 	if m.NextSpare = string(pair.NextSpare(r, w, l.Now)); m.GetNextSpare() != "" {
 		if mirror, _, _ := w.SeenOf(r, r.Mirror, l.Now); !mirror.Engine.Following || !w.Fresh(r, r.Mirror, l.Now) {
 			m.SpareIn = durationpb.New(max(0, w.SpareDue(r).Sub(l.Now)))
 		}
 	}
 	if r.Policy.SiteLimit > 0 {
-		m.SiteFailoverBlocked = firstBlocker(pair.SiteVerdict(r, w, l.Now))
+		m.SiteFailoverBlocked = firstBlocker(pair.SiteVerdict(r, w, l.Now).WithQuorum(r, w, l.Now, l.Nodes))
 		m.SiteFailoverReady = m.GetSiteFailoverBlocked() == nil
 	}
 }

@@ -1,0 +1,46 @@
+// Package oldtext is the only code that parses the product's own sentences. It recovers what earlier releases stated
+// only as text, for their stored events and for responses of their nodes. The patterns are those releases' wording.
+package oldtext
+
+import (
+	"slices"
+	"strings"
+)
+
+// ProcedureKind returns the number of the kind of procedure that an event's text names, or 0.
+func ProcedureKind(eventKind, text string) int {
+	if !strings.HasPrefix(eventKind, "PROCEDURE_") {
+		return 0
+	}
+	return 1 + slices.IndexFunc([]string{
+		"failover", "switchover", "forced failover", "reinstate", "remove", "restart", "mirror exchange",
+		"forced promotion", "site failover", "reclone", "upgrade",
+	}, func(name string) bool { return strings.HasPrefix(text, name) })
+}
+
+// Reason returns the reason code that an event's text implies, or "".
+func Reason(eventKind, text string) string {
+	if eventKind == "PROMOTED" && strings.Contains(text, "released epoch") {
+		return "EPOCH_RELEASED"
+	}
+	return ""
+}
+
+// Impact returns the part of an event's text that states downtime and loss, or "".
+func Impact(text string) string {
+	if i := strings.Index(text, "clients were "); i >= 0 {
+		return text[i:]
+	}
+	return ""
+}
+
+// Reword returns a stored text in today's terms: mode manual is called paused.
+func Reword(eventKind, text string) string {
+	if rest, paused := strings.CutPrefix(text, "mode is now manual"); paused && eventKind == "MODE_CHANGED" {
+		return "mode is now paused" + rest
+	}
+	return text
+}
+
+// TrimTitle returns a stored text without the title that it begins with.
+func TrimTitle(text, title string) string { return strings.TrimPrefix(text, title+": ") }

@@ -1,0 +1,178 @@
+package pair_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// votersOn returns a voter for each machine. A leading "-" marks one that is down.
+func votersOn(machines string) (nodes []pair.Node) {
+	for name := range strings.FieldsSeq(machines) {
+		id, down := strings.CutPrefix(name, "-")
+		nodes = append(nodes, pair.Node{ID: id, Addresses: []string{"127.0.0.1:7400"}, Voter: true, Up: !down})
+	}
+	return nodes
+}
+
+func TestReadyAgreesWithWhatIf(t *testing.T) {
+	for machines, want := range map[string]struct{ ready, endsWait bool }{
+		"x": {true, true}, "x y -z": {true, true}, "a b z": {true, true}, "-a y z": {true, true},
+		"a y -z": {}, "b y -z": {}, "a b x -y -z": {},
+		"a": {false, true}, "b": {false, true}, "a y": {false, true},
+	} {
+		l, nodes := armedLeader(t), votersOn(machines)
+		l.sendReports("a", "b")
+		survives := true
+		for _, m := range l.r.Members {
+			lost := pair.Lost{Hosts: map[pair.HostID]bool{m.Host: true}}
+			lost.Witness = pair.LoseNodes(nodes, nil, []pair.Member{m}).QuorumLost()
+			survives = survives && pair.Predict(l.r, l.w, l.now, lost).Fate >= pair.FateMoves
+		}
+		c := pair.ConditionOf(l.r, l.w, l.now, nodes)
+		explained := pair.Explain(l.r, l.w, l.now)[0].WithQuorum(l.r, l.w, l.now, nodes).Ready()
+		if survives != want.ready || explained != want.ready || (c.Protection == pair.ProtectionReady) != want.ready ||
+			(c.Blocked == nil) != want.ready || (c.NextFault.Fate == pair.FateMoves) != want.endsWait {
+			t.Errorf("nodes on %s: what-if %t, explain %t, %+v; want %+v", machines, survives, explained, c, want)
+		}
+	}
+}
+
+func TestLabOnOneMachineIsReady(t *testing.T) {
+	for address, warnings := range map[string]int{"127.0.0.1": 0, "192.0.2.1": 1} {
+		l := armedLeader(t)
+		l.sendReports("a", "b")
+		l.r.Members[0].LinkAddress, l.r.Members[1].LinkAddress = address+":1", address+":2"
+		nodes := []pair.Node{{ID: "w", Addresses: []string{address + ":3"}, Voter: true, Up: true}}
+		if c := pair.ConditionOf(l.r, l.w, l.now, nodes); c.Protection != pair.ProtectionReady || len(c.Warnings) != warnings {
+			t.Errorf("%s: %+v", address, c)
+		}
+	}
+}
+
+func TestConditionBesideReclone(t *testing.T) {
+	report := func(h pair.HostID, change func(*pair.Report)) func(*leader) {
+		return func(l *leader) { l.sendReport(h, withReplicaFields, change) }
+	}
+	for name, test := range map[string]struct {
+		change     func(*leader)
+		service    pair.ServiceState
+		protection pair.ProtectionState
+	}{
+		"healthy":    {func(*leader) {}, pair.ServiceServing, pair.ProtectionReady},
+		"exposed":    {func(l *leader) { l.r.Right = pair.RightSole }, pair.ServiceServing, pair.ProtectionExposed},
+		"paused":     {func(l *leader) { l.mustSubmit(pauseRequest()) }, pair.ServiceServing, pair.ProtectionPaused},
+		"silent":     {func(l *leader) { l.after(time.Minute) }, pair.ServiceUnreachable, pair.ProtectionNotReady},
+		"new leader": {(*leader).startTerm, pair.ServiceUnknown, pair.ProtectionNotReady},
+		"stopped":    {report("a", func(r *pair.Report) { r.Serving = false }), pair.ServiceDown, pair.ProtectionUnknown},
+		"waiting":    {report("a", func(r *pair.Report) { r.CommitsWait = true }), pair.ServiceCommitsWait, pair.ProtectionNotReady},
+		"split":      {report("d", func(r *pair.Report) { r.Serving = true }), pair.ServiceSplit, pair.ProtectionReady},
+		"critical":   {report("b", func(r *pair.Report) { r.Engine.Critical = "x" }), pair.ServiceServing, pair.ProtectionAtRisk},
+	} {
+		l := leaderRunning(t, pair.KindReclone, pair.StepClone, "c")
+		l.applyCommand(pair.Arm{Host: "a"})
+		l.r.Policy.Strict = true
+		l.after(2 * time.Second)
+		l.sendAllReports()
+		test.change(l)
+		c := pair.ConditionOf(l.r, l.w, l.now, nil)
+		if c.Service != test.service || c.Protection != test.protection || len(c.Activities) != 1 || c.IsBusy() {
+			t.Errorf("%s: %+v", name, c)
+		}
+	}
+}
+
+// moveMembers applies steps such as "spare:n2" to a pair with the primary n1. A host's first letter is its site.
+func moveMembers(t *testing.T, mirror pair.HostID, steps string) pair.Record {
+	t.Helper()
+	member := func(h pair.HostID) pair.Member {
+		return pair.Member{Host: h, Instance: "main", Place: "site=" + pair.Place(h[:1])}
+	}
+	r := pair.Record{Name: "p", Stage: pair.StageReady, Right: pair.RightSole, Primary: "n1", Mirror: mirror,
+		Members: [2]pair.Member{member("n1"), member(mirror)}, Replicas: &pair.Replicas{}}
+	r.Marks.Since = 1
+	for _, h := range []pair.HostID{"n2", "s1", "s2"} {
+		if h != mirror {
+			*r.Replicas = append(*r.Replicas, pair.Replica{Member: member(h), Spare: true})
+		}
+	}
+	for step := range strings.FieldsSeq(steps) {
+		verb, object, _ := strings.Cut(step, ":")
+		h := pair.HostID(object)
+		var body pair.Body = pair.ExchangeMirror{Host: h}
+		switch r.Procedure = nil; verb {
+		case "old":
+			r.Marks.Since = 0
+		case "exchange":
+			r.Procedure = &pair.Procedure{Kind: pair.KindExchange, Target: h}
+		case "switch":
+			r.Procedure = &pair.Procedure{Kind: pair.KindExchange, Target: h, Campaign: "c"}
+		case "promote":
+			body = pair.Promote{To: r.Mirror}
+		case "force":
+			r.Procedure = &pair.Procedure{Kind: pair.KindForcedReplica, Target: h, Epoch: r.Epoch}
+			body = pair.PromoteReplica{To: h, Mirror: "s2"}
+		case "replace":
+			body = pair.ReplaceMirror{Member: pair.Member{Host: h, Instance: "main"}}
+		case "announce":
+			body = pair.Announce{Member: member(h)}
+		case "sites":
+			r.Policy.Sites, _ = pair.ParseSites(&r, object)
+			continue
+		}
+		var err error
+		if r, _, err = r.Apply(pair.Command{Revision: r.Revision, Body: body}, 0); err != nil {
+			t.Fatalf("%s: %v", step, err)
+		}
+	}
+	return r
+}
+
+func TestPairRemembersItsSites(t *testing.T) {
+	for _, test := range []struct{ mirror, steps, want string }{
+		{"s1", "spare:n2", "replace-mirror p --host s2"},
+		{"s1", "exchange:n2 promote", "replace-mirror p --host s2"},
+		{"s1", "promote spare:s2", "replace-mirror p --host n2"},
+		{"s1", "promote switch:s2", "replace-mirror p --host n2"},
+		{"s1", "replace:n3 announce:n3", "replace-mirror p --host s2"},
+		{"s1", "replace:s3 announce:s3", ""},
+		{"s1", "spare:n2 exchange:s2", ""},
+		{"s1", "spare:n2 sites:", ""},
+		{"s1", "spare:s2 promote", ""},
+		{"s1", "old:n2", ""},
+		{"s1", "sites:n,s promote", "switchover p --to n1"},
+		{"s1", "sites:n", "replace-mirror p --host n2"},
+		{"n2", "exchange:s1 spare:n2", "replace-mirror p --host s2"},
+		{"n2", "switch:s1 promote switch:s2", ""},
+		{"n2", "force:s1", "switchover p --to n1"},
+		{"n2", "force:s1 switch:n1 promote switch:n2", ""},
+		{"n2", "force:s1 exchange:n1 promote exchange:n2", ""},
+	} {
+		r, got := moveMembers(t, pair.HostID(test.mirror), test.steps), ""
+		warnings := pair.RecordedCondition(&r).Warnings
+		if len(warnings) > 0 {
+			got = warnings[0].Command
+		}
+		if strings.TrimPrefix(got, "witnessctl pair ") != test.want || test.want == "" && len(warnings) > 0 {
+			t.Errorf("%+v: got %+v", test, warnings)
+		}
+	}
+	r := moveMembers(t, "s1", "")
+	for _, text := range []string{"x", "n,", ",", "n,s,n"} {
+		_, bad := pair.ParseSites(&r, text)
+		wantRefusal(t, bad, pair.ReasonBadSpec)
+	}
+}
+
+func TestPromotionHasTypedCause(t *testing.T) {
+	for released, want := range []pair.Reason{pair.ReasonPrimarySilent, pair.ReasonReleased} {
+		l := armedLeader(t)
+		l.after(4 * time.Second)
+		l.sendReport("b", func(r *pair.Report) { r.Promise, r.PartnerReleased = 0, pair.Epoch(released) })
+		if f := l.facts[len(l.facts)-1]; f.Kind != pair.FactPromoted || f.ProcedureKind != pair.KindFailover || f.Reason != want {
+			t.Errorf("got %#v, want %s", f, want)
+		}
+	}
+}

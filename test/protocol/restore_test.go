@@ -215,3 +215,68 @@ func TestRestoredBeforeReplacement(t *testing.T) {
 		}},
 	})
 }
+
+// TestRestoredWithoutPrimary restores a backup of a and b after c has replaced b and become the primary. The operator
+// names the hosts that the backup lacks (rule R25).
+func TestRestoredWithoutPrimary(t *testing.T) {
+	restore := func(t *testing.T, w *world, newcomers ...string) {
+		t.Helper()
+		backup := w.record
+		for _, name := range newcomers {
+			newHost(w, name).boot()
+			for _, b := range []pair.Body{
+				pair.SetMode{Mode: pair.ModeManual},
+				pair.ReplaceMirror{Member: pair.Member{Host: pair.HostID(name), Instance: "db"}},
+				pair.SetMode{Mode: pair.ModeAutomatic},
+			} {
+				w.mustSubmit(t, pair.CommandRequest{Body: b})
+				w.run(2 * time.Second)
+			}
+			w.armedAgain(t)
+			w.mustSubmit(t, pair.SwitchoverRequest{})
+			w.armedAgain(t)
+		}
+		w.restore(backup, 0)
+		w.run(10 * time.Second)
+		w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b"})
+		if w.run(10 * time.Second); w.record.Stage != pair.StageRestored {
+			t.Fatalf("adopted without its primary: %s", w.summary())
+		}
+	}
+	wantAdoption := func(t *testing.T, w *world, primary, mirror pair.HostID) {
+		t.Helper()
+		from := w.now
+		w.armedAgain(t)
+		w.wantRoles(t, primary, mirror)
+		if gap := w.longestGap(from); gap > 300*time.Millisecond || w.record.Replicas != nil {
+			t.Errorf("no write for %v; replicas %v", gap, w.record.Replicas)
+		}
+	}
+	runScenarios(t, []scenario{
+		{"it keeps serving", func(t *testing.T, w *world) {
+			restore(t, w, "c")
+			newHost(w, "d").boot()
+			w.mustRefuse(t, w.replicaRequest("d", false, 0), pair.ReasonForming)
+			w.mustSubmit(t, w.replicaRequest("c", false, 0))
+			wantAdoption(t, w, "c", "a")
+		}},
+		{"both hosts are new", func(t *testing.T, w *world) {
+			restore(t, w, "c", "d")
+			for _, name := range []string{"c", "d"} {
+				w.mustSubmit(t, w.replicaRequest(name, false, 0))
+				w.run(2 * time.Second)
+			}
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "a"})
+			wantAdoption(t, w, "d", "c")
+		}},
+		{"it is lost, and the pair can be removed", func(t *testing.T, w *world) {
+			restore(t, w, "c")
+			w.powerOffHosts("c")
+			w.mustSubmit(t, pair.AddReplicaRequest{Replica: w.replicaRequest("c", false, 0).Replica})
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "c"})
+			w.wantNoWrites(t, 10*time.Second)
+			w.mustSubmit(t, pair.RemoveRequest{HostOff: "c"})
+			w.waitFor(t, time.Minute, "the pair is removed", func() bool { return w.record.Stage == pair.StageRemoved })
+		}},
+	})
+}

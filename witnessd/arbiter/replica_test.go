@@ -237,6 +237,28 @@ func TestRestoreLeavesTheLastCopyRunning(t *testing.T) {
 	})
 }
 
+// TestOperatorAddsPrimaryAfterRestore restores a backup from before s replaced b and became the primary.
+func TestOperatorAddsPrimaryAfterRestore(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, b := newArmedPair(t)
+		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
+		c.raiseFormatLevel()
+		s := c.newAgent(o, "s", "id-s", "1")
+		for _, h := range []*agent{a, s} {
+			h.id, h.pairReport.Epoch, h.pairReport.EpochPrimary, h.pairReport.EpochMirror = a.id, 3, "s", "a"
+		}
+		reportFor(5*time.Second, a, b, s)
+		add := pair.AddReplicaRequest{Replica: pair.Replica{Member: pair.Member{Host: "s"}}}
+		if _, err := o.Ask(t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: add}); err != nil {
+			t.Fatal(err)
+		}
+		reportFor(2*time.Second, a, b, s)
+		if r := c.readPair(o, "sales").Record; r.Primary != "s" || r.Mirror != "a" || r.Replicas != nil {
+			t.Errorf("adopted as %+v", r)
+		}
+	})
+}
+
 // TestRepeatedExchangeKeepsInstance: the second request names a host that is already the mirror.
 func TestRepeatedExchangeKeepsInstance(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

@@ -107,11 +107,12 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 	c := req.Replica
 	b := SetReplica{Replica: Replica{Member: Member{Host: c.Host, Instance: c.Instance}, Spare: c.Spare, Delay: c.Delay},
 		By: req.By}
-	if r.Stage != StageReady {
+	missed := awaitsAdoption(r, w) && req.joinedAfterBackup(&r, &w)
+	if r.Stage != StageReady && !missed {
 		return nil, refuse(ReasonForming, "wait until it is ready", "pair %s is %v", r.Name, r.Stage)
 	}
 	next := r
-	if _, bad := next.setReplica(b); bad != nil || r.IsReplica(c.Host) {
+	if _, bad := next.setReplica(b); bad != nil || r.IsReplica(c.Host) || missed {
 		return b, bad
 	}
 	count := len(next.Replicas.All())
@@ -133,6 +134,16 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 			"%s holds another database (%s); nothing was touched", c.Host, rep.Engine.SystemID)
 	}
 	return b, nil
+}
+
+// joinedAfterBackup reports whether an epoch file supports the operator's word that a host belongs to a restored pair:
+// the newest file names the host, or the host has the pair's database in a later epoch. The adoption then waits for that
+// host like for any other, and gives it the role that the newest file names (rule R25).
+func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
+	h, own, newest := req.Replica.Host, req.Report, newestFile(w)
+	primary, _ := r.Member(r.Primary)
+	return newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror) ||
+		own != nil && own.Epoch > r.Epoch && own.Engine.SystemID != "" && own.Engine.SystemID == primary.SystemID
 }
 
 // checkMembersSupport requires that both members could feed that many replicas. An older agent would drop their

@@ -100,8 +100,9 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 		return fmt.Sprintf("%v of %v passed", round(waited), longest)
 	})
 	q.require(r.hasHost(primary), "the primary is a member of the pair", ReasonHostConflict, func() string {
-		return fmt.Sprintf("the primary of epoch %d is %s, but the restored pair consists of %s and %s", epoch, primary,
-			r.Members[0].Host, r.Members[1].Host)
+		return fmt.Sprintf("the primary of epoch %d is %s", epoch, primary) + either(r.hasHost(primary), "", fmt.Sprintf(
+			", which joined after the backup; run witnessctl replica add %s --host %s, and it stays the primary",
+			r.Name, primary))
 	})
 	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) {
 		q.checkUnlistedMirror(rep, w.Fresh(r, rep.Host, now), w.waivedMirror == rep.EpochMirror)
@@ -109,8 +110,10 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q.checkWaivedCopies(r, &w, primary, now)
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
 	a := Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}
-	if rep := newestFile(&w); rep.Epoch == epoch && rep.EpochHosts != nil {
-		a.Mirror, a.Replicas = rep.EpochMirror, rep.EpochHosts.withoutHost(primary).withoutHost(rep.EpochMirror)
+	rep := newestFile(&w)
+	if rep.Epoch == epoch && (rep.EpochHosts != nil || r.IsReplica(primary) || r.IsReplica(rep.EpochMirror)) {
+		a.Mirror = cmp.Or(rep.EpochMirror, r.Primary) // an agent of an earlier release names none
+		a.Replicas = rep.EpochHosts.withoutHost(primary).withoutHost(a.Mirror)
 	}
 	return a, q.verdict
 }

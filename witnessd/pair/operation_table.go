@@ -9,6 +9,7 @@ import (
 const (
 	exposesPair    = "the pair is exposed, so a lost primary needs a forced failover"
 	awaitsPromoted = "if the host to be promoted is lost, writes stop until that is detected"
+	occupiesSpare  = "if this replica is a spare, it cannot step in until it has caught up"
 )
 
 // procedureOperations lists the procedures. The first row that matches applies, and the last matches any.
@@ -20,12 +21,12 @@ func replicaOperations() []operation {
 	return []operation{{
 		name:      "restart of a replica",
 		isRunning: func(r Record) bool { return r.Procedure.Kind == KindRestart && r.IsReplica(r.Procedure.Target) },
-		occupies:  scopeProcedure, yields: needRepair | needPlanned | needCancel,
+		occupies:  scopeProcedure, yields: needRepair | needPlanned | needCancel, exception: occupiesSpare,
 		advance: advanceRestart,
 	}, {
 		name:      "reclone of a replica",
 		isRunning: func(r Record) bool { return r.Procedure.Kind == KindReclone && r.IsReplica(r.Procedure.Target) },
-		occupies:  scopeProcedure, yields: needRepair | needPlanned | needCancel,
+		occupies:  scopeProcedure, yields: needRepair | needPlanned | needCancel, exception: occupiesSpare,
 		advance: advanceMaintenance,
 	}}
 }
@@ -86,8 +87,9 @@ func roleOperations() []operation {
 	return []operation{{
 		name:      "promotion",
 		isRunning: func(r Record) bool { return r.Procedure.Step == StepPromote },
-		occupies:  scopeHosts, yields: needSiteFailover, stopsPrimary: true, exception: awaitsPromoted,
-		advance: advancePromotion,
+		occupies:  scopeHosts, yields: needSiteFailover, stopsPrimary: true,
+		exception: awaitsPromoted + "; once it serves, and until its mirror has rejoined, " + exposesPair,
+		advance:   advancePromotion,
 	}, {
 		name: "switchover", isRunning: isKind(KindSwitchover),
 		occupies: scopeHosts, yields: needSiteFailover | needForced | needMirror,
@@ -115,9 +117,10 @@ func otherOperations() []operation {
 		name:      "drill",
 		isRunning: func(r Record) bool { return r.Drill != nil && r.Drill.Step != DrillCount },
 		occupies:  scopeMirror, yields: needRepair | needPlanned | needCancel, busy: ReasonDrillUnderWay,
-		exception: "as in a switchover; a pulled plug also exposes the pair, and spare-after counts from its end",
-		abort:     func(r Record, _ need, why *Refusal) Body { return r.Drill.abortWith(why) },
-		describe:  describeDrill,
+		exception: "as in a switchover; a host whose plug is pulled cannot serve or take over for two leases and 5 s, " +
+			"and spare-after counts from then",
+		abort:    func(r Record, _ need, why *Refusal) Body { return r.Drill.abortWith(why) },
+		describe: describeDrill,
 	}, {
 		name:      "drill (verifying)",
 		isRunning: func(r Record) bool { return r.Drill != nil && r.Drill.Step == DrillCount },

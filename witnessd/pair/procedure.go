@@ -66,8 +66,8 @@ func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 			fmt.Sprintf("make sure that %s is off or isolated from its clients, then add --host-off %s", r.Primary, r.Primary),
 			"%s is unreachable and needs no lease: it may still be serving clients%s", r.Primary, req.sparedText())
 	case r.Right == RightSole && silent && !r.knowsMirror():
-		return nil, refuse(ReasonPrimarySilent, "bring its agent back, or remove and re-create the pair", "%s",
-			mirrorKnownText(r))
+		remedy := either(r.Replicas == nil, "remove and re-create the pair", "promote the former mirror with --to")
+		return nil, refuse(ReasonPrimarySilent, "bring its agent back, or "+remedy, "%s", mirrorKnownText(r))
 	case r.Right == RightSole && silent && mirror.Heard && mirror.Report.HearsPartner:
 		return nil, refuse(ReasonPrimaryHeard, "use switchover", "%s can still reach the agent of %s", r.Mirror, r.Primary)
 	}
@@ -78,11 +78,11 @@ func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 	}}, nil
 }
 
-func (w ForcedFailoverRequest) sparedText() string {
-	if w.Spared == "" {
+func (req ForcedFailoverRequest) sparedText() string {
+	if req.Spared == "" {
 		return ""
 	}
-	return "; " + w.Spared
+	return "; " + req.Spared
 }
 
 func (RemoveRequest) claim(*Record) claim {

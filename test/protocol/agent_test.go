@@ -256,10 +256,15 @@ func (a *agent) beatPartners() {
 		return
 	}
 	a.lastLink = a.e.now
+	callees := make([][]hold.Peer, 0, 4)
+	for _, h := range a.parts {
+		callees = append(callees, h.state.Callees())
+	}
 	for _, p := range a.e.agents {
 		var words []partnerMessage
-		for _, h := range a.parts {
-			if p != a && h.managed && !h.isMuted() && h.callsHost(p.name) {
+		for i, h := range a.parts {
+			calls := slices.ContainsFunc(callees[i], func(c hold.Peer) bool { return c.Host == p.name })
+			if p != a && h.managed && !h.isMuted() && calls {
 				words = append(words, partnerMessage{h, h.state.PartnerMessage()})
 			}
 		}
@@ -267,10 +272,6 @@ func (a *agent) beatPartners() {
 			a.askPartner(p, words)
 		}
 	}
-}
-
-func (h *host) callsHost(name string) bool {
-	return slices.ContainsFunc(h.state.Callees(), func(p hold.Peer) bool { return p.Host == name })
 }
 
 func (a *agent) askPartner(p *agent, words []partnerMessage) {

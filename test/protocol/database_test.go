@@ -116,8 +116,7 @@ func (d *database) observeState() hold.Observation {
 // isOpen reports whether clients can reach a primary here.
 func (d *database) isOpen() bool {
 	h := d.h
-	port := !h.kernel || h.letGo || h.endless || h.fenceAt != 0 && h.now() < h.fenceAt
-	return d.running && d.primary && port
+	return d.running && d.primary && (!h.kernel || h.letGo || h.endless || h.fenceAt != 0 && h.now() < h.fenceAt)
 }
 
 // cutOff disconnects all clients. Their pending commits are never acknowledged.

@@ -39,9 +39,10 @@ type scope struct {
 type ending int
 
 const (
-	recovery   ending = iota // all faults end, and every pair must recover with all of its commits
-	prediction               // machines are lost, with the result that what-if predicts
-	safeDrain                // a host is drained, and lost as soon as that is reported to be safe
+	recovery      ending = iota // all faults end, and every pair must recover with all of its commits
+	prediction                  // machines are lost, with the result that what-if predicts
+	safeDrain                   // a host is drained, and lost as soon as that is reported to be safe
+	operationLoss               // after a recovery, hosts are lost during operations
 )
 
 // move is one action in a plan.
@@ -72,6 +73,9 @@ func (c scope) generate(seed uint64) *schedule {
 	s.drawPlan(r)
 	if s.ending != recovery { // these compare durations, which a slow log or network would distort
 		s.chance, s.plan = chance{rhythm: s.rhythm, ticks: s.ticks, turns: s.turns}, s.plan[:r.IntN(len(s.plan))]
+	}
+	if s.ending == operationLoss { // it is long, and the recovery undoes most of the plan
+		s.plan = s.plan[:len(s.plan)/4]
 	}
 	return s
 }

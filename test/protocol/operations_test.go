@@ -35,6 +35,8 @@ func askSwitchover(s *schedule, r *rand.Rand) {
 	s.submitRequest(s.anyPair(r), pair.SwitchoverRequest{})
 }
 
+func askRemoval(s *schedule, r *rand.Rand) { s.submitRequest(s.anyPair(r), pair.RemoveRequest{}) }
+
 func askMode(s *schedule, r *rand.Rand) {
 	w, paused := s.anyPair(r), pick(r, pair.ModeManual, pair.ModeObserve)
 	s.submitCommand(w, pair.SetMode{Mode: pick(r, pair.ModeAutomatic, paused)})

@@ -33,7 +33,11 @@ func (w *world) watchPriority(before string, seconds int) {
 	if seconds++; blocked == "" || blocked != before {
 		seconds = 0
 	}
-	if seconds == yieldSeconds+int(w.record.LongestLease.Seconds()) {
+	wait := w.record.LongestLease
+	if d := w.record.Drill; blocked == "drill blocks spare" && d.Degree == pair.DegreePlug {
+		wait = w.record.Silence() // as the table declares
+	}
+	if seconds == yieldSeconds+int(wait.Seconds()) {
 		w.stall(blocked, "for %d s, at %s; %s", seconds, w.currentStep(), w.summary())
 	}
 	w.after(time.Second, func() { w.watchPriority(blocked, seconds) })
@@ -188,6 +192,12 @@ func (w *world) membersLackData() bool {
 // actAsOperator makes the decisions that the product leaves to an operator.
 func (s *schedule) actAsOperator(w *world) {
 	s.decideUpgrade(w, s.r)
+	for _, h := range w.parts {
+		_, listed := w.record.Host(pair.HostID(h.file.Primary))
+		if w.record.Stage == pair.StageRestored && h.known && !listed && h.report().Hosts == nil {
+			s.submitRequest(w, w.replicaRequest(h.file.Primary, false, 0))
+		}
+	}
 	for _, h := range w.parts {
 		if w.record.Stage == pair.StageRestored && !h.known {
 			w.reverted = true // the files that are left may name a primary with older data

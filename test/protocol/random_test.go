@@ -23,7 +23,9 @@ const failures = engines | changes | restores
 
 // scopes holds what each random test draws from.
 var scopes = map[string]scope{
-	"TestExplore":            {basic, everything, []ending{recovery, recovery, recovery, recovery, prediction, safeDrain}},
+	"TestExplore": {basic, everything, []ending{
+		recovery, recovery, recovery, recovery, prediction, safeDrain, operationLoss, operationLoss,
+	}},
 	"TestRandomFaults":       {basic, failures, []ending{recovery}},
 	"TestRandomSiteFaults":   {replicas, failures, []ending{recovery}},
 	"TestRandomReverts":      {reverts, basic, []ending{recovery}},
@@ -31,6 +33,7 @@ var scopes = map[string]scope{
 	"TestPredictions":        {basic, failures, []ending{prediction}},
 	"TestSitePredictions":    {replicas, failures, []ending{prediction}},
 	"TestSafeDrains":         {basic, failures, []ending{safeDrain}},
+	"TestRandomLosses":       {basic, replicas, []ending{operationLoss}},
 }
 
 // TestMain makes garbage collection less frequent, because worlds are small and short-lived.
@@ -42,7 +45,8 @@ func TestMain(m *testing.M) {
 // TestExplore combines all features. The tests below restrict it.
 func TestExplore(t *testing.T) {
 	explore(t, *seeds, "fault at drill/return", "fault at reclone/clone", "fault at upgrade/convert",
-		"fault at restart/restart", "restart done", "upgrade done", "reclone done", "break glass")
+		"fault at restart/restart", "restart done", "upgrade done", "reclone done", "break glass",
+		"ready, and failed over", "spare stepped in as announced", "drain safe")
 }
 
 func TestRandomFaults(t *testing.T) { explore(t, *seeds/2, "failover done", "switchover done") }
@@ -61,6 +65,20 @@ func TestCampaignsAndDrills(t *testing.T) {
 	if n := explore(t, *seeds/5, "campaign done", "drill done"); *seed == 0 && min(n["campaign done"], n["drill done"]) < *seeds/50 {
 		t.Error("too few campaigns or drills have succeeded")
 	}
+}
+
+// TestRandomLosses requires a loss during each operation that starts from a healthy pair.
+func TestRandomLosses(t *testing.T) {
+	wanted := []string{"loss needs an operator"}
+	for _, name := range []string{
+		"restart of a replica", "reclone of a replica", "restart of the primary", "restart of the mirror",
+		"mirror exchange", "reclone of the mirror", "removal", "upgrade (checking)", "upgrade (converting)",
+		"upgrade (starting)", "upgrade (cloning)", "promotion", "switchover", "forced failover", "drill",
+		"change of settings",
+	} {
+		wanted = append(wanted, "loss during "+name)
+	}
+	explore(t, *seeds/5, wanted...)
 }
 
 func TestSafeDrains(t *testing.T)      { explore(t, *seeds/10, "drain safe", "drain not safe") }

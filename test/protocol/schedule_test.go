@@ -56,6 +56,8 @@ func (s *schedule) play() {
 		s.predictAndLose()
 	case safeDrain:
 		s.drainAndLose()
+	case operationLoss:
+		s.loseDuringOperations()
 	}
 }
 
@@ -94,14 +96,18 @@ func (s *schedule) aim(n int) {
 		return
 	}
 	w := s.pairs[slices.IndexFunc(s.pairs, isBusy)]
-	for ; n > 1 && isBusy(w); n-- {
-		if step := w.currentStep(); !s.runUntil(15*time.Second, func() bool { return w.currentStep() != step }) {
-			break
-		}
+	for n > 1 && w.awaitNextStep() {
+		n--
 	}
 	if s.target = w; isBusy(w) {
 		s.counts["fault at "+w.currentStep()]++
 	}
+}
+
+// awaitNextStep runs until the current step of an operation has ended, and reports whether one did.
+func (w *world) awaitNextStep() bool {
+	step := w.currentStep()
+	return step != "" && w.runUntil(15*time.Second, func() bool { return w.currentStep() != step })
 }
 
 // currentStep names the step of the running procedure or drill, or returns "".

@@ -25,7 +25,7 @@ type edit struct{ file, old, new string }
 
 // The numbers of the last rules, R for pairs and C for corosync clusters.
 const (
-	lastRule        = 31
+	lastRule        = 32
 	lastClusterRule = 6
 )
 

@@ -85,7 +85,9 @@ func (r *runner) planCommands(m mutant) []command {
 	}
 	if !r.options.all {
 		for _, c := range m.commands {
-			add(c)
+			for _, batch := range c.withFurtherSeeds() {
+				add(batch)
+			}
 		}
 		for _, s := range allSuites() {
 			add(command{suite: s.name, args: s.quick})

@@ -37,18 +37,18 @@ const (
 
 const (
 	randomFaults = "^TestRandom(Site)?Faults$" // the tests that the sim suite runs
-	// seedBound matches the tests that any change of behavior can fail, because a known failure moves to another seed.
-	seedBound = "^Test(Explore|KnownFailures|CampaignsAndDrills)$"
+	// slowTests matches the random tests that would take most of the time of the scenarios suite.
+	slowTests = "^Test(Explore|RandomLosses|CampaignsAndDrills)$"
 )
 
 func simArgs(seeds int) []string {
 	return []string{"-test.run=" + randomFaults, "-seeds=" + strconv.Itoa(seeds), "-test.cpu=1", "-test.timeout=1h",
-		"-test.failfast", "-first=" + firstSeed}
+		"-test.failfast", "-first=" + strconv.Itoa(firstSeed)}
 }
 
 func allSuites() []suite {
 	unit := []string{"-test.failfast", "-test.timeout=5m"}
-	scenario := []string{"-test.skip=" + randomFaults + "|" + seedBound, "-test.failfast", "-test.timeout=3m"}
+	scenario := []string{"-test.skip=" + randomFaults + "|" + slowTests, "-test.failfast", "-test.timeout=3m"}
 	whole := []string{"-test.failfast", "-test.timeout=5m"}
 	short := append([]string{"-test.skip=^(TestHours|TestHundredsOfPairs)$"}, whole...)
 	engine := append([]string{"-test.run=" + postgresTests}, unit...)
@@ -77,8 +77,10 @@ func allSuites() []suite {
 const (
 	// quickSeeds sets the number of random schedules in the default run.
 	quickSeeds = 800
-	// firstSeed is beyond the simulation's default seeds, so that a known failure of progress is no catch.
-	firstSeed = "1001"
+	// firstSeed is beyond the seeds that the scenarios suite plays.
+	firstSeed = 1001
+	// extraBatches is how often a random test that has missed its mutant is repeated with other seeds.
+	extraBatches = 4
 )
 
 func suiteNames() []string {
@@ -101,6 +103,17 @@ type command struct {
 }
 
 func (c command) equal(o command) bool { return c.suite == o.suite && slices.Equal(c.args, o.args) }
+
+// withFurtherSeeds returns the command, followed by its repetitions if it is a random test of the simulation. Any change
+// can shift what a seed draws, so a catch must not depend on one batch.
+func (c command) withFurtherSeeds() []command {
+	list := []command{c}
+	for n := 1; c.suite == simSuite && n <= extraBatches; n++ {
+		first := "-first=" + strconv.Itoa(firstSeed+n*quickSeeds) // overrides the earlier flag
+		list = append(list, command{suite: c.suite, args: append(slices.Clone(c.args), first)})
+	}
+	return list
+}
 
 // sim returns the command that runs the random schedules of faults.
 func sim() command {

@@ -7,7 +7,7 @@ func allMutants() []mutant {
 		leaseMutants(), leaderMutants(), promotionMutants(), epochFileMutants(), armingMutants(), releaseMutants(),
 		restartMutants(), operatorMutants(), restoreMutants(), membershipMutants(), intervalMutants(), revertMutants(),
 		incarnationMutants(), drainMutants(), replicaMutants(), siteMutants(), markMutants(), clusterMutants(),
-		rankingMutants(),
+		rankingMutants(), operationMutants(),
 		withholdingMutants(),
 		postgresMutants(),
 	} {

@@ -84,6 +84,9 @@ func (w *Watch) pollHosts(r *Record, refresh bool, now Instant, acts []Action) [
 		partnerUrgent := partner.Report.Urgent && now <= partner.freshUntil(&r.Policy)
 		acts = w.Seen[i].pollHost(r, needed || partnerUrgent || siteAlarm, now, acts)
 	}
+	if w.mirrorFollowed > now { // a report holds only until the next is due, which a poll brings forward
+		w.mirrorFollowed = min(w.mirrorFollowed, max(now, w.lastKnown(*r, r.Mirror).due))
+	}
 	for i := range w.replicas {
 		acts = w.replicas[i].seen.pollHost(r, needed, now, acts)
 	}

@@ -40,6 +40,8 @@ func (a *agent) isRecognizable() bool {
 		switch {
 		case !a.alive || !h.known || !member || h.file.Epoch == 0 || partner == nil:
 			return false
+		case h.file.Override: // its disk alone lets it serve
+			return false
 		case e.leadership != nil && !recent(h.witnessAnswered):
 			return false
 		case partner.alive && !recent(h.partnerAnswered):

@@ -189,26 +189,43 @@ func (w *world) membersLackData() bool {
 	return w.primary().lacksData() && w.hosts[string(w.record.Mirror)].lacksData()
 }
 
-// actAsOperator makes the decisions that the product leaves to an operator.
-func (s *schedule) actAsOperator(w *world) {
-	s.decideUpgrade(w, s.r)
+// assistAdoption follows docs/guides/recovery.md for a restored pair.
+func (s *schedule) assistAdoption(w *world) {
+	isRestored := func() bool { return w.record.Stage == pair.StageRestored }
 	for _, h := range w.parts {
-		_, listed := w.record.Host(pair.HostID(h.file.Primary))
-		if w.record.Stage == pair.StageRestored && h.known && !listed && h.report().Hosts == nil {
+		if _, listed := w.record.Host(pair.HostID(h.file.Primary)); isRestored() && h.known && !listed && h.file.Hosts == nil {
 			s.submitRequest(w, w.replicaRequest(h.file.Primary, false, 0))
+			return
 		}
 	}
 	for _, h := range w.parts {
-		if w.record.Stage == pair.StageRestored && !h.known {
+		if isRestored() && !h.known {
 			w.reverted = true // the files that are left may name a primary with older data
 			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})
 		}
+		if isRestored() && w.leader != nil && h.alive {
+			p := pair.Explain(w.record, w.leader.watch, w.witnessNow())[0].Blocked()
+			if p != nil && p.Name == "the data of "+h.name+" can be compared" {
+				s.keepOff(h.agent, isRestored)
+			}
+		}
+		if len(s.off[h.name]) > 0 {
+			s.revive(h.agent)
+		}
 	}
+}
+
+// actAsOperator makes the decisions that the product leaves to an operator.
+func (s *schedule) actAsOperator(w *world) {
+	s.decideUpgrade(w, s.r)
+	s.assistAdoption(w)
 	p, intact := w.primary(), false
 	for _, m := range w.record.Hosts() {
-		intact = intact || !w.hosts[string(m.Host)].lacksData()
-		switch h := w.hosts[string(m.Host)]; {
-		case w.membersLackData() && !h.lacksData():
+		h := w.hosts[string(m.Host)]
+		c, isReplica := w.record.Replicas.Find(m.Host)
+		promotable := !h.lacksData() && (!isReplica || h.file.Followed > 0 && c.Delay == 0)
+		switch intact = intact || promotable; {
+		case w.membersLackData() && promotable:
 			s.submitRequest(w, promotionRequest(m.Host))
 		case (w.reverted || s.group > 0) && p.db.isOpen() && h.db.isForeign(p.db):
 			h.wipe() // a host or the witness went back to before an upgrade

@@ -96,6 +96,13 @@ groups:
         annotations:
           summary: "For 30 minutes, no spare of pair {{ $labels.pair }} has been ready to replace its mirror"
           do: "witnessctl pair explain {{ $labels.pair }} shows the reason. Fix the spare, or add one: witnessctl replica add {{ $labels.pair }} --host HOST --spare."
+      - alert: WitnessPairMisplaced
+        expr: max by (job, pair, code) (max_over_time(witnessd_pair_warning_info[1m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "For 15 minutes, primary and mirror of pair {{ $labels.pair }} have not been where they should be: {{ $labels.code }}"
+          do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessSiteFailoverNotReady
         # A paused pair has its own alert.
         expr: >-

@@ -272,6 +272,7 @@ tests:
     input_series:
       - {series: 'witnessd_pair_commits_wait{job="w", instance="n1", pair="sales"}', values: "1x130"}
       - {series: 'witnessd_pair_spare_ready{job="w", instance="n1", pair="sales"}', values: "0x130"}
+      - {series: 'witnessd_pair_warning_info{job="w", instance="n1", pair="sales", code="single_site"}', values: "1x130"}
       - {series: 'witnessd_pair_site_failover_ready{job="w", instance="n1", pair="sales"}', values: "0x130"}
       - {series: 'witnessd_pair_commits_wait{job="w", instance="n1", pair="fine"}', values: "0x4 1x2 0x130"}
       - {series: 'witnessd_pair_spare_ready{job="w", instance="n1", pair="fine"}', values: "1x130"}
@@ -288,6 +289,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WitnessCommitsWait", pair="sales"}', value: 1}
           - {labels: '{alertname="WitnessNoUsableSpare", pair="sales"}', value: 1}
+          - {labels: '{alertname="WitnessPairMisplaced", pair="sales"}', value: 1}
           - {labels: '{alertname="WitnessSiteFailoverNotReady", pair="sales"}', value: 1}
 
   - name: a ready cluster alerts only for a lasting warning, even during a leader change

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -91,9 +90,11 @@ func savedCommits(events []*witnessv1.Event, promotion *witnessv1.Event) (saved 
 	return saved
 }
 
-// hasKind reports whether the incident is of a kind. Stored events name it only at the start of their text.
+// hasKind reports whether the incident is of a kind.
 func (a *incidentRecord) hasKind(kind string) bool {
-	return slices.ContainsFunc(a.events, func(e *witnessv1.Event) bool { return strings.HasPrefix(e.GetCause(), kind) })
+	return slices.ContainsFunc(a.events, func(e *witnessv1.Event) bool {
+		return view.Kind(view.EventProcedure(e)) == kind
+	})
 }
 
 func (a *incidentRecord) promotesReplica() bool {
@@ -148,8 +149,8 @@ func (a *incidentRecord) impactText() string {
 		return view.Impact(a.pair.Pair)
 	}
 	for _, e := range slices.Backward(a.events) {
-		if _, impact, found := strings.Cut(e.GetCause(), "clients were "); found {
-			return table.Clean("clients were " + impact)
+		if impact := view.EventImpact(e); impact != "" {
+			return table.Clean(impact)
 		}
 	}
 	return "unknown"
@@ -157,7 +158,7 @@ func (a *incidentRecord) impactText() string {
 
 // steppedDown reports whether the old primary released its epoch, so that the witness did not wait for its leases.
 func steppedDown(decision *witnessv1.Event) bool {
-	return strings.Contains(decision.GetCause(), "released epoch")
+	return view.EventReason(decision) == "EPOCH_RELEASED"
 }
 
 // detectedBy names the source of the evidence for the promotion.

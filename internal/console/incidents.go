@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -117,7 +118,7 @@ func recordedIncident(i output.Incident) incidentRow {
 		return r // the event has the cause
 	case output.IncidentBreakGlass:
 		r.What, r.Path = i.Kind, ""
-		r.Cost = "outage and loss unknown; " + strings.TrimPrefix(r.Cost, i.Kind+": ")
+		r.Cost = "outage and loss unknown; " + oldtext.TrimTitle(r.Cost, i.Kind)
 	case output.IncidentForcedPromotion:
 		r.What = i.Kind + " of " + i.Host
 	case output.IncidentDrill:

@@ -25,20 +25,15 @@ type button struct{ Action, Label string }
 func (c *Console) offerActions(ctx context.Context, explained *witnessv1.ExplainPairResponse) (o offers) {
 	p, switchover := explained.GetPair(), question{}
 	for _, verdict := range explained.GetVerdicts() {
-		for _, check := range verdict.GetPreconditions() {
-			if !check.GetOk() && check.GetReason() == "AGENT_AHEAD_OF_RECORD" { // the witness then refuses even a pause
-				return offers{Refusal: "No change is possible: " + table.Clean(check.GetDetail()) + "."}
-			}
-		}
 		if verdict.GetAsked() == "SWITCHOVER" {
 			switchover = questionOf(verdict)
 		}
 	}
-	switch {
-	case p.GetDrill() != nil:
+	switch change := view.ModeChange(explained); {
+	case p.GetDrill() != nil && change.GetReason() != "AGENT_AHEAD_OF_RECORD":
 		return offers{Buttons: []button{{"stop-drill", "Stop the drill"}}}
-	case view.IsBusy(p):
-		return offers{Refusal: "A procedure is in progress."}
+	case !change.GetOk(): // the other actions need more than a pause does
+		return offers{Refusal: "No change is possible: " + table.Clean(change.GetDetail()) + "."}
 	}
 	o.addIf(switchover.ok || switchover.waivable, button{"switchover", "Switch over"}, "No switchover", switchover)
 	if p.GetPause() != nil {

@@ -161,6 +161,7 @@ func (d *pairData) addReports(p *witnessv1.Pair) {
 func dropReports(p *witnessv1.Pair) *witnessv1.Pair {
 	p = proto.CloneOf(p)
 	p.AsOf, p.Hosts, p.Estimate, p.FailoverReady = &witnessv1.AsOf{Stale: true}, nil, nil, false
+	p.Condition = nil
 	for _, c := range p.GetReplicas() {
 		c.Host = nil
 	}
@@ -189,6 +190,8 @@ func failoverAnswer(p *witnessv1.Pair, seen *snapshot) (answer table.Cell, why s
 		return table.Cell{Text: "unknown", Style: table.Bad}, "the data is stale"
 	case view.Attaching(p):
 		return table.Cell{Text: "not yet", Style: table.Warn}, p.GetMirror() + " is rejoining"
+	case view.QuorumAtRisk(p):
+		return table.Cell{Text: "not ready", Style: table.Bad}, view.Blocked(p)
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p)
 	case !seen.hasQuorum():

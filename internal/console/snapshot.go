@@ -105,9 +105,7 @@ func (e *entry) sameTags(next *entry) bool {
 }
 
 // Down reports whether the pair lacks a single working primary, including during a change of primary.
-func (e *entry) Down() bool {
-	return e.State.Level <= view.Outage || e.GetProcedure() != nil && len(e.GetHosts()) > 0 && !view.Serves(e.Pair)
-}
+func (e *entry) Down() bool { return e.State.Level <= view.Outage }
 
 // Unprotected reports whether losing a host may lose data, or cause an outage that needs an operator.
 func (e *entry) Unprotected() bool {

@@ -3,7 +3,9 @@
 package oldtext
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -44,3 +46,14 @@ func Reword(eventKind, text string) string {
 
 // TrimTitle returns a stored text without the title that it begins with.
 func TrimTitle(text, title string) string { return strings.TrimPrefix(text, title+": ") }
+
+// ProgressKey reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths. Agents
+// report their progress only in this form.
+func ProgressKey(step string) string {
+	name, rest, _ := strings.Cut(step, " ")
+	percent, _, found := strings.Cut(rest, " %")
+	if n, err := strconv.Atoi(percent); err == nil && found {
+		return fmt.Sprintf("%s %d", name, n/10)
+	}
+	return name
+}

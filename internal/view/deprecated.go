@@ -11,7 +11,7 @@ func (v View) Emptied(hosts []string, pairs []*witnessv1.Pair) (text string, saf
 	lost := &witnessv1.ListPredictionsResponse{}
 	for _, p := range pairs {
 		prediction := &witnessv1.Prediction{Pair: p.GetName(), Detail: StateOf(p).Note}
-		if Serves(p) && p.GetProcedure() == nil && p.GetDrill() == nil {
+		if Serves(p) && foregroundProcedure(p) == nil && p.GetDrill() == nil {
 			prediction.Fate = witnessv1.Fate_FATE_SERVES
 		}
 		lost.Pairs = append(lost.Pairs, prediction)

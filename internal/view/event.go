@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -54,10 +55,7 @@ func Cause(e *witnessv1.Event) string {
 	if e.GetKind() == "CHANGE" && e.GetCall() == "Configure" && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
 		return "Configure from " + e.GetFrom() + ": passed on to the hosts, which may refuse it"
 	}
-	if reason, paused := strings.CutPrefix(e.GetCause(), "mode is now manual"); paused && e.GetKind() == "MODE_CHANGED" {
-		return "mode is now " + Mode(witnessv1.Mode_MODE_MANUAL) + reason
-	}
-	return e.GetCause()
+	return oldtext.Reword(e.GetKind(), e.GetCause())
 }
 
 // requestSubjects extracts the host, node and certificate serial from an audited request. The request is untrusted and

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/oldtext"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -39,8 +40,7 @@ func incidentOf(e *witnessv1.Event) (output.Incident, bool) {
 	return i, true
 }
 
-// incidentKind is empty for an event that ends no incident. Stored events name the kind of their procedure only at the
-// start of their text.
+// incidentKind is empty for an event that ends no incident.
 func incidentKind(e *witnessv1.Event) string {
 	switch e.GetKind() {
 	case "OUTAGE":
@@ -55,7 +55,7 @@ func incidentKind(e *witnessv1.Event) string {
 		for _, kind := range []string{
 			output.IncidentFailover, output.IncidentForced, output.IncidentForcedPromotion, output.IncidentSiteFailover,
 		} {
-			if strings.HasPrefix(e.GetCause(), kind) && !OfDrill(e.GetProcedure()) {
+			if Kind(EventProcedure(e)) == kind && !OfDrill(e.GetProcedure()) {
 				return kind
 			}
 		}
@@ -83,4 +83,16 @@ func IncidentDowntime(i output.Incident) string {
 	default:
 		return exactDuration(i.OutageMs)
 	}
+}
+
+// EventImpact describes the downtime and data loss that an event records, or returns "".
+func EventImpact(e *witnessv1.Event) string {
+	var i output.Incident
+	if json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {
+		return oldtext.Impact(e.GetCause())
+	}
+	if i.Measured = true; i.LossMs > 0 || i.LossMore {
+		return e.GetCause() // only the text has the size of the loss
+	}
+	return "clients were without a primary for " + IncidentDowntime(i) + " and lost nothing"
 }

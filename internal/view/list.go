@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -209,7 +210,7 @@ const settleTimeout = 10 * time.Second
 // isResuming reports whether a primary that stepped down for a failed procedure has just been re-promoted.
 func isResuming(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	primary := findHost(p, p.GetPrimary())
-	return !o.GetDone() && p.GetProcedure() == nil && p.GetEpoch() > o.GetProcedure().GetEpoch() &&
+	return !o.GetDone() && foregroundProcedure(p) == nil && p.GetEpoch() > o.GetProcedure().GetEpoch() &&
 		o.GetProcedure().GetTarget() != p.GetPrimary() && isRecent(p.GetEpochChanged(), p.GetAsOf()) &&
 		primary.GetFresh() && !primary.GetReport().GetServing() && primary.GetReport().GetComplaint() == ""
 }
@@ -230,7 +231,7 @@ func isAttaching(p *witnessv1.Pair, o *witnessv1.Outcome) bool {
 	young := isRecent(p.GetEpochChanged(), p.GetAsOf()) || isRecent(o.GetEnded(), p.GetAsOf())
 	if !o.GetDone() || !young || o.GetProcedure().GetTarget() != target ||
 		p.GetStage() != witnessv1.Stage_STAGE_READY || p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC ||
-		p.GetProcedure() != nil || p.GetFailoverReady() || !findHost(p, p.GetMirror()).GetFresh() {
+		foregroundProcedure(p) != nil || failsOver(p) || !findHost(p, p.GetMirror()).GetFresh() {
 		return false
 	}
 	_, bad := outageState(p)
@@ -246,18 +247,8 @@ func isRecent(t *timestamppb.Timestamp, now *witnessv1.AsOf) bool {
 // the note, whose ages and lag change constantly.
 func ChangeKey(p *witnessv1.Pair) string {
 	return fmt.Sprint(StateOf(p).Word, p.GetPrimary(), p.GetMirror(), p.GetEpoch(), p.GetRight(), p.GetMode(),
-		p.GetProcedure().GetStep(), progressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()),
+		p.GetProcedure().GetStep(), oldtext.ProgressKey(findHost(p, p.GetMirror()).GetReport().GetEngine().GetStep()),
 		replicaChangeKey(p))
-}
-
-// progressKey reduces a step such as "clone 45 % (1.2 of 2.6 GB, ...)" to its name and progress in tenths.
-func progressKey(step string) string {
-	name, rest, _ := strings.Cut(step, " ")
-	percent, _, found := strings.Cut(rest, " %")
-	if n, err := strconv.Atoi(percent); err == nil && found {
-		return fmt.Sprintf("%s %d", name, n/10)
-	}
-	return name
 }
 
 // Stamp formats the time of a response, by the responding node's clock.

@@ -46,7 +46,7 @@ func olderState(p *witnessv1.Pair) (State, bool) {
 		clients = "; clients may still write to " + primary
 	}
 	switch keepers := findKeepers(p); {
-	case p.GetProcedure() != nil:
+	case runningProcedure(p).GetStopsPrimary():
 		return State{}, false
 	case len(keepers) > 0:
 		if Serves(p) {
@@ -66,7 +66,7 @@ func olderRemedy(p *witnessv1.Pair) string {
 	switch {
 	case len(Options(p)) > 0:
 		return "decide which data to keep; witnessctl pair failover " + p.GetName() + " --dry-run compares the copies"
-	case p.GetFailoverReady():
+	case failsOver(p):
 		return "wait: " + p.GetMirror() + " takes over automatically"
 	}
 	return "wait until " + p.GetMirror() + " has caught up with " + p.GetPrimary()
@@ -81,7 +81,7 @@ func Options(p *witnessv1.Pair) []Option {
 	if keepers := findKeepers(p); len(keepers) > 0 {
 		return keeperOptions(p, keepers)
 	}
-	if Serves(p) || p.GetFailoverReady() || !isOlder(p, primary) && hostReachingPrimary(p) != "" {
+	if Serves(p) || failsOver(p) || !isOlder(p, primary) && hostReachingPrimary(p) != "" {
 		return nil
 	}
 	options := []Option{{Text: "bring " + primary + " back with the disks from before the revert, which loses nothing"}}

@@ -10,31 +10,6 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Protected reports whether a pair is known to accept writes now, and to survive the loss of either host.
-func Protected(p *witnessv1.Pair) bool {
-	if next := p.GetNextFault(); next != nil {
-		return !Unserved(next) && !CommitsWait(p)
-	}
-	return p.GetFailoverReady() && Serves(p) && p.GetDrill() == nil // a node of an earlier release
-}
-
-// Unprotected explains why a pair is not [Protected], or returns "" if it is.
-func Unprotected(p *witnessv1.Pair) string {
-	switch {
-	case Protected(p):
-		return ""
-	case p.GetAsOf().GetStale():
-		return "the data is stale"
-	case CommitsWait(p):
-		return waitingText
-	case !p.GetFailoverReady():
-		return Blocked(p)
-	case p.GetNextFault() == nil && Serves(p):
-		return "a drill is in progress"
-	}
-	return cmp.Or(p.GetNextFault().GetDetail(), p.GetPrimary()+" is not known to accept writes")
-}
-
 // RebootRisks lists the reasons not to reboot hosts, given all pairs and the predictions for losing those hosts.
 // It is empty if all their pairs would stay up and the witness would keep its quorum.
 func RebootRisks(hosts []string, pairs []*witnessv1.Pair, lost *witnessv1.ListPredictionsResponse) []string {

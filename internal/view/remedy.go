@@ -15,17 +15,19 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 		return blockedPrimaryRemedy(p)
 	case older:
 		return olderRemedy(p)
-	case CommitsWait(p) && p.GetProcedure() == nil:
+	case CommitsWait(p) && foregroundProcedure(p) == nil:
 		return waitingRemedy(p)
 	case p.GetFailoverReady(), p.GetAsOf().GetStale(), p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return ""
+	case QuorumAtRisk(p):
+		return "start the witness nodes that are down, or add nodes on other machines; see witnessctl status"
 	case lostSiteRemedy(p) != "":
 		return lostSiteRemedy(p)
 	case !m.GetHeard() && !findHost(p, p.GetPrimary()).GetHeard():
 		return "" // the witness's leader has just changed
 	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
 		return "witnessctl pair upgrade " + name + " --continue (or --rollback)"
-	case p.GetProcedure() != nil:
+	case foregroundProcedure(p) != nil:
 		return "wait for it to finish: witnessctl pair watch " + name
 	case (sole || !m.GetFresh()) && !findHost(p, p.GetPrimary()).GetFresh():
 		return lostPrimaryRemedy(p)
@@ -36,7 +38,7 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 	case mirrorRemedy(p) == "":
 		return ""
 	}
-	return joinClauses(mirrorRemedy(p), exchangeRemedy(p))
+	return joinAlternatives(mirrorRemedy(p), exchangeRemedy(p))
 }
 
 // blockedPrimaryRemedy is for a stopped primary that its agent refuses to start, while the mirror cannot take over
@@ -48,7 +50,7 @@ func blockedPrimaryRemedy(p *witnessv1.Pair) string {
 	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && m.GetReport().GetEngine().GetNotPromotable() != ""
 	fix := fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable())
 	switch best := bestStandby(p); {
-	case !blocked || p.GetProcedure() != nil || len(Options(p)) > 0:
+	case !blocked || foregroundProcedure(p) != nil || len(Options(p)) > 0:
 	case best != "" && p.GetRight() == witnessv1.Right_RIGHT_SOLE:
 		return fmt.Sprintf("%s; but if %s has lost data, %s may have more: first compare their positions, and to "+
 			"promote it and give up whatever it lacks, run %s", fix, p.GetPrimary(), best, forceCommand(p, best))

@@ -4,23 +4,30 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // waitingRemedy lists the ways to end the wait of a strict pair's commits.
 func waitingRemedy(p *witnessv1.Pair) string {
-	others := joinClauses(exchangeRemedy(p),
-		"or commit without a synchronous standby: witnessctl pair set "+p.GetName()+" --strict=false")
+	others := joinAlternatives(exchangeRemedy(p),
+		"commit without a synchronous standby: witnessctl pair set "+p.GetName()+" --strict=false")
 	m := findHost(p, p.GetMirror())
 	switch rejoins := m.GetFresh() && m.GetReport().GetEngine().GetStep() != ""; {
 	case rejoins && IsCloneBlocked(p):
-		return strings.TrimPrefix(others, "or ")
+		return others
 	case rejoins, isReplicating(m):
-		return "wait until " + p.GetMirror() + " has caught up; " + others
+		return "wait until " + p.GetMirror() + " has caught up; or " + others
 	}
-	return "bring " + p.GetMirror() + " back; " + others
+	return "bring " + p.GetMirror() + " back; or " + others
+}
+
+// joinAlternatives joins two remedies, either of which may be empty.
+func joinAlternatives(a, b string) string {
+	if a == "" || b == "" {
+		return a + b
+	}
+	return a + "; or " + b
 }
 
 // IsCloneBlocked reports whether the waiting commits of a strict pair keep a clone from finishing.
@@ -52,7 +59,7 @@ func exchangeRemedy(p *witnessv1.Pair) string {
 	case remote:
 		cost = ", so that commits cross sites"
 	}
-	return fmt.Sprintf("or make %[1]s the mirror now%[2]s: witnessctl pair replace-mirror %[3]s --host %[1]s", host, cost,
+	return fmt.Sprintf("make %[1]s the mirror now%[2]s: witnessctl pair replace-mirror %[3]s --host %[1]s", host, cost,
 		p.GetName())
 }
 
@@ -60,7 +67,7 @@ func exchangeRemedy(p *witnessv1.Pair) string {
 // replica can help.
 func lostSiteRemedy(p *witnessv1.Pair) string {
 	primary := findHost(p, p.GetPrimary())
-	if primary.GetFresh() || findHost(p, p.GetMirror()).GetFresh() || p.GetProcedure() != nil {
+	if primary.GetFresh() || findHost(p, p.GetMirror()).GetFresh() || foregroundProcedure(p) != nil {
 		return ""
 	}
 	best := bestStandby(p)

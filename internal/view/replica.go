@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -167,7 +168,8 @@ func replicaChangeKey(p *witnessv1.Pair) string {
 	for _, c := range p.GetReplicas() {
 		state, _ := replicaStatus(p, c)
 		r := c.GetHost().GetReport()
-		keys = append(keys, fmt.Sprint(ReplicaHost(c), state, progressKey(r.GetEngine().GetStep()), r.GetComplaint() != ""))
+		progress := oldtext.ProgressKey(r.GetEngine().GetStep())
+		keys = append(keys, fmt.Sprint(ReplicaHost(c), state, progress, r.GetComplaint() != ""))
 	}
 	return strings.Join(keys, " ")
 }

@@ -16,16 +16,11 @@ const defaultSpareTimeout = 5 * time.Minute
 
 const waitingText = "commits wait for a mirror, because the pair is strict"
 
-// CommitsWait reports whether a strict pair's primary is known to complete no commit, because it has no mirror.
-func CommitsWait(p *witnessv1.Pair) bool {
-	return p.GetCommitsWait() && findHost(p, p.GetPrimary()).GetFresh()
-}
-
 // waitingState is the state of a pair whose commits wait.
 func waitingState(p *witnessv1.Pair) State {
 	cause := joinClauses(exposureCause(p), spareCountdown(p))
-	if q := p.GetProcedure(); q != nil {
-		cause = stepText(q)
+	if a := foregroundProcedure(p); a != nil {
+		cause = activityState(p, a).Note
 	}
 	return State{"commits wait", Outage, "the pair is strict and has no synchronous standby: " + cause}
 }
@@ -37,13 +32,16 @@ func spareTimeout(p *witnessv1.Pair) time.Duration {
 
 func siteLimit(p *witnessv1.Pair) time.Duration { return p.GetPolicy().GetSiteFailover().AsDuration() }
 
-// Safeguards returns a row for each of the optional settings, such as strict commits, if the pair has a use for it.
+// Safeguards returns a row for each of the optional settings, such as strict commits, if the pair has a use for it,
+// and for each running or scheduled operation.
 func Safeguards(p *witnessv1.Pair) []Fact {
 	var rows factList
 	rows.addCell("strict", strictStatus(p))
 	rows.addCell("spare", spareStatus(p))
 	rows.addCell("site failover", siteStatus(p))
 	rows.addCell("preferred", preferenceStatus(p))
+	rows.addText("sites", p.GetPolicy().GetSites())
+	rows.addActivities(p)
 	rows.addText("next", Scheduled(p.GetScheduled()))
 	return rows
 }
@@ -70,6 +68,8 @@ func spareStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "not used while automatic failover is off", Style: table.Warn}
 	case spareCountdown(p) != "":
 		return table.Cell{Text: spareCountdown(p), Style: table.Warn}
+	case p.GetNextSpare() != "" && QuorumAtRisk(p):
+		return table.Cell{Text: p.GetNextSpare() + " would step in only if the witness kept its quorum", Style: table.Warn}
 	case p.GetNextSpare() != "":
 		return table.Cell{Style: table.Good,
 			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %v", p.GetNextSpare(), spareTimeout(p))}
@@ -127,6 +127,9 @@ func safeguardSettings(p *witnessv1.Pair) (text string) {
 	}
 	if siteLimit(p) > 0 {
 		text += ", site failover " + siteLimit(p).String()
+	}
+	if sites := p.GetPolicy().GetSites(); sites != "" {
+		text += ", sites " + sites
 	}
 	return text
 }

@@ -213,6 +213,8 @@ func (v View) renderVerdict(p *witnessv1.Pair) string {
 		answer := "no"
 		if checkFailed(p) {
 			answer = "not proven"
+		} else if QuorumAtRisk(p) {
+			answer = "not ready"
 		}
 		text := question + v.Screen.Paint(answer, table.Bad) + table.Behind(len(question+answer), why, v.Screen.Width)
 		if do := FailoverRemedy(p); do != "" {

@@ -10,14 +10,16 @@ import (
 // response does not show that.
 func Since(p *witnessv1.Pair) time.Time {
 	at := p.GetAsOf().GetAt().AsTime()
-	switch s := StateOf(p); {
-	case p.GetProcedure() != nil && (IsBusy(p) || s.Level == Attention):
+	c, s := conditionOf(p), StateOf(p)
+	switch a := runningProcedure(p); {
+	case a != nil && s.Word == activityState(p, a).Word:
 		return p.GetProcedure().GetStarted().AsTime()
-	case s.Word == "primary unreachable":
+	case c.GetService() == serviceUnreachable:
 		return lastReportTime(findHost(p, p.GetPrimary()), at)
-	case p.GetStage() != witnessv1.Stage_STAGE_READY, p.GetPause() != nil, s.Word == "exposed":
+	case p.GetStage() != witnessv1.Stage_STAGE_READY, p.GetPause() != nil,
+		c.GetProtection() == protectionExposed && s.Level == Problem:
 		return p.GetChanged().AsTime()
-	case s.Word == "not ready":
+	case c.GetProtection() == protectionNotReady && s.Level == Problem:
 		return lastReportTime(findHost(p, p.GetMirror()), at)
 	default:
 		return time.Time{}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -30,7 +29,7 @@ type State struct {
 	Note  string
 }
 
-// StateOf returns the most serious known condition of a pair. For a stale response it describes only the record.
+// StateOf puts the witness's condition of a pair into words. For a stale response it describes only the record.
 func StateOf(p *witnessv1.Pair) State {
 	s := stateOf(p)
 	// A copy of a host is named in every state, and first, because lists cut long notes.
@@ -77,14 +76,14 @@ func stateOf(p *witnessv1.Pair) State {
 	default:
 	}
 	if p.GetAsOf().GetStale() {
-		s := recordedState(p)
+		s := servingState(p)
 		s.Level = min(s.Level, Attention) // the record alone does not show that all is well
 		return s
 	}
 	if s, bad := outageState(p); bad {
 		return s
 	}
-	return recordedState(p)
+	return servingState(p)
 }
 
 // watchedState returns the state of a pair whose agents only monitor it, and whether p is such a pair.
@@ -103,93 +102,90 @@ func watchedState(p *witnessv1.Pair) (State, bool) {
 	return State{"watched", Fine, ""}, true
 }
 
-// outageState returns a state and true unless the recorded primary is the only host that accepts writes, and no host is
-// older than the pair. A running procedure explains a missing primary, but not a second one.
+// outageState words the condition's service, and returns false if there is nothing wrong with it. A procedure that has
+// stopped the primary gives the outage its name.
 func outageState(p *witnessv1.Pair) (State, bool) {
-	primary := findHost(p, p.GetPrimary())
-	for _, h := range AllHosts(p) {
-		if h != primary && primary.GetReport().GetServing() && standbyAcceptsWrites(p, h) {
-			return State{"TWO PRIMARIES", Split, h.GetHost() + " also reports that it accepts writes"}, true
-		}
+	c, primary := conditionOf(p), findHost(p, p.GetPrimary())
+	if c.GetService() == serviceSplit {
+		return State{"TWO PRIMARIES", Split, c.GetSecondWriter() + " also reports that it accepts writes"}, true
 	}
 	if s, older := olderState(p); older {
 		return s, true
 	}
-	switch {
-	case CommitsWait(p):
+	switch a := runningProcedure(p); {
+	case c.GetService() == serviceCommitsWait:
 		return waitingState(p), true
-	case IsBusy(p):
+	case c.GetService() == serviceServing, c.GetService() == serviceUnknown && primary.GetFresh():
 		return State{}, false
-	case !primary.GetFresh():
+	case a.GetStopsPrimary():
+		s := activityState(p, a)
+		if s.Level = Outage; c.GetService() != serviceDown {
+			s.Note += "; " + overdueText(primary, p.GetPrimary())
+		}
+		return s, true
+	case c.GetService() != serviceDown:
 		return State{"primary unreachable", Outage, overdueText(primary, p.GetPrimary()) + blockedSuffix(p)}, true
-	case !primary.GetReport().GetServing() && p.GetEpoch() == 1 && isRecent(p.GetEpochChanged(), p.GetAsOf()) &&
-		primary.GetReport().GetComplaint() == "":
+	case p.GetEpoch() == 1 && isRecent(p.GetEpochChanged(), p.GetAsOf()) && primary.GetReport().GetComplaint() == "":
 		return State{"forming", Attention, p.GetPrimary() + " is starting to accept writes"}, true
-	case !primary.GetReport().GetServing():
-		return State{"no primary serving", Outage,
-			cmp.Or(primary.GetReport().GetComplaint(), primary.GetReport().GetEngine().GetStep(),
-				p.GetPrimary()+" is reporting, but accepts no writes")}, true
-	default:
-		return State{}, false
 	}
+	return State{"no primary serving", Outage,
+		cmp.Or(primary.GetReport().GetComplaint(), primary.GetReport().GetEngine().GetStep(),
+			p.GetPrimary()+" is reporting, but accepts no writes")}, true
 }
 
-// standbyAcceptsWrites considers only a report from the current epoch. An older one may be from the time when that host
-// was primary.
-func standbyAcceptsWrites(p *witnessv1.Pair, h *witnessv1.HostState) bool {
-	if !h.GetFresh() || !h.GetReport().GetServing() || p.GetEpochChanged() == nil {
-		return false
+// servingState words protection and activity. A procedure on the members names the state, but the level and the note
+// still show a lack of protection. Work in the background names the state only if the pair is armed.
+func servingState(p *witnessv1.Pair) State {
+	s, unprotected := protectionState(p)
+	a := runningProcedure(p)
+	if a == nil || unprotected && a.GetBackground() {
+		return s
 	}
-	epochAge := p.GetAsOf().GetAt().AsTime().Sub(p.GetEpochChanged().AsTime())
-	return h.GetAge().AsDuration() < epochAge-time.Second
+	busy := activityState(p, a)
+	switch mirror := findHost(p, p.GetMirror()); {
+	case a.GetBackground():
+		busy.Note = joinClauses(busy.Note, layoutNote(p))
+	case !mirror.GetFresh() && !p.GetAsOf().GetStale():
+		busy.Level, busy.Note = s.Level, busy.Note+"; "+overdueText(mirror, p.GetMirror())
+	case conditionOf(p).GetProtection() == protectionExposed:
+		busy.Level, busy.Note = s.Level, busy.Note+"; exposed"
+	}
+	return busy
 }
 
-// recordedState derives the state from the record and, for an armed pair, from its blockers and warnings.
-func recordedState(p *witnessv1.Pair) State {
-	stale := p.GetAsOf().GetStale()
-	switch {
-	case IsBusy(p):
-		return State{procedureState(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
-	case p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
-		return State{"observing", Attention, joinClauses(pausedBy(p), savedDataNote(p))}
-	case p.GetMode() == witnessv1.Mode_MODE_MANUAL:
-		return State{"paused", Attention, joinClauses(pausedBy(p), savedDataNote(p))}
-	case p.GetRight() != witnessv1.Right_RIGHT_LEASED:
-		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}
-	case !stale && !p.GetFailoverReady():
-		return State{"not ready", Problem, Blocked(p)}
-	case !stale && Critical(p) != "":
-		return State{"at risk", Problem, Critical(p)}
-	case p.GetProcedure() != nil:
-		return State{procedureState(p.GetProcedure().GetKind()), Attention, stepText(p.GetProcedure())}
-	case firstHostError(p) != "":
-		return State{"armed", Attention, firstHostError(p)}
-	case !stale && !Protected(p):
-		return State{"armed", Attention, Unprotected(p)}
-	case !stale && worstWarning(p) != "":
-		return State{"armed", Attention, joinClauses(replicaTrouble(p), worstWarning(p))}
-	case drainNote(p) != "":
-		return State{"armed", Attention, drainNote(p)}
-	case !stale && replicaTrouble(p) != "":
-		return State{"armed", Attention, replicaTrouble(p)}
-	case sharedPlaceNote(p) != "":
-		return State{"armed", Attention, sharedPlaceNote(p)}
-	default:
-		return State{"armed", Fine, ""}
+// protectionState words the condition's protection, and returns false for a pair that is shown as armed.
+func protectionState(p *witnessv1.Pair) (State, bool) {
+	switch c := conditionOf(p); {
+	case c.GetProtection() == protectionPaused && p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
+		return State{"observing", Attention, joinClauses(pausedBy(p), savedDataNote(p))}, true
+	case c.GetProtection() == protectionPaused:
+		return State{"paused", Attention, joinClauses(pausedBy(p), savedDataNote(p))}, true
+	case c.GetProtection() == protectionExposed:
+		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}, true
+	case c.GetProtection() == protectionNotReady:
+		return State{"not ready", Problem, c.GetDetail()}, true
+	case c.GetProtection() == protectionAtRisk, c.GetProtection() == protectionUnknown && Critical(p) != "":
+		return State{"at risk", Problem, cmp.Or(Critical(p), c.GetDetail())}, true
 	}
+	if note := armedNote(p); note != "" {
+		return State{"armed", Attention, note}, false
+	}
+	return State{"armed", Fine, ""}, false
 }
 
-// IsBusy reports whether a procedure occupies the primary and the mirror. Work on a replica does not, and must not hide
-// their state.
-func IsBusy(p *witnessv1.Pair) bool {
-	switch q := p.GetProcedure(); q.GetKind() {
-	case witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
-		return FindReplica(p, q.GetTarget()) == nil
-	default:
-		return q != nil
+// armedNote returns what needs attention first in an armed pair, or "".
+func armedNote(p *witnessv1.Pair) string {
+	if p.GetAsOf().GetStale() {
+		return cmp.Or(layoutNote(p), drainNote(p), sharedPlaceNote(p))
 	}
+	replica, warning := replicaTrouble(p), worstWarning(p)
+	if warning != "" {
+		warning = joinClauses(replica, warning)
+	}
+	return cmp.Or(firstHostError(p), Unprotected(p), layoutNote(p), warning, drainNote(p), replica, sharedPlaceNote(p))
 }
 
+// procedureState returns the state word of a kind, or "" if it has none.
 func procedureState(k witnessv1.ProcedureKind) string {
 	switch k {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER:
@@ -213,7 +209,7 @@ func procedureState(k witnessv1.ProcedureKind) string {
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA, witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER:
 		return Kind(k)
 	default:
-		return "changing"
+		return ""
 	}
 }
 
@@ -279,7 +275,7 @@ func blockedSuffix(p *witnessv1.Pair) string {
 	if p.GetSiteFailoverReady() && !findHost(p, p.GetMirror()).GetFresh() {
 		return "; " + p.GetSiteStandby() + " takes over if the site lease expires"
 	}
-	if p.GetFailoverReady() || p.GetFailoverBlocked() == nil || checkFailed(p) {
+	if failsOver(p) || p.GetFailoverBlocked() == nil || checkFailed(p) {
 		return ""
 	}
 	return "; no failover: " + Blocked(p)
@@ -298,12 +294,6 @@ func Blocked(p *witnessv1.Pair) string {
 
 func blockedText(b *witnessv1.Precondition) string {
 	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
-}
-
-// Serves reports whether the recorded primary accepts writes and commits them.
-func Serves(p *witnessv1.Pair) bool {
-	h := findHost(p, p.GetPrimary())
-	return h.GetFresh() && h.GetReport().GetServing() && h.GetReport().GetEpoch() == p.GetEpoch() && !CommitsWait(p)
 }
 
 // checkFailed reports whether only a readiness check has failed. A failover would still be attempted.
@@ -333,8 +323,8 @@ func exposureCause(p *witnessv1.Pair) string {
 	case !e.GetFollowing():
 		return p.GetMirror() + " is not replicating"
 	}
-	lag := Lag(p)
-	if lag[0] >= '0' && lag[0] <= '9' { // a size rather than a state
+	lag, isSize := describeLag(p)
+	if isSize {
 		return p.GetMirror() + " is replicating, and lags by " + lag
 	}
 	return p.GetMirror() + " is replicating: " + lag
@@ -342,19 +332,24 @@ func exposureCause(p *witnessv1.Pair) string {
 
 // Lag formats the replication lag that the primary reports, for a table column.
 func Lag(p *witnessv1.Pair) string {
+	text, _ := describeLag(p)
+	return text
+}
+
+func describeLag(p *witnessv1.Pair) (text string, isSize bool) {
 	h := findHost(p, p.GetPrimary())
 	e := h.GetReport().GetEngine()
 	switch {
 	case p.GetAsOf().GetStale() || !h.GetFresh() || e == nil:
-		return "?"
+		return "?", false
 	case !e.GetMirrorAttached():
-		return "detached"
+		return "detached", false
 	case e.GetCommits() == commitsHeld && !CommitsWait(p):
-		return "synced"
+		return "synced", false
 	case e.GetPosition() <= e.GetMirrorFlushed():
-		return "caught up"
+		return "caught up", false
 	default:
-		return formatSize(p, e.GetPosition()-e.GetMirrorFlushed())
+		return formatSize(p, e.GetPosition()-e.GetMirrorFlushed()), true
 	}
 }
 

@@ -1,7 +1,9 @@
 package view_test
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -20,5 +22,52 @@ func TestRecloneOfReplicaHidesNothing(t *testing.T) {
 		if got := view.StateOf(p).Word; got != want {
 			t.Errorf("state %q, want %q", got, want)
 		}
+	}
+}
+
+// The record and the reports are those of a healthy pair, so only the condition can cause these states.
+func TestStateFollowsCondition(t *testing.T) {
+	const (
+		serving, down  = witnessv1.ServiceState_SERVICE_STATE_SERVING, witnessv1.ServiceState_SERVICE_STATE_DOWN
+		ready, exposed = witnessv1.ProtectionState_PROTECTION_STATE_READY, witnessv1.ProtectionState_PROTECTION_STATE_EXPOSED
+	)
+	for _, test := range []struct {
+		service           witnessv1.ServiceState
+		protection        witnessv1.ProtectionState
+		background, stops bool
+		word              string
+		level             view.Level
+	}{
+		{serving, ready, true, false, "changing", view.Attention},
+		{serving, exposed, true, false, "exposed", view.Problem},
+		{serving, exposed, false, false, "changing", view.Problem},
+		{down, exposed, false, false, "no primary serving", view.Outage},
+		{down, exposed, false, true, "changing", view.Outage},
+	} {
+		p := withReplicas()
+		p.Condition = &witnessv1.Condition{Service: test.service, Protection: test.protection,
+			Warnings: []*witnessv1.Warning{{Code: "single_site", Text: "both in one site", Command: "move it"}},
+			Activities: []*witnessv1.Activity{{
+				Kind: 99, Name: "vacuum", WaitsFor: "db2 is clean", Cancelable: true, Background: test.background,
+				StopsPrimary: test.stops,
+			}}}
+		if s := view.StateOf(p); s.Word != test.word || s.Level != test.level {
+			t.Errorf("%+v: got %+v", test, s)
+		}
+		text := view.View{Zone: time.UTC}.Summary(p)
+		for _, want := range []string{"vacuum: db2 is clean; to cancel:", "(single_site): both in one site", "move it"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("%q is missing in\n%s", want, text)
+			}
+		}
+	}
+}
+
+func TestTypedCauseNeedsNoText(t *testing.T) {
+	e := &witnessv1.Event{Kind: "PROCEDURE_DONE", Cause: "reworded", Request: `{"outage_ms":500}`,
+		ProcedureKind: new(witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED)}
+	got := view.IncidentsOf([]*witnessv1.Event{e})
+	if len(got) != 1 || got[0].Kind != "forced failover" || !strings.Contains(view.EventImpact(e), "500ms") {
+		t.Errorf("got %+v, %q", got, view.EventImpact(e))
 	}
 }

@@ -25,7 +25,7 @@ func (v View) Summary(p *witnessv1.Pair) string {
 		s.Note = "last recorded state; the current one is unknown"
 	}
 	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, s)
-	if s.Note != "" && s.Note != worstWarning(p) {
+	if s.Note != "" && s.Note != worstWarning(p) && s.Note != layoutNote(p) {
 		text += table.Behind(len(p.GetName()+"  "+s.Word), ": "+s.Note, v.Screen.Width)
 	}
 	text += "\n" + v.renderFacts(v.summaryFacts(p, s)) + v.renderConnectionString(ConnectionString(p)) + "\n"
@@ -162,6 +162,8 @@ func failoverStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
 	case checkFailed(p):
 		return table.Cell{Text: "may fail: " + Blocked(p), Style: table.Bad}
+	case QuorumAtRisk(p):
+		return table.Cell{Text: "NOT ready: " + Blocked(p), Style: table.Bad}
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "NOT possible: " + Blocked(p), Style: table.Bad}
 	case Critical(p) != "":

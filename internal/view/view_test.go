@@ -74,7 +74,7 @@ func TestStateOf(t *testing.T) {
 		"docs":     {"paused", view.Attention, "storage is being moved (ann@desk)"},
 		"events":   {"observing", view.Attention, "storage is being moved (ann@desk)"},
 		"files":    {"switching over", view.Attention, "switchover to db2: step release"},
-		"games":    {"failing over", view.Attention, "failover to db2: step promote"},
+		"games":    {"failing over", view.Outage, "failover to db2: step promote; db1 has not reported for 4.0s"},
 		"hr": {"primary unreachable", view.Outage,
 			"db1 has not reported for 1m30s; no failover: db2 cannot be promoted: its disk is full"},
 		"inventory": {"no primary serving", view.Outage, "its data directory is full; free some space"},

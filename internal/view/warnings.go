@@ -42,8 +42,10 @@ func (m Remark) Style() table.Style {
 	return table.Warn
 }
 
-// Remarks formats the warnings of the reachable hosts, most severe first.
-func Remarks(p *witnessv1.Pair) []Remark { return formatWarnings(currentWarnings(AllHosts(p))) }
+// Remarks formats the warnings of the witness and of the reachable hosts, most severe first.
+func Remarks(p *witnessv1.Pair) []Remark {
+	return formatWarnings(sortBySeverity(slices.Concat(p.GetCondition().GetWarnings(), currentWarnings(AllHosts(p)))))
+}
 
 func formatWarnings(warnings []*witnessv1.Warning) []Remark {
 	var list []Remark

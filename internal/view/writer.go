@@ -21,7 +21,7 @@ func Writer(p *witnessv1.Pair) table.Cell {
 		}
 	case CommitsWait(p):
 		return table.Cell{Text: "none: " + name + " is primary, but " + waitingText, Style: table.Bad}
-	case !h.GetReport().GetServing():
+	case conditionOf(p).GetService() == serviceDown:
 		return table.Cell{Text: "none: " + name + " is primary, but accepts no writes", Style: table.Bad}
 	case sole:
 		return table.Cell{Text: name + " (standalone, no lease needed)"}

@@ -17,6 +17,9 @@ func Replicas(p *witnessv1.Pair) {
 	delayed := spareState("rep1", "north")
 	delayed.Replica.Spare, delayed.Replica.Delay, delayed.Usable = false, durationpb.New(time.Hour), false
 	delayed.Behind, delayed.Lag = new(uint64(700<<20)), durationpb.New(time.Hour)
+	delayed.Blocked = &witnessv1.Precondition{
+		Reason: "MIRROR_NOT_PROMOTABLE", Detail: "rep1 applies commits with a delay of 1h0m0s",
+	}
 	p.Replicas = []*witnessv1.ReplicaState{
 		spareState("db3", "south"), spareState("db4", "south"), spareState("db5", "north"), delayed,
 	}

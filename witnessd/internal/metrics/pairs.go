@@ -21,12 +21,13 @@ const onlyLeader = "Only the leader exports it: scrape all nodes."
 // pairMetrics are built on each scrape from the data behind `witnessctl pair list`. Only the leader receives
 // reports and exports them; if followers did too, each pair would be counted three times.
 //
-// They bypass the registry, which would validate, hash and sort 18 series for each of thousands of pairs. Leases
+// They bypass the registry, which would validate, hash and sort 19 series for each of thousands of pairs. Leases
 // would expire while that garbage is collected.
 type pairMetrics struct {
 	all families
 
 	armed, ready, blocked, held, lag            *family // of a pair
+	condition, activity, layout                 *family // its condition
 	rto, rpo, outage, loss                      *family // its targets, and what a failover would cost
 	since, lasted, lost                         *family // its last change of primary
 	drilled, drillDone                          *family // its last drill
@@ -75,7 +76,11 @@ func newPairMetrics() *pairMetrics {
 	desc := func(name, help string) *family { return gauge("pair_"+name, help) }
 	m := &pairMetrics{
 		armed: desc("armed", "1 if the pair is armed for automatic failover: right is leased and mode is automatic."),
-		ready: desc("failover_ready", "1 if the pair would fail over if its primary were lost now."),
+		ready: desc("failover_ready", "1 if the pair would fail over if its primary were lost now, and the witness would "+
+			"keep its quorum without either machine."),
+		condition: desc("condition_info", "1 for the pair's state of service and of protection."),
+		activity:  desc("activity_info", "1 for each running operation."),
+		layout:    desc("warning_info", "1 for each warning of the witness about where the pair's hosts are."),
 		blocked: desc("failover_blocked_info",
 			"1 for the first reason why the pair would not fail over; absent while it would."),
 		held: desc("commits_held", "1 while commits wait for the mirror (synchronous replication); absent if unknown."),
@@ -133,6 +138,7 @@ func gatherPairs(ctx context.Context, s *rpc.Server) []*dto.MetricFamily {
 	for p := range pairs {
 		name := newLabel("pair", p.GetName())
 		m.addPair(name, p)
+		m.addCondition(name, p.GetCondition())
 		for _, h := range p.GetHosts() {
 			m.addHost(name, p, h)
 		}
@@ -194,6 +200,19 @@ func (m *pairMetrics) addPair(name *dto.LabelPair, p *witnessv1.Pair) {
 	}
 }
 
+func (m *pairMetrics) addCondition(name *dto.LabelPair, c *witnessv1.Condition) {
+	m.condition.add(1, []*dto.LabelPair{
+		name, newEnumLabel("protection", c.GetProtection().String(), "PROTECTION_STATE_"),
+		newEnumLabel("service", c.GetService().String(), "SERVICE_STATE_"),
+	})
+	for _, a := range c.GetActivities() {
+		m.activity.add(1, []*dto.LabelPair{newLabel("activity", a.GetName()), name})
+	}
+	for _, w := range c.GetWarnings() {
+		m.layout.add(1, []*dto.LabelPair{newLabel("code", w.GetCode()), name})
+	}
+}
+
 func (m *pairMetrics) addHost(name *dto.LabelPair, p *witnessv1.Pair, h *witnessv1.HostState) {
 	host := newLabel("host", h.GetHost())
 	labels := []*dto.LabelPair{host, name}
@@ -232,7 +251,11 @@ func (m *pairMetrics) addWarnings(name, host *dto.LabelPair, list []*witnessv1.W
 }
 
 func newSeverityLabel(w *witnessv1.Warning) *dto.LabelPair {
-	return newLabel("severity", strings.ToLower(strings.TrimPrefix(w.GetSeverity().String(), "SEVERITY_")))
+	return newEnumLabel("severity", w.GetSeverity().String(), "SEVERITY_")
+}
+
+func newEnumLabel(name, value, prefix string) *dto.LabelPair {
+	return newLabel(name, strings.ToLower(strings.TrimPrefix(value, prefix)))
 }
 
 // fenceLevel maps unknown levels to one value, so that an agent cannot create arbitrary series.

@@ -45,7 +45,7 @@ wait counts as accepting no writes.
 // isReady reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
 // that would fail over but accepts no writes is not ready.
 func isReady(a *witnessv1.ExplainPairResponse) bool {
-	if view.CommitsWait(a.GetPair()) || a.GetPair().GetFailoverReady() && !view.Protected(a.GetPair()) {
+	if a.GetPair().GetStage() == witnessv1.Stage_STAGE_READY && !view.Protected(a.GetPair()) {
 		return false
 	}
 	return len(a.GetVerdicts()) > 0 && a.GetVerdicts()[0].GetReady()

@@ -29,6 +29,9 @@ until the window closes.
 --prefer names the host that should be the primary; pair show says when it is not. With --failback, the witness
 switches back to it in that window, once the pair has been armed and unchanged for five minutes.
 
+--sites names the site of the primary and then that of the mirror; pair show warns while they are elsewhere.
+With auto, the default, the pair accepts its present sites and warns once it has left them.
+
 --spare-after is how long the mirror may be gone before a spare (see "witnessctl replica") replaces it.
 
 --strict never acknowledges a commit that the mirror lacks. The price: without a mirror, also after a

@@ -114,25 +114,24 @@ func (r *runner) switchByCampaign(
 	return err
 }
 
-// checkSwitchToReplica refuses a site switch that needs the operator first. The campaign would retry it for a minute,
-// which prolongs the outage if the primary's site is lost.
+// checkSwitchToReplica returns the witness's objection to a site switch at once if it needs the operator. The campaign
+// would retry for a minute, which prolongs the outage if the primary's site is lost.
 func checkSwitchToReplica(p *witnessv1.Pair, target string) error {
-	if view.FindReplica(p, target).GetReplica().GetDelay().AsDuration() > 0 {
-		return &client.RefusalError{Reason: "MIRROR_NOT_PROMOTABLE", Detail: target + " is a delayed replica",
-			Remedy: "choose another host, or run witnessctl replica add " + p.GetName() + " --host " + target + " --delay 0"}
+	replica := view.FindReplica(p, target)
+	refusal := &client.RefusalError{Reason: replica.GetBlocked().GetReason(), Detail: replica.GetBlocked().GetDetail()}
+	switch {
+	case view.PrimaryUnreachable(p):
+		return &client.RefusalError{Reason: "PRIMARY_SILENT", Remedy: view.FailoverRemedy(p),
+			Detail: "a switchover needs the primary, and " + p.GetPrimary() + " is unreachable"}
+	case refusal.Reason == "HOST_SILENT":
+		refusal.Remedy = "start " + target + " and its agent, or choose another host"
+	case refusal.Reason != "" && replica.GetReplica().GetDelay().AsDuration() > 0:
+		refusal.Remedy = "choose another host, or run witnessctl replica add " + p.GetName() + " --host " + target +
+			" --delay 0"
+	default:
+		return nil
 	}
-	for _, h := range view.AllHosts(p) {
-		switch {
-		case h.GetFresh():
-		case h.GetHost() == p.GetPrimary():
-			return &client.RefusalError{Reason: "PRIMARY_SILENT", Remedy: view.FailoverRemedy(p),
-				Detail: "a switchover needs the primary, and " + p.GetPrimary() + " is unreachable"}
-		case h.GetHost() == target:
-			return &client.RefusalError{Reason: "HOST_SILENT", Detail: target + " is unreachable",
-				Remedy: "start " + target + " and its agent, or choose another host"}
-		}
-	}
-	return nil
+	return refusal
 }
 
 // dryRunSwitchover prints the preconditions of a switchover, and what it would move.

@@ -32,7 +32,9 @@ func (r *runner) pairWait() *cobra.Command {
 		Short: "wait until a pair is armed or accepts writes",
 		Long: `Wait until a pair accepts writes (--serving), or until it would also survive the loss of either host, as
 "what-if" predicts it (--armed). Only reports that the hosts send after the wait has started count. State
-changes are printed meanwhile. A strict pair does not accept writes while its commits wait.
+changes are printed meanwhile. A strict pair does not accept writes while its commits wait. If the witness
+needs a database host for its quorum even with all nodes up, no wait can help: --armed then succeeds once
+everything else holds, and prints "not ready".
 
 --site-armed waits until the site standby would take over. --replica waits until that replica could become the
 mirror or, if it is delayed, until it replicates. If you give several conditions, all must hold.
@@ -195,7 +197,7 @@ func (w *pairWaiter) confirmState(ctx context.Context) bool {
 }
 
 func (w *pairWaiter) hasWantedState() bool {
-	return (!w.armed || view.Protected(w.last)) && (!w.serving || view.Serves(w.last)) &&
+	return (!w.armed || view.Settled(w.last)) && (!w.serving || view.Serves(w.last)) &&
 		(!w.siteArmed || w.last.GetSiteFailoverReady() && view.Serves(w.last)) &&
 		(w.replica == "" || view.CaughtUp(w.last, w.replica))
 }

@@ -71,7 +71,7 @@ type safeguardFlags struct {
 	flags                    *pflag.FlagSet
 	strict                   bool
 	spareAfter, siteFailover durationOrOff
-	prefer, failback         *string // nil if the flag was not given
+	prefer, failback, sites  *string // nil if the flag was not given
 }
 
 func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
@@ -84,6 +84,12 @@ func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
 	flags.Func("prefer", "the `host` that should be the primary, or off", setTextOrOff(&s.prefer))
 	flags.Func("failback", "`window` in UTC for switching back to it, such as \"daily 02:00-04:00\", or off",
 		setTextOrOff(&s.failback))
+	flags.Func("sites", "the `sites` of primary and mirror, such as north,south, or auto", func(text string) error {
+		if s.sites = &text; text == "auto" {
+			s.sites = new("")
+		}
+		return nil
+	})
 }
 
 // setTextOrOff returns a flag's setter. The API encodes off as an empty text.
@@ -99,12 +105,13 @@ func setTextOrOff(value **string) func(string) error {
 
 // addToPolicy adds the given flags to a policy. A nil policy stays nil if there are none.
 func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
-	if !slices.ContainsFunc([]string{"strict", "spare-after", "site-failover", "prefer", "failback"}, s.flags.Changed) {
+	names := []string{"strict", "spare-after", "site-failover", "prefer", "failback", "sites"}
+	if !slices.ContainsFunc(names, s.flags.Changed) {
 		return p
 	}
 	p = cmp.Or(p, &witnessv1.Policy{})
 	p.SpareAfter, p.SiteFailover = s.spareAfter.value, s.siteFailover.value
-	p.PreferredPrimary, p.FailbackWindow = s.prefer, s.failback
+	p.PreferredPrimary, p.FailbackWindow, p.Sites = s.prefer, s.failback, s.sites
 	if s.flags.Changed("strict") {
 		p.Strict = &s.strict
 	}
@@ -113,6 +120,9 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 
 // checkSafeguardsSet detects a leader of an earlier release, which ignores unknown settings and reports success.
 func checkSafeguardsSet(want, got *witnessv1.Policy) error {
+	if want.GetSites() != "" && got.GetSites() == "" {
+		return errors.New("the witness is too old for --sites, and has ignored it: upgrade all nodes, and repeat the command")
+	}
 	if want.GetStrict() && !got.GetStrict() || want.GetSiteFailover().AsDuration() > 0 && got.GetSiteFailover() == nil ||
 		want.GetPreferredPrimary()+want.GetFailbackWindow() != "" && got.GetPreferredPrimary() == "" {
 		return errors.New("the witness is too old for --strict, --prefer and --site-failover, and has ignored them: " +

@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/raftstore"
-	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/drills"
-	"github.com/witnessd/witnessd/witnessd/internal/failback"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc"
@@ -30,8 +27,6 @@ func (n *Node) runLeader(ctx context.Context, term uint64) {
 		n.raiseFormatLevel(background)
 	})
 	parts.Go(func() { n.webhooks.Run(background) })
-	parts.Go(func() { n.scheduleDrills(background) })
-	parts.Go(func() { n.scheduleFailbacks(background) })
 	err := n.arbiter.Serve(ctx, pair.Term(term))
 	if err == nil || ctx.Err() != nil {
 		return
@@ -43,28 +38,6 @@ func (n *Node) runLeader(ctx context.Context, term uint64) {
 	if failed := n.store.TransferLeadership(transfer, ""); failed != nil && ctx.Err() == nil {
 		n.onFault(fmt.Errorf("the leader can neither make decisions (%w) nor transfer the leadership: %w", err, failed))
 	}
-}
-
-// scheduleDrills starts drills in the pairs' weekly windows until ctx ends.
-func (n *Node) scheduleDrills(ctx context.Context) {
-	drills.Scheduler{
-		Ledger: n.ledger, CheckNodes: n.rpc.CheckNodes, Wall: n.wall, Log: n.log,
-		Term: func() drills.Term {
-			term, _ := n.currentTerm()
-			return term
-		},
-	}.Run(ctx)
-}
-
-// scheduleFailbacks switches pairs back to their preferred primaries until ctx ends.
-func (n *Node) scheduleFailbacks(ctx context.Context) {
-	failback.Scheduler{
-		Ledger: n.ledger, CheckNodes: n.rpc.CheckNodes, Wall: n.wall, Log: n.log,
-		Term: func() *arbiter.Term {
-			term, _ := n.arbiter.Term()
-			return term
-		},
-	}.Run(ctx)
 }
 
 // logEvents logs events while this node leads. If it falls behind, log lines are skipped; the history is still

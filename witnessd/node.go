@@ -183,6 +183,7 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 		}}, Ledger: n.ledger, Clock: o.Clock, Wall: o.Wall,
 		NewID: newID, Fence: n.config.Fencing.newRunner(n.log), Observer: recorder, Logger: n.log,
 		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Nodes: func() []pair.Node { return n.rpc.Nodes() },
+		CheckNodes: func(ctx context.Context) *pair.Refusal { return n.rpc.CheckNodes(ctx) },
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())

@@ -287,12 +287,13 @@ func decodeProcedure(p *witnessv1.Procedure) (hold.Order, hold.Epoch, error) {
 	if p == nil {
 		return hold.OrderNone, 0, nil
 	}
-	asked, err := askOf(p.GetKind(), p.GetStep())
+	asked, err := ProcedureOrder(p.GetKind(), p.GetStep())
 	return asked, hold.Epoch(p.GetEpoch()), err
 }
 
-// askOf knows no reclones and upgrades: the witness sends only their tasks.
-func askOf(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Order, error) {
+// ProcedureOrder returns what a procedure's step requires of the primary. It knows no reclones and upgrades: the
+// witness sends only their tasks.
+func ProcedureOrder(kind witnessv1.ProcedureKind, step witnessv1.ProcedureStep) (hold.Order, error) {
 	switch step {
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE, witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD,
 		witnessv1.ProcedureStep_PROCEDURE_STEP_FENCE, witnessv1.ProcedureStep_PROCEDURE_STEP_PROMOTE,

@@ -151,7 +151,7 @@ func (c *Console) hostsPage(r *http.Request) (page, error) {
 	if p.isCurrent() { // otherwise the page would wait for a leader
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		// Users limited by labels are denied this call.
+		// Users limited by labels get no hosts from this call.
 		if a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); err == nil {
 			d.Free = a.GetFree()
 		}

@@ -63,7 +63,7 @@ func (c *Console) offerDrain(ctx context.Context, m *hostSummary) offers {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a, err := c.adminClient().ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
-	if err != nil { // for example, a user who is limited by labels
+	if err != nil {
 		return offers{Refusal: "No drain or undrain now: " + errorText(err) + "."}
 	}
 	for _, other := range a.GetCampaigns() {
@@ -72,6 +72,9 @@ func (c *Console) offerDrain(ctx context.Context, m *hostSummary) offers {
 		}
 	}
 	if m.Drained != "" {
+		if !slices.ContainsFunc(a.GetDrained(), func(d *witnessv1.HostDrain) bool { return d.GetHost() == m.Name }) {
+			return offers{} // the user is limited by labels, or the drain has just ended
+		}
 		return offers{Buttons: []button{{"undrain", "Undrain"}}}
 	}
 	if obstacle := c.findDrainObstacle(ctx, m.Name); obstacle != "" {

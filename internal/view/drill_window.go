@@ -2,45 +2,37 @@ package view
 
 import (
 	"fmt"
-	"slices"
 	"strings"
-	"time"
 
+	"github.com/witnessd/witnessd/internal/window"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func weekdays() []string { return []string{"mon", "tue", "wed", "thu", "fri", "sat", "sun"} }
-
 // ParseWindow parses a weekly drill window such as "sat 02:00-04:00" (UTC), or "off".
 func ParseWindow(text string, degree witnessv1.DrillDegree) (*witnessv1.DrillWindow, error) {
-	words := strings.Fields(strings.ToLower(text))
-	if len(words) == 1 && words[0] == "off" {
+	plain := strings.Join(strings.Fields(text), " ")
+	if strings.EqualFold(plain, "off") {
 		return &witnessv1.DrillWindow{}, nil
 	}
-	if len(words) == 2 {
-		from, to, _ := strings.Cut(words[1], "-")
-		opens, wrong := time.Parse("15:04", from)
-		closes, wrongToo := time.Parse("15:04", to)
-		if day := slices.Index(weekdays(), words[0]); day >= 0 && wrong == nil && wrongToo == nil {
-			return &witnessv1.DrillWindow{Degree: degree, Day: uint32(day + 1), From: minuteOfDay(opens),
-				To: minuteOfDay(closes)}, nil
-		}
+	w, ok := window.Parse(plain)
+	if !ok || len(w.Days) != 1 {
+		return nil, fmt.Errorf("%q is not a weekly window: use the form \"sat 02:00-04:00\" (UTC), or off", text)
 	}
-	return nil, fmt.Errorf("%q is not a weekly window: use the form \"sat 02:00-04:00\" (UTC), or off", text)
+	return &witnessv1.DrillWindow{
+		Degree: degree, Day: uint32(w.Days[0]), From: uint32(w.From.Minutes()), To: uint32(w.To.Minutes()),
+	}, nil
 }
-
-func minuteOfDay(t time.Time) uint32 { return uint32(t.Hour()*60 + t.Minute()) }
 
 // Window formats a weekly drill window.
 func Window(w *witnessv1.DrillWindow) string {
 	day := int(w.GetDay())
-	if day < 1 || day > len(weekdays()) {
+	if day < 1 || day > len(window.Weekdays()) {
 		return "off"
 	}
 	kind := "switchover"
 	if w.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_PLUG {
 		kind = "pull the plug"
 	}
-	return fmt.Sprintf("%s %02d:%02d-%02d:%02d UTC (%s)", weekdays()[day-1], w.GetFrom()/60, w.GetFrom()%60, w.GetTo()/60,
-		w.GetTo()%60, kind)
+	return fmt.Sprintf("%s %02d:%02d-%02d:%02d UTC (%s)", window.Weekdays()[day-1], w.GetFrom()/60, w.GetFrom()%60,
+		w.GetTo()/60, w.GetTo()%60, kind)
 }

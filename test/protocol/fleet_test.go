@@ -2,9 +2,11 @@ package protocol
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/fleettest"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -26,7 +28,8 @@ type entry struct {
 
 // orders is one leader's volatile campaign state.
 type orders struct {
-	watches map[string]campaign.Watch
+	watches  map[string]campaign.Watch
+	schedule fleettest.Schedule
 	// seen is what it had applied when it was deposed.
 	seen []campaign.Campaign
 }
@@ -34,17 +37,16 @@ type orders struct {
 // advanceCampaigns runs one round of a leader, which may have been deposed without knowing it.
 func (f *fleet) advanceCampaigns(r *leadership) {
 	if r.orders.watches == nil {
-		r.orders.watches = map[string]campaign.Watch{}
+		r.orders.watches, r.orders.schedule = map[string]campaign.Watch{}, fleettest.NewSchedule(r.instant())
 	}
-	all := f.all
-	if r.deposed {
-		all = r.orders.seen
+	if r.instant() >= r.orders.schedule.Next {
+		f.startDue(r)
 	}
-	for _, c := range all {
+	for _, c := range r.appliedCampaigns() {
 		if !c.UnderWay() || f.entry != nil && f.entry.by == r {
 			continue
 		}
-		watch, acts := campaign.Next(c, r.orders.watches[c.ID], f.buildView(r, c, all))
+		watch, acts := campaign.Next(c, r.orders.watches[c.ID], f.buildView(r, c))
 		r.orders.watches[c.ID] = watch
 		for _, a := range acts {
 			f.executeAction(r, c.ID, a)
@@ -122,13 +124,12 @@ func (f *fleet) putCampaign(i int, c campaign.Campaign) {
 	}
 }
 
-func (f *fleet) buildView(r *leadership, c campaign.Campaign, all []campaign.Campaign) campaign.FleetView {
+func (f *fleet) buildView(r *leadership, c campaign.Campaign) campaign.FleetView {
 	s := campaign.FleetView{Now: r.instant(), Wall: f.s.now.Milliseconds(), Programs: map[pair.HostID]campaign.Program{}}
-	drained := campaign.Drained(all)
-	for i, w := range f.s.pairs {
-		record := w.recordOf(r.leaders[i])
-		_, away := drained[record.Mirror]
-		s.Pairs = append(s.Pairs, campaign.Pair{Record: record, Watch: r.leaders[i].watch, Drained: away})
+	v := r.observeFleet()
+	s.Drained = v.DrainedMachines(nil, func(pair.HostID) pair.Member { return pair.Member{} })
+	for _, w := range f.s.pairs {
+		s.Pairs = append(s.Pairs, v.ForCampaign(r.observePair(w)))
 	}
 	for _, step := range c.Steps {
 		if step.Pair != "" || step.State != campaign.Begun {
@@ -176,19 +177,46 @@ func (f *fleet) trackChange(before, after pair.Record) {
 	}
 }
 
-// mayDrill checks the other pairs for recorded and proposed drills, as the witness does.
-func (f *fleet) mayDrill(w *world) bool {
-	for _, other := range f.s.pairs {
-		about := other.record.Drill != nil
-		if p := other.proposed; p != nil {
-			_, begins := p.Command.Body.(pair.StartDrill)
-			about = about || begins
-		}
-		if other != w && about && w.record.Clash(other.record) != nil {
-			return false
+func (r *leadership) appliedCampaigns() []campaign.Campaign {
+	if r.deposed || r.e.fleet == nil {
+		return r.orders.seen
+	}
+	return r.e.fleet.all
+}
+
+func (r *leadership) observePair(w *world) campaign.Pair {
+	l := r.leaders[w.place]
+	return campaign.Pair{Record: w.recordOf(l), Watch: l.watch}
+}
+
+func (r *leadership) observeFleet() fleettest.View {
+	var drilled []pair.Record
+	for i, w := range r.e.pairs {
+		if l := r.leaders[i]; w.recordOf(l).Drill != nil || l.startsDrill {
+			drilled = append(drilled, w.recordOf(l))
 		}
 	}
-	return true
+	v := fleettest.View{Now: r.instant(), Wall: r.e.now.Milliseconds(), Drilled: slices.Values(drilled)}
+	return v.WithCampaigns(r.appliedCampaigns())
+}
+
+// admitRequest applies the rules beyond the pair to an operator's request.
+func (w *world) admitRequest(req pair.AdminRequest) *pair.Refusal {
+	return fleettest.Admit(w.leader.observeFleet(), w.leader.observePair(w), fleettest.Request{Wish: req}).Refusal()
+}
+
+// startDue starts the drills and failbacks whose windows are open.
+func (f *fleet) startDue(r *leadership) {
+	var pairs []*campaign.Pair
+	for _, w := range f.s.pairs {
+		pairs = append(pairs, new(r.observePair(w)))
+	}
+	next, acts, _ := fleettest.Due(r.observeFleet(), r.orders.schedule, pairs)
+	r.orders.schedule = next
+	for _, a := range acts {
+		f.s.logf("due: %+v", a)
+		f.executeAction(r, "", a)
+	}
 }
 
 // startCampaign starts a campaign and reports whether it was accepted.
@@ -209,6 +237,11 @@ func (f *fleet) startCampaign(o campaign.Order) bool {
 	f.all = append(slices.Clip(f.all), c)
 	f.s.logf("%s begins: %+v", c.ID, o)
 	return true
+}
+
+func (f *fleet) undrainAll() {
+	hosts := slices.Sorted(maps.Keys(campaign.Drained(f.all)))
+	f.startCampaign(campaign.Order{Kind: campaign.Undrain, Hosts: hosts, AtOnce: 1, Stay: true})
 }
 
 func (f *fleet) endAll(reason pair.Reason) {

@@ -38,8 +38,9 @@ type leader struct {
 	*leadership
 	watch pair.Watch
 	// record is what it had applied when it was deposed.
-	record    pair.Record
-	idleUntil pair.Instant // see checkDue
+	record      pair.Record
+	idleUntil   pair.Instant // see checkDue
+	startsDrill bool         // the pending change would
 }
 
 type proposal struct {
@@ -192,8 +193,12 @@ func (w *world) step(l *leader, ev pair.Event) {
 	if l.hasEnded() {
 		return
 	}
-	record := w.recordOf(l)
+	record, idle := w.recordOf(l), !l.watch.Pending.Active
 	acts := l.work.Step(w, &record, &l.watch, ev, l.instant())
+	if call, ok := ev.(pair.AdminCall); ok && idle {
+		_, l.startsDrill = call.Wish.(pair.DrillRequest)
+	}
+	l.startsDrill = l.startsDrill && l.watch.Pending.Active
 	if w.sites {
 		w.checkDue(l, &record, ev, acts)
 	}
@@ -358,6 +363,9 @@ func (e *env) deliverHeartbeat(a *agent, reports []hostReport) {
 
 func (r *leadership) applyReports(reports []hostReport, receipt pair.Instant) {
 	for _, s := range reports {
+		if all := r.appliedCampaigns(); len(all) > 0 && s.h.w.record.Replicas != nil {
+			_, s.r.Drained = campaign.Drained(all)[s.r.Host]
+		}
 		s.h.w.step(r.leaders[s.h.w.place], &pair.ReportReceived{Report: s.r, Receipt: receipt})
 	}
 }

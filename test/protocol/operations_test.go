@@ -193,9 +193,7 @@ func failSiteOver(s *schedule, _ *rand.Rand) {
 }
 
 func askDrill(s *schedule, r *rand.Rand) {
-	if w := s.anyPair(r); s.fleet.mayDrill(w) {
-		s.submitRequest(w, pair.DrillRequest{Degree: pick(r, pair.DegreeSwitchover, pair.DegreePlug)})
-	}
+	s.submitRequest(s.anyPair(r), pair.DrillRequest{Degree: pick(r, pair.DegreeSwitchover, pair.DegreePlug)})
 }
 
 func askStopDrill(s *schedule, r *rand.Rand) { s.submitRequest(s.anyPair(r), pair.StopDrillRequest{}) }

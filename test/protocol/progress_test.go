@@ -141,6 +141,7 @@ func (s *schedule) recoverAll() {
 			return
 		}
 	}
+	s.fleet.undrainAll() // a drained replica is not usable
 	if first.sites && !s.assistUntil(2*time.Minute, first.hasRecovered) {
 		first.stall("I6", "%s; %s", first.recoveryBlocker(), first.summary())
 	}

@@ -103,7 +103,9 @@ func (w *world) submitRequest(req pair.AdminRequest) *pair.Refusal {
 			return &pair.Refusal{Reason: pair.ReasonStaleTerm, Detail: "the leader was lost meanwhile"}
 		}
 	}
-	w.step(w.leader, pair.AdminCall{Token: 7, Wish: req})
+	if got = w.admitRequest(req); got == nil {
+		w.step(w.leader, pair.AdminCall{Token: 7, Wish: req})
+	}
 	w.run(2 * commit)
 	delete(w.tokens, 7)
 	if got != nil {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -72,7 +74,9 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		msg.Right = hold.RightLeased
 	}
 	if p := r.Procedure; p != nil {
-		msg.Ask, msg.AskEpoch = procedureAsk(*p), hold.Epoch(p.Epoch)
+		// It fails, with no order, for the kinds that a node does not send.
+		msg.Ask, _ = link.ProcedureOrder(witnessv1.ProcedureKind(p.Kind), witnessv1.ProcedureStep(p.Step))
+		msg.AskEpoch = hold.Epoch(p.Epoch)
 	}
 	return msg
 }
@@ -80,26 +84,6 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 // Contested converts the witness's rejection of an incarnation. It returns false for any other response.
 func Contested(a pair.Answer, sent hold.Instant) (hold.Contested, bool) {
 	return hold.Contested{Sent: sent, IncumbentAge: a.IncumbentAge}, a.Refused == pair.ReasonDuplicateHost
-}
-
-// procedureAsk converts an operation's request to the primary.
-func procedureAsk(p pair.Procedure) hold.Order {
-	switch {
-	case p.Kind == pair.KindSwitchover && p.Step == pair.StepRelease:
-		return hold.OrderHandOver
-	case p.Kind == pair.KindForced && (p.Step == pair.StepRelease || p.Step == pair.StepFence):
-		return hold.OrderRelease
-	case p.Kind == pair.KindForced && p.Step == pair.StepWithhold:
-		return hold.OrderWithhold
-	case p.Kind == pair.KindForcedReplica && (p.Step == pair.StepRelease || p.Step == pair.StepFence):
-		return hold.OrderRelease
-	case p.Kind == pair.KindExchange && p.Step == pair.StepExpose:
-		return hold.OrderExpose
-	case p.Kind == pair.KindRemove && p.Step == pair.StepUnmanage:
-		return hold.OrderUnmanage
-	default:
-		return hold.OrderNone
-	}
 }
 
 func convertMember(m pair.Member) hold.Peer {

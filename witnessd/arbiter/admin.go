@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -116,29 +117,35 @@ func (t *Term) handleAdminRequest(call *adminCall, a AdminRequest) {
 		call.sendReply(Reply{}, errReportsPending)
 		return
 	}
-	if bad := t.prepareRequest(ps, &a); bad != nil {
+	if bad := t.admitRequest(ps, &a); bad != nil {
 		call.sendReply(Reply{}, bad)
-		return
+	} else {
+		t.lastToken++
+		call.token, ps.currentCall = t.lastToken, call
+		t.submitRequest(ps, pair.AdminCall{Token: call.token, Revision: a.Revision, Epoch: a.Epoch, Wish: a.Wish})
+		ps.currentCall = nil
 	}
-	t.lastToken++
-	call.token = t.lastToken
-	ps.currentCall = call
-	t.stepPair(ps, pair.AdminCall{Token: call.token, Revision: a.Revision, Epoch: a.Epoch, Wish: a.Wish})
-	ps.currentCall = nil
-	if ps.waiter == nil {
-		t.releaseClaims(ps) // refused, and no other request is pending
+	if !ps.watch.Pending.Active {
+		t.releaseClaims(ps)
 	}
 }
 
-// prepareRequest checks and completes a request with state outside its pair: other pairs, drains and the configuration.
+// admitRequest completes an operator's request, and applies the rules beyond its pair.
+func (t *Term) admitRequest(ps *pairState, a *AdminRequest) *pair.Refusal {
+	v := t.observeFleet(a.Limits)
+	if !v.Access.CoversRequest(*ps.record, a.Wish) { // the host was removed after the caller's rights were checked
+		return &pair.Refusal{Reason: pair.ReasonBadSpec, Do: "see witnessctl pair show " + ps.record.Name,
+			Detail: "only an admin without labels can add a host to a pair"}
+	}
+	if bad := t.prepareRequest(ps, a); bad != nil {
+		return bad
+	}
+	return fleet.Admit(v, ps.observe(), fleet.Request{Wish: a.Wish}).Refusal()
+}
+
+// prepareRequest adds what only the leader knows to a request, and reserves the instance that it would add.
 func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) (bad *pair.Refusal) {
 	switch wish := a.Wish.(type) {
-	case pair.SwitchoverRequest:
-		return CheckNotDrained(t.Ledger, ps.record.Mirror)
-	case pair.RestartRequest:
-		if !wish.Interrupt && wish.Replica == "" {
-			return CheckNotDrained(t.Ledger, ps.record.Mirror)
-		}
 	case pair.ForcedFailoverRequest:
 		wish.Limits = a.Limits
 		if t.Fence != nil {
@@ -149,12 +156,8 @@ func (t *Term) prepareRequest(ps *pairState, a *AdminRequest) (bad *pair.Refusal
 	case pair.AddReplicaRequest:
 		a.Wish, bad = t.prepareReplica(ps, wish)
 		return bad
-	case pair.ExchangeRequest:
-		return CheckNotDrained(t.Ledger, wish.Host)
 	case pair.PromoteReplicaRequest:
 		a.Wish = t.preparePromotion(ps, wish, a.Limits)
-	case pair.DrillRequest:
-		return t.reserveDrill(ps)
 	case pair.CommandRequest:
 		if b, ok := wish.Body.(pair.ReplaceMirror); ok {
 			if known, _ := ps.record.Host(b.Member.Host); ps.record.Replicas != nil {

@@ -56,18 +56,20 @@ type Observer interface {
 	PutOff(kind string)
 }
 
-// Options configure an Arbiter. Nodes, ChangesAtOnce, Fence, Observer and Logger are optional.
+// Options configure an Arbiter. Nodes, CheckNodes, ChangesAtOnce, Fence, Observer and Logger are optional.
 type Options struct {
 	Log    Log
 	Ledger *ledger.Ledger
 	// Clock is this node's clock; it must count the time in which the machine is suspended (rule R1).
 	Clock func() pair.Instant
-	// Wall is the wall clock in milliseconds, for the history only.
+	// Wall is the wall clock in milliseconds, for the history and for schedules.
 	Wall func() int64
 	// NewID returns a pair id that has never been used.
 	NewID func() pair.ID
 	// Nodes returns the nodes of the witness without blocking, for the safety check of a drain.
 	Nodes func() []pair.Node
+	// CheckNodes probes the nodes before a weekly drill or a failback, and returns nil if all are healthy.
+	CheckNodes func(context.Context) *pair.Refusal
 	// ChangesAtOnce limits how many pairs can have a change in flight; the others are queued. 0 means no limit.
 	ChangesAtOnce int
 	// Fence cuts a host off its clients and returns nil only if that is certain (rule R14). Nil: no fencing

@@ -54,7 +54,7 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 	switch a := act.(type) {
 	case campaign.Submit:
 		if ps := t.pairs[a.Pair]; ps != nil {
-			t.stepPair(ps, pair.AdminCall{Wish: a.Wish})
+			t.submitRequest(ps, pair.AdminCall{Wish: a.Wish})
 		}
 		if c.Kind == campaign.SiteFailover { // more pairs may be waiting for the next round, and their clients with them
 			t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now+campaignInterval)
@@ -82,13 +82,14 @@ func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 
 // observeCampaign collects the current state of the pairs, clusters and hosts that a campaign affects.
 func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
-	s := campaign.FleetView{Now: t.now, Wall: t.Wall(), Programs: map[pair.HostID]campaign.Program{}}
+	v := t.observeFleet(nil)
+	s := campaign.FleetView{Now: v.Now, Wall: v.Wall, Programs: map[pair.HostID]campaign.Program{}}
 	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
 	seen, clusters := map[pair.ID]bool{}, map[*clusterState]bool{}
 	add := func(ps *pairState) {
 		if ps != nil && !seen[ps.record.ID] {
 			seen[ps.record.ID] = true
-			s.Pairs = append(s.Pairs, t.campaignPair(ps))
+			s.Pairs = append(s.Pairs, v.ForCampaign(ps.observe()))
 		}
 	}
 	of := func(id pair.HostID) {
@@ -114,8 +115,11 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 			of(host)
 		}
 		if t.Nodes != nil {
-			s.Nodes, s.Drained = t.Nodes(), t.drainedHosts()
+			s.Nodes = t.Nodes()
 		}
+	}
+	if !c.Kind.SelectsPairs() {
+		s.Drained = v.DrainedMachines(s.Nodes, t.describeHost)
 	}
 	s.Clusters = t.observeClusters(c, clusters)
 	return s
@@ -142,40 +146,8 @@ func (c ClusterSnapshot) ForCampaign(l *ledger.Ledger) campaign.Cluster {
 	return x
 }
 
-// drainedHosts returns the hosts that are drained, with their addresses if they are in a pair.
-func (t *Term) drainedHosts() (members []pair.Member) {
-	for id, c := range campaign.Drained(t.Ledger.Campaigns()) {
-		if c.Kind != campaign.Drain {
-			continue
-		}
-		m := pair.Member{Host: id}
-		if h := t.hosts[id]; h != nil && len(h.pairs) > 0 {
-			m, _ = h.pairs[0].record.Host(id)
-		}
-		members = append(members, m)
-	}
-	return members
-}
-
-func (t *Term) campaignPair(ps *pairState) campaign.Pair {
-	_, drained := t.Ledger.Drain(ps.record.Mirror)
-	return campaign.Pair{Record: *ps.record, Watch: ps.watch, Drained: drained}
-}
-
 // mirrorDrained reports whether the pair's primary should release commits because its mirror's host is drained.
 func (t *Term) mirrorDrained(ps *pairState) bool {
 	c, drained := t.Ledger.Drain(ps.record.Mirror)
 	return drained && c.ReleasesCommits(t.Wall())
-}
-
-// CheckNotDrained returns a refusal if one of the hosts is drained. Planned changes must not move a primary to such a
-// host; failovers may.
-func CheckNotDrained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {
-	for _, host := range hosts {
-		if c, drained := l.Drain(host); drained {
-			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "witnessctl host undrain " + string(host),
-				Detail: fmt.Sprintf("%s is drained (%s)", host, c.Why())}
-		}
-	}
-	return nil
 }

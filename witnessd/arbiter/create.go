@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -43,6 +44,10 @@ func (t *Term) handleCreate(call *adminCall, spec pair.Create) {
 			call.sendReply(Reply{}, bad)
 			return
 		}
+	}
+	if bad := fleet.AdmitCreate(t.observeFleet(nil), spec); bad != nil {
+		call.sendReply(Reply{}, bad)
+		return
 	}
 	t.creating[spec.Name] = call
 	for _, m := range spec.Members {

@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -18,6 +19,11 @@ type Ask = AdminRequest
 //
 // Deprecated: use [PairSnapshot].
 type Live = PairSnapshot
+
+// CheckNotDrained returns a refusal if one of the hosts is drained. [Term.Ask] makes this check itself.
+func CheckNotDrained(l *ledger.Ledger, hosts ...pair.HostID) *pair.Refusal {
+	return fleet.View{Drain: l.Drain}.CheckNotDrained(hosts...)
+}
 
 // Drained is the former name of [CheckNotDrained].
 //

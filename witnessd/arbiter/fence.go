@@ -5,17 +5,18 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // fenceDenialReason returns why a caller with these labels may not run the fencing command, or "" if it may. The
 // command cuts the host off from the clients of all its pairs, and from its cluster.
 func (t *Term) fenceDenialReason(host pair.HostID, limits []string) string {
-	h, foreign := t.ensureHost(host), ""
+	h, access, foreign := t.ensureHost(host), fleet.NewAccess(limits, t.Ledger.HasLabels), ""
 	switch {
-	case slices.ContainsFunc(h.pairs, func(ps *pairState) bool { return !t.Ledger.HasLabels(ps.record.ID, limits) }):
+	case slices.ContainsFunc(h.pairs, func(ps *pairState) bool { return !access.Covers(ps.record.ID) }):
 		foreign = "pair"
-	case h.cluster != nil && !t.Ledger.HasLabels(h.cluster.record.ID, limits):
+	case h.cluster != nil && !access.Covers(h.cluster.record.ID):
 		foreign = "cluster"
 	default:
 		return ""

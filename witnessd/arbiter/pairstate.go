@@ -32,7 +32,8 @@ type pairState struct {
 	waiter      *adminCall
 	// claimed is the instance that the pending change would add to the pair, if any.
 	claimed     instanceKey
-	startsDrill bool // the pending change would start a drill
+	startsDrill bool  // the pending change would start a drill
+	pausedAt    int64 // see campaign.Pair
 	// unknownSince is when the outcome of the pending change became unknown, or zero.
 	unknownSince pair.Instant
 	// dropAt is when to notify the pair that its change was dropped. Repeated drops back off, or a bug in the
@@ -54,7 +55,10 @@ func dropBackoff(drops int) time.Duration { return min(dropDelay<<min(drops, 10)
 
 // newPairState begins to watch a pair whose hosts may take one report interval to report.
 func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
-	return &pairState{record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never}
+	return &pairState{
+		record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never,
+		pausedAt: r.Changed,
+	}
 }
 
 // updateQuotas gives each host of the record a change quota, which it keeps in any role.
@@ -137,6 +141,9 @@ func (t *Term) applyChange(c *ledger.Change) {
 		}
 	}
 	ps.record, ps.drops, ps.dropAt, ps.unknownSince = new(c.After), 0, 0, 0
+	if c.Before.Mode == pair.ModeAutomatic {
+		ps.pausedAt = c.After.Changed
+	}
 	if t.answerAwaitsChange { // an answer may be waiting for this change
 		t.oldestMark = 0
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/workqueue"
@@ -77,6 +78,7 @@ type Term struct {
 	// creating holds the calls that wait for a new pair, by its name.
 	creating    map[string]*adminCall
 	campaigns   campaigns
+	schedule    fleet.Schedule
 	clusters    clusters
 	markLog     markLog
 	swept       pair.Instant
@@ -115,6 +117,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		t.scheduleTimer(ps)
 	}
 	t.loadClusters()
+	t.schedule = fleet.NewSchedule(t.now)
 	return t
 }
 

@@ -75,6 +75,9 @@ func (t *Term) tick() error {
 	if t.now >= t.campaigns.nextCheck {
 		t.advanceCampaigns()
 	}
+	if t.now >= t.schedule.Next {
+		t.scanWindows()
+	}
 	if t.now >= t.swept+sweepInterval {
 		t.swept = t.now
 		t.forgetIdleHosts(t.now)
@@ -85,7 +88,8 @@ func (t *Term) tick() error {
 
 // nextWakeup returns when the loop must wake up if no event arrives.
 func (t *Term) nextWakeup() pair.Instant {
-	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck, t.clusters.nextCheck, t.markLog.nextDeadline())
+	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck, t.schedule.Next, t.clusters.nextCheck,
+		t.markLog.nextDeadline())
 	if len(t.timers) > 0 {
 		next = min(next, t.timers[0].at)
 	}

@@ -21,3 +21,12 @@ const Most = MaxRetained
 //
 // Deprecated: use [Prune].
 func Keep(all []Campaign, exists func(pair.ID) bool) []Campaign { return Prune(all, exists) }
+
+// admitUnlessDrained serves programs that were written before [Pair.Admit].
+func admitUnlessDrained(c Campaign, p Pair, request pair.AdminRequest) *pair.Refusal {
+	if !p.Drained || request != c.adminRequest() {
+		return nil
+	}
+	mirror := string(p.Record.Mirror)
+	return &pair.Refusal{Reason: ReasonDrained, Detail: mirror + " is drained", Do: "witnessctl host undrain " + mirror}
+}

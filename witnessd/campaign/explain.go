@@ -18,7 +18,7 @@ func (c Campaign) Preview(p Pair, step Step, now pair.Instant) (Step, *pair.Refu
 		step.Detail = "afterwards: " + rolesText(r, step.Host, chooseMirror(p, step.Host, now))
 		return step, bad
 	case step.Replica:
-		if bad := checkRequest(p, c.restartRequest(step.Host), now); bad != nil {
+		if bad := c.checkRequest(p, c.restartRequest(step.Host), now); bad != nil {
 			step.Reason, step.Detail = bad.Reason, bad.Detail
 		}
 		return step, nil
@@ -50,6 +50,10 @@ func (c Campaign) Remedy(step Step, r pair.Record) string {
 			}
 		}
 		return "make a replica on another host its mirror, or run " + relax
+	case step.Reason == pair.ReasonNotAutomatic && r.Mode != pair.ModeAutomatic:
+		return "repeat the command after witnessctl pair resume " + r.Name
+	case step.Reason == pair.ReasonProcedureUnderWay && CheckNoBackgroundWork(&r) != nil:
+		return CheckNoBackgroundWork(&r).Do
 	case c.Kind != SiteFailover:
 		return ""
 	case step.Reason == pair.ReasonExposed && r.Epoch == step.Epoch:

@@ -27,6 +27,10 @@ type Pair struct {
 	Record  pair.Record
 	Watch   pair.Watch
 	Drained bool // the mirror's host is drained
+	// PausedAt is the latest time at which the pair's pause can have begun, in Unix milliseconds.
+	PausedAt int64
+	// Admit applies the rules beyond the pair to a step; nil: only Drained counts.
+	Admit func(Campaign, Pair, pair.AdminRequest) *pair.Refusal
 }
 
 // Program is an agent's report on the last script that it ran for a campaign.
@@ -148,12 +152,17 @@ func Next(c Campaign, w Watch, s FleetView) (Watch, []Action) {
 // startSteps returns the actions for as many pairs as AtOnce allows.
 func (c Campaign) startSteps(v progress, now pair.Instant) (acts []Action) {
 	occupied := v.moving + len(v.unprotected) + v.halfway
-	for i, p := range v.todo {
-		if i >= v.halfway && occupied >= c.AtOnce || v.replica != "" {
-			break
-		}
-		if act := c.startStep(p, now); act != nil {
-			acts, occupied = append(acts, act), occupied+1
+	for _, last := range [...]bool{false, true} { // work on a replica gets as much time as possible
+		for i, p := range v.todo {
+			if i >= v.halfway && occupied >= c.AtOnce || v.replica != "" {
+				break
+			}
+			if (p.Record.Procedure != nil) != last {
+				continue
+			}
+			if act := c.startStep(p, now); act != nil {
+				acts, occupied = append(acts, act), occupied+1
+			}
 		}
 	}
 	return acts
@@ -195,7 +204,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, 
 		}
 	case host != "":
 		s.Nodes = nil // a program must not restart its host
-		risks, timeout = listRisks(host), max(timeout, readyTimeout)
+		risks, timeout = append(listRisks(host), listWorkOn(host, s)...), max(timeout, readyTimeout)
 	}
 	switch {
 	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:

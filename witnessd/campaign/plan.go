@@ -45,8 +45,9 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 	case Switchover:
 		return c.planSwitchover(o, records)
 	case Restart:
+		selected := toSet(o.Pairs)
 		for _, r := range records {
-			if slices.Contains(o.Pairs, r.ID) {
+			if selected[r.ID] {
 				// Replicas go first: PostgreSQL stops replaying if some of its limits are lower than the primary's.
 				for _, x := range r.Replicas.All() {
 					c.Steps = append(c.Steps, Step{Pair: r.ID, Host: x.Host, State: Waiting, Replica: true})
@@ -116,7 +117,7 @@ func refuseNotMirror(r pair.Record) *pair.Refusal {
 // site failover.
 func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 	for _, other := range all {
-		if !other.UnderWay() || c.Kind == SiteFailover || c.Kind.selectsPairs() != other.Kind.selectsPairs() {
+		if !other.UnderWay() || c.Kind == SiteFailover || c.Kind.SelectsPairs() != other.Kind.SelectsPairs() {
 			continue
 		}
 		theirs := other.affectedIDs()
@@ -135,7 +136,8 @@ func (c Campaign) Conflict(all []Campaign) *pair.Refusal {
 	return nil
 }
 
-func (k Kind) selectsPairs() bool { return k == Restart || k == Switchover || k.MovesSite() }
+// SelectsPairs reports whether campaigns of this kind work on a fixed set of pairs, and not on hosts.
+func (k Kind) SelectsPairs() bool { return k == Restart || k == Switchover || k.MovesSite() }
 
 // affectedIDs returns the hosts that a campaign empties or fills, or the pairs that it restarts or moves.
 func (c Campaign) affectedIDs() map[string]bool {
@@ -145,7 +147,7 @@ func (c Campaign) affectedIDs() map[string]bool {
 	}
 	for _, s := range c.Steps {
 		switch {
-		case c.Kind.selectsPairs():
+		case c.Kind.SelectsPairs():
 			all[string(s.Pair)] = true
 		case s.Pair == "":
 			all[string(s.Host)] = true

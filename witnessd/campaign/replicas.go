@@ -25,7 +25,7 @@ func (c Campaign) restartReplica(p Pair, step Step, now pair.Instant) Action {
 	if p.Watch.Host(&p.Record, step.Host, now).Contact == pair.Awaited {
 		return Refresh{Pair: step.Pair}
 	}
-	if bad := checkRequest(p, request, now); bad != nil {
+	if bad := c.checkRequest(p, request, now); bad != nil {
 		return Move{step.withRefusal(Failed, bad)}
 	}
 	return Submit{Pair: step.Pair, Wish: request}
@@ -65,4 +65,25 @@ func awaitedReplica(p Pair, hostSteps []Step, now pair.Instant) pair.HostID {
 		break
 	}
 	return ""
+}
+
+// CheckNoBackgroundWork returns a refusal while a procedure works on one of the pair's replicas.
+func CheckNoBackgroundWork(r *pair.Record) *pair.Refusal {
+	if r.Procedure == nil || !r.Activities()[0].Background {
+		return nil
+	}
+	return &pair.Refusal{Reason: pair.ReasonProcedureUnderWay,
+		Do:     "wait for it to finish, or run witnessctl pair cancel " + r.Name,
+		Detail: fmt.Sprintf("the %v of replica %s is under way, and would be aborted", r.Procedure.Kind, r.Procedure.Target)}
+}
+
+// listWorkOn returns a risk for each procedure on a replica that a script on its host could break.
+func listWorkOn(host pair.HostID, s FleetView) (risks []Step) {
+	for i := range s.Pairs {
+		r := &s.Pairs[i].Record
+		if bad := CheckNoBackgroundWork(r); bad != nil && r.Procedure.Target == host {
+			risks = append(risks, Step{Host: host, State: Left, Reason: bad.Reason, Detail: r.Name + ": " + bad.Detail})
+		}
+	}
+	return risks
 }

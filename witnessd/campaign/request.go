@@ -39,8 +39,14 @@ func submitWhenCurrent(p Pair, request pair.AdminRequest, now pair.Instant) Acti
 	return Submit{Pair: p.Record.ID, Wish: request}
 }
 
-// checkRequest returns why the pair would refuse a request now, or nil.
-func checkRequest(p Pair, request pair.AdminRequest, now pair.Instant) *pair.Refusal {
+// checkRequest returns why a step's request would be refused now, or nil. Every [Submit] has passed it.
+func (c Campaign) checkRequest(p Pair, request pair.AdminRequest, now pair.Instant) *pair.Refusal {
+	if p.Admit == nil {
+		p.Admit = admitUnlessDrained
+	}
+	if bad := p.Admit(c, p, request); bad != nil {
+		return bad
+	}
 	_, acts := pair.Step(p.Record, p.Watch, pair.AdminCall{Wish: request}, now)
 	for _, a := range acts {
 		if reply, ok := a.(pair.Reply); ok && reply.Refusal != nil {
@@ -59,9 +65,6 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 		return c.checkFuturePrimary(p, replica, now)
 	case c.Kind == Switchover && !c.isTarget(r, r.Mirror):
 		return refuseNotMirror(r)
-	case p.Drained:
-		return &pair.Refusal{Reason: ReasonDrained, Detail: fmt.Sprintf("its mirror %s is drained too", r.Mirror),
-			Do: "undrain " + string(r.Mirror)}
 	case c.Kind != Restart && slices.ContainsFunc(c.Steps, cameBack):
 		return &pair.Refusal{Reason: ReasonCameBack, Do: "see witnessctl events " + r.Name,
 			Detail: fmt.Sprintf("its primary was moved off %s, but a failover moved it back", r.Primary)}
@@ -72,7 +75,7 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 // checkSwitchover returns why the pair's switchover, or the restart that ends in one, cannot start now.
 func (c Campaign) checkSwitchover(p Pair, now pair.Instant) *pair.Refusal {
 	r := p.Record
-	if bad := checkRequest(p, c.adminRequest(), now); bad != nil {
+	if bad := c.checkRequest(p, c.adminRequest(), now); bad != nil {
 		return bad
 	}
 	if !armedOrPaused(r) { // clients would have to wait for the mirror to catch up
@@ -85,7 +88,7 @@ func (c Campaign) checkSwitchover(p Pair, now pair.Instant) *pair.Refusal {
 // checkFuturePrimary returns why a replica should not become the mirror on its way to being the primary. Whatever
 // would block the switchover counts already, or the pair would be left halfway.
 func (c Campaign) checkFuturePrimary(p Pair, host pair.HostID, now pair.Instant) *pair.Refusal {
-	if bad := checkRequest(p, c.exchangeRequest(host), now); bad != nil {
+	if bad := c.checkRequest(p, c.exchangeRequest(host), now); bad != nil {
 		return bad
 	}
 	do := "fix that first: witnessctl pair show " + p.Record.Name + " explains how"

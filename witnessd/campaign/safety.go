@@ -28,10 +28,18 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 	if nodes.QuorumLost() {
 		risks = append(risks, Step{Host: hosts[0], State: Left, Reason: pair.ReasonWitnessLost, Detail: quorumText(nodes)})
 	}
+	withDrained := lost
+	withDrained.Hosts = toSet(hosts)
+	for _, m := range s.Drained {
+		withDrained.Hosts[m.Host] = true
+	}
 	for _, p := range s.Pairs {
-		r := p.Record
+		r, lost := p.Record, lost
 		if len(lost.Members(r)) == 0 {
 			continue
+		}
+		if lost.Hosts[r.Mirror] { // a primary on a drained host could no longer fail over
+			lost = withDrained
 		}
 		prediction := pair.PredictUninterrupted(r, p.Watch, s.Now, lost)
 		_, age, _ := p.Watch.SeenOf(r, r.Primary, s.Now)

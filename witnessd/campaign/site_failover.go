@@ -133,7 +133,7 @@ func (c Campaign) planPromotion(p Pair, now pair.Instant) (pair.PromoteReplicaRe
 				Detail: fmt.Sprintf("%s may have more, and has not reported to the new leader yet", x.Host)}
 		}
 	}
-	return request, checkRequest(p, request, now)
+	return request, c.checkRequest(p, request, now)
 }
 
 // checkSurvivingMirror refuses to promote a replica in place of a mirror outside the lost site that has more.

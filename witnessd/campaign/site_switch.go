@@ -67,17 +67,13 @@ func (c Campaign) planSwitch(p Pair, target pair.HostID, now pair.Instant) (pair
 		return nil, c.refuseNoTarget(r)
 	case r.Primary:
 		if mirror := chooseMirror(p, target, now); mirror != r.Mirror {
-			return c.exchangeRequest(mirror), checkRequest(p, c.exchangeRequest(mirror), now)
+			return c.exchangeRequest(mirror), c.checkRequest(p, c.exchangeRequest(mirror), now)
 		}
 		if p.Drained && pair.SettledForDrain(r, p.Watch, now) {
 			return nil, nil
 		}
 		return nil, cmp.Or(checkServing(p, now), checkReplicating(p, r.Mirror, now), checkProtected(p, now))
 	case r.Mirror:
-		if p.Drained {
-			return nil, &pair.Refusal{Reason: ReasonDrained, Detail: fmt.Sprintf("%s is drained", target),
-				Do: "witnessctl host undrain " + string(target)}
-		}
 		return c.adminRequest(), cmp.Or(c.checkSwitchover(p, now), checkReplicating(p, target, now))
 	}
 	return c.exchangeRequest(target), c.checkFuturePrimary(p, target, now)
@@ -133,7 +129,7 @@ type switchRound struct {
 // halfway.
 func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 	var v switchRound
-	var queued []*Pair
+	var queued, last []*Pair
 	index := c.indexSteps()
 	failed := slices.IndexFunc(c.Steps, func(s Step) bool { return s.State == Failed })
 	for i := range s.Pairs {
@@ -158,11 +154,13 @@ func (c Campaign) nextSiteSwitch(w Watch, s FleetView) (Watch, []Action) {
 		case failed >= 0:
 		case s.Now.Sub(w.since) < readyTimeout && isTargetUnready(p, step.Host, s.Now):
 			v.timeout = max(v.timeout, readyTimeout)
+		case r.Procedure != nil: // as in startSteps
+			last = append(last, p)
 		default:
 			queued = append(queued, p)
 		}
 	}
-	for _, p := range queued {
+	for _, p := range append(queued, last...) {
 		if v.occupied < c.AtOnce && c.advanceSwitch(&v, *p, c.Steps[index[p.Record.ID]], s.Now) {
 			v.occupied++
 		}

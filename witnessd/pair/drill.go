@@ -122,9 +122,7 @@ func CheckNoWarnings(r Record, w Watch, now Instant) *Refusal {
 	if !w.areMembersCurrent(&r, now) {
 		return refuse(ReasonHostSilent, "", "a host of pair %s has not sent a current report yet", r.Name)
 	}
-	q := newChecklist(QuestionSwitchover, "")
-	q.requireNoWarnings(r, w, now)
-	return q.verdict.Refusal()
+	return WarningsVerdict(r, w, now).Refusal()
 }
 
 // requireNoWarnings requires that neither host reports an error or a warning. It applies only at the start of a

@@ -12,6 +12,7 @@ type Node struct {
 	Voter     bool
 	Up        bool // it takes part in Raft now
 	Leader    bool
+	Place     Place // empty if unknown
 }
 
 // RunsOn reports whether the node is known to run on a member's machine: they have a name or an address in common.

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/witnessd/arbiter"
-	"github.com/witnessd/witnessd/witnessd/internal/drills"
 )
 
 // Crowded reports whether the witness has more than about 500 pairs.
@@ -12,18 +11,10 @@ import (
 // Deprecated: small and large witnesses work alike.
 func (s *Server) Crowded() bool { return arbiter.Slower(2*s.node.Ledger.Count()) > 0 }
 
-// KeepWindows starts drills in the pairs' weekly windows until ctx ends.
+// KeepWindows returns when ctx ends.
 //
-// Deprecated: the node runs the drill scheduler itself while it leads.
-func (s *Server) KeepWindows(ctx context.Context) {
-	drills.Scheduler{
-		Ledger: s.node.Ledger, CheckNodes: s.CheckNodes, Wall: s.node.Wall, Log: s.node.Log,
-		Term: func() drills.Term {
-			term, _ := s.node.Leading()
-			return term
-		},
-	}.Run(ctx)
-}
+// Deprecated: the arbiter starts the drills in the pairs' weekly windows itself.
+func (s *Server) KeepWindows(ctx context.Context) { <-ctx.Done() }
 
 // TurnedAway is the former name of [RejectionReasons].
 //

@@ -28,7 +28,7 @@ const (
 	scopeWitness scope = iota
 	// scopePair requires the labels on the pair or cluster that the request names.
 	scopePair
-	// scopeAnswer filters the response down to the user's pairs.
+	// scopeAnswer leaves it to the handler to limit its work and its response to the user's pairs.
 	scopeAnswer
 	// scopeNone reveals nothing about pairs.
 	scopeNone
@@ -45,7 +45,7 @@ func adminRight(s scope) right {
 // rightsTable returns the access rules by method. A method without a row is denied to everyone, and fails a test.
 func rightsTable() map[string]right {
 	operator := right{kind: identity.User, minRole: identity.Operator, scope: scopePair, change: true}
-	hostOperator := right{kind: identity.User, minRole: identity.Operator, scope: scopeWitness, change: true}
+	fleetOperator := right{kind: identity.User, minRole: identity.Operator, scope: scopeAnswer, change: true}
 	rights := map[string]right{
 		// Health checks are open, because load balancers have no certificate.
 		healthv1.Health_Check_FullMethodName: {anyone: true},
@@ -70,12 +70,12 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_ExplainDrill_FullMethodName:     viewerRight(scopePair),
 		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewerRight(scopePair),
 
-		// Campaigns act on hosts, which can have pairs with any label.
-		witnessv1.AdminService_ExplainCampaign_FullMethodName: viewerRight(scopeWitness),
-		witnessv1.AdminService_ListCampaigns_FullMethodName:   viewerRight(scopeWitness),
-		witnessv1.AdminService_WatchCampaign_FullMethodName:   viewerRight(scopeWitness),
-		witnessv1.AdminService_StartCampaign_FullMethodName:   hostOperator,
-		witnessv1.AdminService_StopCampaign_FullMethodName:    hostOperator,
+		// A campaign needs access to everything that it touches; see fleet.Access.
+		witnessv1.AdminService_ExplainCampaign_FullMethodName: viewerRight(scopeAnswer),
+		witnessv1.AdminService_ListCampaigns_FullMethodName:   viewerRight(scopeAnswer),
+		witnessv1.AdminService_WatchCampaign_FullMethodName:   viewerRight(scopeAnswer),
+		witnessv1.AdminService_StartCampaign_FullMethodName:   fleetOperator,
+		witnessv1.AdminService_StopCampaign_FullMethodName:    fleetOperator,
 
 		// Changes that cannot lose data.
 		witnessv1.AdminService_Switchover_FullMethodName: operator,
@@ -97,9 +97,9 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_DecideUpgrade_FullMethodName:  adminRight(scopePair),
 		// It can roll an upgrade back.
 		witnessv1.AdminService_CancelOperation_FullMethodName: adminRight(scopePair),
-		// A new host has no labels that show who owns it.
-		witnessv1.AdminService_SetReplica_FullMethodName:    adminRight(scopeWitness),
-		witnessv1.AdminService_ReplaceMirror_FullMethodName: adminRight(scopeWitness),
+		// A user with labels cannot add a host with these; see fleet.Access.
+		witnessv1.AdminService_SetReplica_FullMethodName:    adminRight(scopePair),
+		witnessv1.AdminService_ReplaceMirror_FullMethodName: adminRight(scopePair),
 		witnessv1.AdminService_RemovePair_FullMethodName:    adminRight(scopePair),
 		witnessv1.AdminService_AdoptPair_FullMethodName:     adminRight(scopePair),
 		// Labels define ownership, so a user who is limited by them must not change them.

@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -23,14 +24,15 @@ const (
 
 // Request describes a campaign as an operator orders it.
 type Request struct {
-	Kind    campaign.Kind
-	Where   []string // host selectors, as for SelectMachines
-	Pairs   []string // names or ids, for a restart or instead of Where for a site switch or failover
-	Program string
-	AtOnce  int // 0 means DefaultAtOnce
-	Stay    bool
-	To      string // selects the targets of a site switch or failover
-	SiteOff string // the lost site of a site failover, with or without "site="
+	Kind     campaign.Kind
+	Where    []string  // host selectors, as for SelectMachines
+	Pairs    []string  // names or ids, for a restart or instead of Where for a site switch or failover
+	Selector *Selector // for a restart, instead of Pairs
+	Program  string
+	AtOnce   int // 0 means DefaultAtOnce
+	Stay     bool
+	To       string // selects the targets of a site switch or failover
+	SiteOff  string // the lost site of a site failover, with or without "site="
 	// ReleaseCommits makes replication to the mirrors on a drain's hosts asynchronous.
 	ReleaseCommits bool
 }
@@ -46,7 +48,7 @@ func Plan(l *ledger.Ledger, req Request, all []arbiter.PairSnapshot) (campaign.C
 	if bad != nil {
 		return campaign.Campaign{}, bad
 	}
-	c, bad := planOrder(l, order, all, earlier)
+	c, bad := planOrder(order, all, earlier)
 	if bad == nil && len(c.Steps) > maxSteps {
 		bad = apierr.BadRequest("select fewer pairs", "the campaign has %d steps; the limit is %d", len(c.Steps), maxSteps)
 	}
@@ -54,10 +56,10 @@ func Plan(l *ledger.Ledger, req Request, all []arbiter.PairSnapshot) (campaign.C
 }
 
 func planOrder(
-	l *ledger.Ledger, order campaign.Order, all []arbiter.PairSnapshot, earlier []campaign.Campaign,
+	order campaign.Order, all []arbiter.PairSnapshot, earlier []campaign.Campaign,
 ) (campaign.Campaign, *pair.Refusal) {
 	if order.Kind.MovesSite() {
-		return campaign.PlanSite(order, observeFleet(l, all, nil))
+		return campaign.PlanSite(order, observePairs(all))
 	}
 	records := make([]pair.Record, len(all))
 	for i, live := range all {
@@ -69,17 +71,16 @@ func planOrder(
 // DryRun returns the planned campaign, with the risks of a drain appended as steps. blocked holds, by index, why steps
 // could not start now.
 func DryRun(
-	l *ledger.Ledger, c campaign.Campaign, all []arbiter.PairSnapshot, clusters []arbiter.ClusterSnapshot,
-	nodes []pair.Node,
+	v fleet.View, c campaign.Campaign, all []arbiter.PairSnapshot, clusters []campaign.Cluster, nodes []pair.Node,
 ) (_ campaign.Campaign, blocked map[int]*pair.Refusal) {
 	planned := c.Steps
 	c.Steps = slices.Clone(planned)
+	v = v.WithCampaigns(append(slices.Clip(v.Campaigns), c))
+	s := observePairs(all)
+	v.Now = s.Now
 	if c.Kind == campaign.Drain {
-		fleet := observeFleet(l, all, nodes)
-		for _, x := range clusters {
-			fleet.Clusters = append(fleet.Clusters, x.ForCampaign(l))
-		}
-		c.Steps = append(c.Steps, c.RisksAfter(fleet)...)
+		s.Nodes, s.Clusters, s.Drained = nodes, clusters, DrainedMachines(v, all, nodes)
+		c.Steps = append(c.Steps, c.RisksAfter(s)...)
 	}
 	blocked = map[int]*pair.Refusal{}
 	index := make(map[pair.ID]int, len(all))
@@ -91,12 +92,7 @@ func DryRun(
 		if !isPair {
 			continue // the step is about a host
 		}
-		live := all[j]
-		_, drained := l.Drain(live.Record.Mirror)
-		selected := slices.Contains(c.Hosts, live.Record.Mirror)
-		drained = c.Kind == campaign.Drain && selected || drained && !(c.Kind == campaign.Undrain && selected)
-		p := campaign.Pair{Record: live.Record, Watch: live.Watch, Drained: drained}
-		shown, bad := c.Preview(p, step, live.Now)
+		shown, bad := c.Preview(v.ForCampaign(s.Pairs[j]), step, s.Now)
 		if c.Steps[i] = shown; bad != nil {
 			blocked[i] = bad
 		}
@@ -104,18 +100,25 @@ func DryRun(
 	return c, blocked
 }
 
-// observeFleet collects the pairs, nodes and drained hosts.
-func observeFleet(l *ledger.Ledger, all []arbiter.PairSnapshot, nodes []pair.Node) campaign.FleetView {
-	fleet := campaign.FleetView{Nodes: nodes, Pairs: make([]campaign.Pair, 0, len(all))}
+func observePairs(all []arbiter.PairSnapshot) campaign.FleetView {
+	s := campaign.FleetView{Pairs: make([]campaign.Pair, 0, len(all))}
 	for _, live := range all {
-		fleet.Pairs, fleet.Now = append(fleet.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch}), live.Now
-		for _, member := range live.Record.Hosts() {
-			if other, drained := l.Drain(member.Host); drained && other.Kind == campaign.Drain {
-				fleet.Drained = append(fleet.Drained, member)
+		s.Pairs, s.Now = append(s.Pairs, campaign.Pair{Record: live.Record, Watch: live.Watch}), live.Now
+	}
+	return s
+}
+
+// DrainedMachines is [fleet.View.DrainedMachines] with the addresses that the pairs have recorded.
+func DrainedMachines(v fleet.View, all []arbiter.PairSnapshot, nodes []pair.Node) []pair.Member {
+	members := map[pair.HostID]pair.Member{}
+	for i := range all {
+		for _, m := range all[i].Record.Hosts() {
+			if members[m.Host].LinkAddress == "" {
+				members[m.Host] = m
 			}
 		}
 	}
-	return fleet
+	return v.DrainedMachines(nodes, func(host pair.HostID) pair.Member { return members[host] })
 }
 
 // withDrained adds the drained hosts that no longer belong to a pair, so that they can be undrained.
@@ -140,6 +143,12 @@ func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pai
 		return o, apierr.BadRequest("", "%d pairs at once; the limit is %d", o.AtOnce, maxAtOnce)
 	case o.Kind == campaign.Run && limits.CheckName("program", o.Program) != nil:
 		return o, limits.CheckName("program", o.Program)
+	case req.Selector != nil && (o.Kind != campaign.Restart || len(req.Pairs) > 0):
+		return o, apierr.BadRequest("", "only a restart that names no pairs can have a selector")
+	case req.Selector != nil:
+		ids, bad := req.Selector.selectPairs(all)
+		o.Pairs = ids
+		return o, bad
 	case o.Kind.MovesSite():
 		return resolveSites(o, req, all)
 	case o.Kind == campaign.Switchover && len(req.Pairs) > 1:

@@ -3,11 +3,14 @@ package planner
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -75,6 +78,62 @@ func SelectMachines(
 		}
 	}
 	return found, nil
+}
+
+// SelectLost is SelectMachines for a prediction, where the only selector may also be campaign=ID: the machines of that
+// drain, which can be too many to name.
+func SelectLost(
+	v fleet.View, selectors []string, all []arbiter.PairSnapshot, clusterHosts []pair.Member, nodes map[string][]string,
+) (map[string]bool, *pair.Refusal) {
+	for _, c := range v.Campaigns {
+		if c.Kind != campaign.Drain || !slices.Equal(selectors, []string{"campaign=" + c.ID}) || !v.Access.CoversCampaign(c) {
+			continue
+		}
+		found := map[string]bool{}
+		if c.Place != "" {
+			inPlace, bad := SelectMachines([]string{c.Place}, all, clusterHosts, nodes)
+			if found = inPlace; bad != nil {
+				return nil, bad
+			}
+		}
+		for _, host := range c.Hosts {
+			found[HostPrefix+string(host)] = true
+		}
+		return found, nil
+	}
+	return SelectMachines(selectors, all, clusterHosts, nodes)
+}
+
+// Selector selects the pairs whose names match a pattern.
+type Selector struct {
+	Patterns       []string
+	RestartPending bool // only those with settings that need a restart
+}
+
+func (s Selector) selectPairs(all []arbiter.PairSnapshot) (ids []pair.ID, _ *pair.Refusal) {
+	for _, pattern := range s.Patterns {
+		if _, err := path.Match(pattern, ""); err != nil {
+			return nil, apierr.BadRequest("", "%q is not a valid pattern", limits.Truncate(pattern, limits.IDBytes))
+		}
+	}
+	for i := range all {
+		r := &all[i].Record
+		matches := func(pattern string) bool {
+			ok, _ := path.Match(pattern, r.Name)
+			return ok
+		}
+		pending := func(m pair.Member) bool {
+			report, _, _ := all[i].Watch.SeenOf(*r, m.Host, all[i].Now)
+			return len(report.Shared.RestartPending) > 0
+		}
+		if slices.ContainsFunc(s.Patterns, matches) && (!s.RestartPending || slices.ContainsFunc(r.Hosts(), pending)) {
+			ids = append(ids, r.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil, apierr.BadRequest("see witnessctl pair list", "no pair matches")
+	}
+	return ids, nil
 }
 
 // selectHosts resolves selectors to a sorted list of hosts.

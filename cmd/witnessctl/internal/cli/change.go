@@ -22,6 +22,12 @@ func (r *runner) printChangedPair(answer interface {
 		if view.Awaited(answer.GetPair()) { // the mirror is new
 			text += v.Arrivals(answer.GetPair())
 		}
+		if c := answer.GetPair().GetScheduled(); c != nil {
+			text += view.Scheduled(c) + "\n"
+			if answer.GetPair().GetMode() != witnessv1.Mode_MODE_AUTOMATIC {
+				text += "it skips this pair, and fails, if the pause lasts until then\n"
+			}
+		}
 		return text
 	})
 }
@@ -99,6 +105,10 @@ func (r *runner) startAtRevision(
 // finishProcedure waits for a started procedure or, with noWait, prints the command that does.
 func (r *runner) finishProcedure(ctx context.Context, b startedProcedure, noWait bool) error {
 	what := view.Kind(b.kind) + " of " + b.pair.GetName()
+	if b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED ||
+		b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA {
+		r.warnIfDrained(b.pair, cmp.Or(b.target, b.pair.GetMirror()))
+	}
 	if noWait {
 		return r.printResponse(cmp.Or[proto.Message](b.response, &witnessv1.SwitchoverResponse{Procedure: b.id}),
 			func(view.View) string {

@@ -2,14 +2,17 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -55,20 +58,39 @@ Replicas restart before all that, one at a time. A replica that does not restart
 		Args: atLeastOneArg("PATTERN"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
-		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
-		if err != nil {
-			return err
-		}
-		if o.order.Pairs, err = matchPairs(a.GetPairs(), args, pending); err != nil {
-			return err
-		}
-		_, err = r.runCampaign(ctx, o)
-		return err
+		return r.restartPairs(ctx, o, args, pending)
 	})
 	o.defineFlags(cmd.Flags())
 	o.defineAtFlag(cmd, "dry-run")
 	cmd.Flags().BoolVar(&pending, "pending", false, "restart only pairs with settings that are pending a restart")
 	return cmd
+}
+
+// A node accepts 64 KiB in a user's request, and at most maxSelectors hosts by name.
+const maxListBytes, maxSelectors = 63 << 10, 1000
+
+// restartPairs lets the witness select the pairs. A node of an earlier release sees an order without pairs and refuses
+// it; only then are the patterns expanded here. That also turns a pattern without a match into a usage error.
+func (r *runner) restartPairs(ctx context.Context, o *campaignOptions, patterns []string, pending bool) error {
+	o.order.Selector = &witnessv1.PairSelector{Patterns: patterns, RestartPending: pending}
+	_, err := r.runCampaign(ctx, o)
+	refusal, ok := errors.AsType[*client.RefusalError](err)
+	if !ok || refusal.Reason != "BAD_REQUEST" || refusal.OutcomeUnknown {
+		return err
+	}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	if err != nil {
+		return err
+	}
+	if o.order.Pairs, err = matchPairs(a.GetPairs(), patterns, pending); err != nil {
+		return err
+	}
+	if o.order.Selector = nil; proto.Size(o.order) > maxListBytes {
+		refusal.Remedy += fmt.Sprintf("; %d pairs match, and nodes of earlier releases take about 1,700", len(o.order.Pairs))
+		return refusal
+	}
+	_, err = r.runCampaign(ctx, o)
+	return err
 }
 
 func (r *runner) fleetRun() *cobra.Command {
@@ -171,7 +193,11 @@ func (r *runner) fleetWait() *cobra.Command {
 		if c.GetKind() != witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN || c.GetOutcome() == nil {
 			return err
 		}
-		return r.checkReboot(ctx, c, placeSelectors(c.GetHosts()), err)
+		where := placeSelectors(c.GetHosts())
+		if len(where) > maxSelectors || proto.Size(&witnessv1.ListPredictionsRequest{Lost: where}) > maxListBytes {
+			where = []string{"campaign=" + c.GetId()}
+		}
+		return r.checkReboot(ctx, c, where, err)
 	})
 	return cmd
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -100,12 +101,31 @@ func TestFleet(t *testing.T) {
 		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: drainOf()})
 		c.expect("fleet restart pay-* --no-wait --at-once 2", exitDone, "witnessctl fleet wait drain-k3x")
 		order := c.lastRequest("StartCampaign").(*witnessv1.StartCampaignRequest).GetOrder()
-		if len(order.GetPairs()) != 2 || order.GetAtOnce() != 2 {
+		if len(order.GetPairs()) != 0 || len(order.GetSelector().GetPatterns()) != 1 || order.GetAtOnce() != 2 {
 			t.Errorf("ordered %v", order)
 		}
+		c.Do("StartCampaign", func(call nodetest.Call, send func(proto.Message) error) error { // an earlier release
+			if len(call.Request.(*witnessv1.StartCampaignRequest).GetOrder().GetPairs()) != 2 {
+				return nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST", "no pairs were specified", "")
+			}
+			return send(&witnessv1.StartCampaignResponse{Campaign: drainOf()})
+		})
+		c.expect("fleet restart pay-* --no-wait", exitDone, "witnessctl fleet wait drain-k3x")
+		c.expect("fleet restart pay-* --pending", exitUsage, "no pair matches")
 		c.expect("fleet restart crm", exitUsage, "no pair matches")
 		c.Fail("StopCampaign", nodetest.Refusal(codes.NotFound, "NO_SUCH_CAMPAIGN", "there is no campaign x",
 			"see witnessctl fleet list"))
 		c.expect("fleet stop x", exitRefused, "there is no campaign x", "witnessctl fleet list")
+	})
+}
+
+func TestChangesNameDrainsAndSchedules(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		p := nodetest.Pair("sales")
+		p.Drained, p.Scheduled, p.Policy.Strict = []*witnessv1.HostDrain{{Host: p.GetMirror()}}, drainOf(), new(true)
+		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: p})
+		c.expect("pair set sales --strict", exitDone, "it is not safe to switch it off")
+		c.Say("CancelOperation", &witnessv1.CancelOperationResponse{Pair: p})
+		c.expect("pair cancel sales", exitDone, "witnessctl fleet stop drain-k3x")
 	})
 }

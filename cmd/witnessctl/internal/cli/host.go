@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -92,6 +93,15 @@ use "fleet stop".`,
 	cmd.Flags().BoolVar(&o.order.ReleaseCommits, "release-commits", false,
 		"for a hard power-off: replicate asynchronously to the hosts, without failover, for up to one hour")
 	return cmd
+}
+
+// warnIfDrained is for a change that makes a pair depend on a host. The witness admits that for a drained host in a
+// forced promotion, and once the host is back from its maintenance; a node of an earlier release always does.
+func (r *runner) warnIfDrained(p *witnessv1.Pair, host string) {
+	if slices.ContainsFunc(p.GetDrained(), func(d *witnessv1.HostDrain) bool { return d.GetHost() == host }) {
+		r.printStderr("warning: %s is drained, but pair %s now depends on it: it is not safe to switch it off\n",
+			table.Clean(host), table.Clean(p.GetName()))
+	}
 }
 
 // adviseClusterDrain returns what to do instead of a drain if a selector names a cluster's node, and otherwise "".

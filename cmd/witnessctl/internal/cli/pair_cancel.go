@@ -17,7 +17,7 @@ func (r *runner) pairCancel() *cobra.Command {
 back, unless the new version may have accepted writes. A change of primary cannot be canceled.
 
 The command returns once the witness has recorded the request; pair show reports what the hosts still do.
-To stop a scheduled or rolling operation, see witnessctl fleet.`,
+If an operation is scheduled for the pair, the output gives the command that cancels it.`,
 		Example: `  witnessctl pair cancel sales --reason "the clone saturates the network"`,
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}

@@ -80,6 +80,7 @@ func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest,
 	if err != nil {
 		return err
 	}
+	r.warnIfDrained(a.GetPair(), a.GetPair().GetPrimary())
 	a.Pair = r.awaitFirstReports(ctx, a.GetPair())
 	text := func(v view.View) string {
 		name, now := a.GetPair().GetName(), a.GetPair().GetPrimary()

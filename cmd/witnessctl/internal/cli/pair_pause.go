@@ -18,7 +18,8 @@ func (r *runner) pairPause() *cobra.Command {
 		Long: `Turn automatic failover off (maintenance mode). The primary keeps running without a write lease, and the
 mirror is promoted only on request. With --observe, events record what the witness would have done.
 
-A pause lasts until pair resume. pair list shows the reason.`,
+A pause lasts until pair resume. pair list shows the reason. Meanwhile no scheduled operation, weekly drill
+or failback starts in the pair.`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {

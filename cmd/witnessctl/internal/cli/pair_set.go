@@ -83,6 +83,9 @@ func (r *runner) pairSet() *cobra.Command {
 		err = r.printResponse(a, func(v view.View) string {
 			return view.Line(a.GetPair()) + "\n" + v.Policy(a.GetPair()) + "\n"
 		})
+		if q.GetPolicy().GetStrict() {
+			r.warnIfDrained(a.GetPair(), a.GetPair().GetMirror())
+		}
 		for _, text := range view.TimingWarnings(a.GetPair(), q.GetPolicy()) {
 			r.printStderr("warning: %s\n", table.Clean(text))
 		}

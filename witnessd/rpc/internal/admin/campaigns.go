@@ -36,7 +36,11 @@ func (s *Service) ExplainCampaign(
 	if err != nil {
 		return nil, err
 	}
-	c, blocked := planner.DryRun(s.Ledger, c, all, clusters, s.Nodes())
+	var observed []campaign.Cluster
+	for _, x := range clusters {
+		observed = append(observed, x.ForCampaign(s.Ledger))
+	}
+	c, blocked := planner.DryRun(s.observeFleet(ctx), c, all, observed, s.Nodes())
 	m := s.campaignMessage(c)
 	for i, bad := range blocked {
 		step := m.GetSteps()[i]
@@ -103,6 +107,11 @@ func (s *Service) StopCampaign(
 	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
+	if s.accessOf(ctx) != nil {
+		if _, err := s.readCampaign(ctx, req.GetCampaign()); err != nil {
+			return nil, err
+		}
+	}
 	end := campaign.Outcome{Reason: pair.ReasonAborted, Detail: "stopped by " + req.GetBy(), Ended: s.Wall()}
 	if err := s.audit.Commit(ctx, nil, ledger.EncodeEndCampaign(req.GetCampaign(), end, nil)); err != nil {
 		return nil, s.ToStatus(err, "")
@@ -131,13 +140,18 @@ func (s *Service) ListCampaigns(
 		return nil, s.ToStatus(err, "")
 	}
 	m := &witnessv1.ListCampaignsResponse{}
-	all := s.Ledger.Campaigns()
+	all, access := s.Ledger.Campaigns(), s.accessOf(ctx)
 	for _, c := range all {
-		if c.UnderWay() {
+		switch {
+		case !access.CoversCampaign(c):
+		case c.UnderWay():
 			m.Campaigns = append(m.Campaigns, s.campaignMessage(c))
-		} else {
+		default:
 			m.Campaigns = append(m.Campaigns, campaignSummary(c))
 		}
+	}
+	if access != nil {
+		return m, nil // the caller's pairs name the drains of their own hosts
 	}
 	drained := campaign.Drained(all)
 	for _, host := range slices.Sorted(maps.Keys(drained)) {
@@ -186,7 +200,7 @@ func (s *Service) readCampaign(ctx context.Context, id string) (*witnessv1.Campa
 	}
 	all := s.Ledger.Campaigns()
 	i := slices.IndexFunc(all, func(c campaign.Campaign) bool { return c.ID == id })
-	if i < 0 {
+	if i < 0 || !s.accessOf(ctx).CoversCampaign(all[i]) {
 		return nil, s.Refuse(&pair.Refusal{Reason: campaign.ReasonUnknown, Do: "see witnessctl fleet list",
 			Detail: "there is no campaign " + limits.Truncate(limits.OneLine(id), limits.IDBytes)}, "")
 	}
@@ -197,10 +211,13 @@ func (s *Service) readCampaign(ctx context.Context, id string) (*witnessv1.Campa
 func (s *Service) planCampaign(
 	ctx context.Context, m *witnessv1.CampaignOrder,
 ) (campaign.Campaign, []arbiter.PairSnapshot, error) {
+	kind, access := campaign.Kind(m.GetKind()), s.accessOf(ctx)
+	if !access.CoversKind(kind) {
+		return campaign.Campaign{}, nil, s.denyAccess(ctx, "whole hosts")
+	}
 	if bad := apierr.RequireSupport(s.Ledger.SupportsDrills(), "campaigns"); bad != nil {
 		return campaign.Campaign{}, nil, s.Refuse(bad, "")
 	}
-	kind := campaign.Kind(m.GetKind())
 	if bad := cmp.Or(
 		apierr.RequireSupport(!kind.MovesSite() || s.Ledger.SupportsReplicas(), "replicas"),
 		apierr.RequireSupport(kind != campaign.Switchover || s.Ledger.SupportsMaintenance(), "scheduled operations"),
@@ -211,13 +228,26 @@ func (s *Service) planCampaign(
 	if err != nil {
 		return campaign.Campaign{}, nil, err
 	}
-	c, bad := planner.Plan(s.Ledger, planner.Request{
+	req := planner.Request{
 		Kind: kind, Where: m.GetWhere(), Pairs: m.GetPairs(), Program: m.GetProgram(),
 		AtOnce: int(m.GetAtOnce()), Stay: m.GetStay(), To: m.GetTo(), SiteOff: m.GetSiteOff(),
 		ReleaseCommits: m.GetReleaseCommits(),
-	}, all)
+	}
+	if sel := m.GetSelector(); sel != nil {
+		req.Selector = &planner.Selector{Patterns: sel.GetPatterns(), RestartPending: sel.GetRestartPending()}
+	}
+	c, bad := planner.Plan(s.Ledger, req, s.visiblePairs(ctx, all)) // a refusal must not name other teams' hosts
 	if bad != nil {
 		return c, nil, s.Refuse(bad, "")
+	}
+	if access != nil && kind.MovesSite() { // success must mean that the selected hosts are empty
+		if whole, bad := planner.Plan(s.Ledger, req, all); bad != nil || !access.CoversCampaign(whole) {
+			return c, nil, s.denyAccess(ctx, "whole hosts unless it selects pairs with --pair")
+		}
+	}
+	drainsPlace := func(c campaign.Campaign) bool { return c.Kind == campaign.Drain && c.Place != "" }
+	if kind == campaign.Drain && (drainsPlace(c) || slices.ContainsFunc(s.Ledger.Campaigns(), drainsPlace)) {
+		s.queryNodes(ctx) // the safety check needs their places
 	}
 	return c, all, nil
 }
@@ -281,19 +311,4 @@ func (s *Service) hostDrains(r pair.Record) (drained []*witnessv1.HostDrain) {
 		}
 	}
 	return drained
-}
-
-// explainDrain adds the effect of a drained mirror to a verdict: it blocks a switchover, but not a failover.
-func (s *Service) explainDrain(r pair.Record, v pair.Verdict) pair.Verdict {
-	c, drained := s.Ledger.Drain(r.Mirror)
-	if !drained || v.Asked != pair.QuestionSwitchover && v.Asked != pair.QuestionFailover {
-		return v
-	}
-	p := pair.Precondition{Name: "mirror's host is not drained", Reason: campaign.ReasonDrained,
-		Detail: string(r.Mirror) + " is drained (" + c.Why() + ")"}
-	if v.Asked == pair.QuestionFailover {
-		p.Name, p.Reason, p.OK = "a drained host can still take over", "", true
-	}
-	v.Preconditions = append(v.Preconditions, p)
-	return v
 }

@@ -9,9 +9,8 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/drills"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/pair"
-	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
 )
 
@@ -41,8 +40,14 @@ func (s *Service) ExplainDrill(
 
 // drillVerdict returns the preconditions of a drill, without naming pairs that the caller may not see.
 func (s *Service) drillVerdict(ctx context.Context, live arbiter.PairSnapshot) pair.Verdict {
-	visible := func(id pair.ID) bool { return s.CanAccess(backend.CallerOf(ctx), id) }
-	return drills.Verdict(s.Ledger, live, s.CheckNodes(ctx), visible)
+	v := s.observeFleet(ctx)
+	v.NodeProblem = s.CheckNodes(ctx)
+	supported := fleet.Decision{{
+		Name: "every node supports drills", Passed: "all do",
+		Refusal: apierr.RequireSupport(s.Ledger.SupportsDrills(), "drills"),
+	}}
+	own := pair.DrillVerdict(live.Record, live.Watch, live.Now)
+	return previewAdmission(v, live, pair.DrillRequest{}).AddTo(supported.AddTo(own))
 }
 
 // CheckNodes returns a refusal if a node is unreachable or has a certificate problem. A drill needs no spare node,

@@ -8,7 +8,6 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
-	"github.com/witnessd/witnessd/witnessd/internal/failback"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
@@ -57,6 +56,9 @@ func (s *Service) submitChange(
 	if err := s.checkByAndReason(req.GetBy(), reason); err != nil {
 		return nil, "", err
 	}
+	if r, _ := s.FindRecord(a.Pair); !s.accessOf(ctx).CoversRequest(r, wish) {
+		return nil, "", s.denyAccess(ctx, "a host or an instance that is not a replica of the pair")
+	}
 	t, err := s.CurrentTerm()
 	if err != nil {
 		return nil, "", s.ToStatus(err, req.GetPair())
@@ -68,7 +70,9 @@ func (s *Service) submitChange(
 	if err != nil {
 		return nil, "", s.ToStatus(err, req.GetPair())
 	}
-	return s.pairMessage(reply.Live, s.asOf(false)), reply.Procedure, nil
+	m := s.pairMessage(reply.Live, s.asOf(false))
+	m.Scheduled = s.findScheduled(reply.Live.Record.ID)
+	return m, reply.Procedure, nil
 }
 
 func (s *Service) checkByAndReason(by, reason string) error {
@@ -226,7 +230,7 @@ func (s *Service) ExplainPair(
 	m.Pair.Scheduled, m.ModeChange = s.findScheduled(live.Record.ID), convert.FromModeChange(live)
 	for _, v := range pair.Explain(live.Record, live.Watch, live.Now) {
 		v = v.WithQuorum(live.Record, live.Watch, live.Now, live.Nodes)
-		m.Verdicts = append(m.Verdicts, convert.FromVerdict(s.explainDrain(live.Record, v)))
+		m.Verdicts = append(m.Verdicts, convert.FromVerdict(s.explainAdmission(ctx, live, v)))
 	}
 	return m, nil
 }
@@ -305,7 +309,7 @@ func (s *Service) SetPolicy(
 	m, err := s.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
 		policy, bad := convert.ToPolicy(r.Policy, req.GetPolicy())
 		if m := req.GetPolicy(); bad == nil && m != nil {
-			policy.Preference, bad = failback.ChangePreference(r, m.PreferredPrimary, m.FailbackWindow)
+			policy.Preference, bad = changePreference(r, m.PreferredPrimary, m.FailbackWindow)
 		}
 		if m := req.GetPolicy(); bad == nil && m != nil && m.Sites != nil {
 			policy.Sites, bad = pair.ParseSites(&r, m.GetSites())

@@ -36,7 +36,7 @@ func (s *Service) ListPredictions(
 	for _, n := range nodes {
 		nodePlaces[n.GetId()] = n.GetPlace()
 	}
-	hosts, bad := planner.SelectMachines(req.GetLost(), all, clusterHosts, nodePlaces)
+	hosts, bad := planner.SelectLost(s.observeFleet(ctx), req.GetLost(), all, clusterHosts, nodePlaces)
 	if bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
@@ -104,5 +104,5 @@ func isParticipating(n *witnessv1.NodeStatus) bool {
 func (s *Service) Nodes() []pair.Node {
 	status := s.Group.Status()
 	status.DiskFree = nil // a stalled disk must not block the caller
-	return toNodes(s.listMembers(status))
+	return s.addPlaces(toNodes(s.listMembers(status)))
 }

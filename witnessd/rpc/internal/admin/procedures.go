@@ -8,6 +8,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
@@ -51,6 +52,12 @@ func (s *Service) CancelOperation(
 	m, _, err := s.submitChange(ctx, req, pair.Record{}, pair.CancelRequest{
 		ID: req.GetOperation(), By: req.GetBy(), Reason: req.GetReason(),
 	})
+	if r, _ := s.FindRecord(req.GetPair()); apierr.ReasonOf(err) == pair.ReasonNoProcedure {
+		if commands := s.listCancelCommands(r); commands != nil {
+			err = s.Refuse(&pair.Refusal{Reason: pair.ReasonNoProcedure, Do: strings.Join(commands, "; "),
+				Detail: "nothing was canceled, because what is scheduled for pair " + r.Name + " has not started"}, r.Name)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ package admin
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -45,6 +46,7 @@ type Service struct {
 	audit       Auditor
 	ca          Authority
 	hosts       hostCache
+	nodePlaces  sync.Map // a pair.Place by node id, as last queried
 	listSlots   listSlots
 	enrollments limits.Quota // of all hosts together
 	renewals    limits.Quota // by host

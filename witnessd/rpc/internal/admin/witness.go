@@ -149,6 +149,9 @@ func (s *Service) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
 	wg.Wait()
 	for _, n := range all {
 		n.Participation = mergeParticipation(n, st.WitnessID, answering)
+		if n.GetReachable() {
+			s.nodePlaces.Store(n.GetId(), convert.ToPlace(n.GetPlace()))
+		}
 	}
 	return all
 }
@@ -226,6 +229,9 @@ func (s *Service) AddNode(
 		}
 	}
 	n := ledger.Node{ID: req.GetId(), RaftAddress: req.GetRaftAddress(), APIAddress: req.GetApiAddress()}
+	if err := s.admitNodes(ctx, n.ID, n.RaftAddress, n.APIAddress); err != nil {
+		return nil, err
+	}
 	if refusal := s.checkReachable(ctx, n); refusal != nil {
 		return nil, s.Refuse(refusal, "")
 	}
@@ -261,6 +267,9 @@ func (s *Service) checkReachable(ctx context.Context, n ledger.Node) *pair.Refus
 func (s *Service) RemoveNode(
 	ctx context.Context, req *witnessv1.RemoveNodeRequest,
 ) (*witnessv1.RemoveNodeResponse, error) {
+	if err := s.admitNodes(ctx, req.GetId()); err != nil {
+		return nil, err
+	}
 	if err := s.audit.RecordIntent(ctx); err != nil {
 		return nil, s.groupFailure(err)
 	}

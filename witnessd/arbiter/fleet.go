@@ -1,0 +1,94 @@
+package arbiter
+
+import (
+	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// observeFleet returns the state beyond single pairs, for a caller with these labels.
+func (t *Term) observeFleet(limits []string) fleet.View {
+	return fleet.View{
+		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.Ledger.Drain,
+		Drilled: t.yieldDrilled, AgentSince: t.agentSince, Access: fleet.NewAccess(limits, t.Ledger.HasLabels),
+	}
+}
+
+func (t *Term) yieldDrilled(yield func(pair.Record) bool) {
+	for _, ps := range t.pairs {
+		if (ps.record.Drill != nil || ps.startsDrill) && !yield(*ps.record) {
+			return
+		}
+	}
+}
+
+func (t *Term) agentSince(id pair.HostID) int64 {
+	if h := t.hosts[id]; h != nil && len(h.sessions) > 0 && h.isReporting(t.now) {
+		return h.agentSince
+	}
+	return 0
+}
+
+// describeHost returns a host with its addresses if it is in a pair.
+func (t *Term) describeHost(id pair.HostID) (m pair.Member) {
+	if h := t.hosts[id]; h != nil && len(h.pairs) > 0 {
+		m, _ = h.pairs[0].record.Host(id)
+	}
+	return m
+}
+
+func (ps *pairState) observe() campaign.Pair {
+	return campaign.Pair{Record: *ps.record, Watch: ps.watch, PausedAt: ps.pausedAt}
+}
+
+// submitRequest passes an admitted request to its pair. A drill reserves the pair's sites until it is recorded.
+func (t *Term) submitRequest(ps *pairState, call pair.AdminCall) {
+	before := ps.proposal
+	if t.stepPair(ps, call); ps.proposal != before {
+		_, ps.startsDrill = call.Wish.(pair.DrillRequest)
+	}
+}
+
+// scanWindows starts the drills and failbacks that are due. If there are any, it first probes the nodes, outside the
+// loop.
+func (t *Term) scanWindows() {
+	if due := t.listDuePairs(); len(due) == 0 || t.CheckNodes == nil || t.schedule.IsRefreshing() {
+		t.startDue(due, nil)
+		return
+	}
+	t.schedule.Next = pair.Never
+	t.work.Go(func() {
+		problem := t.CheckNodes(t.ctx)
+		t.postToLoop(t.ctx, func() { t.startDue(t.listDuePairs(), problem) })
+	})
+}
+
+func (t *Term) listDuePairs() (due []*campaign.Pair) {
+	wall := t.Wall()
+	for _, ps := range t.pairs {
+		if t.schedule.Needs(ps.record, wall) {
+			due = append(due, new(ps.observe()))
+		}
+	}
+	return due
+}
+
+func (t *Term) startDue(due []*campaign.Pair, nodeProblem *pair.Refusal) {
+	v := t.observeFleet(nil)
+	v.NodeProblem = nodeProblem
+	next, acts, obstacles := fleet.Due(v, t.schedule, due)
+	t.schedule = next
+	for _, act := range acts {
+		t.runCampaignAction(campaign.Campaign{}, act)
+	}
+	t.work.Go(func() { // thousands of lines must not delay leases
+		for _, o := range obstacles {
+			if o.Drill {
+				t.Logger.Warn("scheduled drill cannot start yet", "pair", o.Pair, "reason", o.Refusal.Reason,
+					"why", o.Refusal.Detail)
+			} else {
+				t.Logger.Warn("failback cannot start yet", "pair", o.Pair, "error", o.Refusal)
+			}
+		}
+	})
+}

@@ -1,0 +1,92 @@
+package witnessd_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+// TestTeamCampaigns: a team may start, see and stop exactly the campaigns that stay within its pairs.
+func TestTeamCampaigns(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w, ctx, labels := newTLSWorld(t), t.Context(), []string{"team=payroll"}
+		admin := w.adminClient("n1")
+		if _, err := admin.CreatePair(ctx, &witnessv1.CreatePairRequest{Name: "stock", Primary: "a",
+			Members: []*witnessv1.Member{{Host: "a", Instance: "second"}, {Host: "d"}}}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := admin.SetLabels(ctx, &witnessv1.SetLabelsRequest{Pair: "sales", Labels: labels}); err != nil {
+			t.Fatal(err)
+		}
+		team := witnessv1.NewAdminServiceClient(w.dialAs(w.anyFollower(),
+			identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann", Labels: labels}, w.pki))
+		schedule := func(c witnessv1.AdminServiceClient, text, reason string) string {
+			t.Helper()
+			later := &witnessv1.ScheduledOrder{At: timestamppb.New(time.Now().Add(time.Hour)), Order: &witnessv1.CampaignOrder{}}
+			if err := prototext.Unmarshal([]byte("kind: CAMPAIGN_KIND_"+text), later.GetOrder()); err != nil {
+				t.Fatal(err)
+			}
+			m, err := c.StartCampaign(ctx, &witnessv1.StartCampaignRequest{Scheduled: later})
+			if reasonOf(err) != reason {
+				t.Errorf("%s: got %v, want %q", text, err, reason)
+			}
+			return m.GetCampaign().GetId()
+		}
+		schedule(team, `DRAIN where: "host=b"`, "PERMISSION_DENIED")
+		schedule(team, `SITE_SWITCH where: "host=a" to: "host=b"`, "PERMISSION_DENIED")
+		schedule(team, `RESTART pairs: "stock"`, "UNKNOWN_PAIR")
+		schedule(team, `RESTART selector {patterns: "*" restart_pending: true}`, "BAD_REQUEST")
+		own, foreign := schedule(team, `RESTART selector {patterns: "*"}`, ""), schedule(admin, `RESTART pairs: "stock"`, "")
+
+		list, err := team.ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
+		if len(list.GetCampaigns()) != 1 || strings.Contains(list.String(), "stock") {
+			t.Errorf("the team sees %v, %v", list, err)
+		}
+		_, err = team.CancelOperation(ctx, &witnessv1.CancelOperationRequest{Pair: "sales"})
+		if !strings.Contains(fmt.Sprint(err), "witnessctl fleet stop "+own) {
+			t.Errorf("the refusal does not name the schedule: %v", err)
+		}
+		_, err = team.StopCampaign(ctx, &witnessv1.StopCampaignRequest{Campaign: foreign})
+		wantReason(t, err, "NO_SUCH_CAMPAIGN")
+		if _, err = team.StopCampaign(ctx, &witnessv1.StopCampaignRequest{Campaign: own}); err != nil {
+			t.Error(err)
+		}
+		_, err = team.ReplaceMirror(ctx, &witnessv1.ReplaceMirrorRequest{Pair: "sales", Member: &witnessv1.Member{Host: "d"}})
+		wantReason(t, err, "PERMISSION_DENIED")
+		_, err = team.SetReplica(ctx, &witnessv1.SetReplicaRequest{Pair: "sales", Replica: &witnessv1.Replica{Member: &witnessv1.Member{Host: "d"}}})
+		wantReason(t, err, "PERMISSION_DENIED")
+	})
+}
+
+func TestDrainBindsLaterCommands(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w, ctx := newWorld(t, "n1", "n2", "b"), t.Context()
+		w.createSales(w.waitLeader())
+		w.startAgent("a", "n1")
+		w.startAgent("b", "n1")
+		time.Sleep(10 * time.Second)
+		if o := w.completeCampaign(orderDrain("host=b")); !o.GetDone() {
+			t.Fatal(o)
+		}
+		_, err := w.witnessClient("n1").RemoveNode(ctx, &witnessv1.RemoveNodeRequest{Id: "n2"})
+		wantReason(t, err, "HOST_DRAINED")
+		_, err = w.adminClient("n1").CreatePair(ctx, &witnessv1.CreatePairRequest{Name: "stock", Primary: "b",
+			Members: []*witnessv1.Member{{Host: "b", Instance: "second"}, {Host: "c"}}})
+		wantReason(t, err, "HOST_DRAINED")
+		lost := []string{"campaign=" + w.getPair("n1").GetDrained()[0].GetCampaign()}
+		m, err := w.adminClient("n1").ListPredictions(ctx, &witnessv1.ListPredictionsRequest{Lost: lost})
+		if got := fmt.Sprint(m.GetHosts(), m.GetNodes()); got != "[b] [b]" {
+			t.Errorf("%s selects %s, %v; want host and node b", lost, got, err)
+		}
+	})
+}

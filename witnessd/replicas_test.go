@@ -195,7 +195,7 @@ func scrapeReplicaMetrics(t *testing.T) (healthy string) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
-		w.must(w.setPolicy(&witnessv1.Policy{Strict: new(true)}))
+		w.must(w.setPolicy(&witnessv1.Policy{Strict: new(true), Sites: new("north,east")}))
 		w.armSite()
 		expectHealth := func(metrics string, good float64) {
 			t.Helper()

@@ -126,8 +126,8 @@ func (w *Watch) classifyService(r *Record, now Instant) (ServiceState, HostID) {
 	return ServiceDown, ""
 }
 
-// findSecondWriter returns a standby that accepts writes although the primary last did too, or "". A report that arrived
-// before the epoch began, or just after, may be from the time when that host was the primary.
+// findSecondWriter returns a standby that accepts writes although the primary last did too, or "". A report from
+// before the epoch began, or just after, may describe the time when that host was the primary.
 func (w *Watch) findSecondWriter(r *Record, now Instant) HostID {
 	if r.Stage != StageReady || !w.lastKnown(*r, r.Primary).Report.Serving {
 		return ""

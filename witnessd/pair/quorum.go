@@ -19,18 +19,29 @@ func (w *Watch) listMachinesAtStake(r *Record, now Instant) []HostID {
 }
 
 // checkQuorumWithout returns a failed precondition if the nodes on these hosts are needed for the quorum, or nil.
+// Two hosts in one site are lost with that site.
 func (r *Record) checkQuorumWithout(nodes []Node, hosts ...HostID) *Precondition {
 	members := make([]Member, len(hosts))
 	for i, h := range hosts {
 		members[i], _ = r.Host(h)
 	}
-	loss := LoseNodes(nodes, nil, members)
+	var inSite []string
+	what := joinHosts(hosts, " and ")
+	if site := r.SiteOf(hosts[0]); len(hosts) > 1 && site != "" && site == r.SiteOf(hosts[1]) {
+		what = "site " + r.siteName(hosts[0])
+		for _, n := range nodes {
+			if n.Place.Site() == site {
+				inSite = append(inSite, n.ID)
+			}
+		}
+	}
+	loss := LoseNodes(nodes, inSite, members)
 	if len(loss.Nodes) == 0 || !loss.QuorumLost() || r.checkSharedMachine(nodes) != nil {
 		return nil
 	}
 	return &Precondition{Name: "witness keeps its quorum", Reason: ReasonWitnessLost, Detail: fmt.Sprintf(
 		"losing %s would also stop witness node %s, and leave no quorum (%d of %d needed voters)",
-		joinHosts(hosts, " and "), strings.Join(loss.Nodes, " and "), loss.Left, loss.Needed)}
+		what, strings.Join(loss.Nodes, " and "), loss.Left, loss.Needed)}
 }
 
 // checkSharedMachine warns of a node that runs on both members. That is a lab on one machine, where processes fail
@@ -70,7 +81,9 @@ func (v Verdict) WithQuorum(r Record, w Watch, now Instant, nodes []Node) Verdic
 	case QuestionSpare:
 		require(r.Mirror)
 	case QuestionSiteFailover:
-		require(r.Primary, r.Mirror)
+		if w.Fresh(r, r.Primary, now) || w.Fresh(r, r.Mirror, now) { // otherwise the witness has survived their loss
+			require(r.Primary, r.Mirror)
+		}
 	default:
 	}
 	return v

@@ -19,7 +19,10 @@ func (s *Service) readPairs(ctx context.Context, nameOrID string) ([]arbiter.Pai
 	o, err := s.CurrentTerm()
 	if err == nil {
 		var all []arbiter.PairSnapshot
-		if all, err = o.Look(ctx, nameOrID); err == nil {
+		if all, err = o.Look(ctx, nameOrID); err == nil && s.learnNodePlaces(ctx, all) {
+			all, err = o.Look(ctx, nameOrID)
+		}
+		if err == nil {
 			return all, nil
 		}
 	}
@@ -97,7 +100,8 @@ func (s *Service) CreatePair(
 	}
 	policy, bad := convert.ToPolicy(pair.DefaultPolicy(), req.GetPolicy())
 	if m := req.GetPolicy(); m.GetPreferredPrimary()+m.GetFailbackWindow()+m.GetSites() != "" {
-		bad = apierr.BadRequest("set it after the pair has been created", "a new pair cannot have a preferred primary or site")
+		bad = apierr.BadRequest("set it after the pair has been created",
+			"a new pair cannot have a preferred primary or site")
 	}
 	if bad == nil {
 		bad = s.checkPolicySupport(policy)

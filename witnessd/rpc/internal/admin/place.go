@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
@@ -76,4 +78,20 @@ func checkSiteQuorum(r pair.Record, nodes []*witnessv1.NodeStatus) *pair.Refusal
 		}
 	}
 	return nil
+}
+
+// placesRetryInterval keeps a node whose API does not respond from delaying every read.
+const placesRetryInterval = 10 * time.Second
+
+// learnNodePlaces queries the nodes if a pair has site failover, whose readiness depends on their sites, and the place
+// of a running node is unknown. It reports whether it did.
+func (s *Service) learnNodePlaces(ctx context.Context, all []arbiter.PairSnapshot) bool {
+	if s.Uptime() < time.Duration(s.placesRetry.Load()) ||
+		!slices.ContainsFunc(all, func(l arbiter.PairSnapshot) bool { return l.Record.Policy.SiteLimit > 0 }) ||
+		!slices.ContainsFunc(s.Nodes(), func(n pair.Node) bool { return n.Up && n.Place == "" }) {
+		return false
+	}
+	s.queryNodes(ctx)
+	s.placesRetry.Store(int64(s.Uptime() + placesRetryInterval))
+	return true
 }

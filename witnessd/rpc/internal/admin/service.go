@@ -8,6 +8,7 @@ package admin
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -46,7 +47,8 @@ type Service struct {
 	audit       Auditor
 	ca          Authority
 	hosts       hostCache
-	nodePlaces  sync.Map // a pair.Place by node id, as last queried
+	nodePlaces  sync.Map     // a pair.Place by node id, as last queried
+	placesRetry atomic.Int64 // the uptime before which learnNodePlaces does not query again
 	listSlots   listSlots
 	enrollments limits.Quota // of all hosts together
 	renewals    limits.Quota // by host

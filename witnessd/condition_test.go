@@ -1,0 +1,81 @@
+package witnessd_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	screens "github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+func TestDeclaredSites(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newTwoSites(t)
+		_, err := w.setPolicy(&witnessv1.Policy{Sites: new("north,moon")})
+		wantReason(t, err, "BAD_SPEC")
+		w.must(w.setPolicy(&witnessv1.Policy{Sites: new("north,east")}))
+		w.must(w.setPolicy(&witnessv1.Policy{Profile: "default"}))
+		if got := w.createSales("n1").GetPolicy().GetSites(); got != "north,east" {
+			t.Errorf("the sites are %q", got)
+		}
+		metrics := w.scrapeMetrics(t, w.waitLeader())
+		for _, want := range []string{
+			`witnessd_pair_warning_info{code="single_site",pair="sales"} 1`,
+			`witnessd_pair_condition_info{pair="sales",protection="ready",service="serving"} 1`,
+		} {
+			if !strings.Contains(metrics, want) {
+				t.Errorf("%s is missing", want)
+			}
+		}
+		w.must(w.setPolicy(&witnessv1.Policy{Sites: new("")}))
+		if got := w.getPair("n1").GetCondition().GetWarnings(); len(got) > 0 {
+			t.Errorf("after accepting the sites: %v", got)
+		}
+	})
+}
+
+func TestSiteReadinessAgreesWithWhatIf(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newTwoSites(t)
+		w.armSite()
+		w.stop("n3")
+		time.Sleep(15 * time.Second)
+		p := w.getPair("n1")
+		lost, err := w.adminClient("n1").ListPredictions(t.Context(),
+			&witnessv1.ListPredictionsRequest{Lost: []string{"site=north"}})
+		w.must(nil, err)
+		if !screens.Unserved(lost.GetPairs()[0]) || p.GetSiteFailoverBlocked().GetReason() != "WITNESS_LOST" || !screens.Protected(p) {
+			t.Errorf("what-if: %v; site failover: %v; %v", lost, p.GetSiteFailoverBlocked(), p.GetCondition())
+		}
+	})
+}
+
+// Screens show the same states as hosts are lost, whether or not the node sends a condition.
+func TestConditionKeepsReleasedStates(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newTwoSites(t)
+		w.armSite()
+		seen := map[string]bool{}
+		for _, h := range []*host{w.c, w.a, w.b} {
+			h.setSilent(true)
+			for range 40 {
+				time.Sleep(200 * time.Millisecond)
+				p := w.getPair("n1")
+				got := screens.StateOf(p)
+				p.Condition = nil
+				if want := screens.StateOf(p); got.Word != want.Word || got.Level != want.Level {
+					t.Fatalf("got %+v, want %+v", got, want)
+				}
+				seen[got.Word] = true
+			}
+		}
+		if len(seen) < 3 {
+			t.Errorf("only these states occurred: %v", seen)
+		}
+	})
+}

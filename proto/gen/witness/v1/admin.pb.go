@@ -273,7 +273,7 @@ type Pair struct {
 	Copies []*CopyState `protobuf:"bytes,50,rep,name=copies,proto3" json:"copies,omitempty"`
 	// Service, protection and running operations. Absent from nodes of earlier releases.
 	Condition *Condition `protobuf:"bytes,51,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
-	// The switchover or restart that is scheduled for the pair, without its steps. Only GetPair and ExplainPair set it.
+	// The switchover or restart that is scheduled for the pair, without its steps. Lists and watches omit it.
 	Scheduled     *Campaign `protobuf:"bytes,80,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2136,7 +2136,7 @@ func (x *Precondition) GetPrimaryLoss() bool {
 type ListPredictionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Selectors: host=NAME, node=NAME, or KEY=VALUE for all hosts and nodes with that topology label. Labels joined by
-	// "/" must all match, as in site=a/rack=4.
+	// "/" must all match, as in site=a/rack=4. On its own, campaign=ID selects the machines of that drain.
 	Lost          []string `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

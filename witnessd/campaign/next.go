@@ -91,9 +91,9 @@ func (Finish) isAction()  {}
 
 // progress groups a campaign's pairs by their state.
 type progress struct {
-	todo        []Pair
-	moving      int    // pairs with a change in progress
-	unprotected []Pair // moved, but without a ready mirror yet
+	todo        []*Pair
+	moving      int     // pairs with a change in progress
+	unprotected []*Pair // moved, but without a ready mirror yet
 	failed      []Step
 	halfway     int         // how many of the first pairs in todo are between an exchange and their switchover
 	replica     pair.HostID // see awaitedReplica
@@ -160,7 +160,7 @@ func (c Campaign) startSteps(v progress, now pair.Instant) (acts []Action) {
 			if (p.Record.Procedure != nil) != last {
 				continue
 			}
-			if act := c.startStep(p, now); act != nil {
+			if act := c.startStep(*p, now); act != nil {
 				acts, occupied = append(acts, act), occupied+1
 			}
 		}
@@ -235,8 +235,9 @@ func (c Campaign) measureProgress(s FleetView, current pair.HostID) (v progress)
 			v.failed = append(v.failed, step)
 		}
 	}
-	for _, p := range s.Pairs {
-		v.replica = cmp.Or(v.replica, awaitedReplica(p, steps[""], s.Now))
+	for i := range s.Pairs {
+		p := &s.Pairs[i]
+		v.replica = cmp.Or(v.replica, awaitedReplica(*p, steps[""], s.Now))
 		pairSteps := steps[p.Record.ID]
 		taken := slices.ContainsFunc(pairSteps, func(s Step) bool { return s.State == Done && !s.Replica })
 		under := p.Record.Procedure != nil && p.Record.Procedure.Campaign == c.ID ||
@@ -248,7 +249,7 @@ func (c Campaign) measureProgress(s FleetView, current pair.HostID) (v progress)
 			v.todo, v.halfway = slices.Insert(v.todo, 0, p), v.halfway+1
 		case wanted:
 			v.todo = append(v.todo, p)
-		case (taken || current != "" && hasMember(p.Record, current)) && !c.hasRecovered(p, s.Now):
+		case (taken || current != "" && hasMember(p.Record, current)) && !c.hasRecovered(*p, s.Now):
 			v.unprotected = append(v.unprotected, p)
 		}
 	}
@@ -353,7 +354,7 @@ func (c Campaign) finishNotReady(v progress, s FleetView) Finish {
 		if i := slices.IndexFunc(c.Steps, waits); i >= 0 {
 			step.Host = c.Steps[i].Host
 		}
-		if bad := c.Refusal(p, s.Now); bad != nil {
+		if bad := c.Refusal(*p, s.Now); bad != nil {
 			step = step.withRefusal(Left, bad)
 		}
 		f.Left = append(f.Left, step)
@@ -418,7 +419,7 @@ func countText(n int, what string) string {
 	return fmt.Sprintf("%d %s", n, what)
 }
 
-func joinNames(pairs []Pair) string {
+func joinNames(pairs []*Pair) string {
 	var list []string
 	for _, p := range pairs[:min(len(pairs), maxNames)] {
 		list = append(list, p.Record.Name)

@@ -120,7 +120,12 @@ func finishUnsafe(risks []Step, s FleetView) Finish {
 	if more := len(why) - maxNames; more > 0 {
 		why = append(why[:maxNames], countText(more, "more cluster")+" may lose quorum")
 	}
-	pairs := slices.DeleteFunc(slices.Clone(s.Pairs), func(p Pair) bool { return !unsafe[p.Record.ID] })
+	var pairs []*Pair
+	for i := range s.Pairs {
+		if unsafe[s.Pairs[i].Record.ID] {
+			pairs = append(pairs, &s.Pairs[i])
+		}
+	}
 	if len(pairs) > 0 {
 		why = append(why, joinNames(pairs)+" may not keep serving without the host")
 	}

@@ -94,3 +94,13 @@ func TestTwoDrainsKeepTheQuorum(t *testing.T) {
 		t.Errorf("beside another drain: %+v", risks)
 	}
 }
+
+func TestMirrorOfADrainedPrimaryIsNotSafe(t *testing.T) {
+	f := newFleet(t, 1, campaign.Drain)
+	for host, want := range map[pair.HostID]int{"a": 1, "z": 0} {
+		s := campaign.FleetView{Pairs: f.pairs, Now: f.now, Drained: []pair.Member{{Host: host}}}
+		if got := campaign.Risks([]pair.HostID{"b"}, s, 0); len(got) != want {
+			t.Errorf("with %s drained: got %v, want %d risks", host, got, want)
+		}
+	}
+}

@@ -112,6 +112,22 @@ func TestCampaignSteps(t *testing.T) {
 	}
 }
 
+func TestCampaignsSpareAReclone(t *testing.T) {
+	s := campaign.FleetView{Pairs: []campaign.Pair{*newPair(t, "cloning"), *newPair(t, "idle")}}
+	s.Pairs[0].Record.Procedure = &pair.Procedure{Kind: pair.KindReclone, Step: pair.StepClone, Target: "c"}
+	drain := campaign.Campaign{ID: "x", Kind: campaign.Drain, Hosts: []pair.HostID{"b"}, AtOnce: 1}
+	if _, acts := campaign.Next(drain, campaign.Watch{}, s); len(acts) != 1 || acts[0].(campaign.Submit).Pair != "idle" {
+		t.Errorf("the drain begins with %v, want the idle pair", acts)
+	}
+	run := campaign.Campaign{ID: "x", Kind: campaign.Run, Steps: []campaign.Step{{Host: "c", State: campaign.Waiting}}}
+	for want := range 2 { // during the reclone, and after it
+		if _, acts := campaign.Next(run, campaign.Watch{}, s); len(acts) != want {
+			t.Errorf("the script on the replica's host: got %v, want %d actions", acts, want)
+		}
+		s.Pairs[0].Record.Procedure = nil
+	}
+}
+
 func TestAdmitNodes(t *testing.T) {
 	up := func(id string) pair.Node { return pair.Node{ID: id, Voter: true, Up: true} }
 	a, b, x, y, north, down := up("a"), up("b"), up("x"), up("y"), up("n"), pair.Node{ID: "z", Voter: true}

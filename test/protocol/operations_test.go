@@ -105,7 +105,9 @@ func breakGlass(s *schedule, r *rand.Rand) {
 }
 
 func (h *host) hasUnrecordedOverride() bool {
-	return h.alive && h.state.OverridePending() || h.file.Override && pair.Epoch(h.file.Epoch) > h.w.record.Epoch
+	recorded := pair.Epoch(h.file.Epoch) <= h.w.record.Epoch || // or before a restore:
+		slices.ContainsFunc(h.w.parts, func(o *host) bool { return !o.file.Override && o.file.Epoch > h.file.Epoch })
+	return h.alive && h.state.OverridePending() || h.file.Override && !recorded
 }
 
 func changeProfile(s *schedule, r *rand.Rand) {

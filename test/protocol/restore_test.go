@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -279,4 +280,34 @@ func TestRestoredWithoutPrimary(t *testing.T) {
 			w.waitFor(t, time.Minute, "the pair is removed", func() bool { return w.record.Stage == pair.StageRemoved })
 		}},
 	})
+}
+
+// TestRestoredBeforeBreakGlass: a replica remembers a break glass that was recorded after the backup, and has missed
+// the switchover that followed. Its report arrives first, and must not decide who the primary is (rule R15).
+func TestRestoredBeforeBreakGlass(t *testing.T) {
+	w := sitesWorld(t)
+	w.mustSubmit(t, w.replicaRequest("s", false, 0))
+	w.wantRecovery(t)
+	backup := w.record
+	w.loseWitness()
+	w.powerOffHosts("b")
+	w.run(10 * time.Second)
+	w.hosts["a"].step(hold.Override{})
+	w.waitFor(t, 10*time.Second, "s learns of the break glass", func() bool { return w.hosts["s"].file.Override })
+	w.isolateHosts("s")
+	w.electLeader(0)
+	w.run(5 * time.Second)
+	w.bootHosts("b")
+	w.armedAgain(t)
+	w.mustSubmit(t, pair.SwitchoverRequest{})
+	w.armedAgain(t)
+	w.restore(backup, 0)
+	w.heal("s", "w")
+	w.cutBetween([]string{"a", "b"}, "w")
+	w.run(time.Second)
+	w.heal("a", "w")
+	w.heal("b", "w")
+	w.run(10 * time.Second)
+	w.wantRoles(t, "b", "a")
+	w.wantRecovery(t)
 }

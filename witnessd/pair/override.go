@@ -14,6 +14,11 @@ func overrideOf(r Record, w *Watch) *Report {
 			best = rep
 		}
 	}
+	// A later epoch shows that the break glass was recorded after the backup. The primary may have changed since, so the
+	// pair is adopted like any other (rule R15).
+	if best != nil && awaitsAdoption(r, *w) && newestFile(w).Epoch > best.Epoch {
+		return nil
+	}
 	return best
 }
 
@@ -21,6 +26,9 @@ func overrideOf(r Record, w *Watch) *Report {
 // lease to wait for. But if the partner is serving as the recorded primary, the operator's confirmation was wrong
 // or is outdated, and the partner stays primary: the overridden host may come back from repair weeks later.
 func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
+	if awaitsAdoption(r, w) && now < max(adoptionDue(r, w), w.Since.Add(w.InitialInterval)) {
+		return w, nil // another host may be about to report a later epoch
+	}
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}

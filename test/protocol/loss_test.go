@@ -66,8 +66,10 @@ type hostLoss struct {
 	ready, hasSpare bool
 	// operations holds the rows of the table that applied then or afterwards, and whether each declares an exception.
 	operations map[string]bool
-	wasMember  bool // then or afterwards
-	wasFuture  bool // an operation was to promote it
+	protected  bool          // the condition was "ready", which leaves no room for an exception
+	queueing   time.Duration // behind the other pairs, if the leader has a single slot
+	wasMember  bool          // then or afterwards
+	wasFuture  bool          // an operation was to promote it
 }
 
 // checkLoss switches a host off and judges what follows. recent is what ran a moment ago, and may just have ended.
@@ -75,8 +77,12 @@ func (w *world) checkLoss(h *host, recent []pair.Activity) {
 	r, watch, now := w.record, w.leader.watch, w.witnessNow()
 	l := &hostLoss{
 		host: h.id(), at: w.now, before: r, operations: map[string]bool{},
-		ready:    h.id() == r.Primary && pair.FailoverBlocker(r, watch, now) == nil,
-		hasSpare: h.id() == r.Mirror && pair.SpareVerdict(r, watch, now).OK(),
+		ready:     h.id() == r.Primary && pair.FailoverBlocker(r, watch, now) == nil,
+		hasSpare:  h.id() == r.Mirror && pair.SpareVerdict(r, watch, now).OK(),
+		protected: pair.ConditionOf(r, watch, now, nil).Protection == pair.ProtectionReady,
+	}
+	if w.slots == 1 {
+		l.queueing = time.Duration(len(w.pairs)-1) * stopTime
 	}
 	l.track(&r, append(recent, r.Activities()...))
 	for name := range l.operations {
@@ -115,12 +121,15 @@ const stopTime = time.Second
 
 // outageLimit returns the longest write downtime of a pair that is not strict.
 func (l *hostLoss) outageLimit() time.Duration {
-	p, limit := l.before.Policy, 200*time.Millisecond
+	p, limit := l.before.Policy, 200*time.Millisecond+l.queueing
 	switch {
 	case l.host == l.before.Primary:
 		limit += l.before.LongestLease + stopTime
 	case l.wasMember:
 		limit += p.MirrorTimeout + stopTime
+	}
+	if l.protected && l.wasMember {
+		return limit
 	}
 	if l.isExcusedBy("switchover", "forced failover", "promotion", "drill") {
 		if limit += stopTime; l.wasFuture {
@@ -130,7 +139,7 @@ func (l *hostLoss) outageLimit() time.Duration {
 	if d := l.before.Drill; l.isExcusedBy("drill") && l.wasMember && d != nil && d.Degree == pair.DegreePlug {
 		limit += l.before.Silence()
 	}
-	if l.isExcusedBy("restart of the primary", "restart of the mirror") {
+	if l.isExcusedBy("restart of the primary", "restart of the mirror") || p.Strict && l.isExcusedBy("mirror exchange") {
 		limit += stopTime
 	}
 	if l.isExcusedBy("upgrade (converting)", "upgrade (starting)") {

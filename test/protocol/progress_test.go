@@ -194,7 +194,8 @@ func (w *world) membersLackData() bool {
 func (s *schedule) assistAdoption(w *world) {
 	isRestored := func() bool { return w.record.Stage == pair.StageRestored }
 	for _, h := range w.parts {
-		if _, listed := w.record.Host(pair.HostID(h.file.Primary)); isRestored() && h.known && !listed && h.file.Hosts == nil {
+		_, listed := w.record.Host(pair.HostID(h.file.Primary))
+		if isRestored() && h.known && !listed && h.file.Hosts == nil {
 			s.submitRequest(w, w.replicaRequest(h.file.Primary, false, 0))
 			return
 		}

@@ -46,7 +46,7 @@ func memberOperations() []operation {
 	}, {
 		name: "mirror exchange", isRunning: isKind(KindExchange),
 		occupies: scopeHosts | scopeMirror, yields: needService | needCancel,
-		exception: exposesPair + "; another exchange waits for up to two leases",
+		exception: exposesPair + "; strict commits wait for the new mirror; another exchange waits for up to two leases",
 		advance:   advanceExchange,
 	}, {
 		name: "reclone of the mirror", isRunning: isKind(KindReclone),

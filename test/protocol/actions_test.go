@@ -100,6 +100,7 @@ func allActions() []action {
 		{"site-failover", operation, campaigns | replicas, 2, failSiteOver},
 		{"stop-campaign", command, campaigns, 2, func(s *schedule, _ *rand.Rand) { s.fleet.endAll(pair.ReasonAborted) }},
 		{"drill", operation, campaigns, 12, askDrill},
+		{"failback", operation, campaigns, 4, askFailback},
 		{"stop-drill", command, campaigns, 2, askStopDrill},
 
 		{"reclone", operation, procedures, 7, askReclone},

@@ -37,6 +37,10 @@ func (s *schedule) drainAndLose() {
 			before[w] = w.record
 		}
 	}
+	for range r.IntN(3) { // no planned change may void "safe"
+		pick(r, askSwitchover, askFailback, askDrill, askExchange, askReclone, askMode, changeProtection)(s, r)
+		s.run(randomMillis(r, 0, 3000))
+	}
 	a.powerOff()
 	s.run(30 * time.Second)
 	for w, was := range before {

@@ -19,7 +19,7 @@ func plannedOperations() []func(*schedule, *rand.Rand) {
 	return []func(*schedule, *rand.Rand){
 		func(*schedule, *rand.Rand) {}, askSwitchover, askForced, askExchange, askExchange, askConfigure, askRemoval,
 		askDrill, askDrill, askDrill, askReclone, askReclone, askReclone, askRestart, askRestart, askRestart,
-		askUpgrade, askUpgrade, askUpgrade, askCampaign(campaign.Restart), askCampaign(campaign.SiteSwitch),
+		askUpgrade, askUpgrade, askUpgrade, askCampaign(campaign.Restart), askCampaign(campaign.SiteSwitch), askFailback,
 	}
 }
 

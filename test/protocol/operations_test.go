@@ -3,6 +3,7 @@ package protocol
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -196,6 +197,27 @@ func failSiteOver(s *schedule, _ *rand.Rand) {
 
 func askDrill(s *schedule, r *rand.Rand) {
 	s.submitRequest(s.anyPair(r), pair.DrillRequest{Degree: pick(r, pair.DegreeSwitchover, pair.DegreePlug)})
+}
+
+// askFailback prefers the mirror, in an open window. It backdates the pair's last change and brings the leader's scan
+// forward, because a failback waits for minutes of calm.
+func askFailback(s *schedule, r *rand.Rand) {
+	w := s.anyPair(r)
+	policy := w.record.Policy
+	policy.Preference = pair.Preference{Host: w.record.Mirror, Window: "daily 00:00-23:59"}
+	s.submitCommand(w, pair.SetPolicy{Policy: policy})
+	if s.run(time.Second); w.leader == nil || w.record.Procedure != nil {
+		return
+	}
+	if w.record.Changed -= time.Hour.Milliseconds(); w.record.Last != nil {
+		w.record.Last = new(*w.record.Last)
+		w.record.Last.Ended -= time.Hour.Milliseconds()
+	}
+	w.leader.orders.schedule.Next = w.leader.instant()
+	s.runUntil(time.Second, func() bool { return w.record.Procedure != nil })
+	if p := w.record.Procedure; p != nil && strings.HasPrefix(p.Reason, "failback") {
+		s.counts["failback"]++
+	}
 }
 
 func askStopDrill(s *schedule, r *rand.Rand) { s.submitRequest(s.anyPair(r), pair.StopDrillRequest{}) }

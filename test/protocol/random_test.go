@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 func TestExplore(t *testing.T) {
 	explore(t, *seeds, "fault at drill/return", "fault at reclone/clone", "fault at upgrade/convert",
 		"fault at restart/restart", "restart done", "upgrade done", "reclone done", "break glass",
-		"ready, and failed over", "spare stepped in as announced", "drain safe")
+		"ready, and failed over", "spare stepped in as announced", "drain safe", "failback")
 }
 
 func TestRandomFaults(t *testing.T) { explore(t, *seeds/2, "failover done", "switchover done") }
@@ -69,7 +69,7 @@ func TestCampaignsAndDrills(t *testing.T) {
 
 // TestRandomLosses requires a loss during each operation that starts from a healthy pair.
 func TestRandomLosses(t *testing.T) {
-	wanted := []string{"loss needs an operator"}
+	wanted := []string{"loss needs an operator", "failback"}
 	for _, name := range []string{
 		"restart of a replica", "reclone of a replica", "restart of the primary", "restart of the mirror",
 		"mirror exchange", "reclone of the mirror", "removal", "upgrade (checking)", "upgrade (converting)",

@@ -89,9 +89,10 @@ func TestDurabilityWarnings(t *testing.T) {
 		t.Errorf("%+v", w)
 	}
 
-	for _, name := range []string{"r1", "r2", "r3", "r4", "r5", "r6", "r7"} {
-		a.mustExec("create role " + name + "; alter role " + name + " set synchronous_commit = off")
-	}
+	// One transaction, because a round of checks that is under way could otherwise count only some of the roles.
+	a.mustExec(`do $$ begin for n in 1..7 loop
+		execute format('create role r%1$s; alter role r%1$s set synchronous_commit = off', n);
+	end loop; end $$`)
 	check(t, appendText(a.inst.Path("postgresql.auto.conf"), "Synchronous_Commit = off\nnot a setting\n"))
 	found = a.awaitWarnings("commits_not_synchronous", 1+checks.MaxWarningsOfKind+1)
 	if !strings.Contains(found[6].Text, "all sessions") || !found[6].NotReady ||

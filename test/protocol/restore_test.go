@@ -311,3 +311,23 @@ func TestRestoredBeforeBreakGlass(t *testing.T) {
 	w.wantRoles(t, "b", "a")
 	w.wantRecovery(t)
 }
+
+// TestRestoredWithRemovedReplica: a replica that has left since the backup has no epoch file. That must not void the
+// marks, which keep a reverted primary closed (rule R27).
+func TestRestoredWithRemovedReplica(t *testing.T) {
+	w := sitesWorld(t, "c", "s")
+	backup := w.record
+	w.mustSubmit(t, pair.CommandRequest{Body: pair.RemoveReplica{Host: "s"}})
+	w.run(2 * time.Second)
+	w.powerOffHosts("s")
+	revert := w.hosts["a"].snapshotDisks()
+	w.run(10 * time.Second)
+	revert()
+	w.restore(backup, 0)
+	w.bootHosts("a")
+	w.run(5 * time.Second)
+	w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "s"})
+	if w.wantNoWrites(t, 15*time.Second); !w.hosts["a"].report().LacksMark {
+		t.Errorf("a is not found to be older than the pair: %s", w.summary())
+	}
+}

@@ -48,7 +48,7 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 	case PromoteReplica:
 		m.Since = next
 	case Adopt:
-		return m.Merge(w.adoptMarks(b)).Merge(w.markUnknownBranch(r, b))
+		return m.Merge(w.adoptMarks(r, b)).Merge(w.markUnknownBranch(r, b))
 	case Reinstate:
 		if primary.Report.LacksMark || primary.Report.Engine.acceptsLoss() { // see planOlderPrimary
 			m.Since = next
@@ -65,10 +65,15 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 }
 
 // adoptMarks returns the hosts' marks for a witness that has missed epochs. It voids them after a break glass, and
-// unless every host can tell whether one of those epochs began with an accepted loss.
-func (w *Watch) adoptMarks(b Adopt) (m lineage.Marks) {
-	for i := range w.hostCount() {
-		reported := w.reportAt(i).Report.Marks
+// unless every host that stays in the pair can tell whether one of those epochs began with an accepted loss.
+func (w *Watch) adoptMarks(r *Record, b Adopt) (m lineage.Marks) {
+	adopted := *r
+	adopted.adoptRoles(b)
+	for _, h := range r.Hosts() {
+		reported := w.lastKnown(*r, h.Host).Report.Marks
+		if reported.Since == 0 && !adopted.hasHost(h.Host) {
+			continue
+		}
 		if b.Override || reported.Since == 0 || max(reported.Since, reported.Acknowledged.Epoch) > uint64(b.Epoch) {
 			reported = lineage.Marks{Since: uint64(b.Epoch), Timeline: reported.Timeline}
 		}

@@ -316,3 +316,22 @@ func TestMaintenanceSurvivesFaults(t *testing.T) {
 		}
 	}
 }
+
+// TestRevertedAfterUpgrade: the only upgraded copy goes back to a snapshot, so the mirror's old data is the best left.
+func TestRevertedAfterUpgrade(t *testing.T) {
+	w := armedWorld(t)
+	revert := w.hosts["a"].snapshotDisks()
+	w.run(10 * time.Second)
+	w.hosts["b"].hang[hold.OpTask] = true
+	w.mustSubmit(t, upgradeRequest(false))
+	w.run(10 * time.Second)
+	revert()
+	w.run(10 * time.Second)
+	w.mustRefuse(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"}, pair.ReasonNotPromotable)
+	clear(w.hosts["b"].hang)
+	w.bootHosts("a")
+	w.run(10 * time.Second)
+	w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, Target: "b"})
+	w.armedAgain(t)
+	w.wantRoles(t, "b", "a")
+}

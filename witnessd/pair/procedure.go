@@ -47,7 +47,7 @@ func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuse(ReasonForming, "", "pair %s is %v", r.Name, r.Stage)
-	case r.IsOutdated(r.Mirror):
+	case w.isBarredByUpgrade(&r, r.Mirror):
 		return nil, refuse(ReasonNotPromotable, "bring the primary back, or see docs/guides/postgresql-upgrade.md", "%s",
 			r.outdatedText(r.Mirror))
 	case req.HostOff != "" && req.HostOff != r.Primary:

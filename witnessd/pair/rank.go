@@ -116,7 +116,7 @@ func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
 		q.checkPromotableReplica(r, w, h, now)
 		c.Promotable = !q.failed
 	} else if c.mirror {
-		c.Promotable, c.Complete = c.Reachable && e.Promotable && !r.IsOutdated(h), w.isMirrorComplete(r, now)
+		c.Promotable, c.Complete = c.Reachable && e.Promotable && !w.isBarredByUpgrade(&r, h), w.isMirrorComplete(r, now)
 	}
 	return c
 }

@@ -257,7 +257,7 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 // checkPromotableReplica adds what every use of a replica requires, and returns whether its report is fresh.
 func (q *checklist) checkPromotableReplica(r Record, w *Watch, h HostID, now Instant) bool {
 	c, _ := r.Replicas.Find(h)
-	q.checkVersion(&r, h)
+	q.checkVersion(&r, w, h)
 	q.require(c.Delay == 0, "replica is not delayed", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s applies commits with a delay of %v", h, c.Delay)
 	})

@@ -56,9 +56,18 @@ func (r *Record) outdatedReplicasText() string {
 	return ""
 }
 
-// checkVersion forbids the promotion of an outdated copy. The upgraded primary could never rejoin it.
-func (q *checklist) checkVersion(r *Record, h HostID) {
-	if r.IsOutdated(h) {
+// isBarredByUpgrade reports whether a copy must not be promoted, because the upgraded primary could never rejoin it.
+// That no longer holds once the primary has stepped down over disks that went back to before the upgrade.
+func (w *Watch) isBarredByUpgrade(r *Record, h HostID) bool {
+	if !r.IsOutdated(h) {
+		return false
+	}
+	p := &w.lastKnown(*r, r.Primary).Report
+	return !w.epochReleased(*r) || !p.LacksMark || p.Engine.SystemID != r.Upgraded.OldSystemID
+}
+
+func (q *checklist) checkVersion(r *Record, w *Watch, h HostID) {
+	if w.isBarredByUpgrade(r, h) {
 		q.require(false, "standby was upgraded", ReasonNotPromotable, func() string { return r.outdatedText(h) })
 	}
 }

@@ -47,7 +47,7 @@ func (q *checklist) checkFailover(r Record, w Watch, now Instant) {
 		return fmt.Sprintf("mode is %v", r.Mode)
 	})
 	q.checkRight(r, w)
-	q.checkVersion(&r, r.Mirror)
+	q.checkVersion(&r, &w, r.Mirror)
 	q.checkLossBound(r, w)
 	q.checkLeaseExpired(r, w, now)
 	q.checkMirror(r, w, now)

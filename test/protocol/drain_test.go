@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"maps"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -41,6 +42,7 @@ func (s *schedule) drainAndLose() {
 		pick(r, askSwitchover, askFailback, askDrill, askExchange, askReclone, askMode, changeProtection)(s, r)
 		s.run(randomMillis(r, 0, 3000))
 	}
+	maps.DeleteFunc(before, func(w *world, _ pair.Record) bool { return w.record.IsReplica(host) }) // free to switch over
 	a.powerOff()
 	s.run(30 * time.Second)
 	for w, was := range before {

@@ -212,7 +212,11 @@ func (l *hostLoss) forceFailover(w *world) {
 	if r.Stage == pair.StageRemoved || r.IsOutdated(r.Mirror) {
 		return
 	}
-	bad := w.submitRequest(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: l.host, Target: r.Mirror})
+	req := pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: l.host, Target: r.Mirror}
+	bad := w.submitRequest(req)
+	if bad != nil && bad.Reason == pair.ReasonChangeUndecided {
+		bad = w.submitRequest(req)
+	}
 	if all := r.Replicas.All(); bad != nil && bad.Reason == pair.ReasonPrimarySilent && len(all) > 0 {
 		bad = w.submitRequest(promotionRequest(all[len(all)-1].Host, l.host)) // the former mirror, as the refusal advises
 	}

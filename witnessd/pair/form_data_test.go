@@ -33,6 +33,17 @@ func TestMeasureFirstGap(t *testing.T) {
 		"both were promoted":        {holding(true, at{1, 5}, at{3, 20}), holding(true, at{1, 5}, at{2, 10}), unknown},
 		"checkpoint of an old host": {Engine{Timeline: 9, Position: 10, Stopped: true}, running, unknown},
 		"mirror runs unmanaged":     {holding(true, at{9, 10}), Engine{Timeline: 3, Position: 20, Commits: "alone"}, older},
+
+		"mirror reused its ID":   {holding(true, at{2, 10}, at{1, 20}), holding(true, at{1, 20}, at{2, 30}), older},
+		"and the two diverged":   {holding(true, at{2, 10}, at{1, 21}), holding(true, at{1, 20}, at{2, 30}), unknown},
+		"primary reused its ID":  {holding(true, at{1, 20}, at{2, 30}), holding(true, at{2, 10}, at{1, 20}), newer},
+		"stale copy promoted":    {holding(true, at{9, 5}, at{10, 6}), running, unknown},
+		"old primary restarted":  {holding(true, at{9, 19}, at{10, 30}), running, newer},
+		"old primary had a tail": {holding(true, at{9, 5}, at{10, 6}), Engine{Timeline: 9, Position: 20}, newer},
+		"mirror lacks a history": {holding(true, at{9, 10}), Engine{Timeline: 3, Position: 20, Stopped: true}, older},
+		"primary lacks one":      {Engine{Timeline: 9, Position: 10}, holding(true, at{9, 10}, at{3, 20}), older},
+		"base backup":            {holding(true, at{9, 20}), Engine{Timeline: 9, Position: 10, Stopped: true}, newer},
+		"old copy, higher ID":    {holding(true, at{9, 10}, at{3, 20}), Engine{Timeline: 9, Position: 10}, newer},
 	} {
 		if got := measureFirstGap(&test.primary, &test.mirror); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)

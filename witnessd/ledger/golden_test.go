@@ -86,7 +86,7 @@ func replayGolden(t *testing.T, dir string, kinds map[string]bool) {
 	if !bytes.Equal(snapshotBytes(t, l), file) {
 		t.Error("the encoding of the golden snapshot has changed")
 	}
-	sameState(t, replayed, l)
+	sameState(t, filepath.Base(dir), replayed, l)
 }
 
 // kindsOfEntries lists every kind of entry in the log format.
@@ -110,7 +110,7 @@ func bodyOf(m protoreflect.Message) string {
 }
 
 // sameState compares all but the wording of events, which a release may improve.
-func sameState(t *testing.T, got, want *Ledger) {
+func sameState(t *testing.T, version string, got, want *Ledger) {
 	t.Helper()
 	if got.AppliedIndex() != want.AppliedIndex() || got.Generation() != want.Generation() ||
 		!reflect.DeepEqual(got.Nodes(), want.Nodes()) {
@@ -141,8 +141,8 @@ func sameState(t *testing.T, got, want *Ledger) {
 		t.Fatalf("replayed to %d events, want %d", len(a), len(b))
 	}
 	for i := range a {
-		if f := &b[i].Fact; f.ProcedureKind == 0 && f.Reason == "" && want.SupportsMarks() { // v13 predates these
-			f.ProcedureKind, f.Reason = a[i].Fact.ProcedureKind, a[i].Fact.Reason
+		if version == "v13" { // written at level 9 before that had typed causes, and never released
+			a[i].Fact.ProcedureKind, a[i].Fact.Reason = 0, ""
 		}
 		a[i].Fact.Cause, b[i].Fact.Cause = "", ""
 		if a[i] != b[i] {

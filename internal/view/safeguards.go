@@ -68,14 +68,16 @@ func spareStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "not used while automatic failover is off", Style: table.Warn}
 	case spareCountdown(p) != "":
 		return table.Cell{Text: spareCountdown(p), Style: table.Warn}
-	case p.GetNextSpare() != "" && QuorumAtRisk(p):
-		return table.Cell{Text: p.GetNextSpare() + " would step in only if the witness kept its quorum", Style: table.Warn}
 	case p.GetNextSpare() != "":
 		return table.Cell{Style: table.Good,
 			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %v", p.GetNextSpare(), spareTimeout(p))}
 	}
 	for _, c := range p.GetReplicas() {
-		if isSpare(c) && !isRemote(p, c) {
+		switch {
+		case !isSpare(c) || isRemote(p, c):
+		case c.GetUsable():
+			return table.Cell{Text: "NOT ready: the witness would lose its quorum with " + p.GetMirror(), Style: table.Warn}
+		default:
 			return table.Cell{Text: "NOT ready: " + blockedText(c.GetBlocked()), Style: table.Warn}
 		}
 	}

@@ -20,7 +20,7 @@ func votersOn(machines string) (nodes []pair.Node) {
 func TestReadyAgreesWithWhatIf(t *testing.T) {
 	for machines, want := range map[string]struct{ ready, endsWait bool }{
 		"x": {true, true}, "x y -z": {true, true}, "a b z": {true, true}, "-a y z": {true, true},
-		"a y -z": {}, "b y -z": {}, "a b x -y -z": {},
+		"a y -z": {}, "b y -z": {}, "a b x -y -z": {}, "A.example.org y -z": {}, "ab.example.org y -z": {true, true},
 		"a": {false, true}, "b": {false, true}, "a y": {false, true},
 	} {
 		l, nodes := armedLeader(t), votersOn(machines)
@@ -37,6 +37,34 @@ func TestReadyAgreesWithWhatIf(t *testing.T) {
 			(c.Blocked == nil) != want.ready || (c.NextFault.Fate == pair.FateMoves) != want.endsWait {
 			t.Errorf("nodes on %s: what-if %t, explain %t, %+v; want %+v", machines, survives, explained, c, want)
 		}
+	}
+}
+
+func TestSiteReadinessDoubtsUnplacedNodes(t *testing.T) {
+	for place, want := range map[pair.Place]bool{"site=e": true, "site=n": false, "": false} {
+		l, nodes := armedLeader(t), votersOn("x y z")
+		l.sendReports("a", "b")
+		l.r.Members[0].Place, l.r.Members[1].Place = "site=n", "site=n"
+		nodes[0].Place, nodes[1].Place, nodes[2].Place = "site=n", "site=s", place
+		v := pair.Verdict{Asked: pair.QuestionSiteFailover}.WithQuorum(l.r, l.w, l.now, nodes)
+		if (v.Blocked() == nil) != want {
+			t.Errorf("third node in %q: %+v", place, v)
+		}
+	}
+}
+
+func TestSpareNeedsQuorum(t *testing.T) {
+	l := leaderRunning(t, pair.KindReclone, pair.StepClone, "c")
+	l.r.Procedure = nil
+	l.sendAllReports()
+	for machines, want := range map[string]bool{"a b z": true, "a y -z": true, "b y -z": false, "b": false} {
+		if got := pair.PredictSpare(l.r, l.w, l.now, votersOn(machines)); (got != "") != want {
+			t.Errorf("nodes on %s: spare %q", machines, got)
+		}
+	}
+	l.sendReport("b", withReplicaFields, func(r *pair.Report) { r.Engine.Following = false })
+	if pair.PredictSpare(l.r, l.w, l.now, votersOn("b")) == "" {
+		t.Error("no spare, although the node has outlived the mirror")
 	}
 }
 
@@ -114,6 +142,9 @@ func moveMembers(t *testing.T, mirror pair.HostID, steps string) pair.Record {
 		case "force":
 			r.Procedure = &pair.Procedure{Kind: pair.KindForcedReplica, Target: h, Epoch: r.Epoch}
 			body = pair.PromoteReplica{To: h, Mirror: "s2"}
+		case "force-alone":
+			r.Procedure = &pair.Procedure{Kind: pair.KindForcedReplica, Target: h, Epoch: r.Epoch}
+			body = pair.PromoteReplica{To: h, Mirror: "n1"}
 		case "replace":
 			body = pair.ReplaceMirror{Member: pair.Member{Host: h, Instance: "main"}}
 		case "announce":
@@ -146,6 +177,11 @@ func TestPairRemembersItsSites(t *testing.T) {
 		{"s1", "sites:n", "replace-mirror p --host n2"},
 		{"n2", "exchange:s1 spare:n2", "replace-mirror p --host s2"},
 		{"n2", "switch:s1 promote switch:s2", ""},
+		{"n2", "switch:s1 promote", ""},
+		{"n2", "switch:s1 promote promote", ""},
+		{"n2", "switch:s1 promote exchange:s2", ""},
+		{"n2", "force-alone:s1", "switchover p --to n1"},
+		{"n2", "force-alone:s1 promote exchange:n2", ""},
 		{"n2", "force:s1", "switchover p --to n1"},
 		{"n2", "force:s1 switch:n1 promote switch:n2", ""},
 		{"n2", "force:s1 exchange:n1 promote exchange:n2", ""},
@@ -163,6 +199,10 @@ func TestPairRemembersItsSites(t *testing.T) {
 	for _, text := range []string{"x", "n,", ",", "n,s,n"} {
 		_, bad := pair.ParseSites(&r, text)
 		wantRefusal(t, bad, pair.ReasonBadSpec)
+	}
+	r.Policy.Sites = pair.Sites{Primary: "n", Mirror: "gone", Declared: true}
+	if got, bad := pair.ParseSites(&r, "n,gone"); bad != nil || got != r.Policy.Sites {
+		t.Errorf("unchanged sites: %+v, %v", got, bad)
 	}
 }
 

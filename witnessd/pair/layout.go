@@ -22,6 +22,9 @@ func ParseSites(r *Record, text string) (Sites, *Refusal) {
 	if text == "" {
 		return Sites{}, nil
 	}
+	if s := r.Policy.Sites; s.Declared && text == s.String() { // a client sends back the policy that it has read
+		return s, nil
+	}
 	const remedy = "name the primary's site and then the mirror's, as in north,south"
 	names := strings.Split(text, ",")
 	if len(names) > 2 {
@@ -73,7 +76,7 @@ func (r *Record) findReplicaIn(site string) (found HostID) {
 // stops spanning sites remembers them whoever has asked, because an operator's exchange may be a repair too.
 func (r *Record) rememberSites(before *Record, body Body) {
 	home, was, is := &r.Policy.Sites, before.currentSites(), r.currentSites()
-	if home.Declared || is == was || is == (Sites{Primary: was.Mirror, Mirror: was.Primary}) {
+	if home.Declared || is == was {
 		return
 	}
 	_, relabeled := body.(Announce)
@@ -81,6 +84,10 @@ func (r *Record) rememberSites(before *Record, body Body) {
 	// A site switch spans both sites only on its way from one to the other.
 	switching := exchanged && before.Procedure != nil && before.Procedure.Campaign != ""
 	switch {
+	case is == Sites{Primary: was.Mirror, Mirror: was.Primary}:
+		if home.isKnown() && !home.spansSites() && is.isKnown() { // a single site goes with the primary's role
+			*home = Sites{Primary: is.Primary, Mirror: is.Primary}
+		}
 	case home.spansSites():
 		if is.spansSites() {
 			*home = Sites{}
@@ -113,7 +120,8 @@ func (r *Record) checkSites() []Warning {
 	case want.spansSites() && is.isKnown() && !is.spansSites():
 		w.Code, w.Text = "single_site", fmt.Sprintf("%s and %s are both in site %s, but the pair should span %s and %s: "+
 			"no synchronous standby would survive the loss of %[3]s", r.Primary, r.Mirror, is.Primary, want.Primary, want.Mirror)
-	case want.Declared && is.Primary != want.Primary, !is.spansSites() && !want.hasSite(is.Primary):
+	case (want.Declared || !want.spansSites()) && is.Primary != want.Primary,
+		!is.spansSites() && !want.hasSite(is.Primary):
 		w.Host, w.Text = r.Primary, fmt.Sprintf("primary %s is not in the preferred site %s", r.Primary, want.Primary)
 		move, target = "switchover "+r.Name+" --to ", r.findHostIn(want.Primary)
 	case want.Declared && is.Mirror != want.Mirror, want.spansSites() && !is.isKnown():

@@ -18,24 +18,32 @@ type Node struct {
 // RunsOn reports whether the node is known to run on a member's machine: they have a name or an address in common.
 // Names are not resolved. Loopback addresses prove nothing, because every machine has them.
 func (n Node) RunsOn(m Member) bool {
-	names := machineNames(string(m.Host), m.LinkAddress, m.ServiceAddress)
-	return slices.ContainsFunc(machineNames(n.ID, n.Addresses...), func(name string) bool {
-		return slices.Contains(names, name)
-	})
-}
-
-// machineNames returns a machine's own name and the host parts of its addresses, in comparable form.
-func machineNames(name string, addresses ...string) []string {
-	names := []string{strings.ToLower(name)}
-	for _, address := range addresses {
-		host := strings.ToLower(address[:max(0, strings.LastIndexByte(address, ':'))])
-		host = strings.TrimSuffix(strings.Trim(host, "[]"), ".")
-		if host != "" && !slices.Contains([]string{"localhost", "::1", "::", "0.0.0.0"}, host) &&
-			!strings.HasPrefix(host, "127.") {
-			names = append(names, host)
+	for _, name := range [...]string{string(m.Host), machineName(m.LinkAddress), machineName(m.ServiceAddress)} {
+		hasName := func(address string) bool { return isSameMachine(name, machineName(address)) }
+		if isSameMachine(name, n.ID) || slices.ContainsFunc(n.Addresses, hasName) {
+			return true
 		}
 	}
-	return names
+	return false
+}
+
+// machineName returns the host part of an address, or "" if it names no particular machine.
+func machineName(address string) string {
+	host := strings.ToLower(address[:max(0, strings.LastIndexByte(address, ':'))])
+	host = strings.TrimSuffix(strings.Trim(host, "[]"), ".")
+	if slices.Contains([]string{"localhost", "::1", "::", "0.0.0.0"}, host) || strings.HasPrefix(host, "127.") {
+		return ""
+	}
+	return host
+}
+
+// isSameMachine reports whether two names are equal, or one is the other with a domain: db1 and db1.example.org.
+func isSameMachine(a, b string) bool {
+	if len(a) > len(b) {
+		a, b = b, a
+	}
+	short, domain, _ := strings.Cut(b, ".")
+	return a != "" && (strings.EqualFold(a, b) || strings.EqualFold(a, short) && strings.Trim(domain, "0123456789.") != "")
 }
 
 // NodeLoss is what a loss does to the witness.

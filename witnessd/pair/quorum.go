@@ -19,19 +19,21 @@ func (w *Watch) listMachinesAtStake(r *Record, now Instant) []HostID {
 }
 
 // checkQuorumWithout returns a failed precondition if the nodes on these hosts are needed for the quorum, or nil.
-// Two hosts in one site are lost with that site.
+// Two hosts in one site are lost with that site, which may include any voter whose site is unknown.
 func (r *Record) checkQuorumWithout(nodes []Node, hosts ...HostID) *Precondition {
 	members := make([]Member, len(hosts))
 	for i, h := range hosts {
 		members[i], _ = r.Host(h)
 	}
 	var inSite []string
-	what := joinHosts(hosts, " and ")
+	what, doubt := joinHosts(hosts, " and "), ""
 	if site := r.SiteOf(hosts[0]); len(hosts) > 1 && site != "" && site == r.SiteOf(hosts[1]) {
 		what = "site " + r.siteName(hosts[0])
 		for _, n := range nodes {
 			if n.Place.Site() == site {
 				inSite = append(inSite, n.ID)
+			} else if n.Place.Site() == "" && n.Up && n.Voter {
+				inSite, doubt = append(inSite, n.ID), ", if "+n.ID+" is there: its site is unknown"
 			}
 		}
 	}
@@ -41,7 +43,7 @@ func (r *Record) checkQuorumWithout(nodes []Node, hosts ...HostID) *Precondition
 	}
 	return &Precondition{Name: "witness keeps its quorum", Reason: ReasonWitnessLost, Detail: fmt.Sprintf(
 		"losing %s would also stop witness node %s, and leave no quorum (%d of %d needed voters)",
-		what, strings.Join(loss.Nodes, " and "), loss.Left, loss.Needed)}
+		what, strings.Join(loss.Nodes, " and "), loss.Left, loss.Needed) + doubt}
 }
 
 // checkSharedMachine warns of a node that runs on both members. That is a lab on one machine, where processes fail
@@ -56,6 +58,15 @@ func (r *Record) checkSharedMachine(nodes []Node) []Warning {
 		Text: fmt.Sprintf("%s, %s and witness node %s run on one machine, and would not survive its loss", r.Primary,
 			r.Mirror, nodes[i].ID),
 	}}
+}
+
+// PredictSpare is [NextSpare] with the nodes. Once the mirror has stopped replicating, the witness has survived that.
+func PredictSpare(r Record, w Watch, now Instant, nodes []Node) HostID {
+	h := NextSpare(r, w, now)
+	if h != "" && w.Host(&r, r.Mirror, now).Follows() && r.checkQuorumWithout(nodes, r.Mirror) != nil {
+		return ""
+	}
+	return h
 }
 
 func withAllUp(nodes []Node) []Node {

@@ -235,7 +235,6 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
 	m.NextFault = FromPrediction(l.Record, condition.NextFault)
-	m.CommitsWait = condition.Service == pair.ServiceCommitsWait
 	if l.Record.Stage == pair.StageReady {
 		m.Estimate = fromEstimate(condition.Estimate)
 		addProtection(m, l)

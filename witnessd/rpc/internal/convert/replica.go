@@ -107,10 +107,11 @@ func addReplicaState(m *witnessv1.ReplicaState, l arbiter.PairSnapshot) {
 	}
 }
 
-// addProtection adds the state of a ready pair's spares and site failover.
+// addProtection adds the state of a ready pair's strict commits, spares and site failover.
 func addProtection(m *witnessv1.Pair, l arbiter.PairSnapshot) {
 	r, w := l.Record, l.Watch
-	if m.NextSpare = string(pair.NextSpare(r, w, l.Now)); m.GetNextSpare() != "" {
+	m.CommitsWait = r.Policy.Strict && w.Host(&r, r.Primary, l.Now).Current().CommitsWait // also beside a second writer
+	if m.NextSpare = string(pair.PredictSpare(r, w, l.Now, l.Nodes)); m.GetNextSpare() != "" {
 		if mirror, _, _ := w.SeenOf(r, r.Mirror, l.Now); !mirror.Engine.Following || !w.Fresh(r, r.Mirror, l.Now) {
 			m.SpareIn = durationpb.New(max(0, w.SpareDue(r).Sub(l.Now)))
 		}

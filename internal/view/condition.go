@@ -26,7 +26,7 @@ const (
 // Serves reports whether the recorded primary accepts writes and commits them.
 func Serves(p *witnessv1.Pair) bool {
 	s := conditionOf(p).GetService()
-	return s == serviceServing || s == serviceSplit && findHost(p, p.GetPrimary()).GetFresh()
+	return s == serviceServing || s == serviceSplit && findHost(p, p.GetPrimary()).GetFresh() && !p.GetCommitsWait()
 }
 
 // CommitsWait reports whether a strict pair's primary is known to complete no commit, because it has no mirror.

@@ -144,11 +144,13 @@ func servingState(p *witnessv1.Pair) State {
 	busy := activityState(p, a)
 	switch mirror := findHost(p, p.GetMirror()); {
 	case a.GetBackground():
-		busy.Note = joinClauses(busy.Note, layoutNote(p))
+		busy.Note = joinClauses(busy.Note, cmp.Or(firstHostError(p), layoutNote(p), worstWarning(p)))
 	case !mirror.GetFresh() && !p.GetAsOf().GetStale():
 		busy.Level, busy.Note = s.Level, busy.Note+"; "+overdueText(mirror, p.GetMirror())
 	case conditionOf(p).GetProtection() == protectionExposed:
 		busy.Level, busy.Note = s.Level, busy.Note+"; exposed"
+	case conditionOf(p).GetProtection() == protectionPaused:
+		busy.Note += "; " + s.Word
 	}
 	return busy
 }

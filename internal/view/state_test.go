@@ -71,3 +71,28 @@ func TestTypedCauseNeedsNoText(t *testing.T) {
 		t.Errorf("got %+v, %q", got, view.EventImpact(e))
 	}
 }
+
+func TestOneConditionHidesNoOther(t *testing.T) {
+	for want, change := range map[string]func(*witnessv1.Pair){
+		"would lose its quorum with db2": func(p *witnessv1.Pair) { p.NextSpare = "" },
+		"; paused": func(p *witnessv1.Pair) {
+			p.Mode = witnessv1.Mode_MODE_MANUAL
+			p.Procedure = &witnessv1.Procedure{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, Target: "db2"}
+		},
+		"; db1: no fence": func(p *witnessv1.Pair) {
+			p.Hosts[0].Report.Complaint = "no fence"
+			p.Procedure = &witnessv1.Procedure{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, Target: "db3"}
+		},
+	} {
+		p := withReplicas()
+		change(p)
+		if text := (view.View{Zone: time.UTC}).Summary(p); !strings.Contains(text, want) {
+			t.Errorf("%q is missing in\n%s", want, text)
+		}
+	}
+	p := withReplicas()
+	p.CommitsWait, p.Condition = true, &witnessv1.Condition{Service: witnessv1.ServiceState_SERVICE_STATE_SPLIT}
+	if view.Serves(p) {
+		t.Error("a second writer makes a primary whose commits wait count as serving")
+	}
+}

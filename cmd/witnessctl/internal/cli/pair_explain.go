@@ -43,9 +43,10 @@ wait counts as accepting no writes.
 }
 
 // isReady reports whether the first verdict, which for a running pair is automatic failover, is positive. A pair
-// that would fail over but accepts no writes is not ready.
+// that would fail over but accepts no writes, or that pair list marks as a problem, is not ready.
 func isReady(a *witnessv1.ExplainPairResponse) bool {
-	if a.GetPair().GetStage() == witnessv1.Stage_STAGE_READY && !view.Protected(a.GetPair()) {
+	p := a.GetPair()
+	if p.GetStage() == witnessv1.Stage_STAGE_READY && (!view.Protected(p) || view.StateOf(p).Level <= view.Problem) {
 		return false
 	}
 	return len(a.GetVerdicts()) > 0 && a.GetVerdicts()[0].GetReady()

@@ -31,3 +31,20 @@ func TestWhatIf(t *testing.T) {
 		c.expect("what-if --lose site=b", exitRefused, "known are site=a")
 	})
 }
+
+func TestMarkedPairIsNotReady(t *testing.T) {
+	const (
+		serving, split = witnessv1.ServiceState_SERVICE_STATE_SERVING, witnessv1.ServiceState_SERVICE_STATE_SPLIT
+		ready, atRisk  = witnessv1.ProtectionState_PROTECTION_STATE_READY, witnessv1.ProtectionState_PROTECTION_STATE_AT_RISK
+	)
+	for condition, want := range map[*witnessv1.Condition]bool{
+		{Service: serving, Protection: ready}:  true,
+		{Service: split, Protection: ready}:    false,
+		{Service: serving, Protection: atRisk}: false,
+	} {
+		p := &witnessv1.Pair{Stage: witnessv1.Stage_STAGE_READY, Condition: condition}
+		if isReady(&witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{Ready: true}}}) != want {
+			t.Errorf("%v: want ready %t", condition, want)
+		}
+	}
+}

@@ -61,8 +61,6 @@ func Kind(k witnessv1.ProcedureKind) string {
 		return "reinstatement"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_REMOVE:
 		return "removal"
-	case witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART:
-		return "restart"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE:
 		return "mirror exchange"
 	case witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA:

@@ -302,8 +302,8 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 	m.Right, m.Mode = witnessv1.Right(r.Right), witnessv1.Mode(r.Mode)
 	m.Policy, m.LongestLease = fromPolicy(r.Policy), durationpb.New(r.LongestLease)
 	// An older agent would discard the whole answer over a kind of procedure that it does not know.
-	if r.Procedure != nil && r.Procedure.Kind != pair.KindRestart && !r.InMaintenance() {
-		m.Procedure = FromProcedure(r.Procedure)
+	if q := r.Procedure; q != nil && q.Kind <= pair.KindSiteFailover && q.Kind != pair.KindRestart {
+		m.Procedure = FromProcedure(q)
 	}
 	if t := p.Task; t.Kind != task.None {
 		m.Task = &witnessv1.TaskOrder{Kind: witnessv1.TaskKind(t.Kind), Procedure: t.Procedure, Version: t.Version}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // pacemakerConfig is Pacemaker's copy of the cluster's configuration on each node.
@@ -98,7 +99,7 @@ func ownSettingWarnings(name string, unit map[string]string) []engine.Warning {
 			Text:   fmt.Sprintf("systemd restarts %s (%s), even if the other host has taken over", name, setting),
 			Remedy: "turn that off with a drop-in; the agent restarts the instance when that is safe",
 			Command: fmt.Sprintf(`mkdir -p %s && printf '[Service]\nRestart=no\nRestartForceExitStatus=\n' >%s && `+
-				"systemctl daemon-reload", shellQuote(dir), shellQuote(dir+"/zz-witness-agent.conf")),
+				"systemctl daemon-reload", shell.Quote(dir), shell.Quote(dir+"/zz-witness-agent.conf")),
 		}))
 	}
 	if isEnabled(unit) {
@@ -109,7 +110,7 @@ func ownSettingWarnings(name string, unit map[string]string) []engine.Warning {
 		list = append(list, warning.ServiceStartsAtBoot.Fill(engine.Warning{
 			Text:    fmt.Sprintf("systemd starts %s at boot, even if the other host has taken over", name),
 			Remedy:  "disable the unit; the agent starts the instance when that is safe",
-			Command: command + shellQuote(name),
+			Command: command + shell.Quote(name),
 		}))
 	}
 	return list
@@ -150,26 +151,17 @@ func otherUnitWarning(name string, d dependency, chain []string) engine.Warning 
 	w := warning.ServiceStartedByOther.Fill(engine.Warning{
 		Text:    fmt.Sprintf("%s starts %s (%s), even if the other host has taken over", other, name, d.setting),
 		Remedy:  fmt.Sprintf("remove that dependency from %s, its drop-ins and its .wants directory; After= may stay", other),
-		Command: "systemctl edit --full " + shellQuote(other),
+		Command: "systemctl edit --full " + shell.Quote(other),
 	})
 	isTarget := func(unit string) bool { return strings.HasSuffix(unit, ".target") }
 	if !isTarget(other) && !slices.Contains(chain, "witness-agent.service") {
 		w.Remedy = fmt.Sprintf("remove that dependency from %s (After= may stay), or turn it off", other)
 		w.Command = "systemctl disable --now"
 		for _, unit := range slices.DeleteFunc(slices.Clone(chain), isTarget) {
-			w.Command += " " + shellQuote(unit)
+			w.Command += " " + shell.Quote(unit)
 		}
 	}
 	return w
-}
-
-// shellQuote quotes a word if a shell would change it. Unit names can contain backslashes.
-func shellQuote(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789@:_./-"
-	if strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // pacemakerWarnings lists the Pacemaker resources that manage SQL Server or its unit.
@@ -196,7 +188,7 @@ func pacemakerWarnings(ctx context.Context, path, unit string) ([]engine.Warning
 			Text: fmt.Sprintf("Pacemaker manages SQL Server too (resource %s), and can start or promote a fenced instance", id),
 			Remedy: "remove the resource in a maintenance window, because Pacemaker stops it first " +
 				"(on SUSE: crm configure delete)",
-			Command: "pcs resource delete " + shellQuote(id),
+			Command: "pcs resource delete " + shell.Quote(id),
 		}))
 	}
 	return list, nil

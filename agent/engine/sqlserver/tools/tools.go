@@ -28,9 +28,6 @@ func IsRemote(check string) bool { return doctor.IsRemote(check) }
 // EngineName returns a mode's name in the configuration.
 func EngineName(mode sqlserver.Mode) string { return doctor.EngineName(mode) }
 
-// ShellQuote quotes a word for a POSIX shell, unless that is not needed.
-func ShellQuote(word string) string { return doctor.ShellQuote(word) }
-
 type (
 	// Options is the input of setup.
 	Options = setup.Options

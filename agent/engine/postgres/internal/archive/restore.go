@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 const (
@@ -138,7 +139,7 @@ func (s Source) prepareBackup(ctx context.Context, files *owner.Files, walDir st
 		files.Root.RemoveAll("pg_replslot"), files.Mkdir("pg_replslot"), files.Mkdir("pg_wal"),
 		settings.KeepRecord(s.Inst, files))
 	if err == nil && walDir != "" {
-		move := fmt.Sprintf("cp -R pg_wal/. %[1]s && rm -r pg_wal && ln -s %[1]s pg_wal", instance.ShellWord(walDir))
+		move := fmt.Sprintf("cp -R pg_wal/. %[1]s && rm -r pg_wal && ln -s %[1]s pg_wal", shell.Quote(walDir))
 		err = errors.Join(s.Inst.RunShell(ctx, "move pg_wal", move, s.Dir), copies.SyncTree(walDir))
 	}
 	return errors.Join(err, copies.SyncTree(s.Dir))

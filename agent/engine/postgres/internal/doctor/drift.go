@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/drift"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // checkHosts compares the instance with its partner, as the mirror's agent does. Without a partner it reports only
@@ -52,7 +52,7 @@ func (x *examiner) checkTablespaces(partner engine.Partner) {
 	}
 	for _, space := range theirs.Spaces {
 		if parent := filepath.Dir(space); !fsutil.Exists(parent) {
-			x.Weak("tablespace "+space, "install -d -o "+instance.ShellWord(x.User.Name)+" "+instance.ShellWord(parent),
+			x.Weak("tablespace "+space, "install -d -o "+shell.Quote(x.User.Name)+" "+shell.Quote(parent),
 				"directory %s does not exist, so %s cannot be cloned", parent, partner.Host)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // Description holds the configuration outside the database that decides how an instance serves clients. The partner
@@ -167,7 +168,7 @@ func compareLibraries(serves, follows Description) []Difference {
 			What: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of),
 		}
 		if need.Package != "" {
-			d.command = "apt-get install -y " + instance.ShellWord(need.Package)
+			d.command = "apt-get install -y " + shell.Quote(need.Package)
 		} else {
 			d.remedy = "install on " + follows.Host + " the package that provides " + need.File + " on " + serves.Host
 		}
@@ -232,7 +233,7 @@ func compareVersions(serves, follows Description) []Difference {
 		What: fmt.Sprintf("%s runs PostgreSQL %s, %s runs %s", serves.Host, serves.Version, follows.Host, follows.Version),
 	}
 	if older.Place.Cluster != "" {
-		d.command = "apt-get update && apt-get install -y postgresql-" + instance.ShellWord(older.Place.Version)
+		d.command = "apt-get update && apt-get install -y postgresql-" + shell.Quote(older.Place.Version)
 	} else {
 		d.remedy = "install the newer one on " + older.Host
 	}
@@ -250,7 +251,7 @@ func versionOf(text string) (major, minor int) {
 // restartCommand returns the command that restarts the server.
 func (d Description) restartCommand() string {
 	if d.Pair != "" {
-		return "witnessctl pair restart " + instance.ShellWord(d.Pair)
+		return "witnessctl pair restart " + shell.Quote(d.Pair)
 	}
 	return "restart the server"
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // authRule is one rule of pg_hba.conf, without anything secret.
@@ -317,7 +318,7 @@ func (e edit) difference(found []string) Difference {
 		if scripts[file] == "" {
 			files = append(files, file)
 		}
-		scripts[file] += " -e " + instance.ShellWord(text)
+		scripts[file] += " -e " + shell.Quote(text)
 	}
 	for i, r := range e.from {
 		switch {
@@ -341,7 +342,7 @@ func (e edit) difference(found []string) Difference {
 	}
 	var commands []string
 	for _, file := range files {
-		commands = append(commands, "sed -i"+scripts[file]+" "+instance.ShellWord(file))
+		commands = append(commands, "sed -i"+scripts[file]+" "+shell.Quote(file))
 	}
 	d.command = strings.Join(append(commands, e.target.Place.Reload()), " && ")
 	return d
@@ -452,7 +453,7 @@ func compareMaps(serves, follows Description) []Difference {
 		}
 		words := []string{`printf '\n%s\n'`}
 		for _, line := range lines {
-			words = append(words, instance.ShellWord(line))
+			words = append(words, shell.Quote(line))
 		}
 		code := warning.IdentDiffers.Code
 		if d.Host == follows.Host && slices.ContainsFunc(serves.Maps, func(m userMap) bool {
@@ -463,7 +464,7 @@ func compareMaps(serves, follows Description) []Difference {
 		all = append(all, Difference{
 			Name: "pg_ident.conf of " + d.Host, Code: code, Host: d.Host,
 			What:    fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, instance.JoinFew(quoteAll(lines))),
-			command: strings.Join(words, " ") + " >> " + instance.ShellWord(d.Place.Ident) + " && " + d.Place.Reload(),
+			command: strings.Join(words, " ") + " >> " + shell.Quote(d.Place.Ident) + " && " + d.Place.Reload(),
 		})
 	}
 	return all

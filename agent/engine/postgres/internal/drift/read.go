@@ -18,11 +18,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // Describe reads this instance's description. Fields that cannot be read stay nil and are not compared.
@@ -92,7 +92,7 @@ func detectBOM(file string) (mark, fix string) {
 	if err != nil {
 		return "", ""
 	}
-	switch word := instance.ShellWord(file); {
+	switch word := shell.Quote(file); {
 	case bytes.HasPrefix(text, []byte("\xef\xbb\xbf")):
 		return "it begins with a byte-order mark", `sed -i '1s/^\xef\xbb\xbf//' ` + word
 	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):

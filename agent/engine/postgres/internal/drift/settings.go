@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // servingSettings lists the settings that affect clients. It omits those that the agent manages, that must differ
@@ -121,8 +121,8 @@ func missingPackages(list string, serves, follows Description) string {
 	for _, file := range librariesIn(list) {
 		for _, need := range serves.Needs {
 			if need.File == file && need.Package != "" && !slices.Contains(follows.Installed, file) &&
-				!slices.Contains(packages, instance.ShellWord(need.Package)) {
-				packages = append(packages, instance.ShellWord(need.Package))
+				!slices.Contains(packages, shell.Quote(need.Package)) {
+				packages = append(packages, shell.Quote(need.Package))
 			}
 		}
 	}

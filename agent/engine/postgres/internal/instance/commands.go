@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // JoinFew joins the first three names and counts the rest.
@@ -40,7 +41,7 @@ type Location struct {
 // Reload returns the shell command that reloads the server.
 func (p Location) Reload() string {
 	if p.Cluster != "" {
-		return "pg_ctlcluster " + ShellWord(p.Version) + " " + ShellWord(p.Cluster) + " reload"
+		return "pg_ctlcluster " + shell.Quote(p.Version) + " " + shell.Quote(p.Cluster) + " reload"
 	}
 	return p.Psql("select pg_reload_conf()")
 }
@@ -53,10 +54,11 @@ func (p Location) PsqlIn(database string, statements ...string) string {
 	if strings.ContainsAny(database, "=:") { // psql would take the name for a connection string.
 		database = sqlconn.DSN(map[string]string{"dbname": database})
 	}
-	words := []string{"runuser -u", ShellWord(p.User), "-- psql -h", ShellWord(p.Socket), "-p", ShellWord(p.Port), "-U",
-		ShellWord(p.Super), "-d", ShellWord(database), "-Xqt"}
+	words := []string{"runuser -u", shell.Quote(p.User), "-- psql -h",
+		shell.Quote(p.Socket), "-p", shell.Quote(p.Port), "-U",
+		shell.Quote(p.Super), "-d", shell.Quote(database), "-Xqt"}
 	for _, s := range statements {
-		words = append(words, "-c", ShellWord(s))
+		words = append(words, "-c", shell.Quote(s))
 	}
 	return strings.Join(words, " ")
 }
@@ -66,7 +68,7 @@ func (p Location) Set(name, file, value string) string {
 	if p.Cluster == "" || strings.HasSuffix(file, "/"+pgconf.AutoConf) {
 		return p.Psql("alter system set " + name + " = " + sqlconn.QuoteSQL(value))
 	}
-	return "pg_conftool " + ShellWord(cmp.Or(file, p.Config)) + " set " + ShellWord(name) + " " + ShellWord(value)
+	return "pg_conftool " + shell.Quote(cmp.Or(file, p.Config)) + " set " + shell.Quote(name) + " " + shell.Quote(value)
 }
 
 // MakeLocale returns the shell command that generates a locale.
@@ -84,19 +86,11 @@ func (p Location) MakeLocale(locale string) string {
 		name = language + "." + charset + modifier
 	}
 	if p.Cluster == "" {
-		return "localedef -i " + ShellWord(language+modifier) + " -f " + ShellWord(cmp.Or(charset, "ISO-8859-1")) + " " +
-			ShellWord(locale)
+		return "localedef -i " + shell.Quote(language+modifier) +
+			" -f " + shell.Quote(cmp.Or(charset, "ISO-8859-1")) + " " +
+			shell.Quote(locale)
 	}
-	return "echo " + ShellWord(name+" "+cmp.Or(charset, "ISO-8859-1")) + " >> /etc/locale.gen && locale-gen"
-}
-
-// ShellWord quotes a word for the shell.
-func ShellWord(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@%+,-="
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return "echo " + shell.Quote(name+" "+cmp.Or(charset, "ISO-8859-1")) + " >> /etc/locale.gen && locale-gen"
 }
 
 // Location returns this instance's paths and connection parameters.

@@ -24,6 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 func (j *job) readClusterSpec() (spec clusterSpec, err error) {
@@ -139,7 +140,7 @@ func (j *job) serverOptions(more ...string) string {
 func formatOptions(settings ...string) string {
 	var words []string
 	for _, s := range settings {
-		words = append(words, "-c", instance.ShellWord(s))
+		words = append(words, "-c", shell.Quote(s))
 	}
 	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`").Replace(strings.Join(words, " "))
 }

@@ -7,11 +7,11 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
+	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 )
 
@@ -21,16 +21,7 @@ func (r *report) shellSteps(commands ...string) []recipe.Step {
 	return recipe.Shell("this host", r.onWindows(), commands...)
 }
 
-// ShellQuote quotes a word for a POSIX shell, unless that is not needed.
-func ShellQuote(word string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-:,"
-	if word != "" && strings.Trim(word, safe) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
-func chmodCommand(path string) string { return "chmod 600 " + ShellQuote(path) }
+func chmodCommand(path string) string { return "chmod 600 " + shell.Quote(path) }
 
 func (r *report) judgeHost() {
 	if r.host.passwordFileOpen {
@@ -65,7 +56,7 @@ func (r *report) startFix() []recipe.Step {
 		return append(recipe.Note(inPair+"; otherwise:"),
 			r.shellSteps("Start-Service "+installed.PowerShellQuote(s.WindowsService))...)
 	case s.Unit != "":
-		return append(recipe.Note(inPair+"; otherwise:"), r.shellSteps("systemctl start "+ShellQuote(s.Unit))...)
+		return append(recipe.Note(inPair+"; otherwise:"), r.shellSteps("systemctl start "+shell.Quote(s.Unit))...)
 	}
 	return recipe.Note(inPair + "; otherwise run service.command")
 }

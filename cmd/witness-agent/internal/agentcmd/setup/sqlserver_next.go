@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/tools"
+	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 )
 
@@ -110,7 +111,7 @@ func appendFlags(words []string, flag string, values []string) []string {
 
 // shellQuote quotes a word for this system's shell, unless that is not needed.
 func (s *setup) shellQuote(word string) string {
-	quoted := tools.ShellQuote(word)
+	quoted := shell.Quote(word)
 	// PowerShell parses a word with commas as a list.
 	if s.sql.Windows && (quoted != word || strings.Contains(word, ",")) {
 		return installed.PowerShellQuote(word)

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -60,7 +61,7 @@ func (i *Installer) InspectNodes(ctx context.Context, stderr io.Writer) error {
 // inspectCommand returns the shell command that prints a node's report. With sudo the report passes through a file,
 // because ssh would mix it with the password prompt.
 func (i *Installer) inspectCommand(n node) string {
-	script := shellQuote("sh -c " + shellQuote(deploy.InspectScript))
+	script := shell.Quote("sh -c " + shell.Quote(deploy.InspectScript))
 	if !i.Sudo {
 		return fmt.Sprintf("ssh root@%s %s </dev/null", n.address, script)
 	}

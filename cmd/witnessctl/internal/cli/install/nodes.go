@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
@@ -121,11 +122,11 @@ func (i *Installer) installCommand(n node, known bool) string {
 		return i.sudoCommand(n, known)
 	}
 	folder, to := i.stagingDir(n), "root@"+bracketIPv6(n.address)+":"
-	give := "scp -rp " + shellQuote(folder) + " " + to + "/etc/"
+	give := "scp -rp " + shell.Quote(folder) + " " + to + "/etc/"
 	if known {
 		var parts []string
 		for _, part := range i.certSubdirs() {
-			parts = append(parts, shellQuote(filepath.Join(folder, part)))
+			parts = append(parts, shell.Quote(filepath.Join(folder, part)))
 		}
 		give = fmt.Sprintf("if ssh root@%s test -e %s/%s; then scp -rp %s %s%s/; else %s; fi", n.address, nodeConfigDir,
 			nodeConfig, strings.Join(parts, " "), to, nodeConfigDir, give)
@@ -142,16 +143,7 @@ func (i *Installer) sudoCommand(n node, known bool) string {
 	}
 	return fmt.Sprintf(`tmp=$(ssh -n %[1]s mktemp -d) && scp -rp %[2]s "%[3]s:$tmp/" &&
   ssh -t %[1]s "trap 'rm -r $tmp' EXIT; sudo sh -c '%[4]s'"`,
-		n.address, shellQuote(i.stagingDir(n)), bracketIPv6(n.address), install)
-}
-
-// shellQuote quotes a word for the shell if necessary.
-func shellQuote(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@%+,-="
-	if strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		n.address, shell.Quote(i.stagingDir(n)), bracketIPv6(n.address), install)
 }
 
 // bracketIPv6 formats an address for scp.

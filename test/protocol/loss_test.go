@@ -11,8 +11,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// This file checks rule R32 as clients see it. If a host is lost for good during an operation, writes resume and a spare
-// steps in as soon as they would without that operation, apart from the exceptions that its row of the table declares.
+// This file checks rule R32 as clients see it. If a host is lost for good during an operation, writes resume and a
+// spare steps in as soon as they would without that operation, apart from the exceptions that the table declares.
 
 // plannedOperations start from a healthy pair. The first starts nothing, and so checks the limits themselves.
 func plannedOperations() []func(*schedule, *rand.Rand) {
@@ -23,8 +23,8 @@ func plannedOperations() []func(*schedule, *rand.Rand) {
 	}
 }
 
-// loseDuringOperations loses a host at some step of an operation. It repeats that, because a round costs less than a new
-// schedule.
+// loseDuringOperations loses a host at some step of an operation. It repeats that, because a round costs less than a
+// new schedule.
 func (s *schedule) loseDuringOperations() {
 	for range 3 {
 		s.fleet.endAll(pair.ReasonAborted)

@@ -54,6 +54,10 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 	switch predicted.Fate {
 	case pair.FateServes:
 		want = string(r.Primary)
+		planned := r.Drill != nil || r.Policy.Preference.Host == r.Mirror
+		if last := w.record.Last; planned && last != r.Last && last.Done && last.Procedure.Kind == pair.KindSwitchover {
+			want = string(last.Procedure.Target) // a failback has followed, whatever was lost
+		}
 	case pair.FateMoves:
 		want = string(cmp.Or(predicted.To, r.Mirror))
 		if c, _ := r.Replicas.Find(w.record.Primary); predicted.To != "" && c.Spare {

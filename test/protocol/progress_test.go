@@ -59,7 +59,10 @@ func (w *world) blockedRepair() string {
 	}
 	if m := w.hosts[string(free.Mirror)]; !m.alive && !m.db.running {
 		for _, c := range free.Replicas.All() {
-			requests = append(requests, pair.ExchangeRequest{Host: c.Host}, promotionRequest(c.Host, free.Primary, free.Mirror))
+			requests = append(requests, promotionRequest(c.Host, free.Primary, free.Mirror))
+			if p := w.record.Procedure; p == nil || p.Target != c.Host { // the table declares that a busy replica must finish
+				requests = append(requests, pair.ExchangeRequest{Host: c.Host})
+			}
 		}
 	}
 	for _, req := range requests {

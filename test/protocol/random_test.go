@@ -62,7 +62,8 @@ func TestRandomReverts(t *testing.T) { explore(t, *seeds/4, "revert") }
 
 // TestCampaignsAndDrills checks that each ends, and that no two pairs at one site are drilled at once.
 func TestCampaignsAndDrills(t *testing.T) {
-	if n := explore(t, *seeds/5, "campaign done", "drill done"); *seed == 0 && min(n["campaign done"], n["drill done"]) < *seeds/50 {
+	n := explore(t, *seeds/5, "campaign done", "drill done")
+	if *seed == 0 && min(n["campaign done"], n["drill done"]) < *seeds/50 {
 		t.Error("too few campaigns or drills have succeeded")
 	}
 }

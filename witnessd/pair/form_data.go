@@ -47,6 +47,9 @@ func measureFirstGap(p, m *Engine) gap {
 	return gap{excluded: mirrorEnd.Offset < end.Offset && !p.History.Lacks(mirrorEnd)}
 }
 
+// maxCountedTimeline is more than any count of promotions. A higher timeline is a random number.
+const maxCountedTimeline = 10_000
+
 // measureFirstGapByPosition is measureFirstGap if a history is missing. A higher timeline proves nothing by itself,
 // because MariaDB draws its numbers at random.
 func measureFirstGapByPosition(p, m *Engine) gap {
@@ -55,7 +58,7 @@ func measureFirstGapByPosition(p, m *Engine) gap {
 	mirrorEnd := lineage.Point{Series: p.History.End().Series, Branch: m.Timeline, Offset: m.Position}
 	if !p.History.EndOf(mirrorEnd).IsZero() { // the mirror's timeline is the primary's, or an earlier one
 		ahead = ahead && further
-	} else if p.History != nil || m.History != nil {
+	} else if p.History != nil || m.History != nil || p.Timeline > maxCountedTimeline {
 		ahead = ahead || further
 	}
 	if m.Timeline == 0 || p.Timeline == 0 || !ahead {

@@ -42,6 +42,7 @@ func TestMeasureFirstGap(t *testing.T) {
 		"old primary had a tail": {holding(true, at{9, 5}, at{10, 6}), Engine{Timeline: 9, Position: 20}, newer},
 		"mirror lacks a history": {holding(true, at{9, 10}), Engine{Timeline: 3, Position: 20, Stopped: true}, older},
 		"primary lacks one":      {Engine{Timeline: 9, Position: 10}, holding(true, at{9, 10}, at{3, 20}), older},
+		"neither has one":        {Engine{Timeline: 9e8, Position: 10}, Engine{Timeline: 3e8, Position: 20}, older},
 		"base backup":            {holding(true, at{9, 20}), Engine{Timeline: 9, Position: 10, Stopped: true}, newer},
 		"old copy, higher ID":    {holding(true, at{9, 10}, at{3, 20}), Engine{Timeline: 9, Position: 10}, newer},
 	} {

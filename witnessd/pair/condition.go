@@ -96,6 +96,10 @@ func ConditionOf(r Record, w Watch, now Instant, nodes []Node) Condition {
 			c.NextFault = Prediction{Fate: FateDown, Reason: lost.Reason, Detail: lost.Detail}
 		}
 	}
+	if c.Service == ServiceSplit {
+		c.NextFault = Prediction{Fate: FateUnknown, Reason: ReasonHostConflict,
+			Detail: fmt.Sprintf("%s accepts writes beside %s", c.SecondWriter, r.Primary)}
+	}
 	c.Estimate = EstimateOf(r, w, now, ofPrimary)
 	var live ProtectionState
 	if live, c.Reason, c.Detail = c.classifyProtection(r, w, now); c.Protection == ProtectionUnknown {

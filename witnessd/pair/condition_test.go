@@ -96,7 +96,7 @@ func TestConditionBesideReclone(t *testing.T) {
 		"new leader": {(*leader).startTerm, pair.ServiceUnknown, pair.ProtectionNotReady},
 		"stopped":    {report("a", func(r *pair.Report) { r.Serving = false }), pair.ServiceDown, pair.ProtectionUnknown},
 		"waiting":    {report("a", func(r *pair.Report) { r.CommitsWait = true }), pair.ServiceCommitsWait, pair.ProtectionNotReady},
-		"split":      {report("d", func(r *pair.Report) { r.Serving = true }), pair.ServiceSplit, pair.ProtectionReady},
+		"split":      {report("d", func(r *pair.Report) { r.Serving = true }), pair.ServiceSplit, pair.ProtectionUnknown},
 		"critical":   {report("b", func(r *pair.Report) { r.Engine.Critical = "x" }), pair.ServiceServing, pair.ProtectionAtRisk},
 	} {
 		l := leaderRunning(t, pair.KindReclone, pair.StepClone, "c")

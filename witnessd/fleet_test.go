@@ -90,3 +90,46 @@ func TestDrainBindsLaterCommands(t *testing.T) {
 		}
 	})
 }
+
+// TestNewLeaderFindsTheNodesOfADrainedSite: n1 is in the north, and the others are in the south.
+func TestNewLeaderFindsTheNodesOfADrainedSite(t *testing.T) {
+	t.Parallel()
+	for site, safe := range map[string]bool{"site=north": true, "site=south": false} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w, ctx := newWorld(t, "n1", "n2", "n3"), t.Context()
+			w.createSales(w.waitLeader())
+			a, b := w.startAgent("a", "n1"), w.startAgent("b", "n1")
+			a.updateReport(func(r *witnessv1.PairReport) { r.Member.Place = []string{"site=east"} })
+			b.updateReport(func(r *witnessv1.PairReport) { r.Member.Place = []string{site} })
+			time.Sleep(10 * time.Second)
+			a.setSilent(true) // the drain waits for its report
+			time.Sleep(100 * time.Millisecond)
+			_, err := w.adminClient("n1").StartCampaign(ctx, &witnessv1.StartCampaignRequest{Order: orderDrain(site)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err = w.witnessClient("n1").TransferLeadership(ctx, &witnessv1.TransferLeadershipRequest{}); err != nil {
+				t.Fatal(err)
+			}
+			a.setSilent(false)
+			time.Sleep(20 * time.Second)
+			m, err := w.adminClient("n1").ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{})
+			if err != nil || m.GetCampaigns()[0].GetOutcome().GetDone() != safe {
+				t.Errorf("%s: got %v, %v; want done: %v", site, m, err, safe)
+			}
+		})
+	}
+}
+
+// TestClusterPartnerIsInADrainedPlace: x has no pair, so the drain of its room does not list it.
+func TestClusterPartnerIsInADrainedPlace(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w, _ := newMirrorWorld(t)
+		w.createPair("n1", "other", "d", "c")
+		w.startAgent("d", "n1")
+		w.formCluster(w.startAgent("x", "n1"), w.startAgent("c", "n1"))
+		w.expectClusterRisk(orderDrain("room=1"), "")
+		w.expectClusterRisk(orderDrain("host=c"), "its other node, x, is drained")
+	})
+}

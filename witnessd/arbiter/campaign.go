@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -42,6 +43,9 @@ func (t *Term) advanceCampaigns() {
 		if t.campaigns.proposed[c.ID] {
 			continue
 		}
+		if _, seen := t.campaigns.watches[c.ID]; !seen && c.Kind == campaign.Drain && t.CheckNodes != nil {
+			t.work.Go(func() { _ = t.CheckNodes(t.ctx) }) // a new leader learns from this where the nodes are
+		}
 		watch, acts := campaign.Next(c, t.campaigns.watches[c.ID], t.observeCampaign(c))
 		t.campaigns.watches[c.ID] = watch
 		for _, act := range acts {
@@ -69,6 +73,9 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 		t.proposeCampaignEntry(c, ledger.EncodeStepCampaign(c.ID, a.Step))
 	case campaign.Finish:
 		a.Outcome.Ended = t.Wall()
+		if c.Kind == campaign.Drain && t.Ledger.SupportsMarks() {
+			a.Outcome.Boots = t.observeFleet(nil).EncodeBoots(c.Hosts...)
+		}
 		t.proposeCampaignEntry(c, ledger.EncodeEndCampaign(c.ID, a.Outcome, a.Left))
 	default:
 		panic(fmt.Sprintf("arbiter: unknown action %T", act))
@@ -139,8 +146,9 @@ func (t *Term) observeClusters(c campaign.Campaign, ofHosts map[*clusterState]bo
 // ForCampaign returns the cluster as a campaign's safety check needs it.
 func (c ClusterSnapshot) ForCampaign(l *ledger.Ledger) campaign.Cluster {
 	x := campaign.Cluster{Record: c.Record, Watch: c.Watch, Now: c.Now}
+	v := fleet.View{Campaigns: l.Campaigns(), Drain: l.Drain}
 	for _, m := range c.Members() {
-		_, drained := l.Drain(m.Host)
+		drained := v.CheckMachineNotDrained(m) != nil
 		x.Hosts = append(x.Hosts, campaign.ClusterHost{Member: m, Drained: drained, NotReady: c.ExplainNotReady(m.Host)})
 	}
 	return x

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/internal/fleet"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -103,6 +104,10 @@ func (t *Term) handleClusterRequest(call *adminCall, q ClusterRequest) error {
 	if len(q.Labels) > 0 && !slices.Equal(q.Labels, cs.record.Labels) {
 		return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "omit the labels, or change them with witnessctl cluster set",
 			Detail: fmt.Sprintf("cluster %s exists with other labels", cs.record.Name)}
+	}
+	observed := t.snapshotCluster(cs).ForCampaign(t.Ledger)
+	if bad := fleet.AdmitCluster(t.observeFleet(q.Limits), observed, q.Request); bad != nil {
+		return bad
 	}
 	switch c, refusal := cs.watch.HandleRequest(cs.record, q.Request, q.By, q.Reason, t.now); {
 	case refusal != nil:

@@ -1,8 +1,12 @@
 package arbiter
 
 import (
+	"hash/crc32"
+	"slices"
+
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/internal/fleet"
+	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -10,7 +14,7 @@ import (
 func (t *Term) observeFleet(limits []string) fleet.View {
 	return fleet.View{
 		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.Ledger.Drain,
-		Drilled: t.yieldDrilled, AgentSince: t.agentSince, Access: fleet.NewAccess(limits, t.Ledger.HasLabels),
+		Drilled: t.yieldDrilled, Boot: t.hashBoot, Access: fleet.NewAccess(limits, t.Ledger.HasLabels),
 	}
 }
 
@@ -22,9 +26,9 @@ func (t *Term) yieldDrilled(yield func(pair.Record) bool) {
 	}
 }
 
-func (t *Term) agentSince(id pair.HostID) int64 {
+func (t *Term) hashBoot(id pair.HostID) uint32 {
 	if h := t.hosts[id]; h != nil && len(h.sessions) > 0 && h.isReporting(t.now) {
-		return h.agentSince
+		return crc32.ChecksumIEEE([]byte(h.agent.Incarnation)) // 0 if the agent is too old to send one
 	}
 	return 0
 }
@@ -39,6 +43,25 @@ func (t *Term) describeHost(id pair.HostID) (m pair.Member) {
 
 func (ps *pairState) observe() campaign.Pair {
 	return campaign.Pair{Record: *ps.record, Watch: ps.watch, PausedAt: ps.pausedAt}
+}
+
+// loadPauseTimes dates the pauses by the recent history, for the campaigns that a new leader continues.
+func (t *Term) loadPauseTimes() {
+	if !slices.ContainsFunc(t.Ledger.Campaigns(), campaign.Campaign.UnderWay) {
+		return
+	}
+	events, changed := t.Ledger.Events(ledger.EventFilter{}), map[pair.ID]int64{}
+	if len(events) == 0 {
+		return
+	}
+	for i := range events {
+		if f := &events[i].Fact; f.Kind == pair.FactModeChanged || f.Kind == pair.FactCreated {
+			changed[f.Pair] = events[i].At
+		}
+	}
+	for id, ps := range t.pairs {
+		ps.pausedAt = min(ps.pausedAt, max(changed[id], events[0].At))
+	}
 }
 
 // submitRequest passes an admitted request to its pair. A drill reserves the pair's sites until it is recorded.

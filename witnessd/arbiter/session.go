@@ -147,7 +147,6 @@ type host struct {
 	// agent is the active agent: the newest start that has sent a heartbeat. It is zero until then.
 	agent         Agent
 	order         uint64 // of the first session of that start
-	agentSince    int64  // when it became active, in Unix milliseconds
 	lastHeartbeat pair.Instant
 	interval      time.Duration // announced in the last heartbeat
 	lastReports   []Report      // of the last heartbeat
@@ -278,7 +277,7 @@ func (t *Term) activateAgent(h *host, b *receivedHeartbeat) bool {
 		t.endSessions(h, replacedRefusal(s.agent.Host), func(other *session) bool { return other == s })
 		return false
 	}
-	h.agent, h.order, h.agentSince = s.agent, s.order, t.Wall()
+	h.agent, h.order = s.agent, s.order
 	t.endSessions(h, replacedRefusal(s.agent.Host), func(other *session) bool {
 		return other.order < s.order && (other.agent.ID != s.agent.ID || other.agent.Start != s.agent.Start)
 	})

@@ -117,6 +117,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		t.scheduleTimer(ps)
 	}
 	t.loadClusters()
+	t.loadPauseTimes()
 	t.schedule = fleet.NewSchedule(t.now)
 	return t
 }

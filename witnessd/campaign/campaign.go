@@ -74,6 +74,8 @@ type Outcome struct {
 	Reason pair.Reason
 	Detail string
 	Ended  int64 // wall-clock milliseconds, for display and for CommitsReleasedUntil
+	// Boots identifies the boot of each of a drain's hosts at its end, in four bytes; zeros or empty: unknown.
+	Boots string
 }
 
 // The reasons that campaigns add to those of package pair.
@@ -106,7 +108,7 @@ type Campaign struct {
 	AtOnce  int
 	By      string
 	Reason  string
-	Started int64 // wall-clock milliseconds, for display only
+	Started int64 // wall-clock milliseconds, for display and for IsUnattendedIn
 	At      int64 // wall-clock milliseconds before which no step starts; 0: not scheduled
 	Steps   []Step
 	Outcome *Outcome // nil while it is under way

@@ -18,6 +18,7 @@ func (c Campaign) Preview(p Pair, step Step, now pair.Instant) (Step, *pair.Refu
 		step.Detail = "afterwards: " + rolesText(r, step.Host, chooseMirror(p, step.Host, now))
 		return step, bad
 	case step.Replica:
+		c.Steps = nil // as in checkSwitchover
 		if bad := c.checkRequest(p, c.restartRequest(step.Host), now); bad != nil {
 			step.Reason, step.Detail = bad.Reason, bad.Detail
 		}

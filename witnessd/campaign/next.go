@@ -91,6 +91,7 @@ func (Finish) isAction()  {}
 
 // progress groups a campaign's pairs by their state.
 type progress struct {
+	steps       map[pair.ID][]Step
 	todo        []*Pair
 	moving      int     // pairs with a change in progress
 	unprotected []*Pair // moved, but without a ready mirror yet
@@ -160,7 +161,7 @@ func (c Campaign) startSteps(v progress, now pair.Instant) (acts []Action) {
 			if (p.Record.Procedure != nil) != last {
 				continue
 			}
-			if act := c.startStep(*p, now); act != nil {
+			if act := c.startStep(*p, v.steps[p.Record.ID], now); act != nil {
 				acts, occupied = append(acts, act), occupied+1
 			}
 		}
@@ -169,10 +170,12 @@ func (c Campaign) startSteps(v progress, now pair.Instant) (acts []Action) {
 }
 
 // startStep returns the action that starts a pair's next step, or nil if the pair is not ready.
-func (c Campaign) startStep(p Pair, now pair.Instant) Action {
-	replica := c.returningReplica(p.Record)
+func (c Campaign) startStep(p Pair, pairSteps []Step, now pair.Instant) Action {
+	narrowed := c // thousands of waiting pairs must not each search all steps
+	narrowed.Steps = pairSteps
+	replica := narrowed.returningReplica(p.Record)
 	switch {
-	case replica == "" && !pair.MaySwitchOver(p.Record, p.Watch, now), c.Refusal(p, now) != nil:
+	case replica == "" && !pair.MaySwitchOver(p.Record, p.Watch, now), narrowed.Refusal(p, now) != nil:
 		return nil
 	case replica != "":
 		return submitWhenCurrent(p, c.exchangeRequest(replica), now)
@@ -204,7 +207,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, 
 		}
 	case host != "":
 		s.Nodes = nil // a program must not restart its host
-		risks, timeout = append(listRisks(host), listWorkOn(host, s)...), max(timeout, readyTimeout)
+		risks, timeout = append(listRisks(host), c.listWorkOn(host, s)...), max(timeout, readyTimeout)
 	}
 	switch {
 	case len(risks) > 0 && s.Now.Sub(w.checkingSince) < timeout:
@@ -229,6 +232,7 @@ func (c Campaign) currentHost() (pair.HostID, State) {
 
 func (c Campaign) measureProgress(s FleetView, current pair.HostID) (v progress) {
 	steps := make(map[pair.ID][]Step, len(c.Steps))
+	v.steps = steps
 	for _, step := range c.Steps {
 		steps[step.Pair] = append(steps[step.Pair], step)
 		if step.State == Failed && !step.Replica {

@@ -48,10 +48,7 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 		selected := toSet(o.Pairs)
 		for _, r := range records {
 			if selected[r.ID] {
-				// Replicas go first: PostgreSQL stops replaying if some of its limits are lower than the primary's.
-				for _, x := range r.Replicas.All() {
-					c.Steps = append(c.Steps, Step{Pair: r.ID, Host: x.Host, State: Waiting, Replica: true})
-				}
+				c.Steps = append(c.Steps, PlanReplicaRestarts(r)...)
 				c.Steps = append(c.Steps, Step{Pair: r.ID, Host: r.Primary, State: Waiting})
 			}
 		}
@@ -71,6 +68,15 @@ func Plan(o Order, records []pair.Record, earlier []Campaign) (Campaign, *pair.R
 		}
 	}
 	return c, nil
+}
+
+// PlanReplicaRestarts returns the steps that precede a pair's restart: PostgreSQL stops replaying if some of its limits
+// are lower than the primary's. It runs during the ledger's Apply, so its result must not change.
+func PlanReplicaRestarts(r pair.Record) (steps []Step) {
+	for _, x := range r.Replicas.All() {
+		steps = append(steps, Step{Pair: r.ID, Host: x.Host, State: Waiting, Replica: true})
+	}
+	return steps
 }
 
 // planUndrain adds a step for each pair that drains have moved off the hosts. A pair that is already back needs

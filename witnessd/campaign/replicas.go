@@ -77,12 +77,16 @@ func CheckNoBackgroundWork(r *pair.Record) *pair.Refusal {
 		Detail: fmt.Sprintf("the %v of replica %s is under way, and would be aborted", r.Procedure.Kind, r.Procedure.Target)}
 }
 
-// listWorkOn returns a risk for each procedure on a replica that a script on its host could break.
-func listWorkOn(host pair.HostID, s FleetView) (risks []Step) {
+// listWorkOn returns a risk for each procedure on a replica, and each pause, that a script on the host could disturb.
+func (c Campaign) listWorkOn(host pair.HostID, s FleetView) (risks []Step) {
 	for i := range s.Pairs {
 		r := &s.Pairs[i].Record
 		if bad := CheckNoBackgroundWork(r); bad != nil && r.Procedure.Target == host {
 			risks = append(risks, Step{Host: host, State: Left, Reason: bad.Reason, Detail: r.Name + ": " + bad.Detail})
+		}
+		if _, there := r.Host(host); there && r.Mode != pair.ModeAutomatic && c.IsUnattendedIn(&s.Pairs[i]) {
+			risks = append(risks, Step{Host: host, State: Left, Reason: pair.ReasonNotAutomatic,
+				Detail: fmt.Sprintf("pair %s was paused meanwhile, so the script does not start on %s", r.Name, host)})
 		}
 	}
 	return risks

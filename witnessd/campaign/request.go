@@ -75,6 +75,7 @@ func (c Campaign) Refusal(p Pair, now pair.Instant) *pair.Refusal {
 // checkSwitchover returns why the pair's switchover, or the restart that ends in one, cannot start now.
 func (c Campaign) checkSwitchover(p Pair, now pair.Instant) *pair.Refusal {
 	r := p.Record
+	c.Steps = nil // the request's text would count them, for each of thousands of waiting pairs
 	if bad := c.checkRequest(p, c.adminRequest(), now); bad != nil {
 		return bad
 	}

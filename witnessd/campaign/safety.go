@@ -118,7 +118,7 @@ func finishUnsafe(risks []Step, s FleetView) Finish {
 		}
 	}
 	if more := len(why) - maxNames; more > 0 {
-		why = append(why[:maxNames], countText(more, "more cluster")+" may lose quorum")
+		why = append(why[:maxNames], countText(more, "more obstacle"))
 	}
 	var pairs []*Pair
 	for i := range s.Pairs {

@@ -26,6 +26,14 @@ func (c Campaign) IsScheduled() bool {
 // IsEarly reports whether the campaign's start is still ahead at wall, in Unix milliseconds.
 func (c Campaign) IsEarly(wall int64) bool { return wall < c.At && c.IsScheduled() }
 
+// IsUnattendedIn reports whether the campaign's operator could not have known of a pair's pause. An undrain or a site
+// switch that was not scheduled still completes a pair that it has begun, whose roles would otherwise stay halfway.
+func (c Campaign) IsUnattendedIn(p *Pair) bool {
+	last := p.Record.Last
+	halfway := (c.Kind == Undrain || c.Kind == SiteSwitch) && last != nil && last.Procedure.Campaign == c.ID
+	return c.At != 0 || p.PausedAt > c.Started && !halfway
+}
+
 // CheckSchedule returns why the campaign cannot be scheduled for c.At, or nil. A drain cannot, because it takes effect
 // as soon as it is recorded, nor can a site failover, because the operator confirms the state of the moment.
 func (c Campaign) CheckSchedule(wall int64) *pair.Refusal {

@@ -40,6 +40,16 @@ func EncodeStartCampaign(c campaign.Campaign) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_StartCampaign{StartCampaign: fromCampaign(c)}})
 }
 
+// EncodePlan is EncodeStartCampaign in the shortest form that every node can apply. It also returns how many steps the
+// entry lists: those that restart replicas follow from the records, and would not fit for a large fleet.
+func (l *Ledger) EncodePlan(c campaign.Campaign) (entry []byte, steps int) {
+	if c.Kind != campaign.Restart || !l.SupportsMarks() {
+		return EncodeStartCampaign(c), len(c.Steps)
+	}
+	c.Steps = slices.DeleteFunc(slices.Clone(c.Steps), func(s campaign.Step) bool { return s.Replica })
+	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_StartRestart{StartRestart: fromCampaign(c)}}), len(c.Steps)
+}
+
 // EncodeStepCampaign returns the log entry that updates a step other than a pair's procedure.
 func EncodeStepCampaign(id string, step campaign.Step) []byte {
 	return encodeEntry(&logv1.Entry{Body: &logv1.Entry_StepCampaign{
@@ -76,6 +86,18 @@ func (s *state) startCampaign(c campaign.Campaign) (Result, []*Change) {
 	s.campaigns = append(slices.Clip(kept), c)
 	s.drained = campaign.Drained(s.campaigns)
 	return Result{}, s.appendCampaignEvent(c, pair.FactCampaignStarted, c.Started, c.DescribeStart())
+}
+
+func (s *state) startRestart(c campaign.Campaign) (Result, []*Change) {
+	var steps []campaign.Step
+	for _, step := range c.Steps {
+		if e := s.pairs[step.Pair]; e != nil {
+			steps = append(steps, campaign.PlanReplicaRestarts(e.record)...)
+		}
+		steps = append(steps, step)
+	}
+	c.Steps = steps
+	return s.startCampaign(c)
 }
 
 func (s *state) moveCampaign(id string, step campaign.Step) Result {
@@ -254,11 +276,14 @@ func fromCampaignOutcome(o *campaign.Outcome) *logv1.CampaignOutcome {
 	if o == nil {
 		return nil
 	}
-	return &logv1.CampaignOutcome{Done: o.Done, Reason: string(o.Reason), Detail: o.Detail, EndedMs: o.Ended}
+	return &logv1.CampaignOutcome{
+		Done: o.Done, Reason: string(o.Reason), Detail: o.Detail, EndedMs: o.Ended, Boots: []byte(o.Boots),
+	}
 }
 
 func toCampaignOutcome(m *logv1.CampaignOutcome) campaign.Outcome {
 	return campaign.Outcome{
 		Done: m.GetDone(), Reason: pair.Reason(m.GetReason()), Detail: m.GetDetail(), Ended: m.GetEndedMs(),
+		Boots: string(m.GetBoots()),
 	}
 }

@@ -166,6 +166,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeSchedules()
 	n.writeMaintenance()
 	n.writeMarks()
+	n.writeRestartAndBoots()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

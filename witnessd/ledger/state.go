@@ -123,6 +123,10 @@ func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Chang
 		s.advanceCursors(b.Delivered.GetCursors())
 	case *logv1.Entry_AdvanceMarks:
 		s.advanceMarks(b.AdvanceMarks)
+	case *logv1.Entry_StartRestart:
+		if c := d.decodeCampaign(b.StartRestart); d.err == nil {
+			result, changes = s.startRestart(c)
+		}
 	case *logv1.Entry_StartCampaign:
 		if c := d.decodeCampaign(b.StartCampaign); d.err == nil {
 			result, changes = s.startCampaign(c)

@@ -17,7 +17,7 @@ func PredictEffect(r Record, w Watch, req AdminRequest, now Instant) Effect {
 	c := req.claim(&r)
 	r = r.withoutProcedure()
 	e := Effect{After: r, Forced: c.need == needForced}
-	e.Repairs = e.Forced || c.currentNeed(&r, &w, now) == needMirror
+	e.Repairs = e.Forced || c.need == needMirror && w.lacksMirror(&r, now)
 	switch b := intendedCommand(r, w, req, now).(type) {
 	case nil:
 	case StartDrill:

@@ -27,14 +27,27 @@ func (req ExchangeRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal)
 		return nil, refuse(ReasonNotServing, "see witnessctl pair explain "+r.Name, "%s is not known to accept writes",
 			r.Primary)
 	}
+	r.Procedure = &Procedure{
+		ID: r.procedureID(), Kind: KindExchange, Step: StepExpose, Epoch: r.Epoch, Target: req.Host,
+		Timeout: 2 * r.Policy.Lease, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
+	}
 	if bad := ReplicaVerdict(r, w, req.Host, now).Refusal(); bad != nil {
 		bad.Do = "see witnessctl pair show " + r.Name
 		return nil, bad
 	}
-	return StartProcedure{Procedure: Procedure{
-		ID: r.procedureID(), Kind: KindExchange, Step: StepExpose, Epoch: r.Epoch, Target: req.Host,
-		Timeout: 2 * r.Policy.Lease, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
-	}}, nil
+	return StartProcedure{Procedure: *r.Procedure}, nil
+}
+
+// lacksMirror reports whether the mirror is unreachable, or reports that it does not replicate.
+func (w *Watch) lacksMirror(r *Record, now Instant) bool {
+	mirror := w.Host(r, r.Mirror, now)
+	return mirror.Contact != Awaited && !mirror.Follows()
+}
+
+// repairsWith reports whether an operator is replacing a lost mirror with this replica, which may then be drained.
+func (w *Watch) repairsWith(r *Record, h HostID, now Instant) bool {
+	p := r.Procedure
+	return p != nil && p.Kind == KindExchange && p.Target == h && p.Campaign == "" && w.lacksMirror(r, now)
 }
 
 // advanceExchange waits until the primary relies on a sole right.

@@ -12,7 +12,9 @@ type Node struct {
 	Voter     bool
 	Up        bool // it takes part in Raft now
 	Leader    bool
-	Place     Place // empty if unknown
+	Place     Place
+	// PlaceUnknown is set until the node has answered a query.
+	PlaceUnknown bool
 }
 
 // RunsOn reports whether the node is known to run on a member's machine: they have a name or an address in common.

@@ -249,7 +249,7 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 	if r.worksOn(h) {
 		q.require(false, "replica is free", ReasonProcedureUnderWay, func() string { return underWay(r, *w) })
 	}
-	q.require(!rep.Drained, "replica is not drained", ReasonNotPromotable, func() string {
+	q.require(!rep.Drained || w.repairsWith(&r, h, now), "replica is not drained", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s is %s", h, either(rep.Drained, "drained", "not drained"))
 	})
 }

@@ -4,11 +4,11 @@
 // It guarantees that:
 //
 //   - no planned change moves a primary to a drained host;
-//   - no planned change makes a pair or the witness depend on a drained machine that may still be switched off;
+//   - no planned change makes a pair, a cluster or the witness depend on a drained machine that may be switched off;
 //   - nothing unattended starts in a paused pair;
 //   - a site has one drill at a time.
 //
-// Failovers do not pass through it, and it refuses no forced promotion. Both may go to a drained host.
+// Failovers do not pass through it, and it refuses no operator's repair. Both may use a drained host.
 package fleet
 
 import (
@@ -28,9 +28,8 @@ type View struct {
 	Drain func(pair.HostID) (campaign.Campaign, bool)
 	// Drilled yields the pairs with a running or proposed drill.
 	Drilled iter.Seq[pair.Record]
-	// AgentSince returns when this leader first saw a host's current agent process, in Unix milliseconds; 0: the host is
-	// not reporting. It may be nil.
-	AgentSince func(pair.HostID) int64
+	// Boot returns a hash of the current boot of a host's machine; 0: unknown. It may be nil.
+	Boot func(pair.HostID) uint32
 	// NodeProblem is set if a probe has found an unhealthy node.
 	NodeProblem *pair.Refusal
 	Access      Access
@@ -91,7 +90,7 @@ func (d Decision) AddTo(v pair.Verdict) pair.Verdict {
 func Admit(v View, p campaign.Pair, req Request) Decision {
 	r := &p.Record
 	effect := pair.PredictEffect(*r, p.Watch, req.Wish, v.Now)
-	if effect.Forced {
+	if effect.Forced || effect.Repairs && req.Campaign == nil { // a campaign's exchange only prepares a planned move
 		return nil
 	}
 	_, drill := req.Wish.(pair.DrillRequest)
@@ -128,14 +127,9 @@ func (v *View) ForCampaign(p campaign.Pair) campaign.Pair {
 	return p
 }
 
-// checkPause lets only an operator who could have known of a pause act in it. A campaign that was not scheduled also
-// completes a pair that it has begun.
+// checkPause lets only an operator who could have known of a pause act in it.
 func (req Request) checkPause(p *campaign.Pair) *pair.Refusal {
-	r, unattended := &p.Record, req.Automatic
-	if c := req.Campaign; c != nil {
-		begun := r.Last != nil && r.Last.Procedure.Campaign == c.ID
-		unattended = c.At != 0 || p.PausedAt > c.Started && !begun
-	}
+	r, unattended := &p.Record, req.Automatic || req.Campaign != nil && req.Campaign.IsUnattendedIn(p)
 	if !unattended || r.Mode == pair.ModeAutomatic {
 		return nil
 	}

@@ -81,7 +81,7 @@ func TestDrainStaysSafe(t *testing.T) {
 	} {
 		p, v := newPair(t, "sales"), newView(c.drained)
 		if p.Record.Policy.Strict = c.strict; c.rebooted {
-			v.AgentSince = func(pair.HostID) int64 { return 6 }
+			v.Campaigns[0].Outcome.Boots, v.Boot = "boot", func(pair.HostID) uint32 { return 6 }
 		}
 		wantReason(t, name, Admit(v, *p, Request{Wish: c.wish}).Refusal(), c.want)
 	}
@@ -90,8 +90,24 @@ func TestDrainStaysSafe(t *testing.T) {
 	wantReason(t, "new mirror", AdmitCreate(newView("b"), spec), "")
 }
 
+// TestAwaitedMirrorNeedsNoRepair: a new leader has no report of a healthy mirror either.
+func TestAwaitedMirrorNeedsNoRepair(t *testing.T) {
+	p, exchange := newPair(t, "sales"), Request{Wish: pair.ExchangeRequest{Host: "c"}}
+	p.Watch = pair.NewWatch(p.Record, 0, 0)
+	v := newView("c")
+	wantReason(t, "awaited", Admit(v, *p, exchange).Refusal(), campaign.ReasonDrained)
+	v.Now = v.Now.Add(time.Minute)
+	wantReason(t, "unreachable", Admit(v, *p, exchange).Refusal(), "")
+	exchange.Campaign = &campaign.Campaign{Kind: campaign.SiteSwitch}
+	wantReason(t, "site switch", Admit(v, *p, exchange).Refusal(), campaign.ReasonDrained)
+}
+
 func TestCampaignSteps(t *testing.T) {
 	pause := func(p *campaign.Pair) { p.Record.Mode, p.PausedAt = pair.ModeManual, 5 }
+	pauseAfterStep := func(p *campaign.Pair) {
+		pause(p)
+		p.Record.Last = &pair.Outcome{Procedure: pair.Procedure{Campaign: "x"}}
+	}
 	reclone := func(p *campaign.Pair) {
 		p.Record.Procedure = &pair.Procedure{Kind: pair.KindReclone, Step: pair.StepClone, Target: "c"}
 	}
@@ -102,6 +118,8 @@ func TestCampaignSteps(t *testing.T) {
 	}{
 		"ordered in a pause":   {campaign.Campaign{Kind: campaign.Drain, Started: 6}, pause, ""},
 		"paused meanwhile":     {campaign.Campaign{Kind: campaign.Restart, Started: 4}, pause, pair.ReasonNotAutomatic},
+		"after a replica":      {campaign.Campaign{ID: "x", Kind: campaign.Restart}, pauseAfterStep, pair.ReasonNotAutomatic},
+		"after an exchange":    {campaign.Campaign{ID: "x", Kind: campaign.Undrain}, pauseAfterStep, ""},
 		"scheduled":            {campaign.Campaign{Kind: campaign.Restart, Started: 6, At: 9}, pause, pair.ReasonNotAutomatic},
 		"restart in a reclone": {campaign.Campaign{Kind: campaign.Restart}, reclone, pair.ReasonProcedureUnderWay},
 		"drain in a reclone":   {campaign.Campaign{Kind: campaign.Drain}, reclone, ""},

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -63,15 +64,65 @@ func (v *View) predictWithoutDrained(r pair.Record) *pair.Refusal {
 	return bad
 }
 
-// mayBeSwitchedOff reports whether a host is drained and has not come back from its maintenance. Scripts turn strict
-// mode on again between the reboot and the undrain, and must keep working; witnessctl then only warns.
+// mayBeSwitchedOff reports whether a host is drained and not known to have rebooted since. Scripts turn strict mode on
+// again between the reboot and the undrain, and must keep working; witnessctl then only warns.
 func (v *View) mayBeSwitchedOff(host pair.HostID) bool {
 	c, drained := v.Drain(host)
-	return drained && (c.UnderWay() || v.AgentSince == nil || v.AgentSince(host) <= c.Outcome.Ended)
+	i, listed := slices.BinarySearch(c.Hosts, host)
+	if !listed || c.UnderWay() || v.Boot == nil || len(c.Outcome.Boots) != len(c.Hosts)*len(unknownBoot) {
+		return drained
+	}
+	then, now := c.Outcome.Boots[i*len(unknownBoot):][:len(unknownBoot)], v.EncodeBoots(host)
+	return then == now || then == unknownBoot || now == unknownBoot
 }
 
-// DrainedMachines returns the drained hosts, and the machines of the nodes in drained places. describe returns a
-// host's addresses, if they are known.
+const unknownBoot = "\x00\x00\x00\x00"
+
+// EncodeBoots returns the hosts' current boots as [campaign.Outcome.Boots].
+func (v View) EncodeBoots(hosts ...pair.HostID) string {
+	var boots []byte
+	for _, host := range hosts {
+		b := v.Boot(host)
+		boots = append(boots, byte(b>>24), byte(b>>16), byte(b>>8), byte(b))
+	}
+	return string(boots)
+}
+
+// CheckMachineNotDrained is CheckNotDrained for a host that may have no pair, so that the drain of its place does not
+// list it. Such a drain lasts as long as that of any host in its list.
+func (v View) CheckMachineNotDrained(m pair.Member) *pair.Refusal {
+	for _, c := range v.Campaigns {
+		lasts := func(host pair.HostID) bool {
+			latest, _ := v.Drain(host)
+			return latest.ID == c.ID
+		}
+		if c.DrainsPlace(m.Place) && slices.ContainsFunc(c.Hosts, lasts) && !slices.Contains(c.Hosts, m.Host) {
+			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "end that drain first; see witnessctl host list",
+				Detail: fmt.Sprintf("%s is in %s, which is drained (%s)", m.Host, c.Place, c.Why())}
+		}
+	}
+	return v.CheckNotDrained(m.Host)
+}
+
+// AdmitCluster is [Admit] for a cluster. While one node is drained, the other needs the witness's vote.
+func AdmitCluster(v View, x campaign.Cluster, req cluster.Request) *pair.Refusal {
+	if req != (cluster.Remove{Force: true}) {
+		return nil
+	}
+	if _, inUse := x.Watch.HandleRequest(x.Record, cluster.Remove{}, "", "", x.Now); inUse == nil {
+		return nil
+	}
+	for _, h := range x.Hosts {
+		if bad := v.CheckMachineNotDrained(h.Member); bad != nil {
+			bad.Detail += " and may be switched off, which without the witness's vote would cost the cluster its quorum"
+			return bad
+		}
+	}
+	return nil
+}
+
+// DrainedMachines returns the drained hosts, and the machines of the nodes that may be in drained places. describe
+// returns a host's addresses, if they are known.
 func (v View) DrainedMachines(nodes []pair.Node, describe func(pair.HostID) pair.Member) (all []pair.Member) {
 	drained, seen := campaign.Drained(v.Campaigns), map[string]bool{}
 	for _, host := range slices.Sorted(maps.Keys(drained)) {
@@ -83,7 +134,7 @@ func (v View) DrainedMachines(nodes []pair.Node, describe func(pair.HostID) pair
 		m.Host = host
 		all = append(all, m)
 		for _, n := range nodes {
-			if !seen[c.Place] && c.DrainsPlace(n.Place) {
+			if !seen[c.Place] && (c.DrainsPlace(n.Place) || c.Place != "" && n.Up && n.PlaceUnknown) {
 				all = append(all, pair.Member{Host: pair.HostID(n.ID)})
 			}
 		}

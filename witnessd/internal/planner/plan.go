@@ -49,8 +49,11 @@ func Plan(l *ledger.Ledger, req Request, all []arbiter.PairSnapshot) (campaign.C
 		return campaign.Campaign{}, bad
 	}
 	c, bad := planOrder(order, all, earlier)
-	if bad == nil && len(c.Steps) > maxSteps {
-		bad = apierr.BadRequest("select fewer pairs", "the campaign has %d steps; the limit is %d", len(c.Steps), maxSteps)
+	if bad != nil {
+		return c, bad
+	}
+	if _, steps := l.EncodePlan(c); steps > maxSteps {
+		bad = apierr.BadRequest("select fewer pairs", "the campaign has %d steps; the limit is %d", steps, maxSteps)
 	}
 	return c, bad
 }

@@ -106,7 +106,8 @@ func (r *runner) startAtRevision(
 func (r *runner) finishProcedure(ctx context.Context, b startedProcedure, noWait bool) error {
 	what := view.Kind(b.kind) + " of " + b.pair.GetName()
 	if b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED ||
-		b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA {
+		b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_FORCED_REPLICA ||
+		b.kind == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE && b.pair.GetPolicy().GetStrict() {
 		r.warnIfDrained(b.pair, cmp.Or(b.target, b.pair.GetMirror()))
 	}
 	if noWait {

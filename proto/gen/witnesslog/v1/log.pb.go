@@ -682,6 +682,7 @@ type Entry struct {
 	//	*Entry_EndCampaign
 	//	*Entry_Cluster
 	//	*Entry_AdvanceMarks
+	//	*Entry_StartRestart
 	Body isEntry_Body `protobuf_oneof:"body"`
 	// Who requested the change. Without a body, it records a request that was handled elsewhere. Since level 2.
 	Audit         *Audit `protobuf:"bytes,7,opt,name=audit,proto3" json:"audit,omitempty"`
@@ -861,6 +862,15 @@ func (x *Entry) GetAdvanceMarks() *AdvanceMarks {
 	return nil
 }
 
+func (x *Entry) GetStartRestart() *Campaign {
+	if x != nil {
+		if x, ok := x.Body.(*Entry_StartRestart); ok {
+			return x.StartRestart
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetAudit() *Audit {
 	if x != nil {
 		return x.Audit
@@ -947,6 +957,11 @@ type Entry_AdvanceMarks struct {
 	AdvanceMarks *AdvanceMarks `protobuf:"bytes,16,opt,name=advance_marks,json=advanceMarks,proto3,oneof"`
 }
 
+type Entry_StartRestart struct {
+	// As start_campaign, but a step for each replica is inserted before the step of its pair (level 9).
+	StartRestart *Campaign `protobuf:"bytes,17,opt,name=start_restart,json=startRestart,proto3,oneof"`
+}
+
 func (*Entry_Command) isEntry_Body() {}
 
 func (*Entry_Restore) isEntry_Body() {}
@@ -976,6 +991,8 @@ func (*Entry_EndCampaign) isEntry_Body() {}
 func (*Entry_Cluster) isEntry_Body() {}
 
 func (*Entry_AdvanceMarks) isEntry_Body() {}
+
+func (*Entry_StartRestart) isEntry_Body() {}
 
 // PairCommand is a proposed change to one pair. Every node validates it independently, from these fields alone.
 type PairCommand struct {
@@ -5011,7 +5028,9 @@ type CampaignOutcome struct {
 	// Human-readable result.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	// When it ended, for display.
-	EndedMs       int64 `protobuf:"varint,4,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	EndedMs int64 `protobuf:"varint,4,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	// Drain: four bytes for each host, which identify its boot at that time; zeros: unknown. Since level 9.
+	Boots         []byte `protobuf:"bytes,5,opt,name=boots,proto3" json:"boots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5072,6 +5091,13 @@ func (x *CampaignOutcome) GetEndedMs() int64 {
 		return x.EndedMs
 	}
 	return 0
+}
+
+func (x *CampaignOutcome) GetBoots() []byte {
+	if x != nil {
+		return x.Boots
+	}
+	return nil
 }
 
 // StepCampaign advances a step that is not a pair's procedure.
@@ -7360,7 +7386,7 @@ var File_witnesslog_v1_log_proto protoreflect.FileDescriptor
 
 const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x17witnesslog/v1/log.proto\x12\rwitnesslog.v1\"\xbd\a\n" +
+	"\x17witnesslog/v1/log.proto\x12\rwitnesslog.v1\"\xfd\a\n" +
 	"\x05Entry\x126\n" +
 	"\acommand\x18\x01 \x01(\v2\x1a.witnesslog.v1.PairCommandH\x00R\acommand\x122\n" +
 	"\arestore\x18\x02 \x01(\v2\x16.witnesslog.v1.RestoreH\x00R\arestore\x123\n" +
@@ -7379,7 +7405,8 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\rstep_campaign\x18\r \x01(\v2\x1b.witnesslog.v1.StepCampaignH\x00R\fstepCampaign\x12?\n" +
 	"\fend_campaign\x18\x0e \x01(\v2\x1a.witnesslog.v1.EndCampaignH\x00R\vendCampaign\x129\n" +
 	"\acluster\x18\x0f \x01(\v2\x1d.witnesslog.v1.ClusterCommandH\x00R\acluster\x12B\n" +
-	"\radvance_marks\x18\x10 \x01(\v2\x1b.witnesslog.v1.AdvanceMarksH\x00R\fadvanceMarks\x12*\n" +
+	"\radvance_marks\x18\x10 \x01(\v2\x1b.witnesslog.v1.AdvanceMarksH\x00R\fadvanceMarks\x12>\n" +
+	"\rstart_restart\x18\x11 \x01(\v2\x17.witnesslog.v1.CampaignH\x00R\fstartRestart\x12*\n" +
 	"\x05audit\x18\a \x01(\v2\x14.witnesslog.v1.AuditR\x05auditB\x06\n" +
 	"\x04body\"\x80\x0e\n" +
 	"\vPairCommand\x12\x12\n" +
@@ -7650,12 +7677,13 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12'\n" +
 	"\x04toll\x18\a \x01(\v2\x13.witnesslog.v1.TollR\x04toll\x12\x18\n" +
-	"\areplica\x18\b \x01(\bR\areplica\"p\n" +
+	"\areplica\x18\b \x01(\bR\areplica\"\x86\x01\n" +
 	"\x0fCampaignOutcome\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x19\n" +
-	"\bended_ms\x18\x04 \x01(\x03R\aendedMs\"O\n" +
+	"\bended_ms\x18\x04 \x01(\x03R\aendedMs\x12\x14\n" +
+	"\x05boots\x18\x05 \x01(\fR\x05boots\"O\n" +
 	"\fStepCampaign\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x04step\x18\x02 \x01(\v2\x1b.witnesslog.v1.CampaignStepR\x04step\"\x88\x01\n" +
@@ -8051,122 +8079,123 @@ var file_witnesslog_v1_log_proto_depIdxs = []int32{
 	67,  // 12: witnesslog.v1.Entry.end_campaign:type_name -> witnesslog.v1.EndCampaign
 	80,  // 13: witnesslog.v1.Entry.cluster:type_name -> witnesslog.v1.ClusterCommand
 	83,  // 14: witnesslog.v1.Entry.advance_marks:type_name -> witnesslog.v1.AdvanceMarks
-	60,  // 15: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
-	85,  // 16: witnesslog.v1.PairCommand.marks:type_name -> witnesslog.v1.Marks
-	11,  // 17: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
-	12,  // 18: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
-	13,  // 19: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
-	14,  // 20: witnesslog.v1.PairCommand.arm:type_name -> witnesslog.v1.Arm
-	15,  // 21: witnesslog.v1.PairCommand.expose:type_name -> witnesslog.v1.Expose
-	16,  // 22: witnesslog.v1.PairCommand.promote:type_name -> witnesslog.v1.Promote
-	19,  // 23: witnesslog.v1.PairCommand.reinstate:type_name -> witnesslog.v1.Reinstate
-	20,  // 24: witnesslog.v1.PairCommand.set_mode:type_name -> witnesslog.v1.SetMode
-	21,  // 25: witnesslog.v1.PairCommand.set_policy:type_name -> witnesslog.v1.SetPolicy
-	22,  // 26: witnesslog.v1.PairCommand.lower_longest:type_name -> witnesslog.v1.LowerLongest
-	23,  // 27: witnesslog.v1.PairCommand.start_procedure:type_name -> witnesslog.v1.StartProcedure
-	24,  // 28: witnesslog.v1.PairCommand.step_procedure:type_name -> witnesslog.v1.StepProcedure
-	25,  // 29: witnesslog.v1.PairCommand.end_procedure:type_name -> witnesslog.v1.EndProcedure
-	26,  // 30: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
-	27,  // 31: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
-	28,  // 32: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
-	36,  // 33: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
-	37,  // 34: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
-	38,  // 35: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
-	42,  // 36: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
-	43,  // 37: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
-	44,  // 38: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
-	30,  // 39: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
-	31,  // 40: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
-	32,  // 41: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
-	33,  // 42: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
-	34,  // 43: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
-	35,  // 44: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
-	69,  // 45: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
-	1,   // 46: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
-	70,  // 47: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
-	69,  // 48: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
-	17,  // 49: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
-	3,   // 50: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
-	17,  // 51: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
-	1,   // 52: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
-	71,  // 53: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
-	70,  // 54: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
-	72,  // 55: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
-	4,   // 56: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
-	69,  // 57: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
-	29,  // 58: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
-	69,  // 59: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
-	29,  // 60: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
-	17,  // 61: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
-	17,  // 62: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
-	46,  // 63: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
-	47,  // 64: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
-	7,   // 65: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
-	7,   // 66: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
-	8,   // 67: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
-	41,  // 68: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
-	40,  // 69: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
-	8,   // 70: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
-	41,  // 71: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
-	46,  // 72: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
-	47,  // 73: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
-	68,  // 74: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
-	53,  // 75: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
-	54,  // 76: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
-	59,  // 77: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
-	61,  // 78: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
-	5,   // 79: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
-	63,  // 80: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
-	64,  // 81: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
-	65,  // 82: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	6,   // 83: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
-	17,  // 84: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
-	64,  // 85: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
-	65,  // 86: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
-	64,  // 87: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
-	39,  // 88: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
-	3,   // 89: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
-	4,   // 90: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
-	59,  // 91: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
-	73,  // 92: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
-	73,  // 93: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
-	72,  // 94: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
-	2,   // 95: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
-	69,  // 96: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
-	0,   // 97: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
-	1,   // 98: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
-	71,  // 99: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
-	70,  // 100: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
-	72,  // 101: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
-	74,  // 102: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
-	45,  // 103: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
-	45,  // 104: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
-	18,  // 105: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
-	40,  // 106: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
-	29,  // 107: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
-	85,  // 108: witnesslog.v1.Pair.marks:type_name -> witnesslog.v1.Marks
-	61,  // 109: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
-	3,   // 110: witnesslog.v1.Event.procedure_kind:type_name -> witnesslog.v1.ProcedureKind
-	78,  // 111: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
-	68,  // 112: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
-	75,  // 113: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
-	76,  // 114: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
-	79,  // 115: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
-	53,  // 116: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
-	58,  // 117: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
-	54,  // 118: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
-	62,  // 119: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
-	81,  // 120: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
-	81,  // 121: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
-	59,  // 122: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
-	82,  // 123: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
-	84,  // 124: witnesslog.v1.AdvanceMarks.pairs:type_name -> witnesslog.v1.PairMarks
-	85,  // 125: witnesslog.v1.PairMarks.marks:type_name -> witnesslog.v1.Marks
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	62,  // 15: witnesslog.v1.Entry.start_restart:type_name -> witnesslog.v1.Campaign
+	60,  // 16: witnesslog.v1.Entry.audit:type_name -> witnesslog.v1.Audit
+	85,  // 17: witnesslog.v1.PairCommand.marks:type_name -> witnesslog.v1.Marks
+	11,  // 18: witnesslog.v1.PairCommand.create:type_name -> witnesslog.v1.Create
+	12,  // 19: witnesslog.v1.PairCommand.announce:type_name -> witnesslog.v1.Announce
+	13,  // 20: witnesslog.v1.PairCommand.begin:type_name -> witnesslog.v1.Begin
+	14,  // 21: witnesslog.v1.PairCommand.arm:type_name -> witnesslog.v1.Arm
+	15,  // 22: witnesslog.v1.PairCommand.expose:type_name -> witnesslog.v1.Expose
+	16,  // 23: witnesslog.v1.PairCommand.promote:type_name -> witnesslog.v1.Promote
+	19,  // 24: witnesslog.v1.PairCommand.reinstate:type_name -> witnesslog.v1.Reinstate
+	20,  // 25: witnesslog.v1.PairCommand.set_mode:type_name -> witnesslog.v1.SetMode
+	21,  // 26: witnesslog.v1.PairCommand.set_policy:type_name -> witnesslog.v1.SetPolicy
+	22,  // 27: witnesslog.v1.PairCommand.lower_longest:type_name -> witnesslog.v1.LowerLongest
+	23,  // 28: witnesslog.v1.PairCommand.start_procedure:type_name -> witnesslog.v1.StartProcedure
+	24,  // 29: witnesslog.v1.PairCommand.step_procedure:type_name -> witnesslog.v1.StepProcedure
+	25,  // 30: witnesslog.v1.PairCommand.end_procedure:type_name -> witnesslog.v1.EndProcedure
+	26,  // 31: witnesslog.v1.PairCommand.replace_mirror:type_name -> witnesslog.v1.ReplaceMirror
+	27,  // 32: witnesslog.v1.PairCommand.remove:type_name -> witnesslog.v1.Remove
+	28,  // 33: witnesslog.v1.PairCommand.adopt:type_name -> witnesslog.v1.Adopt
+	36,  // 34: witnesslog.v1.PairCommand.note:type_name -> witnesslog.v1.Note
+	37,  // 35: witnesslog.v1.PairCommand.share:type_name -> witnesslog.v1.Share
+	38,  // 36: witnesslog.v1.PairCommand.settle_shared:type_name -> witnesslog.v1.SettleShared
+	42,  // 37: witnesslog.v1.PairCommand.start_drill:type_name -> witnesslog.v1.StartDrill
+	43,  // 38: witnesslog.v1.PairCommand.step_drill:type_name -> witnesslog.v1.StepDrill
+	44,  // 39: witnesslog.v1.PairCommand.end_drill:type_name -> witnesslog.v1.EndDrill
+	30,  // 40: witnesslog.v1.PairCommand.set_replica:type_name -> witnesslog.v1.SetReplica
+	31,  // 41: witnesslog.v1.PairCommand.remove_replica:type_name -> witnesslog.v1.RemoveReplica
+	32,  // 42: witnesslog.v1.PairCommand.exchange_mirror:type_name -> witnesslog.v1.ExchangeMirror
+	33,  // 43: witnesslog.v1.PairCommand.promote_replica:type_name -> witnesslog.v1.PromoteReplica
+	34,  // 44: witnesslog.v1.PairCommand.arm_site:type_name -> witnesslog.v1.ArmSite
+	35,  // 45: witnesslog.v1.PairCommand.disarm_site:type_name -> witnesslog.v1.DisarmSite
+	69,  // 46: witnesslog.v1.Create.members:type_name -> witnesslog.v1.Member
+	1,   // 47: witnesslog.v1.Create.mode:type_name -> witnesslog.v1.Mode
+	70,  // 48: witnesslog.v1.Create.policy:type_name -> witnesslog.v1.Policy
+	69,  // 49: witnesslog.v1.Announce.member:type_name -> witnesslog.v1.Member
+	17,  // 50: witnesslog.v1.Promote.toll:type_name -> witnesslog.v1.Toll
+	3,   // 51: witnesslog.v1.Cost.kind:type_name -> witnesslog.v1.ProcedureKind
+	17,  // 52: witnesslog.v1.Cost.toll:type_name -> witnesslog.v1.Toll
+	1,   // 53: witnesslog.v1.SetMode.mode:type_name -> witnesslog.v1.Mode
+	71,  // 54: witnesslog.v1.SetMode.pause:type_name -> witnesslog.v1.Pause
+	70,  // 55: witnesslog.v1.SetPolicy.policy:type_name -> witnesslog.v1.Policy
+	72,  // 56: witnesslog.v1.StartProcedure.procedure:type_name -> witnesslog.v1.Procedure
+	4,   // 57: witnesslog.v1.StepProcedure.step:type_name -> witnesslog.v1.ProcedureStep
+	69,  // 58: witnesslog.v1.ReplaceMirror.member:type_name -> witnesslog.v1.Member
+	29,  // 59: witnesslog.v1.Adopt.replicas:type_name -> witnesslog.v1.Replica
+	69,  // 60: witnesslog.v1.Replica.member:type_name -> witnesslog.v1.Member
+	29,  // 61: witnesslog.v1.SetReplica.replica:type_name -> witnesslog.v1.Replica
+	17,  // 62: witnesslog.v1.PromoteReplica.toll:type_name -> witnesslog.v1.Toll
+	17,  // 63: witnesslog.v1.Note.toll:type_name -> witnesslog.v1.Toll
+	46,  // 64: witnesslog.v1.Share.settings:type_name -> witnesslog.v1.Setting
+	47,  // 65: witnesslog.v1.Share.logins:type_name -> witnesslog.v1.Login
+	7,   // 66: witnesslog.v1.DrillWindow.degree:type_name -> witnesslog.v1.DrillDegree
+	7,   // 67: witnesslog.v1.Drill.degree:type_name -> witnesslog.v1.DrillDegree
+	8,   // 68: witnesslog.v1.Drill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 69: witnesslog.v1.Drill.trouble:type_name -> witnesslog.v1.Trouble
+	40,  // 70: witnesslog.v1.StartDrill.drill:type_name -> witnesslog.v1.Drill
+	8,   // 71: witnesslog.v1.StepDrill.step:type_name -> witnesslog.v1.DrillStep
+	41,  // 72: witnesslog.v1.StepDrill.trouble:type_name -> witnesslog.v1.Trouble
+	46,  // 73: witnesslog.v1.Shared.settings:type_name -> witnesslog.v1.Setting
+	47,  // 74: witnesslog.v1.Shared.logins:type_name -> witnesslog.v1.Login
+	68,  // 75: witnesslog.v1.SetNode.node:type_name -> witnesslog.v1.Node
+	53,  // 76: witnesslog.v1.Delivered.cursors:type_name -> witnesslog.v1.Cursor
+	54,  // 77: witnesslog.v1.CreateToken.token:type_name -> witnesslog.v1.Token
+	59,  // 78: witnesslog.v1.SetLabels.labels:type_name -> witnesslog.v1.Label
+	61,  // 79: witnesslog.v1.Audit.asked:type_name -> witnesslog.v1.Asked
+	5,   // 80: witnesslog.v1.Campaign.kind:type_name -> witnesslog.v1.CampaignKind
+	63,  // 81: witnesslog.v1.Campaign.hosts:type_name -> witnesslog.v1.CampaignHost
+	64,  // 82: witnesslog.v1.Campaign.steps:type_name -> witnesslog.v1.CampaignStep
+	65,  // 83: witnesslog.v1.Campaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	6,   // 84: witnesslog.v1.CampaignStep.state:type_name -> witnesslog.v1.CampaignState
+	17,  // 85: witnesslog.v1.CampaignStep.toll:type_name -> witnesslog.v1.Toll
+	64,  // 86: witnesslog.v1.StepCampaign.step:type_name -> witnesslog.v1.CampaignStep
+	65,  // 87: witnesslog.v1.EndCampaign.outcome:type_name -> witnesslog.v1.CampaignOutcome
+	64,  // 88: witnesslog.v1.EndCampaign.left:type_name -> witnesslog.v1.CampaignStep
+	39,  // 89: witnesslog.v1.Policy.drills:type_name -> witnesslog.v1.DrillWindow
+	3,   // 90: witnesslog.v1.Procedure.kind:type_name -> witnesslog.v1.ProcedureKind
+	4,   // 91: witnesslog.v1.Procedure.step:type_name -> witnesslog.v1.ProcedureStep
+	59,  // 92: witnesslog.v1.Procedure.limits:type_name -> witnesslog.v1.Label
+	73,  // 93: witnesslog.v1.Procedure.off:type_name -> witnesslog.v1.Host
+	73,  // 94: witnesslog.v1.Procedure.fence:type_name -> witnesslog.v1.Host
+	72,  // 95: witnesslog.v1.Outcome.procedure:type_name -> witnesslog.v1.Procedure
+	2,   // 96: witnesslog.v1.Pair.stage:type_name -> witnesslog.v1.Stage
+	69,  // 97: witnesslog.v1.Pair.members:type_name -> witnesslog.v1.Member
+	0,   // 98: witnesslog.v1.Pair.right:type_name -> witnesslog.v1.Right
+	1,   // 99: witnesslog.v1.Pair.mode:type_name -> witnesslog.v1.Mode
+	71,  // 100: witnesslog.v1.Pair.pause:type_name -> witnesslog.v1.Pause
+	70,  // 101: witnesslog.v1.Pair.policy:type_name -> witnesslog.v1.Policy
+	72,  // 102: witnesslog.v1.Pair.procedure:type_name -> witnesslog.v1.Procedure
+	74,  // 103: witnesslog.v1.Pair.last:type_name -> witnesslog.v1.Outcome
+	45,  // 104: witnesslog.v1.Pair.shared:type_name -> witnesslog.v1.Shared
+	45,  // 105: witnesslog.v1.Pair.former:type_name -> witnesslog.v1.Shared
+	18,  // 106: witnesslog.v1.Pair.cost:type_name -> witnesslog.v1.Cost
+	40,  // 107: witnesslog.v1.Pair.drill:type_name -> witnesslog.v1.Drill
+	29,  // 108: witnesslog.v1.Pair.replicas:type_name -> witnesslog.v1.Replica
+	85,  // 109: witnesslog.v1.Pair.marks:type_name -> witnesslog.v1.Marks
+	61,  // 110: witnesslog.v1.Event.asked:type_name -> witnesslog.v1.Asked
+	3,   // 111: witnesslog.v1.Event.procedure_kind:type_name -> witnesslog.v1.ProcedureKind
+	78,  // 112: witnesslog.v1.SnapshotPart.header:type_name -> witnesslog.v1.SnapshotHeader
+	68,  // 113: witnesslog.v1.SnapshotPart.node:type_name -> witnesslog.v1.Node
+	75,  // 114: witnesslog.v1.SnapshotPart.pair:type_name -> witnesslog.v1.Pair
+	76,  // 115: witnesslog.v1.SnapshotPart.event:type_name -> witnesslog.v1.Event
+	79,  // 116: witnesslog.v1.SnapshotPart.end:type_name -> witnesslog.v1.SnapshotEnd
+	53,  // 117: witnesslog.v1.SnapshotPart.cursor:type_name -> witnesslog.v1.Cursor
+	58,  // 118: witnesslog.v1.SnapshotPart.labels:type_name -> witnesslog.v1.SetLabels
+	54,  // 119: witnesslog.v1.SnapshotPart.token:type_name -> witnesslog.v1.Token
+	62,  // 120: witnesslog.v1.SnapshotPart.campaign:type_name -> witnesslog.v1.Campaign
+	81,  // 121: witnesslog.v1.SnapshotPart.cluster:type_name -> witnesslog.v1.Cluster
+	81,  // 122: witnesslog.v1.ClusterCommand.next:type_name -> witnesslog.v1.Cluster
+	59,  // 123: witnesslog.v1.Cluster.labels:type_name -> witnesslog.v1.Label
+	82,  // 124: witnesslog.v1.Cluster.nodes:type_name -> witnesslog.v1.ClusterNode
+	84,  // 125: witnesslog.v1.AdvanceMarks.pairs:type_name -> witnesslog.v1.PairMarks
+	85,  // 126: witnesslog.v1.PairMarks.marks:type_name -> witnesslog.v1.Marks
+	127, // [127:127] is the sub-list for method output_type
+	127, // [127:127] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_witnesslog_v1_log_proto_init() }
@@ -8190,6 +8219,7 @@ func file_witnesslog_v1_log_proto_init() {
 		(*Entry_EndCampaign)(nil),
 		(*Entry_Cluster)(nil),
 		(*Entry_AdvanceMarks)(nil),
+		(*Entry_StartRestart)(nil),
 	}
 	file_witnesslog_v1_log_proto_msgTypes[1].OneofWrappers = []any{
 		(*PairCommand_Create)(nil),

@@ -74,7 +74,8 @@ func (s *Service) StartCampaign(
 	}
 	c.ID = strings.ReplaceAll(c.Kind.String(), " ", "-") + "-" + strings.ToLower(rand.Text()[:8])
 	c.By, c.Reason, c.Started = req.GetBy(), req.GetReason(), s.Wall()
-	if err := s.audit.Commit(ctx, nil, ledger.EncodeStartCampaign(c)); err != nil {
+	entry, _ := s.Ledger.EncodePlan(c)
+	if err := s.audit.Commit(ctx, nil, entry); err != nil {
 		return nil, s.ToStatus(err, "")
 	}
 	return &witnessv1.StartCampaignResponse{Campaign: s.campaignMessage(c)}, nil

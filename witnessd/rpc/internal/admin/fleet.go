@@ -82,8 +82,9 @@ func (s *Service) admitNodes(ctx context.Context, id string, addresses ...string
 // addPlaces fills in where the nodes were when they were last queried.
 func (s *Service) addPlaces(nodes []pair.Node) []pair.Node {
 	for i := range nodes {
-		place, _ := s.nodePlaces.Load(nodes[i].ID)
+		place, known := s.nodePlaces.Load(nodes[i].ID)
 		nodes[i].Place, _ = place.(pair.Place)
+		nodes[i].PlaceUnknown = !known
 	}
 	return nodes
 }

@@ -1,0 +1,115 @@
+package arbiter_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/virtualtime"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/campaign"
+	"github.com/witnessd/witnessd/witnessd/internal/cluster"
+	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+func (c *leader) changeLeader(agents ...*agent) {
+	c.endTerm()
+	o := c.startTerm()
+	for _, a := range agents {
+		a.join(o)
+	}
+}
+
+func (c *leader) askSales(wish pair.AdminRequest) error {
+	o, _ := c.Term()
+	_, err := o.Ask(c.t.Context(), arbiter.AdminRequest{Pair: "sales", Wish: wish})
+	return err
+}
+
+func drainOf(host pair.HostID) campaign.Campaign {
+	return campaign.Campaign{Kind: campaign.Drain, Hosts: []pair.HostID{host}, KeepSynchronous: true}
+}
+
+// TestDrainBindsUntilTheReboot: a new leader or a new agent process does not show that the maintenance is over.
+func TestDrainBindsUntilTheReboot(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, b, _ := newPairWithSpare(t)
+		policy := c.readPair(o, "sales").Record.Policy
+		policy.Strict = true
+		strict := pair.CommandRequest{Body: pair.SetPolicy{Policy: policy}}
+		restart := func(start, boot string) {
+			b.who.Start, b.who.Incarnation = start, boot
+			c.changeLeader(a, b)
+			reportFor(10*time.Second, a, b)
+		}
+		restart("2", "first")
+		c.startCampaign(drainOf("b"))
+		reportFor(time.Second, a, b)
+		if o := c.getCampaign().Outcome; o == nil || !o.Done {
+			t.Fatalf("the drain ended as %+v", o)
+		}
+		restart("3", "first")
+		wantRefusal(t, c.askSales(strict), campaign.ReasonDrained)
+		restart("4", "second")
+		if err := c.askSales(strict); err != nil {
+			t.Errorf("after the reboot: %v", err)
+		}
+	})
+}
+
+func TestDrainedReplicaReplacesALostMirror(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, _, a, _, s := newPairWithSpare(t)
+		c.startCampaign(drainOf("s"))
+		a.sendHeartbeat(requestExpose)
+		reportFor(time.Second, s)
+		a.sendHeartbeat(func(r *pair.Report) { r.Request, r.Sole = 0, true })
+		reportFor(10*time.Second, a, s)
+		if err := c.askSales(pair.ExchangeRequest{Host: "s"}); err != nil {
+			t.Fatal(err)
+		}
+		reportFor(time.Second, a, s)
+		if r := c.ledger.Pairs()[0]; r.Mirror != "s" {
+			t.Errorf("the mirror is %s: %+v", r.Mirror, r.Procedure)
+		}
+	})
+}
+
+// TestScriptRespectsALaterPause: also under a leader that has not seen the pause begin.
+func TestScriptRespectsALaterPause(t *testing.T) {
+	for orderedAfter, want := range map[int64]campaign.State{-1: campaign.Waiting, 1: campaign.Begun} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c, _, a, b, _ := newPairWithSpare(t)
+			if err := c.askSales(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}); err != nil {
+				t.Fatal(err)
+			}
+			paused := c.ledger.Pairs()[0].Changed
+			reportFor(time.Second, a, b)
+			if err := c.askSales(pair.CommandRequest{Body: pair.RemoveReplica{Host: "s"}}); err != nil {
+				t.Fatal(err)
+			}
+			c.startCampaign(campaign.Campaign{Kind: campaign.Run, Program: "patch", Started: paused + orderedAfter,
+				Steps: []campaign.Step{{Host: "b", State: campaign.Waiting}}})
+			c.changeLeader(a, b)
+			reportFor(5*time.Second, a, b)
+			if got := c.getCampaign().Steps[0].State; got != want {
+				t.Errorf("ordered %d ms after the pause: the script is %v, want %v", orderedAfter, got, want)
+			}
+		})
+	}
+}
+
+func TestDrainedClusterKeepsItsVote(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, _, a, b := newWholeCluster(t)
+		c.startCampaign(drainOf("b"))
+		reportVotes(time.Second, a, b)
+		wantRefusal(t, c.changeCluster("pve", cluster.Remove{Force: true}), campaign.ReasonDrained)
+		c.mustCommit(ledger.EncodeStartCampaign(campaign.Campaign{
+			ID: "y", Kind: campaign.Undrain, Hosts: []pair.HostID{"b"}, AtOnce: 1,
+		}))
+		if err := c.changeCluster("pve", cluster.Remove{Force: true}); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -42,7 +42,8 @@ type Repeated struct {
 // Deprecated: every report goes through [Step].
 func (w *Watch) Repeat(a Repeated) bool {
 	s := &w.Seen[a.Member]
-	if a.Sequence <= s.Report.Sequence || a.TermHeard != s.Report.TermHeard || a.Slower != s.Slower ||
+	polled := s.due != nextReportDue(&s.Report, s.At)
+	if polled || a.Sequence <= s.Report.Sequence || a.TermHeard != s.Report.TermHeard || a.Slower != s.Slower ||
 		a.Receipt < s.At || (a.Promise > 0) != (s.Report.Promise > 0) {
 		return false
 	}

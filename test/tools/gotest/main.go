@@ -71,7 +71,8 @@ func (o options) runTier(out io.Writer) (report.Verdict, error) {
 	for _, args := range commands {
 		// Vet is part of make lint.
 		cmd := exec.Command("go", append([]string{"test", "-json", "-count=1", "-vet=off", "-timeout=30m"}, args...)...)
-		cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), need.Variable+"=")
+		cmd.Env = append([]string{"RAPID_SEED=1"}, os.Environ()...) // make nightly draws other seeds
+		cmd.Env = append(cmd.Env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), need.Variable+"=")
 		if o.tier == "e2e" {
 			cmd.Env = append(cmd.Env, need.Variable+"=1")
 		}

@@ -95,7 +95,7 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 		report.Member.Place = known.Place // a node of an older release could not read it in the log
 	}
 	report.Override = report.Override && t.Ledger.SupportsOverrides() // until then the host is ahead, and keeps running
-	if ps.record.Replicas != nil {
+	if ps.record.Replicas != nil || ps.record.Policy.Sites != (pair.Sites{}) {
 		_, report.Drained = t.Ledger.Drain(report.Host)
 	}
 	before := ps.proposal

@@ -61,7 +61,8 @@ type Warning struct {
 // RecordedCondition returns what the record alone shows, as on a node that does not lead.
 func RecordedCondition(r *Record) Condition {
 	c := Condition{
-		Service: ServiceUnknown, Protection: ProtectionUnknown, Activities: r.Activities(), Warnings: r.checkSites(),
+		Service: ServiceUnknown, Protection: ProtectionUnknown, Activities: r.Activities(),
+		Warnings: r.checkSites(func(HostID) string { return "" }),
 	}
 	switch {
 	case r.Stage != StageReady:
@@ -78,6 +79,7 @@ func RecordedCondition(r *Record) Condition {
 func ConditionOf(r Record, w Watch, now Instant, nodes []Node) Condition {
 	c := RecordedCondition(&r)
 	c.Service, c.SecondWriter = w.classifyService(&r, now)
+	c.Warnings = r.checkSites(func(h HostID) string { return w.findMoveObstacle(r, h, now) })
 	c.Warnings = append(c.Warnings, r.checkSharedMachine(nodes)...)
 	c.Blocked, c.NextFault = FailoverBlocker(r, w, now), PredictNextFault(r, w, now)
 	ofPrimary := c.Blocked

@@ -1,6 +1,7 @@
 package pair_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -214,5 +215,54 @@ func TestPromotionHasTypedCause(t *testing.T) {
 		if f := l.facts[len(l.facts)-1]; f.Kind != pair.FactPromoted || f.ProcedureKind != pair.KindFailover || f.Reason != want {
 			t.Errorf("got %#v, want %s", f, want)
 		}
+	}
+}
+
+func TestPredictionsDuringRecloneOfMirror(t *testing.T) {
+	l := leaderRunning(t, pair.KindReclone, pair.StepClone, "b")
+	l.r.Right = pair.RightSole
+	l.sendReport("b", withReplicaFields, func(r *pair.Report) { r.Engine.Following = false })
+	if p := pair.Predict(l.r, l.w, l.now, pair.Lost{Hosts: map[pair.HostID]bool{"a": true}}); p.Fate != pair.FateDown {
+		t.Errorf("without the primary: %+v", p)
+	}
+	if l.w.IsSpareTimerRunning(&l.r, l.now) || !l.w.IsSpareTimerRunning(&l.r, l.now.Add(time.Minute)) {
+		t.Error("the spare's timer must run only once the mirror is unreachable")
+	}
+}
+
+// placeHosts puts a, b, c and d in the sites that the letters name.
+func (l *leader) placeHosts(sites string) {
+	spares := *l.r.Replicas
+	for i, m := range []*pair.Member{&l.r.Members[0], &l.r.Members[1], &spares[0].Member, &spares[1].Member} {
+		m.Place = pair.Place("site=" + sites[i:i+1])
+	}
+}
+
+func TestSiteAdviceNamesAUsableHost(t *testing.T) {
+	for _, test := range []struct{ places, drained, broken, want string }{
+		{"snnn", "", "", "--to b"},
+		{"snnn", "b", "c", "--host d"},
+		{"snss", "b", "", "host undrain b"},
+		{"nnss", "c", "", "--host d"},
+		{"nnsn", "", "c", "c is not replicating"},
+		{"nnnn", "", "", "add a spare in site s"},
+	} {
+		l := leaderRunning(t, pair.KindReclone, pair.StepClone, "c")
+		l.r.Procedure = nil
+		for _, h := range []string{"b", "c", "d"} {
+			l.sendReport(pair.HostID(h), withReplicaFields, func(r *pair.Report) {
+				r.Drained, r.Engine.Following = h == test.drained, h != test.broken
+			})
+		}
+		l.placeHosts(test.places)
+		l.r.Policy.Sites = pair.Sites{Primary: "n", Mirror: "s", Declared: true}
+		w := pair.ConditionOf(l.r, l.w, l.now, nil).Warnings[0]
+		if !strings.Contains(cmp.Or(w.Command, w.Remedy), test.want) {
+			t.Errorf("%+v: got %+v", test, w)
+		}
+	}
+	r := moveMembers(t, "s1", "")
+	if _, bad := pair.ParseSites(&r, "n,mars"); bad == nil || bad.Do != "known sites: n, s" {
+		t.Errorf("an unknown site: %+v", bad)
 	}
 }

@@ -193,16 +193,17 @@ func trackDrillStep(r Record, w Watch, now Instant) Watch {
 	if r.Drill == nil {
 		w.drill = drillClock{}
 	} else if w.drill.ID != r.Drill.ID || w.drill.Step != r.Drill.Step {
-		w.drill = drillClock{ID: r.Drill.ID, Step: r.Drill.Step, Since: now}
+		w.drill = drillClock{ID: r.Drill.ID, Step: r.Drill.Step, Since: now, Revision: r.Revision}
 	}
 	return w
 }
 
 // drillClock times a drill's step on the current leader's clock.
 type drillClock struct {
-	ID    string
-	Step  DrillStep
-	Since Instant
+	ID       string
+	Step     DrillStep
+	Since    Instant
+	Revision Revision // of the record at Since
 }
 
 // drillDeadline returns when the drill's current step times out; 0: no drill is running.
@@ -226,6 +227,14 @@ func (w *Watch) plugPulledUntil(r *Record) Instant {
 		return w.drill.Since.Add(r.Silence())
 	}
 	return 0
+}
+
+// mayPrimaryBeUnplugged reports whether an aborted drill may have silenced the primary, whose last report then still
+// looks healthy. A silent agent receives nothing, so only a report made after it has learned of the abort counts.
+func (w *Watch) mayPrimaryBeUnplugged(r *Record) bool {
+	d := r.Drill
+	return d != nil && d.Degree == DegreePlug && d.Trouble != nil && r.Primary == d.Home &&
+		w.lastKnown(*r, d.Home).Report.Revision < w.drill.Revision
 }
 
 // Clash returns a refusal if two pairs must not be drilled at the same time because they have hosts at the same
@@ -374,12 +383,13 @@ func (d *Drill) abortWith(why *Refusal) StepDrill {
 		Cause: "aborted: " + why.Detail}
 }
 
-// finishDrill ends the drill once the writer has verified its rows, or the step has timed out.
+// finishDrill ends the drill once the writer has verified its rows and no failover is left to follow from it, or when
+// the step has timed out.
 func finishDrill(r Record, w Watch, late bool) Body {
 	d := r.Drill
 	reported := w.lastKnown(r, d.Writer).drillReport(d)
 	whole := reported.Counted && (d.Trouble != nil || r.Armed()) // a successful drill leaves the pair armed
-	if !whole && !late {
+	if (!whole || w.mayPrimaryBeUnplugged(&r)) && !late {
 		return nil
 	}
 	var wrong []string

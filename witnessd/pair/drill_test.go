@@ -226,3 +226,27 @@ func TestDrillOfAnotherPair(t *testing.T) {
 		t.Errorf("%+v", l.r.Drill)
 	}
 }
+
+func TestCanceledPlugDrillIsNotReady(t *testing.T) {
+	for _, pulled := range []bool{true, false} {
+		l := drillingLeader(t, pair.DegreePlug)
+		l.mustSubmit(pair.CancelRequest{})
+		l.sendReport("a", func(r *pair.Report) { r.Revision-- }) // sent before the order arrived
+		counted := writerCounted(l, 0)
+		l.sendReport("b", counted)
+		if c := pair.ConditionOf(l.r, l.w, l.now, nil); c.Protection == pair.ProtectionReady {
+			t.Fatalf("ready although the plug may be pulled: %+v", c)
+		}
+		if pulled {
+			l.after(4 * time.Second)
+			l.reportNoPromise("b")
+			l.sendReport("b", counted)
+			l.wantDrilled(pair.FactDrillFailed, "b stays primary")
+			continue
+		}
+		l.sendReports("a")
+		if c := pair.ConditionOf(l.r, l.w, l.now, nil); c.Protection != pair.ProtectionReady || l.r.Drill != nil {
+			t.Errorf("after the primary's report: %+v", c)
+		}
+	}
+}

@@ -107,12 +107,21 @@ func (w *Watch) SpareDue(r Record) Instant {
 	return max(w.Since, w.mirrorFollowed, w.plugPulledUntil(&r)).Add(r.Policy.SpareTimeout())
 }
 
-// trackMirror records until when the mirror is known to replicate. A reclone counts too, unless commits wait for it:
-// a spare would otherwise abort every clone that takes longer than the policy's time.
+// IsSpareTimerRunning reports whether the time until [Watch.SpareDue] is running out.
+func (w *Watch) IsSpareTimerRunning(r *Record, now Instant) bool {
+	return !w.Fresh(*r, r.Mirror, now) || !r.resetsSpareTimer(&w.lastKnown(*r, r.Mirror).Report)
+}
+
+// resetsSpareTimer reports whether the mirror replicates. A reclone counts too, unless commits wait for it: a spare
+// would otherwise abort every clone that takes longer than the policy's time.
+func (r *Record) resetsSpareTimer(mirror *Report) bool {
+	return mirror.Engine.Following || r.stepOrder(r.Mirror).Kind == task.Reclone && !r.Policy.Strict
+}
+
+// trackMirror records until when the mirror is known to replicate.
 func trackMirror(r *Record, w *Watch, e *ReportReceived) {
 	w.mirrorOff = w.mirrorOff && e.Report.Host != r.Mirror
-	recloning := r.stepOrder(r.Mirror).Kind == task.Reclone && !r.Policy.Strict
-	if r.Replicas != nil && e.Report.Host == r.Mirror && (e.Report.Engine.Following || recloning) {
+	if r.Replicas != nil && e.Report.Host == r.Mirror && r.resetsSpareTimer(&e.Report) {
 		w.mirrorFollowed = e.Receipt.Add(e.Report.Interval)
 	}
 }

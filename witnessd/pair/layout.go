@@ -1,8 +1,8 @@
 package pair
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -31,8 +31,9 @@ func ParseSites(r *Record, text string) (Sites, *Refusal) {
 		return Sites{}, refuse(ReasonBadSpec, remedy, "a primary and a mirror cannot be in %d sites", len(names))
 	}
 	for _, name := range names {
-		if name == "" || r.findHostIn(name) == "" {
-			return Sites{}, refuse(ReasonBadSpec, remedy, "pair %s has no promotable host in site %.64q", r.Name, name)
+		if known := r.listSites(); !slices.Contains(known, name) {
+			do := "known sites: " + orElse(strings.Join(known, ", "), "none; set place.site in each agent's configuration")
+			return Sites{}, refuse(ReasonBadSpec, do, "pair %s has no promotable host in site %.64q", r.Name, name)
 		}
 	}
 	return Sites{Primary: names[0], Mirror: names[len(names)-1], Declared: true}, nil
@@ -48,28 +49,27 @@ func (r *Record) currentSites() Sites {
 	return Sites{Primary: r.siteName(r.Primary), Mirror: r.siteName(r.Mirror)}
 }
 
-// findHostIn returns a member in a site, else what findReplicaIn does.
-func (r *Record) findHostIn(site string) HostID {
-	for _, m := range r.Members {
-		if r.siteName(m.Host) == site {
-			return m.Host
+// listSites returns the sorted sites that have a host which can be promoted.
+func (r *Record) listSites() (names []string) {
+	for _, m := range r.Hosts() {
+		if c, _ := r.Replicas.Find(m.Host); c.Delay == 0 && r.siteName(m.Host) != "" {
+			names = append(names, r.siteName(m.Host))
 		}
 	}
-	return r.findReplicaIn(site)
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
-// findReplicaIn returns a spare in a site, else another replica there that is not delayed, else "".
-func (r *Record) findReplicaIn(site string) (found HostID) {
-	for _, c := range r.Replicas.All() {
-		switch {
-		case r.siteName(c.Host) != site || c.Delay > 0:
-		case c.Spare:
-			return c.Host
-		default:
-			found = cmp.Or(found, c.Host)
+// listReplicasIn returns the replicas in a site that are not delayed, spares first.
+func (r *Record) listReplicasIn(site string) (hosts []HostID) {
+	for _, spare := range [...]bool{true, false} {
+		for _, c := range r.Replicas.All() {
+			if c.Spare == spare && c.Delay == 0 && r.siteName(c.Host) == site {
+				hosts = append(hosts, c.Host)
+			}
 		}
 	}
-	return found
+	return hosts
 }
 
 // rememberSites records the sites that a command makes the pair leave, and forgets them when it is back. A pair that
@@ -107,15 +107,14 @@ func (r *Record) rememberSites(before *Record, body Body) {
 }
 
 // checkSites warns if the members are not in the sites of the policy.
-func (r *Record) checkSites() []Warning {
+func (r *Record) checkSites(findObstacle func(HostID) string) []Warning {
 	want := r.Policy.Sites
 	if !want.isKnown() || r.Stage != StageReady {
 		return nil
 	}
 	is := r.currentSites()
 	w := Warning{Code: "outside_sites", Host: r.Mirror}
-	mirrorSite := either(is.Primary == want.Mirror, want.Primary, want.Mirror)
-	move, target := "replace-mirror "+r.Name+" --host ", r.findReplicaIn(mirrorSite)
+	site := either(is.Primary == want.Mirror, want.Primary, want.Mirror)
 	switch {
 	case want.spansSites() && is.isKnown() && !is.spansSites():
 		w.Code, w.Text = "single_site", fmt.Sprintf("%s and %s are both in site %s, but the pair should span %s and %s: "+
@@ -123,17 +122,51 @@ func (r *Record) checkSites() []Warning {
 	case (want.Declared || !want.spansSites()) && is.Primary != want.Primary,
 		!is.spansSites() && !want.hasSite(is.Primary):
 		w.Host, w.Text = r.Primary, fmt.Sprintf("primary %s is not in the preferred site %s", r.Primary, want.Primary)
-		move, target = "switchover "+r.Name+" --to ", r.findHostIn(want.Primary)
+		site = want.Primary
 	case want.Declared && is.Mirror != want.Mirror, want.spansSites() && !is.isKnown():
-		w.Text = fmt.Sprintf("mirror %s should be in site %s", r.Mirror, mirrorSite)
+		w.Text = fmt.Sprintf("mirror %s should be in site %s", r.Mirror, site)
 	default:
 		return nil
 	}
-	w.Remedy = "if that is intended, run witnessctl pair set " + r.Name + " --sites auto"
-	if target == "" {
-		w.Remedy += "; otherwise add a spare in the missing site"
-	} else {
-		w.Command = "witnessctl pair " + move + string(target)
+	w.Remedy = "to accept the present sites, run witnessctl pair set " + r.Name + " --sites auto"
+	var obstacle string
+	if w.Command, obstacle = r.adviseMove(w.Host, site, findObstacle); w.Command == "" {
+		w.Remedy = obstacle + "; " + w.Remedy
 	}
 	return []Warning{w}
+}
+
+// adviseMove returns the next command that moves a member's role to a site, or else what prevents that.
+func (r *Record) adviseMove(member HostID, site string, findObstacle func(HostID) string) (command, obstacle string) {
+	hosts, viaMirror := r.listReplicasIn(site), member == r.Primary && r.siteName(r.Mirror) == site
+	if viaMirror {
+		hosts = slices.Insert(hosts, 0, r.Mirror)
+	}
+	switch i := slices.IndexFunc(hosts, func(h HostID) bool { return findObstacle(h) == "" }); {
+	case len(hosts) == 0:
+		return "", "add a spare in site " + site
+	case i < 0:
+		return "", fmt.Sprintf("no host in site %s can take that role now: %s", site, findObstacle(hosts[0]))
+	case member == r.Mirror, viaMirror && i > 0:
+		return fmt.Sprintf("witnessctl pair replace-mirror %s --host %s", r.Name, hosts[i]), ""
+	default:
+		return fmt.Sprintf("witnessctl pair switchover %s --to %s", r.Name, hosts[i]), ""
+	}
+}
+
+// findMoveObstacle returns why the mirror cannot become the primary now, or a replica the mirror; "" if it can.
+func (w *Watch) findMoveObstacle(r Record, h HostID, now Instant) string {
+	if w.lastKnown(r, h).Report.Drained {
+		return fmt.Sprintf("%[1]s is drained (witnessctl host undrain %[1]s)", h)
+	}
+	var req AdminRequest = ExchangeRequest{Host: h}
+	if h == r.Mirror {
+		req = SwitchoverRequest{}
+	}
+	settled := *w
+	settled.Pending = Pending{} // a request waits for that
+	if bad := CheckRequest(r, settled, req, now); bad != nil {
+		return bad.Detail
+	}
+	return ""
 }

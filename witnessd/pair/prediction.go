@@ -66,14 +66,19 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return predictSiteLoss(r, w, now, l)
 	case r.Stage != StageReady:
 		return unknownFate(ReasonForming, stageText(r, w, now))
-	case w.Pending.Active, r.isBusy():
+	case w.Pending.Active:
 		return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
+	case r.isBusy():
+		return predictDuringProcedure(r, w, now, l)
 	case asked:
 		return unknownFate(ReasonChangeUndecided, fmt.Sprintf("%s has just requested to arm or expose", r.Primary))
 	case w.Host(&r, r.Primary, now).Contact == Awaited, w.Host(&r, r.Mirror, now).Contact == Awaited:
 		return unknownFate(ReasonGrace, "the leader has just changed, and a host has not reported to it yet")
 	case l.Hosts[r.Primary], w.leasesExpired(r, now):
 		return predictTakeover(r, w, now, l)
+	case w.mayPrimaryBeUnplugged(&r):
+		return unknownFate(ReasonDrillUnderWay,
+			fmt.Sprintf("%s has not reported since the drill was stopped, so its plug may still be pulled", r.Primary))
 	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
 		return unknownFate(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
 	case !w.Host(&r, r.Primary, now).Serves():
@@ -83,6 +88,17 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unknownFate(ReasonDrillUnderWay, fmt.Sprintf("a drill is about to move the primary to %s", r.Mirror))
 	}
 	return predictService(r, w, now, l)
+}
+
+// predictDuringProcedure knows only one outcome: an exposed pair stays down without its primary, unless the procedure
+// is already replacing that.
+func predictDuringProcedure(r Record, w Watch, now Instant, l Lost) Prediction {
+	if l.Hosts[r.Primary] && r.Right == RightSole && !r.runningProcedure().stopsPrimary {
+		if p := predictFromReports(r.withoutProcedure(), w, now, l); p.Fate == FateDown {
+			return p
+		}
+	}
+	return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 }
 
 // PredictUninterrupted is [Predict] for planned work, which must not stop the primary. The result is FateServes,

@@ -266,7 +266,7 @@ func underWay(r Record, w Watch) string {
 	case w.Pending.Active:
 		return "a change is being committed"
 	default:
-		return "nothing is under way"
+		return "no operation is in the way"
 	}
 }
 

@@ -112,7 +112,7 @@ func addProtection(m *witnessv1.Pair, l arbiter.PairSnapshot) {
 	r, w := l.Record, l.Watch
 	m.CommitsWait = r.Policy.Strict && w.Host(&r, r.Primary, l.Now).Current().CommitsWait // also beside a second writer
 	if m.NextSpare = string(pair.PredictSpare(r, w, l.Now, l.Nodes)); m.GetNextSpare() != "" {
-		if mirror, _, _ := w.SeenOf(r, r.Mirror, l.Now); !mirror.Engine.Following || !w.Fresh(r, r.Mirror, l.Now) {
+		if w.IsSpareTimerRunning(&r, l.Now) {
 			m.SpareIn = durationpb.New(max(0, w.SpareDue(r).Sub(l.Now)))
 		}
 	}

@@ -42,7 +42,7 @@ func (t *Term) describeHost(id pair.HostID) (m pair.Member) {
 }
 
 func (ps *pairState) observe() campaign.Pair {
-	return campaign.Pair{Record: *ps.record, Watch: ps.watch, PausedAt: ps.pausedAt}
+	return campaign.Pair{Record: *ps.record, Watch: ps.watch, PausedAt: ps.pausedAt, ResumedAt: ps.resumedAt}
 }
 
 // loadPauseTimes dates the pauses by the recent history, for the campaigns that a new leader continues.
@@ -61,6 +61,9 @@ func (t *Term) loadPauseTimes() {
 	}
 	for id, ps := range t.pairs {
 		ps.pausedAt = min(ps.pausedAt, max(changed[id], events[0].At))
+		if ps.record.Mode == pair.ModeAutomatic {
+			ps.resumedAt = changed[id]
+		}
 	}
 }
 

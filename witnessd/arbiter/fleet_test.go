@@ -113,3 +113,26 @@ func TestDrainedClusterKeepsItsVote(t *testing.T) {
 		}
 	})
 }
+
+func TestScheduleSkipsAPause(t *testing.T) {
+	for pause, skipped := range map[time.Duration]bool{2 * time.Second: false, 12 * time.Second: true} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c, _, a, b, _ := newPairWithSpare(t)
+			setMode := func(m pair.Mode) {
+				if err := c.askSales(pair.CommandRequest{Body: pair.SetMode{Mode: m}}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			setMode(pair.ModeManual)
+			r := c.ledger.Pairs()[0]
+			c.startCampaign(campaign.Campaign{Kind: campaign.Switchover, To: "host=b", At: r.Changed + 10_000,
+				Steps: []campaign.Step{{Pair: r.ID, Host: "a", State: campaign.Waiting}}})
+			reportFor(pause, a, b)
+			setMode(pair.ModeAutomatic)
+			reportFor(12*time.Second, a, b)
+			if got := c.getCampaign(); (got.Steps[0].Reason == pair.ReasonNotAutomatic) != skipped {
+				t.Errorf("after a pause of %v: %+v", pause, got)
+			}
+		})
+	}
+}

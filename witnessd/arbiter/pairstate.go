@@ -34,6 +34,7 @@ type pairState struct {
 	claimed     instanceKey
 	startsDrill bool  // the pending change would start a drill
 	pausedAt    int64 // see campaign.Pair
+	resumedAt   int64 // likewise
 	// unknownSince is when the outcome of the pending change became unknown, or zero.
 	unknownSince pair.Instant
 	// dropAt is when to notify the pair that its change was dropped. Repeated drops back off, or a bug in the
@@ -143,6 +144,8 @@ func (t *Term) applyChange(c *ledger.Change) {
 	ps.record, ps.drops, ps.dropAt, ps.unknownSince = new(c.After), 0, 0, 0
 	if c.Before.Mode == pair.ModeAutomatic {
 		ps.pausedAt = c.After.Changed
+	} else if c.After.Mode == pair.ModeAutomatic {
+		ps.resumedAt = c.After.Changed
 	}
 	if t.answerAwaitsChange { // an answer may be waiting for this change
 		t.oldestMark = 0

@@ -29,6 +29,8 @@ type Pair struct {
 	Drained bool // the mirror's host is drained
 	// PausedAt is the latest time at which the pair's pause can have begun, in Unix milliseconds.
 	PausedAt int64
+	// ResumedAt is when its last pause ended, in Unix milliseconds; 0: not known.
+	ResumedAt int64
 	// Admit applies the rules beyond the pair to a step; nil: only Drained counts.
 	Admit func(Campaign, Pair, pair.AdminRequest) *pair.Refusal
 }

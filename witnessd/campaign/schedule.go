@@ -29,9 +29,22 @@ func (c Campaign) IsEarly(wall int64) bool { return wall < c.At && c.IsScheduled
 // IsUnattendedIn reports whether the campaign's operator could not have known of a pair's pause. An undrain or a site
 // switch that was not scheduled still completes a pair that it has begun, whose roles would otherwise stay halfway.
 func (c Campaign) IsUnattendedIn(p *Pair) bool {
-	last := p.Record.Last
-	halfway := (c.Kind == Undrain || c.Kind == SiteSwitch) && last != nil && last.Procedure.Campaign == c.ID
+	halfway := (c.Kind == Undrain || c.Kind == SiteSwitch) && c.hasBegunIn(p)
 	return c.At != 0 || p.PausedAt > c.Started && !halfway
+}
+
+func (c Campaign) hasBegunIn(p *Pair) bool {
+	return p.Record.Last != nil && p.Record.Last.Procedure.Campaign == c.ID
+}
+
+// CheckSkipped refuses a pair that was paused between the scheduled time and its turn. A resume does not lift that,
+// because the operator was told at the pause that the pair would be skipped.
+func (c Campaign) CheckSkipped(p *Pair) *pair.Refusal {
+	if c.At == 0 || c.hasBegunIn(p) || p.Record.Mode == pair.ModeAutomatic && p.ResumedAt <= c.At {
+		return nil
+	}
+	return &pair.Refusal{Reason: pair.ReasonNotAutomatic, Do: "repeat the command",
+		Detail: fmt.Sprintf("pair %s is skipped, because it was paused when this was due", p.Record.Name)}
 }
 
 // CheckSchedule returns why the campaign cannot be scheduled for c.At, or nil. A drain cannot, because it takes effect
@@ -83,8 +96,20 @@ func (c Campaign) awaitStart(s FleetView) (_ []Action, due bool) {
 			"it could not begin within %v of %s, and has changed nothing", startTimeout, formatWall(c.At))}}}, false
 	case len(s.Pairs) == 0:
 		return []Action{Finish{Outcome: Outcome{Reason: pair.ReasonRemoved, Detail: "none of its pairs is left"}}}, false
+	case !slices.ContainsFunc(s.Pairs, func(p Pair) bool { return c.CheckSkipped(&p) == nil }):
+		return []Action{c.finishSkipped()}, false
 	}
 	return nil, true
+}
+
+// finishSkipped ends a scheduled campaign that has to skip all its pairs.
+func (c Campaign) finishSkipped() Finish {
+	why := &pair.Refusal{Reason: pair.ReasonNotAutomatic, Detail: "skipped, because of a pause at the scheduled time"}
+	f := Finish{Outcome: Outcome{Reason: ReasonNotReady, Detail: why.Detail}}
+	for _, step := range c.Steps[:min(len(c.Steps), maxLeftSteps)] {
+		f.Left = append(f.Left, step.withRefusal(Left, why))
+	}
+	return f
 }
 
 // finishIfServing ends a switchover once a current report shows its target accepting writes. The record is not enough:

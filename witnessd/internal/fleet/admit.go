@@ -130,6 +130,9 @@ func (v *View) ForCampaign(p campaign.Pair) campaign.Pair {
 // checkPause lets only an operator who could have known of a pause act in it.
 func (req Request) checkPause(p *campaign.Pair) *pair.Refusal {
 	r, unattended := &p.Record, req.Automatic || req.Campaign != nil && req.Campaign.IsUnattendedIn(p)
+	if req.Campaign != nil && r.Mode == pair.ModeAutomatic {
+		return req.Campaign.CheckSkipped(p)
+	}
 	if !unattended || r.Mode == pair.ModeAutomatic {
 		return nil
 	}

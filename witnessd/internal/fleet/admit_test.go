@@ -164,3 +164,13 @@ func TestAdmitNodes(t *testing.T) {
 		wantReason(t, name, AdmitNodes(c.before, c.after, drained), c.want)
 	}
 }
+
+func TestResumeDoesNotReviveASchedule(t *testing.T) {
+	req := Request{Campaign: &campaign.Campaign{ID: "c", At: 10}}
+	p := campaign.Pair{Record: pair.Record{Mode: pair.ModeAutomatic}, ResumedAt: 9}
+	wantReason(t, "resumed in time", req.checkPause(&p), "")
+	p.ResumedAt = 11
+	wantReason(t, "resumed later", req.checkPause(&p), pair.ReasonNotAutomatic)
+	p.Record.Last = &pair.Outcome{Procedure: pair.Procedure{Campaign: "c"}}
+	wantReason(t, "halfway", req.checkPause(&p), "")
+}

@@ -70,7 +70,7 @@ func SelectMachines(
 		delete(sites, "")
 		switch {
 		case !some:
-			return nil, unknownPlace(where, slices.Sorted(maps.Keys(machines)))
+			return nil, unknownPlace(where, slices.Sorted(maps.Keys(machines)), nodes != nil)
 		case where == rarest && len(sites) > 1:
 			list := slices.Sorted(maps.Keys(sites))
 			return nil, apierr.BadRequest("specify which: "+strings.Join(list[:min(len(list), maxListedNames)], "/"+where+", ")+
@@ -146,7 +146,7 @@ func selectHosts(selectors []string, all []arbiter.PairSnapshot) (hosts []pair.H
 }
 
 // unknownPlace refuses a selector without a match, and suggests known values of the same key.
-func unknownPlace(where string, known []string) *pair.Refusal {
+func unknownPlace(where string, known []string, withNodes bool) *pair.Refusal {
 	key, _, _ := strings.Cut(where, "=")
 	known = slices.DeleteFunc(known, func(text string) bool { return !strings.HasPrefix(text, key+"=") })
 	do := "use KEY=VALUE: host=db7, node=w2, or a place from the machines' configurations"
@@ -156,6 +156,9 @@ func unknownPlace(where string, known []string) *pair.Refusal {
 	if more := len(known) - maxListedNames; more > 0 {
 		do += fmt.Sprintf(" and %d more", more)
 	}
-	return apierr.BadRequest(do, "no paired host or node matches %s",
-		limits.Truncate(limits.OneLine(where), limits.IDBytes))
+	where = limits.Truncate(limits.OneLine(where), limits.IDBytes)
+	if !withNodes {
+		return apierr.BadRequest(do, "no paired host matches %s; this command does not select witness nodes", where)
+	}
+	return apierr.BadRequest(do, "no paired host or node matches %s", where)
 }

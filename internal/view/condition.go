@@ -2,6 +2,7 @@ package view
 
 import (
 	"cmp"
+	"slices"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -97,12 +98,33 @@ func activityState(p *witnessv1.Pair, a *witnessv1.Activity) State {
 func (l *factList) addActivities(p *witnessv1.Pair) {
 	cancel := "; to cancel: witnessctl pair cancel " + p.GetName()
 	for _, a := range p.GetCondition().GetActivities() {
-		text := a.GetName() + ": " + a.GetWaitsFor()
+		text := a.GetName() + ": " + a.GetWaitsFor() + activityOrigin(p, a)
 		if a.GetCancelable() {
 			text, cancel = text+cancel, "" // the command cancels the first that it can
 		}
 		l.addText("in progress", text)
 	}
+}
+
+// activityOrigin returns the id, the age and the requester of a procedure or a drill, in parentheses.
+func activityOrigin(p *witnessv1.Pair, a *witnessv1.Activity) string {
+	if a.GetId() == "" {
+		return ""
+	}
+	q := p.GetProcedure()
+	started, by, trouble := q.GetStarted(), requestedBy(q.GetBy(), q.GetReason()), ""
+	if d := p.GetDrill(); d.GetId() == a.GetId() {
+		started, by, trouble = d.GetStarted(), requestedBy(d.GetBy(), d.GetReason()), d.GetTrouble()
+	}
+	age := max(0, p.GetAsOf().GetAt().AsTime().Sub(started.AsTime()))
+	return " (" + joinClauses(a.GetId()+", started "+Duration(age)+" ago"+by, trouble) + ")"
+}
+
+// hasLostSpan reports whether a pair that should span two sites is in one.
+func hasLostSpan(p *witnessv1.Pair) bool {
+	return slices.ContainsFunc(p.GetCondition().GetWarnings(), func(w *witnessv1.Warning) bool {
+		return w.GetCode() == "single_site"
+	})
 }
 
 // layoutNote returns the witness's first warning about where the hosts are, or "".

@@ -3,6 +3,7 @@ package view
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -95,4 +96,45 @@ func (v View) Drill(d *witnessv1.Drill, now *witnessv1.AsOf) string {
 	}
 	return fmt.Sprintf("%s (%s), started %s%s", waits, d.GetId(), v.formatTimeAgo(d.GetStarted(), now),
 		requestedBy(d.GetBy(), d.GetReason()))
+}
+
+// plugSilence is how long a drill keeps a host silent, as in pair.Record.Silence.
+func plugSilence(p *witnessv1.Pair) time.Duration {
+	return 2*p.GetLongestLease().AsDuration() + 5*time.Second
+}
+
+// pulledPlugRemedy is for a host whose silence a drill explains. It returns "" once that host is overdue.
+func pulledPlugRemedy(p *witnessv1.Pair) string {
+	d := p.GetDrill()
+	home := findHost(p, d.GetHome())
+	pulled := d.GetStep() == witnessv1.DrillStep_DRILL_STEP_AWAY ||
+		d.GetStep() == witnessv1.DrillStep_DRILL_STEP_RETURN || d.GetTrouble() != ""
+	if d.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_PLUG || !pulled || home.GetFresh() || !home.GetHeard() ||
+		home.GetAge().AsDuration() > plugSilence(p)+p.GetLongestLease().AsDuration() {
+		return ""
+	}
+	text := fmt.Sprintf("wait: %s returns by itself %v after the drill has pulled its plug", d.GetHome(), plugSilence(p))
+	if !findHost(p, d.GetWriter()).GetFresh() {
+		text += "; bring " + d.GetWriter() + " back, which the drill has not stopped"
+	}
+	return text
+}
+
+// AbortedDrill says what still follows from an aborted drill, and how to switch back; "" if nothing does.
+func (v View) AbortedDrill(p *witnessv1.Pair) string {
+	d, text := p.GetDrill(), ""
+	switch {
+	case d.GetTrouble() == "":
+		return ""
+	case d.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_PLUG:
+		text = fmt.Sprintf("a plug that is already pulled stays pulled for %v: %s then takes over, and %s returns by itself "+
+			"as its mirror. ", plugSilence(p), d.GetWriter(), d.GetHome())
+	case foregroundProcedure(p) != nil:
+		text = "the switchover that has begun continues. "
+	case p.GetPrimary() == d.GetHome():
+		return ""
+	}
+	text += "The drill starts no failback. If " + d.GetWriter() + " stays the primary, switch back with:"
+	return v.renderParagraph("note: "+text, "  ", table.Warn) +
+		commandLine("witnessctl pair switchover "+p.GetName()+" --to "+d.GetHome())
 }

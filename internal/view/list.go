@@ -62,8 +62,12 @@ func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 	for _, p := range pairs {
 		s := StateOf(p)
 		s.Note = table.Cut(s.Note, noteWidth)
+		mark := attentionMark(p.GetAsOf(), s)
+		if hasLostSpan(p) {
+			mark = cmp.Or(mark, "!")
+		}
 		t.Rows = append(t.Rows, []table.Cell{
-			{Text: attentionMark(p.GetAsOf(), s), Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
+			{Text: mark, Style: s.Style()}, {Text: p.GetName()}, {Text: s.Word, Style: s.Style()},
 			v.hostCell(p, p.GetPrimary()), v.hostCell(p, p.GetMirror()),
 			{Text: strconv.FormatUint(p.GetEpoch(), 10)}, {Text: leaseRequirement(p.GetRight())},
 			{Text: Mode(p.GetMode())}, {Text: Lag(p)}, {Text: oldestReportAge(p)}, {Text: s.Note},

@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,4 +127,29 @@ func Age(s *witnessv1.ProcedureState) time.Duration {
 		return 0
 	}
 	return max(0, at.AsTime().Sub(started.AsTime()))
+}
+
+// unfinishedNoteTimeout is how long pair show mentions a reclone that was not repeated.
+const unfinishedNoteTimeout = 24 * time.Hour
+
+// UnfinishedReclones names each standby whose latest reclone has not finished, from the pair's events, oldest first.
+// The record keeps only the last outcome, which the failover that ends a reclone replaces at once.
+func (v View) UnfinishedReclones(p *witnessv1.Pair, events []*witnessv1.Event) (text string) {
+	seen := map[string]bool{p.GetPrimary(): true}
+	for _, e := range slices.Backward(events) {
+		host := e.GetHost()
+		if seen[host] || findMember(p, host) == nil || EventProcedure(e) != witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE {
+			continue
+		}
+		seen[host] = true
+		shown := p.GetProcedure() == nil && e.GetProcedure() == p.GetLast().GetProcedure().GetId()
+		age := p.GetAsOf().GetAt().AsTime().Sub(e.GetAt().AsTime())
+		if e.GetKind() == "PROCEDURE_FAILED" && !shown && age < unfinishedNoteTimeout {
+			note := fmt.Sprintf("note: %s may still have its old data: %s, %s; to repeat it:", host,
+				v.formatTimeAgo(e.GetAt(), p.GetAsOf()), e.GetCause())
+			text += v.renderParagraph(note, "  ", table.Warn) +
+				commandLine("witnessctl pair reclone "+p.GetName()+" "+host) + "\n"
+		}
+	}
+	return text
 }

@@ -15,19 +15,21 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 		return blockedPrimaryRemedy(p)
 	case older:
 		return olderRemedy(p)
-	case CommitsWait(p) && foregroundProcedure(p) == nil:
+	case CommitsWait(p) && awaitedProcedure(p) == nil:
 		return waitingRemedy(p)
 	case p.GetFailoverReady(), p.GetAsOf().GetStale(), p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return ""
 	case QuorumAtRisk(p):
 		return "start the witness nodes that are down, or add nodes on other machines; see witnessctl status"
+	case pulledPlugRemedy(p) != "":
+		return pulledPlugRemedy(p)
 	case lostSiteRemedy(p) != "":
 		return lostSiteRemedy(p)
 	case !m.GetHeard() && !findHost(p, p.GetPrimary()).GetHeard():
 		return "" // the witness's leader has just changed
-	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
+	case awaitedProcedure(p) != nil && p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
 		return "witnessctl pair upgrade " + name + " --continue (or --rollback)"
-	case foregroundProcedure(p) != nil:
+	case awaitedProcedure(p) != nil:
 		return "wait for it to finish: witnessctl pair watch " + name
 	case (sole || !m.GetFresh()) && !findHost(p, p.GetPrimary()).GetFresh():
 		return lostPrimaryRemedy(p)
@@ -41,6 +43,24 @@ func FailoverRemedy(p *witnessv1.Pair) string {
 	return joinAlternatives(mirrorRemedy(p), exchangeRemedy(p))
 }
 
+// awaitedProcedure is foregroundProcedure, unless that has lost a member and would make way for the repair (rule R32).
+func awaitedProcedure(p *witnessv1.Pair) *witnessv1.Activity {
+	a := foregroundProcedure(p)
+	replacesMirror := a.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE
+	switch {
+	case p.GetCondition() == nil: // in earlier releases nothing makes way
+		return a
+	case PrimaryUnreachable(p) && a.GetCancelable():
+		return nil
+	case a.GetStopsPrimary():
+		return a
+	case PrimaryUnreachable(p), p.GetCondition().GetService() == serviceDown,
+		!findHost(p, p.GetMirror()).GetFresh() && !replacesMirror:
+		return nil
+	}
+	return a
+}
+
 // blockedPrimaryRemedy is for a stopped primary that its agent refuses to start, while the mirror cannot take over
 // automatically. It returns "" for any other pair.
 func blockedPrimaryRemedy(p *witnessv1.Pair) string {
@@ -50,7 +70,7 @@ func blockedPrimaryRemedy(p *witnessv1.Pair) string {
 	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && m.GetReport().GetEngine().GetNotPromotable() != ""
 	fix := fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable())
 	switch best := bestStandby(p); {
-	case !blocked || foregroundProcedure(p) != nil || len(Options(p)) > 0:
+	case !blocked || awaitedProcedure(p) != nil || len(Options(p)) > 0:
 	case best != "" && p.GetRight() == witnessv1.Right_RIGHT_SOLE:
 		return fmt.Sprintf("%s; but if %s has lost data, %s may have more: first compare their positions, and to "+
 			"promote it and give up whatever it lacks, run %s", fix, p.GetPrimary(), best, forceCommand(p, best))

@@ -67,7 +67,7 @@ func exchangeRemedy(p *witnessv1.Pair) string {
 // replica can help.
 func lostSiteRemedy(p *witnessv1.Pair) string {
 	primary := findHost(p, p.GetPrimary())
-	if primary.GetFresh() || findHost(p, p.GetMirror()).GetFresh() || foregroundProcedure(p) != nil {
+	if primary.GetFresh() || findHost(p, p.GetMirror()).GetFresh() || awaitedProcedure(p) != nil {
 		return ""
 	}
 	best := bestStandby(p)

@@ -162,3 +162,22 @@ func (v View) PolicyCost(p *witnessv1.Pair, change *witnessv1.Policy) (text stri
 	}
 	return text
 }
+
+// SiteSwitchCost warns if a switchover to a replica would leave a pair that spans two sites in one; else it is "".
+func (v View) SiteSwitchCost(p *witnessv1.Pair, target string) string {
+	site, primary, mirror := siteOf(p, target), siteOf(p, p.GetPrimary()), siteOf(p, p.GetMirror())
+	hasPartner := site == primary || site == mirror ||
+		slices.ContainsFunc(p.GetReplicas(), func(c *witnessv1.ReplicaState) bool {
+			return isSpare(c) && ReplicaHost(c) != target && siteOf(p, ReplicaHost(c)) == site
+		})
+	if primary == mirror || slices.Contains([]string{site, primary, mirror}, "") || !hasPartner {
+		return ""
+	}
+	remote := p.GetMirror()
+	if site == mirror {
+		remote = p.GetPrimary()
+	}
+	return v.renderParagraph(fmt.Sprintf("warning: %[1]s becomes a spare, which leaves primary and mirror both in site "+
+		"%[2]s: no synchronous standby would survive the loss of %[2]s. To span two sites again, run afterwards:",
+		remote, site), "  ", table.Warn) + commandLine("witnessctl pair replace-mirror "+p.GetName()+" --host "+remote)
+}

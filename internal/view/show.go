@@ -167,13 +167,18 @@ func (v View) runningProcedureText(q *witnessv1.Procedure, now *witnessv1.AsOf) 
 		v.formatTimeAgo(q.GetStarted(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 
+// reasonAborted need not be a failure: the procedure may have been canceled, or have made way for another.
+const reasonAborted = "ABORTED"
+
 func (v View) lastProcedureText(o *witnessv1.Outcome, now *witnessv1.AsOf) string {
 	if o == nil {
 		return "none"
 	}
 	q := o.GetProcedure()
 	done := "done"
-	if !o.GetDone() {
+	if o.GetReason() == reasonAborted {
+		done = "stopped"
+	} else if !o.GetDone() {
 		done = "NOT done"
 		if o.GetReason() != "" {
 			done += " (" + o.GetReason() + ")"

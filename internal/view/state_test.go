@@ -54,6 +54,9 @@ func TestStateFollowsCondition(t *testing.T) {
 		if s := view.StateOf(p); s.Word != test.word || s.Level != test.level {
 			t.Errorf("%+v: got %+v", test, s)
 		}
+		if list := (view.View{Zone: time.UTC}).List([]*witnessv1.Pair{p}, p.GetAsOf()); !strings.Contains(list, "\n!") {
+			t.Errorf("a pair in a single site is not marked:\n%s", list)
+		}
 		text := view.View{Zone: time.UTC}.Summary(p)
 		for _, want := range []string{"vacuum: db2 is clean; to cancel:", "(single_site): both in one site", "move it"} {
 			if !strings.Contains(text, want) {

@@ -60,12 +60,17 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 	if p.GetEpoch() > 0 {
 		rows.addText("epoch", fmt.Sprintf("%d since %s", p.GetEpoch(), v.formatTimeAgo(p.GetEpochChanged(), p.GetAsOf())))
 	}
-	if q := p.GetProcedure(); q != nil {
+	listed := p.GetCondition() != nil // Safeguards has a row for each running operation
+	switch q, last := p.GetProcedure(), p.GetLast(); {
+	case q != nil && !listed:
 		rows.addText("procedure", v.runningProcedureText(q, p.GetAsOf()))
-	} else if o := p.GetLast(); o != nil && !o.GetDone() {
-		rows.addText("last failed", v.lastProcedureText(o, p.GetAsOf()))
+	case q != nil, last == nil, last.GetDone():
+	case last.GetReason() == reasonAborted:
+		rows.addText("ended early", v.lastProcedureText(last, p.GetAsOf()))
+	default:
+		rows.addText("last failed", v.lastProcedureText(last, p.GetAsOf()))
 	}
-	if d := p.GetDrill(); d != nil {
+	if d := p.GetDrill(); d != nil && !listed {
 		rows.addText("drill", v.Drill(d, p.GetAsOf()))
 	}
 	if n := len(DatabasesOf(p, Choice{})); n > 0 {

@@ -18,7 +18,7 @@ func (r *runner) printChangedPair(answer interface {
 	GetPair() *witnessv1.Pair
 }) error {
 	return r.printResponse(answer, func(v view.View) string {
-		text := view.Line(answer.GetPair()) + "\n"
+		text := view.Line(answer.GetPair()) + "\n" + v.AbortedDrill(answer.GetPair())
 		if view.Awaited(answer.GetPair()) { // the mirror is new
 			text += v.Arrivals(answer.GetPair())
 		}

@@ -125,6 +125,7 @@ func TestChangesNameDrainsAndSchedules(t *testing.T) {
 		p.Drained, p.Scheduled, p.Policy.Strict = []*witnessv1.HostDrain{{Host: p.GetMirror()}}, drainOf(), new(true)
 		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: p})
 		c.expect("pair set sales --strict", exitDone, "it is not safe to switch it off")
+		c.setPair(p)
 		c.Say("CancelOperation", &witnessv1.CancelOperationResponse{Pair: p})
 		c.expect("pair cancel sales", exitDone, "witnessctl fleet stop drain-k3x")
 	})

@@ -98,10 +98,22 @@ use "fleet stop".`,
 // warnIfDrained is for a change that makes a pair depend on a host. The witness admits that for a drained host in a
 // repair, and once the host has rebooted; a node of an earlier release always does.
 func (r *runner) warnIfDrained(p *witnessv1.Pair, host string) {
-	if slices.ContainsFunc(p.GetDrained(), func(d *witnessv1.HostDrain) bool { return d.GetHost() == host }) {
+	if isDrained(p, host) {
 		r.printStderr("warning: %s is drained, but pair %s now depends on it: it is not safe to switch it off\n",
 			table.Clean(host), table.Clean(p.GetName()))
 	}
+}
+
+// warnOfDrainedTarget is for an operation that is scheduled to make a host the primary.
+func (r *runner) warnOfDrainedTarget(p *witnessv1.Pair, host string) {
+	if isDrained(p, host) {
+		r.printStderr("warning: %[1]s is drained, so this fails unless you first run: witnessctl host undrain %[1]s\n",
+			table.Clean(host))
+	}
+}
+
+func isDrained(p *witnessv1.Pair, host string) bool {
+	return slices.ContainsFunc(p.GetDrained(), func(d *witnessv1.HostDrain) bool { return d.GetHost() == host })
 }
 
 // adviseClusterDrain returns what to do instead of a drain if a selector names a cluster's node, and otherwise "".

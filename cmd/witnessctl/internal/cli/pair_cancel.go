@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -22,10 +23,24 @@ If an operation is scheduled for the pair, the output gives the command that can
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		before, err := r.getPair(ctx, args[0], false)
+		if err != nil {
+			return err
+		}
+		what := "the running operation"
+		for _, a := range before.GetPair().GetCondition().GetActivities() {
+			if a.GetCancelable() && (q.GetOperation() == "" || q.GetOperation() == a.GetId()) {
+				// The id keeps the witness from canceling another operation than the one that is printed.
+				q.Operation, what = a.GetId(), describeActivity(a)
+			}
+		}
 		q.Pair, q.By = args[0], r.globals.by
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), e.epoch
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.CancelOperation, q, e.retryReasons()...)
 		if err != nil {
+			return err
+		}
+		if err := r.printInfo("canceled: %s\n", table.Clean(what)); err != nil {
 			return err
 		}
 		return r.printChangedPair(a)
@@ -34,4 +49,12 @@ If an operation is scheduled for the pair, the output gives the command that can
 	reasonFlag(cmd.Flags(), &q.Reason)
 	e.defineFlags(cmd.Flags())
 	return cmd
+}
+
+func describeActivity(a *witnessv1.Activity) string {
+	text := a.GetName()
+	if a.GetHost() != "" {
+		text += " on " + a.GetHost()
+	}
+	return text + " (" + a.GetId() + ")"
 }

@@ -28,8 +28,8 @@ Clients are disconnected twice. A test client on the mirror's host measures the 
 verifies every acknowledged row. The result goes into the audit log; see "witnessctl report".
 
 A drill starts only if the pair, its hosts and the witness are fully healthy, and only one runs per site at a
-time. It continues if you interrupt this command. --stop aborts it, as does any other change to the pair; the
-primary then stays where it is.
+time. It continues if you interrupt this command. --stop aborts it, as does any other change to the pair. It
+then does not fail back, but a plug that is already pulled still causes its failover.
 
 Confirm a drill by typing the primary's name, or with --confirm.`,
 		Example: `  witnessctl pair drill sales

@@ -46,6 +46,7 @@ part, and waits for it even with --no-wait. --interrupt restarts no replica.`,
 				return err
 			}
 			o.order.Pairs, o.reason = []string{p.GetId()}, q.GetReason()
+			r.warnOfDrainedTarget(p, p.GetMirror())
 			return r.scheduleCampaign(ctx, o)
 		}
 		q.Pair, q.By = p.GetId(), r.globals.by
@@ -156,7 +157,11 @@ func checkSwitchover(a *witnessv1.ExplainPairResponse, acceptWarnings bool) erro
 		for _, c := range v.GetPreconditions() {
 			accepted := acceptWarnings && c.GetReason() == reasonCriticalWarning
 			if v.GetAsked() == "SWITCHOVER" && !c.GetOk() && !accepted {
-				return &client.RefusalError{Reason: c.GetReason(), Detail: c.GetDetail()}
+				refusal := &client.RefusalError{Reason: c.GetReason(), Detail: c.GetDetail()}
+				if mirror := a.GetPair().GetMirror(); c.GetReason() == "HOST_DRAINED" && isDrained(a.GetPair(), mirror) {
+					refusal.Remedy = "witnessctl host undrain " + mirror
+				}
+				return refusal
 			}
 		}
 	}

@@ -35,13 +35,29 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 			filterDatabases(p, choice)
 			return r.printResponse(a, func(v view.View) string { return v.DatabasesOnly(p) })
 		}
-		return r.printResponse(a, func(v view.View) string { return renderPair(v, p, verbose) + v.Witness(a.GetWitness()) })
+		return r.printResponse(a, func(v view.View) string {
+			return renderPair(v, p, verbose) + v.UnfinishedReclones(p, r.listRecentEvents(ctx, p)) + v.Witness(a.GetWitness())
+		})
 	})
 	cmd.Flags().BoolVar(&databases, "databases", false, "show only the per-database rows")
 	verboseFlag(cmd.Flags(), &verbose)
 	choiceFlags(cmd.Flags(), &choice)
 	staleFlag(cmd.Flags(), &stale)
 	return cmd
+}
+
+// listRecentEvents returns the latest events of a pair that has had a procedure. It reads the node's local state, and a
+// failure is only a warning, so that neither an election nor an error keeps the pair from being shown.
+func (r *runner) listRecentEvents(ctx context.Context, p *witnessv1.Pair) []*witnessv1.Event {
+	if p.GetLast() == nil {
+		return nil
+	}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents,
+		&witnessv1.ListEventsRequest{Pair: p.GetId(), Stale: true})
+	if err != nil {
+		r.printStderr("warning: the pair's events could not be read, so an unfinished reclone may be missing below\n")
+	}
+	return a.GetEvents()
 }
 
 func (r *runner) getPair(ctx context.Context, name string, stale bool) (*witnessv1.GetPairResponse, error) {

@@ -91,6 +91,9 @@ func (r *runner) switchByCampaign(
 		Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_SITE_SWITCH, Pairs: []string{p.GetId()},
 		To: "host=" + cmp.Or(q.GetTarget(), p.GetMirror()), AtOnce: 1,
 	}
+	if o.at != nil {
+		r.warnOfDrainedTarget(p, cmp.Or(q.GetTarget(), p.GetMirror()))
+	}
 	if view.FindReplica(p, q.GetTarget()) == nil {
 		o.order.Kind = witnessv1.CampaignKind_CAMPAIGN_KIND_SWITCHOVER
 		return r.scheduleCampaign(ctx, o)
@@ -102,7 +105,8 @@ func (r *runner) switchByCampaign(
 	if err := checkSwitchToReplica(p, q.GetTarget()); err != nil {
 		return err
 	}
-	if err := r.printInfo("%s", r.newView().Beforehand(p, q.GetTarget())); err != nil {
+	v := r.newView()
+	if err := r.printInfo("%s%s", v.Beforehand(p, q.GetTarget()), v.SiteSwitchCost(p, q.GetTarget())); err != nil {
 		return err
 	}
 	c, err := r.runCampaign(ctx, o)

@@ -85,6 +85,9 @@ func (s *safeguardFlags) defineFlags(flags *pflag.FlagSet) {
 	flags.Func("failback", "`window` in UTC for switching back to it, such as \"daily 02:00-04:00\", or off",
 		setTextOrOff(&s.failback))
 	flags.Func("sites", "the `sites` of primary and mirror, such as north,south, or auto", func(text string) error {
+		if text == "" {
+			return errors.New("name the sites, or use auto to accept the present ones")
+		}
 		if s.sites = &text; text == "auto" {
 			s.sites = new("")
 		}

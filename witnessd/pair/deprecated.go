@@ -42,14 +42,13 @@ type Repeated struct {
 // Deprecated: every report goes through [Step].
 func (w *Watch) Repeat(a Repeated) bool {
 	s := &w.Seen[a.Member]
-	polled := s.due != nextReportDue(&s.Report, s.At)
+	polled := w.Seen[0].due != 0 || w.Seen[1].due != 0 // a host with a long report interval
 	if polled || a.Sequence <= s.Report.Sequence || a.TermHeard != s.Report.TermHeard || a.Slower != s.Slower ||
 		a.Receipt < s.At || (a.Promise > 0) != (s.Report.Promise > 0) {
 		return false
 	}
 	s.At, s.Report.Sequence = a.Receipt, a.Sequence
 	s.trackReplication(s.replicatedAt)
-	s.due = nextReportDue(&s.Report, a.Receipt)
 	s.Report.Promise, s.Report.Engine.Position, s.Report.Shown = a.Promise, a.Position, a.Shown
 	return true
 }

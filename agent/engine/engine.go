@@ -188,7 +188,7 @@ func (p Peer) Receiver() string { return p.Pair + "@" + p.Mirror }
 
 // CheckMark returns ErrOlder if the history lacks the mark. Only an exact history can prove that.
 func (p Peer) CheckMark(h *lineage.History) error {
-	if h.Lacks(p.Mark) && !h.LossAccepted {
+	if (h.Lacks(p.Mark) || h.Predates(p.Mark)) && !h.LossAccepted {
 		return ErrOlder
 	}
 	return nil

@@ -16,7 +16,7 @@ type DataFile struct {
 	// Since is [lineage.Marks.Since].
 	Since uint64 `json:"since"`
 	// Received is a mark on the last branch that this standby has received from its current primary. That primary must
-	// have everything that this copy has of the branch.
+	// have everything that this copy has of the branch. Before a rejoin, it may name the branch that is still to come.
 	Received lineage.Mark `json:"received,omitzero"`
 	// Unmarked is set from a rejoin until a mark names the branch that this standby receives.
 	Unmarked bool `json:"unmarked,omitempty"`
@@ -166,7 +166,10 @@ func (s *State) protectUnmarked(o *out) {
 func (s *State) markReceived(o *out) {
 	mark, received := &s.data.marks.Acknowledged, &s.File.Data.Received
 	end := s.engine.History.EndOf(mark.Point)
-	if mark.Epoch == uint64(s.File.Epoch) && !end.IsZero() && (s.File.Data.Unmarked || !end.SameBranch(received.Point)) {
+	// A former primary has no mark of its own after a crash. Until it has rejoined, only this one protects its commits.
+	first := received.IsZero() && !mark.IsZero() && !s.File.Data.Unmarked && s.File.Data.Former.Epoch+1 < mark.Epoch
+	newBranch := !end.IsZero() && (s.File.Data.Unmarked || !end.SameBranch(received.Point))
+	if mark.Epoch == uint64(s.File.Epoch) && (first || newBranch) {
 		*received, s.File.Data.Unmarked = *mark, false
 		s.saveFile(o)
 	}
@@ -225,7 +228,8 @@ func (s *State) noteDataResult(e *EngineDone, o *out) {
 			f.Keeps, f.Received = false, lineage.Mark{}
 		}
 		d.refused, f.LossAccepted = lineage.Mark{}, f.LossAccepted && !current
-		f.Unmarked = current && f.Since > 0 && f.Received.Epoch < uint64(s.File.Epoch)
+		marked := f.Received.Epoch >= uint64(s.File.Epoch) && !s.engine.History.EndOf(f.Received.Point).IsZero()
+		f.Unmarked = current && f.Since > 0 && !marked
 	}
 	if f != s.File.Data {
 		s.File.Data = f
@@ -252,14 +256,14 @@ func (s *State) checkOpenPrimary() {
 	}
 }
 
-// checkSeries refuses a primary whose disks went back to before a major upgrade. The engine cannot compare its
-// positions with the mark, but it lacks every commit of the new version.
+// checkSeries refuses a primary whose disks went back to before a major upgrade. It lacks every commit of
+// the new version, and must not be converted again either.
 func (s *State) checkSeries() {
 	e, mark := &s.engine, s.data.marks.Acknowledged
 	if !s.isPrimary() || e.Role == RolePrimary && e.Commits == CommitsAlone {
 		return // see checkOpenPrimary
 	}
-	if end := e.History.End(); !end.IsZero() && end.Series < mark.Series && !e.History.LossAccepted {
+	if e.History.Predates(mark.Point) && !e.History.LossAccepted {
 		s.data.refused = mark
 	}
 }

@@ -78,6 +78,9 @@ func (h *History) Lacks(p Point) bool {
 	return !h.Truncated || p.Offset > h.Ends[0].Offset
 }
 
+// Predates reports whether the copy is from before the major upgrade that p has followed.
+func (h *History) Predates(p Point) bool { return !h.End().IsZero() && h.End().Series < p.Series }
+
 // Newest returns the history with at most MaxReported branches.
 func (h *History) Newest() *History {
 	if h == nil || len(h.Ends) <= MaxReported {

@@ -89,7 +89,7 @@ func (d *database) recovered() *lineage.History {
 
 // refusesPromotion is the engine's part of rule R27. It must never hit a copy that was not reverted.
 func (d *database) refusesPromotion(do hold.Do) bool {
-	older := !d.primary && d.recovered().Lacks(do.Mark)
+	older := !d.primary && (d.recovered().Lacks(do.Mark) || d.recovered().Predates(do.Mark))
 	if w := d.h.w; older && !w.reverted {
 		w.violate("R27: a mark refuses the promotion of %s, although no disk went back", d.h.name)
 	}

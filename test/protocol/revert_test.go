@@ -107,6 +107,19 @@ func TestRevertedPrimary(t *testing.T) {
 				t.Error("a has rejoined")
 			}
 		}},
+		{"a former primary that could not rejoin remembers the mark through a reboot", func(t *testing.T, w *world) {
+			a, revert := w.hosts["a"], w.snapshotAfterBatch("b")
+			a.powerOff()
+			w.run(20 * time.Second)
+			revert()
+			w.bootHosts("a", "b")
+			w.wantClosed(t, "b")
+			a.powerOff()
+			revert()
+			w.electLeader(2 * time.Minute)
+			w.bootHosts("a", "b")
+			w.wantClosed(t, "b")
+		}},
 		{"exposed: the mark is logged when it falls silent", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.snapshotAfterBatch("a")()
@@ -290,6 +303,19 @@ func TestRevertedUpgrade(t *testing.T) {
 		runScenarios(t, []scenario{
 			{"during it: the older data is not converted", func(t *testing.T, w *world) {
 				revert(t, w, func() { w.waitForStep(t, pair.StepConvert) })
+			}},
+			{"nor if it runs alone", func(t *testing.T, w *world) {
+				w.hosts["a"].db.opaque = opaque
+				back := w.snapshotAfterBatch("a")
+				w.mustSubmit(t, upgradeRequest(false))
+				w.wantOutcome(t, "", "armed")
+				w.loseMirror(t)
+				back()
+				promotions := len(w.branches)
+				w.hosts["a"].boot()
+				if w.wantClosed(t, "a"); len(w.branches) > promotions {
+					t.Error("the old version was promoted")
+				}
 			}},
 			{"after it: the old version does not open", func(t *testing.T, w *world) {
 				revert(t, w, func() {

@@ -16,6 +16,8 @@ func markMutants() []mutant {
 			oneEdit(markFile, "!w.Fresh(*r, r.Primary, now) && !relayed", "false && !relayed"), primary},
 		{"older-primary-reinstated", "R27", "A primary that has stepped down in a paused pair gets a new epoch.",
 			oneEdit(procedureFile, " || p.LacksMark {", " {"), primary},
+		{"mark-forgotten-before-rejoin", "R28", "A mark matters only to a copy that has its branch.",
+			oneEdit(dataFile, "(first || newBranch)", "(false && first || newBranch)"), primary},
 		{"unmarked-commits-discarded", "R28", "A standby receives nothing before its agent has seen a mark.",
 			oneEdit(dataFile, "\t\ts.protectUnmarked(o)\n", ""), primary},
 		{"marks-outlive-accepted-loss", "R27", "A mark holds forever.",

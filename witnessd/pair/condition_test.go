@@ -266,3 +266,19 @@ func TestSiteAdviceNamesAUsableHost(t *testing.T) {
 		t.Errorf("an unknown site: %+v", bad)
 	}
 }
+
+func TestSpareInTheSiteToSpan(t *testing.T) {
+	for _, test := range []struct{ places, sites, want string }{
+		{"nnes", "ns", "d"}, {"nnes", "sn", "d"}, {"nnsn", "ns", "d"}, {"nnee", "ns", ""}, {"nnss", "ss", ""},
+	} {
+		l := leaderRunning(t, pair.KindReclone, pair.StepClone, "c")
+		l.r.Procedure = nil
+		l.sendAllReports()
+		l.placeHosts(test.places)
+		l.r.Policy.Sites = pair.Sites{Primary: test.sites[:1], Mirror: test.sites[1:]}
+		got := pair.NextSpare(l.r, l.w, l.now)
+		if string(got) != test.want || pair.SpareVerdict(l.r, l.w, l.now).OK() != (got != "") {
+			t.Errorf("%+v: got %q", test, got)
+		}
+	}
+}

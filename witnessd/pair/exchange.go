@@ -2,6 +2,7 @@ package pair
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/witnessd/witnessd/internal/task"
 )
@@ -80,15 +81,29 @@ func (r *Record) IsLocalSpare(c Replica) bool {
 	return c.Spare && (site == r.SiteOf(r.Mirror) || site == r.SiteOf(r.Primary))
 }
 
-// NextSpare returns the spare that would replace a lost mirror now, or "". It is in the mirror's site, or else in the
-// primary's, so that commits never begin to cross sites by themselves.
+// listSpareSites returns the sites whose spares may replace the mirror, the best first. Commits
+// begin to cross sites by themselves only in a pair that should span them.
+func (r *Record) listSpareSites() []string {
+	sites := []string{r.SiteOf(r.Mirror), r.SiteOf(r.Primary)}
+	if want := r.Policy.Sites; want.spansSites() {
+		sites = append(sites, "site="+want.Mirror, "site="+want.Primary)
+	}
+	return sites
+}
+
+// MayReplaceMirror reports whether a replica is a spare in a member's site, or in one that the pair should span.
+func (r *Record) MayReplaceMirror(c Replica) bool {
+	return c.Spare && slices.Contains(r.listSpareSites(), c.Place.Site())
+}
+
+// NextSpare returns the spare that would replace a lost mirror now, or "".
 func NextSpare(r Record, w Watch, now Instant) HostID { return nextSpare(r, w, now, nil) }
 
 func nextSpare(r Record, w Watch, now Instant, lost map[HostID]bool) HostID {
 	if r.Replicas == nil || r.Mode != ModeAutomatic || r.Policy.SpareAfter == SpareOff {
 		return ""
 	}
-	for _, site := range [...]string{r.SiteOf(r.Mirror), r.SiteOf(r.Primary)} {
+	for _, site := range r.listSpareSites() {
 		for _, c := range r.Replicas.All() {
 			if c.Spare && c.Place.Site() == site && !lost[c.Host] && ReplicaUsable(r, w, c.Host, now) {
 				return c.Host
@@ -167,12 +182,12 @@ func SpareVerdict(r Record, w Watch, now Instant) Verdict {
 	})
 	h := NextSpare(r, w, now)
 	for _, c := range r.Replicas.All() {
-		if h == "" && r.IsLocalSpare(c) {
+		if h == "" && r.MayReplaceMirror(c) {
 			h = c.Host // to explain why it is not usable
 		}
 	}
-	q.require(h != "", "a spare is in the site of the mirror or the primary", ReasonNoSpare, func() string {
-		return orElse(string(h), "no spare") + " is in the site of the mirror or the primary"
+	q.require(h != "", "a spare is in one of the pair's sites", ReasonNoSpare, func() string {
+		return orElse(string(h), "no spare") + " is in one of the pair's sites"
 	})
 	if h != "" {
 		q.checkReplica(r, &w, h, now)

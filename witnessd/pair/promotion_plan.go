@@ -26,6 +26,9 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 	if r.Right == RightSole && !w.Fresh(r, r.Primary, now) && !w.epochReleased(r) {
 		plan.Unreachable = []HostID{r.Primary}
 		spare := ranking.Best(func(h HostID) bool { c, _ := r.Replicas.Find(h); return r.IsLocalSpare(c) })
+		if spare == "" {
+			spare = ranking.Best(func(h HostID) bool { c, _ := r.Replicas.Find(h); return r.MayReplaceMirror(c) })
+		}
 		if spare != "" && r.Mode == ModeAutomatic && r.Policy.SpareAfter != SpareOff {
 			plan.Mirror = spare // see Watch.mirrorOff
 		}

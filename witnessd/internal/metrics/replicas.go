@@ -66,7 +66,8 @@ func (m *pairMetrics) addProtection(name *dto.LabelPair, p *witnessv1.Pair) {
 	}
 }
 
-// expectsSpare reports whether a pair is set up to replace a lost mirror. Spares in another site never do (rule R20).
+// expectsSpare reports whether a pair is set up to replace a lost mirror. A spare in another site counts only while
+// the witness names it (rule R20).
 func expectsSpare(p *witnessv1.Pair) bool {
 	if p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC || p.GetPolicy().GetSpareAfter().AsDuration() < 0 {
 		return false
@@ -76,5 +77,5 @@ func expectsSpare(p *witnessv1.Pair) bool {
 			return true
 		}
 	}
-	return false
+	return p.GetNextSpare() != ""
 }

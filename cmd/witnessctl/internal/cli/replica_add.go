@@ -30,8 +30,9 @@ func (r *runner) replicaAdd() *cobra.Command {
 defaults as in "pair create". For an existing replica, only the options that you give are changed:
 --spare=false and --delay 0 undo them.
 
-A spare in the site of the primary or the mirror replaces a lost mirror. One in another site can take over if
-both are lost. See "witnessctl pair set". A delayed replica is never a spare, and is never promoted.
+A spare in the site of the primary or the mirror, or in a site that the pair should span, replaces a lost
+mirror. One in another site can take over if both are lost. See "witnessctl pair set".
+A delayed replica is never a spare, and is never promoted.
 
 Once a pair has a replica, a primary that reboots accepts writes only after it has reached the witness.`,
 		Example: `  witnessctl replica add sales --host rep1

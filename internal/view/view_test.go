@@ -206,7 +206,7 @@ func TestExplain(t *testing.T) {
 				Preconditions: []*witnessv1.Precondition{
 					{Name: "pair is ready", Ok: true, Detail: "pair is ready"},
 					{Name: "mirror has every acknowledged commit", Reason: "EXPOSED",
-						Detail: "right is sole: the mirror may lack acknowledged commits"},
+						Detail: "pair is exposed: the mirror may lack acknowledged commits"},
 					{Name: "primary's lease is over", Reason: "LEASE_OUTSTANDING", PrimaryLoss: true,
 						Detail: "db1 may hold a lease for another 2.7s"},
 				},

@@ -24,7 +24,8 @@ func TestWhatIf(t *testing.T) {
 	m := &witnessv1.ListPredictionsResponse{
 		AsOf: nodetest.AsOf(), Hosts: []string{"db1", "db3"}, Nodes: []string{"w3"}, VotersLeft: 2, VotersNeeded: 2,
 		Pairs: []*witnessv1.Prediction{
-			{Pair: "billing", Fate: down, Reason: "EXPOSED", Detail: "right is sole: the mirror may lack acknowledged commits"},
+			{Pair: "billing", Fate: down, Reason: "EXPOSED",
+				Detail: "pair is exposed: the mirror may lack acknowledged commits"},
 			{Pair: "crm", Fate: down, Reason: "HOSTS_LOST", Detail: "both hosts are lost"},
 			{Pair: "docs", Fate: unknown, Reason: "PROCEDURE_UNDER_WAY", Detail: "switchover 0a1b-12 is at step release"},
 			{Pair: "payroll", Fate: moves, Host: "db2", Outage: durationpb.New(3500 * time.Millisecond)},

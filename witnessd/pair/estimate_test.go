@@ -52,9 +52,9 @@ func TestEstimate(t *testing.T) {
 			l.sendReport("a", func(r *pair.Report) {
 				r.Engine.Commits, r.Engine.Lacks, r.Engine.LacksMore = "alone", 9*time.Second, true
 			})
-		}, 0, 9 * time.Second, [2]string{"right is sole", "b had fallen behind before the agent of a started"}},
+		}, 0, 9 * time.Second, [2]string{"pair is exposed", "b had fallen behind before the agent of a started"}},
 		{"exposed, and the agent reports no lag", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(0) },
-			0, 0, [2]string{"right is sole", "a does not report the replication lag of b"}},
+			0, 0, [2]string{"pair is exposed", "a does not report the replication lag of b"}},
 		{"paused, with a mirror that has everything", func(l *leader) {
 			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
 			l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })
@@ -63,7 +63,7 @@ func TestEstimate(t *testing.T) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.startTerm()
 			l.after(time.Second)
-		}, time.Second, 0, [2]string{"right is sole", "a has not reported to this leader"}},
+		}, time.Second, 0, [2]string{"pair is exposed", "a has not reported to this leader"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)

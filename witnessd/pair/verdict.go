@@ -90,13 +90,13 @@ func (q *checklist) checkRight(r Record, w Watch) {
 		ReasonExposed, func() string {
 			switch {
 			case everything:
-				return fmt.Sprintf("right is %v, and %s stopped with every commit on the mirror", r.Right, r.Primary)
+				return fmt.Sprintf("%s stopped with every commit on the mirror", r.Primary)
 			case accepted:
-				return fmt.Sprintf("right is %v, and an operator accepted the loss", r.Right)
+				return "an operator accepted the loss"
 			case r.Right == RightSole:
-				return "right is sole: the mirror may lack acknowledged commits"
+				return "pair is exposed: the mirror may lack acknowledged commits"
 			}
-			return fmt.Sprintf("right is %v", r.Right)
+			return "replication is synchronous"
 		})
 }
 

@@ -123,9 +123,9 @@ func Blocked(reason, detail string) func(*witnessv1.Pair) {
 // Exposed makes db1 run without a synchronous standby, with db2 lagging.
 func Exposed(p *witnessv1.Pair) {
 	p.Right = witnessv1.Right_RIGHT_SOLE
-	Blocked("EXPOSED", "right is sole: the mirror may lack acknowledged commits")(p)
+	Blocked("EXPOSED", "pair is exposed: the mirror may lack acknowledged commits")(p)
 	p.Estimate = &witnessv1.Estimate{
-		OutageOpen: "there would be no failover: right is sole: the mirror may lack acknowledged commits",
+		OutageOpen: "there would be no failover: pair is exposed: the mirror may lack acknowledged commits",
 		Loss:       durationpb.New(370 * time.Second),
 	}
 	r := p.GetHosts()[0].GetReport()

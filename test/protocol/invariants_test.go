@@ -53,6 +53,9 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 		w.counts["member by "+moveCause(before)]++
 		c, _ := before.Replicas.Find(b.Host)
 		local := c.Place.Site() == before.SiteOf(before.Primary) || c.Place.Site() == before.SiteOf(before.Mirror)
+		if span := before.Policy.Sites; span.Primary != span.Mirror {
+			local = local || c.Place.Site() == "site="+span.Primary || c.Place.Site() == "site="+span.Mirror
+		}
 		if c.Delay > 0 || before.Procedure == nil && !(c.Spare && local && before.Mode == pair.ModeAutomatic) {
 			w.violate("R20: %s must not become the mirror", b.Host)
 		}

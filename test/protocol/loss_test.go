@@ -158,7 +158,7 @@ func (l *hostLoss) spareLimit(w *world) time.Duration {
 		limit += l.before.Policy.SpareTimeout()
 	}
 	if p := l.before.Procedure; p != nil && l.wasMember && l.isExcusedBy("reclone of a replica", "restart of a replica") {
-		if c, _ := l.before.Replicas.Find(p.Target); l.before.IsLocalSpare(c) && !l.hasSpare {
+		if c, _ := l.before.Replicas.Find(p.Target); l.before.MayReplaceMirror(c) && !l.hasSpare {
 			limit += w.hosts[string(c.Host)].db.cloneTime + stopTime
 		}
 	}
@@ -180,7 +180,7 @@ func (l *hostLoss) expectsSpare(w *world) bool {
 	drained := campaign.Drained(w.fleet.all)
 	isSpare := func(c pair.Replica) bool {
 		_, isDrained := drained[c.Host]
-		return r.IsLocalSpare(c) && c.Host != l.host && !isDrained
+		return r.MayReplaceMirror(c) && c.Host != l.host && !isDrained
 	}
 	return l.hasSpare || r.Policy.SpareAfter != pair.SpareOff && slices.ContainsFunc(r.Replicas.All(), isSpare)
 }

@@ -127,7 +127,8 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 		}
 	case pair.Adopt:
 		for _, m := range after.Hosts() {
-			if w.reverted && !w.hosts[string(m.Host)].known { // a restore voids the marks if an epoch file is lost
+			// A break glass voids the marks, and so does a restore if an epoch file is lost.
+			if w.reverted && (b.Override || !w.hosts[string(m.Host)].known) {
 				w.acceptLoss(w.missingWrites(w.primary().db))
 			}
 			if f := w.hosts[string(m.Host)].file; pair.Epoch(f.Epoch) >= after.Epoch {

@@ -97,7 +97,7 @@ func (w *world) submitRequest(req pair.AdminRequest) *pair.Refusal {
 	if w.leader == nil {
 		panic("no leader to ask")
 	}
-	for l := w.leader; !l.watch.ReportsCurrent(w.record, l.instant()); {
+	for l := w.leader; !l.watch.ReportsCurrentFor(w.record, req, l.instant()); {
 		w.step(l, pair.Refresh{})
 		if w.run(50 * time.Millisecond); w.leader != l || l.frozen {
 			return &pair.Refusal{Reason: pair.ReasonStaleTerm, Detail: "the leader was lost meanwhile"}

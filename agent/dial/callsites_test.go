@@ -33,8 +33,8 @@ var calls = map[string][]string{
 // exemptions lists the functions below agent/ and cmd/witness-agent that open connections without this package.
 // The value explains why the local fence does not affect them, or why it must.
 var exemptions = map[string]string{
-	"agent.BreakGlass": "a Unix socket",
-	"agent/engine/sqlserver/internal/conformance":                      "runs on test instances, which have no fence",
+	"agent.BreakGlass":                                                 "a Unix socket",
+	"agent/internal/sqlserver/conformance":                             "runs on test instances, which have no fence",
 	"agent/engine/demo/kv":                                             "is the database, and its clients",
 	"agent/engine/demo.listenerPID":                                    "a Unix socket",
 	"agent/engine/sqlserver/sqlservertest":                             "is for tests",

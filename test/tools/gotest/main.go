@@ -27,7 +27,7 @@ const module = "github.com/witnessd/witnessd/"
 
 // slowest lists the packages that start first, so that the others run beside them.
 var slowest = []string{
-	"witnessd", "agent/engine/sqlserver/internal/conformance", "agent/engine/sqlserver/availability", "test/protocol",
+	"witnessd", "agent/internal/sqlserver/conformance", "agent/engine/sqlserver/availability", "test/protocol",
 	"agent/engine/sqlserver/mirroring", "test/whole", "agent", "test/fleet", "test/crash",
 }
 

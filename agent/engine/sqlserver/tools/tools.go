@@ -1,5 +1,5 @@
 // Package tools is the entry point to SQL Server's doctor, setup and conformance run. It exists because witness-agent's
-// command line and the engine registry cannot import the engine's internal packages.
+// command line cannot import agent/internal/sqlserver.
 package tools
 
 import (
@@ -8,10 +8,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/conformance"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/setup"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/doctor"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/setup"
 )
 
 // NewExaminer returns the doctor of an instance. exclusiveGate is the instance's gate.exclusive.

@@ -4,10 +4,10 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/conformance"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/conformance/conformancetest"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/transcripttest"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance/conformancetest"
 )
 
 var allChecks = flag.Bool("all-checks", false, "TestReplayConformance records and replays every check, in three minutes")

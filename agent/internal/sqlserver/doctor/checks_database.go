@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 

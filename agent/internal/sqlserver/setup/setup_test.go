@@ -15,9 +15,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/doctor"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 	"github.com/witnessd/witnessd/test/ports"
@@ -151,7 +151,7 @@ func (s *site) awaitPass(p *Plan) {
 // TestManualsRecipesWork requires that the manual shows what setup prints, and that it leads from stock instances to a
 // pair that doctor accepts.
 func TestManualsRecipesWork(t *testing.T) {
-	manual, err := os.ReadFile("../../../../../docs/guides/sql-server-setup.md")
+	manual, err := os.ReadFile("../../../../docs/guides/sql-server-setup.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -340,7 +340,7 @@ func TestWindowsLogins(t *testing.T) {
 
 // TestScriptAgreesWithSetup compares the rights of create-login.sql with those that setup grants and doctor checks.
 func TestScriptAgreesWithSetup(t *testing.T) {
-	raw, err := os.ReadFile("../../../../../deploy/sqlserver/create-login.sql")
+	raw, err := os.ReadFile("../../../../deploy/sqlserver/create-login.sql")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/doctor"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 	"github.com/witnessd/witnessd/internal/textfile"

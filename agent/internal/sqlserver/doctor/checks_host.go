@@ -9,8 +9,8 @@ import (
 	"strconv"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 )

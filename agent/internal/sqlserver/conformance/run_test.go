@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/conformance"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/conformance/conformancetest"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest/model"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance/conformancetest"
 	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/doctor"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/doctor"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 )
 
 // sqlTimeout bounds each phase that talks to the instance, so that one that hangs does not hang the command.

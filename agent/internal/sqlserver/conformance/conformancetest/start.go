@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/conformance"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance"
 	"github.com/witnessd/witnessd/test/ports"
 )
 

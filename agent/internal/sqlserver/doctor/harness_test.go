@@ -14,9 +14,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/sqlservertest"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/sqlserver/installed"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 	"github.com/witnessd/witnessd/test/ports"

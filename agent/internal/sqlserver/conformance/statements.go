@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/agent/engine/sqlserver"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/internal/recipe"
+	"github.com/witnessd/witnessd/agent/internal/sqlserver/recipe"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
 )
 

@@ -41,16 +41,9 @@ func endsIncident(e *Event) bool {
 		return true
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
 		kinds := []pair.ProcedureKind{pair.KindFailover, pair.KindForced, pair.KindForcedReplica, pair.KindSiteFailover}
-		kind, _ := e.TypedCause()
+		kind := cmp.Or(e.Fact.ProcedureKind, pair.ProcedureKind(oldtext.ProcedureKind(string(e.Fact.Kind), e.Fact.Cause)))
 		return slices.Contains(kinds, kind)
 	default:
 		return false
 	}
-}
-
-// TypedCause returns the kind of the event's procedure and its reason code, also if it was stored without them.
-func (e *Event) TypedCause() (pair.ProcedureKind, pair.Reason) {
-	f := &e.Fact
-	return cmp.Or(f.ProcedureKind, pair.ProcedureKind(oldtext.ProcedureKind(string(f.Kind), f.Cause))),
-		cmp.Or(f.Reason, pair.Reason(oldtext.Reason(string(f.Kind), f.Cause)))
 }

@@ -65,8 +65,7 @@ type missedData struct {
 // time, because sequence numbers are reused after a restore.
 func newEventMessage(e ledger.Event) message {
 	f, kindName := e.Fact, ""
-	kind, reason := e.TypedCause()
-	if kind != 0 {
+	if kind := f.ProcedureKind; kind != 0 {
 		kindName = witnessv1.ProcedureKind(kind).String()
 	}
 	return newMessage(fmt.Sprintf("evt_%d_%d", e.Sequence, e.At), string(f.Kind), e.At, eventData{
@@ -74,7 +73,7 @@ func newEventMessage(e ledger.Event) message {
 		PairName: f.PairName, Revision: formatUint(uint64(f.Revision)), Epoch: formatUint(uint64(f.Epoch)),
 		Host: string(f.Host), Procedure: f.Procedure, Cause: f.Cause, By: f.By,
 		Call: e.Asked.Call, From: e.Asked.From, Request: e.Asked.Request, BasedOn: formatUint(uint64(e.Asked.BasedOn)),
-		Outcome: e.Asked.Outcome, Hash: e.HashBytes(), ProcedureKind: kindName, Reason: string(reason),
+		Outcome: e.Asked.Outcome, Hash: e.HashBytes(), ProcedureKind: kindName, Reason: string(f.Reason),
 	})
 }
 

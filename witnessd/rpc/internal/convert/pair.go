@@ -180,11 +180,11 @@ func FromEvent(e ledger.Event) *witnessv1.Event {
 		Procedure: e.Fact.Procedure, Cause: e.Fact.Cause, By: e.Fact.By, Call: e.Asked.Call, From: e.Asked.From,
 		Request: e.Asked.Request, BasedOn: uint64(e.Asked.BasedOn), Outcome: e.Asked.Outcome, Hash: e.HashBytes(),
 	}
-	kind, reason := e.TypedCause()
-	if kind != 0 {
+	// Nothing is derived for an event of an earlier release, which must stay equal to its exports.
+	if kind := e.Fact.ProcedureKind; kind != 0 {
 		m.ProcedureKind = new(witnessv1.ProcedureKind(kind))
 	}
-	if reason != "" {
+	if reason := e.Fact.Reason; reason != "" {
 		m.Reason = new(string(reason))
 	}
 	return m

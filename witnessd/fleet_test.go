@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/teamscope"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -29,6 +30,10 @@ func TestTeamCampaigns(t *testing.T) {
 		}
 		team := witnessv1.NewAdminServiceClient(w.dialAs(w.anyFollower(),
 			identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "ann", Labels: labels}, w.pki))
+		if _, err := team.ListCampaigns(ctx, &witnessv1.ListCampaignsRequest{}); reasonOf(err) != "PERMISSION_DENIED" {
+			t.Errorf("a client of an earlier release gets %v", err)
+		}
+		ctx = teamscope.Accept(ctx)
 		schedule := func(c witnessv1.AdminServiceClient, text, reason string) string {
 			t.Helper()
 			later := &witnessv1.ScheduledOrder{At: timestamppb.New(time.Now().Add(time.Hour)), Order: &witnessv1.CampaignOrder{}}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/witnessd/witnessd/internal/teamscope"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -124,7 +125,8 @@ func (s *Server) authorizeCall(ctx context.Context, method string) (context.Cont
 	case c.CertExpired(s.node.Wall):
 		return nil, s.node.Refuse(s.node.Deny(ctx, c, method, expiryMessage(c)), "")
 	}
-	if why := r.denialReason(c.Identity); why != "" {
+	// The node that has forwarded a call has checked its metadata.
+	if why := r.denialReason(c.Identity, c.Forwarded || teamscope.IsAccepted(ctx)); why != "" {
 		return nil, s.node.Refuse(s.node.Deny(ctx, c, method, why), "")
 	}
 	return backend.WithCaller(ctx, c), nil

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 
+	"github.com/witnessd/witnessd/internal/teamscope"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -18,6 +19,7 @@ type right struct {
 	minRole identity.Role // the minimum role of a user
 	scope   scope
 	change  bool // the call is audited
+	optIn   bool // users with labels are denied unless the call accepts the scope; see package teamscope
 }
 
 // scope defines how a method treats users who are limited to pairs by label.
@@ -40,6 +42,11 @@ func viewerRight(s scope) right {
 
 func adminRight(s scope) right {
 	return right{kind: identity.User, minRole: identity.Admin, scope: s, change: true}
+}
+
+func withOptIn(r right) right {
+	r.optIn = true
+	return r
 }
 
 // rightsTable returns the access rules by method. A method without a row is denied to everyone, and fails a test.
@@ -71,11 +78,11 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewerRight(scopePair),
 
 		// A campaign needs access to everything that it touches; see fleet.Access.
-		witnessv1.AdminService_ExplainCampaign_FullMethodName: viewerRight(scopeAnswer),
-		witnessv1.AdminService_ListCampaigns_FullMethodName:   viewerRight(scopeAnswer),
-		witnessv1.AdminService_WatchCampaign_FullMethodName:   viewerRight(scopeAnswer),
-		witnessv1.AdminService_StartCampaign_FullMethodName:   fleetOperator,
-		witnessv1.AdminService_StopCampaign_FullMethodName:    fleetOperator,
+		witnessv1.AdminService_ExplainCampaign_FullMethodName: withOptIn(viewerRight(scopeAnswer)),
+		witnessv1.AdminService_ListCampaigns_FullMethodName:   withOptIn(viewerRight(scopeAnswer)),
+		witnessv1.AdminService_WatchCampaign_FullMethodName:   withOptIn(viewerRight(scopeAnswer)),
+		witnessv1.AdminService_StartCampaign_FullMethodName:   withOptIn(fleetOperator),
+		witnessv1.AdminService_StopCampaign_FullMethodName:    withOptIn(fleetOperator),
 
 		// Changes that cannot lose data.
 		witnessv1.AdminService_Switchover_FullMethodName: operator,
@@ -98,8 +105,8 @@ func rightsTable() map[string]right {
 		// It can roll an upgrade back.
 		witnessv1.AdminService_CancelOperation_FullMethodName: adminRight(scopePair),
 		// A user with labels cannot add a host with these; see fleet.Access.
-		witnessv1.AdminService_SetReplica_FullMethodName:    adminRight(scopePair),
-		witnessv1.AdminService_ReplaceMirror_FullMethodName: adminRight(scopePair),
+		witnessv1.AdminService_SetReplica_FullMethodName:    withOptIn(adminRight(scopePair)),
+		witnessv1.AdminService_ReplaceMirror_FullMethodName: withOptIn(adminRight(scopePair)),
 		witnessv1.AdminService_RemovePair_FullMethodName:    adminRight(scopePair),
 		witnessv1.AdminService_AdoptPair_FullMethodName:     adminRight(scopePair),
 		// Labels define ownership, so a user who is limited by them must not change them.
@@ -141,7 +148,7 @@ func witnessRights() map[string]right {
 
 // denialReason returns why an identity may not make the call, or "" if it may. Labels are checked here only for calls
 // on the whole witness, and otherwise where the pair is known.
-func (r right) denialReason(who identity.Identity) string {
+func (r right) denialReason(who identity.Identity, optedIn bool) string {
 	switch {
 	case r.anyone:
 		return ""
@@ -155,6 +162,8 @@ func (r right) denialReason(who identity.Identity) string {
 		return who.String() + " needs role " + string(r.minRole)
 	case r.kind == identity.User && r.scope == scopeWitness && len(who.Labels) > 0:
 		return "the call affects the whole witness, but " + who.String() + " is limited to pairs by label"
+	case r.optIn && !optedIn && len(who.Labels) > 0:
+		return who.String() + " is limited to pairs by label, so the call needs the metadata " + teamscope.Header
 	}
 	return ""
 }

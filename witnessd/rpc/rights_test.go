@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/witnessd/witnessd/internal/teamscope"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
@@ -62,7 +63,7 @@ func TestEveryCallHasARow(t *testing.T) {
 			t.Errorf("%s has a row in rights.go, but is not served", m)
 		}
 	}
-	if table["/witness.v1.AdminService/Nothing"].denialReason(identity.Identity{}) == "" {
+	if table["/witness.v1.AdminService/Nothing"].denialReason(identity.Identity{}, true) == "" {
 		t.Error("a call without a row is permitted")
 	}
 }
@@ -86,12 +87,11 @@ func TestRights(t *testing.T) {
 	}
 	b.WriteString("\n")
 	table := rightsTable()
-	for _, m := range slices.Sorted(maps.Keys(servedMethods(t))) {
-		r := table[m]
-		fmt.Fprintf(&b, "%-70s", strings.TrimPrefix(m, "/"))
+	writeRow := func(title string, r right, optedIn bool) {
+		fmt.Fprintf(&b, "%-70s", title)
 		for _, n := range names {
 			word := "-"
-			if r.denialReason(who[n]) == "" {
+			if r.denialReason(who[n], optedIn) == "" {
 				word = "yes"
 				if len(who[n].Labels) > 0 && (r.scope == scopePair || r.scope == scopeAnswer) {
 					word = "its pairs"
@@ -100,6 +100,11 @@ func TestRights(t *testing.T) {
 			fmt.Fprintf(&b, "%-10s", word)
 		}
 		b.WriteString("\n")
+	}
+	for _, m := range slices.Sorted(maps.Keys(servedMethods(t))) {
+		if writeRow(m[1:], table[m], false); table[m].optIn {
+			writeRow(m[1:]+" with "+teamscope.Header, table[m], true)
+		}
 	}
 	got := strings.ReplaceAll(b.String(), " \n", "\n")
 	for strings.Contains(got, " \n") {

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/progress"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/teamscope"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -53,7 +54,7 @@ func execute(ctx context.Context, s environment, args []string) int {
 	root.SetErr(s.err)
 	addCompletionCommand(root)
 	r.configureHelp(root)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(teamscope.Accept(ctx))
 	if r.nodes != nil {
 		err = errors.Join(err, r.nodes.Close())
 	}

@@ -26,6 +26,9 @@ func Due(r Record, w Watch, now Instant) Instant {
 		s := &w.replicas[i].seen
 		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy), w.SpareDue(r))
 	}
+	if r.Stage != StageReady {
+		deadlines = append(deadlines, overrideAdoptionDue(r, w))
+	}
 	if r.Procedure != nil {
 		for _, m := range r.Hosts() {
 			deadlines = append(deadlines, w.lostAt(r, m.Host))
@@ -59,4 +62,10 @@ func adoptionDue(r Record, w Watch) Instant {
 		longest = max(longest, s.Report.LongestLease)
 	}
 	return w.Since.Add(longest)
+}
+
+// overrideAdoptionDue returns when a restored pair may adopt a break glass. Until then another host may report a later
+// epoch, also one whose new boot must first be admitted (rule R17).
+func overrideAdoptionDue(r Record, w Watch) Instant {
+	return adoptionDue(r, w).Add(w.InitialInterval + r.LongestLease)
 }

@@ -26,8 +26,8 @@ func overrideOf(r Record, w *Watch) *Report {
 // lease to wait for. But if the partner is serving as the recorded primary, the operator's confirmation was wrong
 // or is outdated, and the partner stays primary: the overridden host may come back from repair weeks later.
 func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
-	if awaitsAdoption(r, w) && now < adoptionDue(r, w).Add(w.InitialInterval+r.LongestLease) {
-		return w, nil // another host may be about to report a later epoch, once rule R17 admits its new boot
+	if awaitsAdoption(r, w) && now < overrideAdoptionDue(r, w) {
+		return w, nil
 	}
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(

@@ -59,6 +59,9 @@ func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
 	if d.marks = d.marks.Merge(m); d.marks.Since > f.Since {
 		*f = DataFile{Since: d.marks.Since, LossAccepted: d.marks.Since > 1 && s.File.Primary != s.Self}
 		*d = dataState{marks: d.marks, timeline: d.timeline}
+		if f.LossAccepted { // even the same primary may have other data now, so this copy must be compared again
+			s.File.Followed = min(s.File.Followed, Epoch(f.Since-1))
+		}
 		s.saveFile(o)
 	}
 	if !s.engine.Running && s.op == OpNone {

@@ -281,6 +281,20 @@ func TestTimelinesAreUnique(t *testing.T) {
 	})
 }
 
+// TestReplicasAfterKeptOlderData: the primary is the same host, but its replicas have diverged from it.
+func TestReplicasAfterKeptOlderData(t *testing.T) {
+	runSiteScenarios(t, pair.Protection{}, []scenario{{"they are compared", func(t *testing.T, w *world) {
+		w.revertPausedPrimary(t)
+		w.acceptLoss(w.missingWrites(w.hosts["a"].db))
+		w.mustSubmit(t, pair.PromoteReplicaRequest{Target: "a", AcceptLoss: true, By: "op"})
+		if w.run(100 * time.Millisecond); w.hosts["c"].file.Epoch != 2 || w.hosts["c"].file.Followed != 1 {
+			t.Errorf("before its rejoin, c has the file %+v", w.hosts["c"].file)
+		}
+		w.setMode(t, pair.ModeAutomatic)
+		w.wantRecovery(t)
+	}}})
+}
+
 // TestRevertedUpgrade checks rule R27 across a major upgrade, whose positions cannot be compared with earlier marks.
 func TestRevertedUpgrade(t *testing.T) {
 	for _, opaque := range []bool{false, true} {

@@ -145,11 +145,12 @@ func (a *agent) snapshotDisks() (revert func()) {
 		a.powerOff()
 		for i, was := range hosts {
 			h, db := a.parts[i], &databases[i]
+			void := h.hasUnrecordedOverride() // no other machine has marks of it; see docs/reference/guarantees.md
 			h.file, h.known, h.w.reverted = was.file, was.known, true
 			h.db.log, h.db.data, h.db.branch, h.db.done = slices.Clip(db.log), db.data, db.branch, len(db.log)
 			h.db.system, h.db.pending, h.db.timeline = db.system, db.pending, db.timeline
 			h.w.acceptLoss(slices.DeleteFunc(h.w.missingWrites(h.db), func(id int) bool { // no copy has them any more
-				return slices.ContainsFunc(h.w.parts, func(other *host) bool { return other.db.hasWrite(id) })
+				return !void && slices.ContainsFunc(h.w.parts, func(other *host) bool { return other.db.hasWrite(id) })
 			}))
 		}
 		a.e.logf("the disks of %s go back to a snapshot", a.name)

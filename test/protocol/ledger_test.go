@@ -127,8 +127,7 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 		}
 	case pair.Adopt:
 		for _, m := range after.Hosts() {
-			// A break glass voids the marks, and so does a restore if an epoch file is lost.
-			if w.reverted && (b.Override || !w.hosts[string(m.Host)].known) {
+			if w.reverted && !w.hosts[string(m.Host)].known { // a restore voids the marks if an epoch file is lost
 				w.acceptLoss(w.missingWrites(w.primary().db))
 			}
 			if f := w.hosts[string(m.Host)].file; pair.Epoch(f.Epoch) >= after.Epoch {

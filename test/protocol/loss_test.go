@@ -81,6 +81,9 @@ func (w *world) checkLoss(h *host, recent []pair.Activity) {
 		hasSpare:  h.id() == r.Mirror && pair.SpareVerdict(r, watch, now).OK(),
 		protected: pair.ConditionOf(r, watch, now, nil).Protection == pair.ProtectionReady,
 	}
+	if slices.ContainsFunc(w.fleet.all, campaign.Campaign.UnderWay) {
+		l.protected = false // its next step can begin before the loss is detected
+	}
 	if w.slots == 1 {
 		l.queueing = time.Duration(len(w.pairs)-1) * stopTime
 	}
@@ -168,7 +171,8 @@ func (l *hostLoss) spareLimit(w *world) time.Duration {
 // needsOperator reports whether the primary was lost while an operation had exposed the pair.
 func (l *hostLoss) needsOperator(r *pair.Record) bool {
 	d := l.before.Drill
-	rejoining := d != nil && (d.Step == pair.DrillReturn || d.Step == pair.DrillCount) // after the drill's promotions
+	// After the drill's promotions; the step may not have been recorded yet.
+	rejoining := d != nil && (d.Step == pair.DrillReturn || d.Step == pair.DrillCount || l.before.Right == pair.RightSole)
 	return r.Primary == l.host && r.Right == pair.RightSole && !l.ready && (rejoining || l.isExcusedBy(
 		"mirror exchange", "reclone of the mirror", "restart of the mirror", "promotion", "removal",
 		"upgrade (checking)", "upgrade (converting)", "upgrade (starting)", "upgrade (cloning)"))

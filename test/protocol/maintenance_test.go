@@ -28,7 +28,7 @@ func (d *database) beginTask(o task.Order) {
 	if o.Kind != task.Convert && o.Kind != task.Reclone {
 		return
 	}
-	if r := &d.h.w.record; r.Right == pair.RightLeased && !r.IsReplica(d.h.id()) {
+	if r := &d.h.w.record; r.Stage == pair.StageReady && r.Right == pair.RightLeased && !r.IsReplica(d.h.id()) {
 		d.h.w.violate("the data of %s is touched while the pair is armed", d.h.name)
 	}
 	d.flush()

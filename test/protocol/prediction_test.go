@@ -54,10 +54,6 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 	switch predicted.Fate {
 	case pair.FateServes:
 		want = string(r.Primary)
-		planned := r.Drill != nil || r.Policy.Preference.Host == r.Mirror
-		if last := w.record.Last; planned && last != r.Last && last.Done && last.Procedure.Kind == pair.KindSwitchover {
-			want = string(last.Procedure.Target) // a failback has followed, whatever was lost
-		}
 	case pair.FateMoves:
 		want = string(cmp.Or(predicted.To, r.Mirror))
 		if c, _ := r.Replicas.Find(w.record.Primary); predicted.To != "" && c.Spare {
@@ -70,13 +66,20 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 	case pair.FateUnknown:
 		return
 	}
+	final := want
+	if last := w.record.Last; want != "" && last != r.Last && last.Done && last.Procedure.Kind == pair.KindSwitchover &&
+		(r.Drill != nil || r.Policy.Preference.Host == last.Procedure.Target || last.Procedure.Campaign != "") {
+		final = string(last.Procedure.Target) // planned work has followed, whatever was lost
+	}
 	for _, h := range w.parts {
-		if serves := w.firstAck(h.name, w.now-2*time.Second) >= 0; serves != (h.name == want) {
+		if serves := w.firstAck(h.name, w.now-2*time.Second) >= 0; serves != (h.name == final) {
 			w.stall("wrong prediction", "%+v; %s serves: %t", predicted, h.name, serves)
 			return
 		}
 	}
-	if took := w.firstAck(want, at) - at; predicted.Fate == pair.FateMoves && (took-predicted.Outage).Abs() > r.Policy.Lease {
+	// The last lease may have been renewed a heartbeat before the loss.
+	took, earliest := w.firstAck(want, at)-at, predicted.Outage-r.Policy.Lease-r.Policy.Heartbeat
+	if predicted.Fate == pair.FateMoves && (took < earliest || took > predicted.Outage+r.Policy.Lease) {
 		w.stall("wrong prediction", "%+v; it took %v, and a lease is %v", predicted, took, r.Policy.Lease)
 	}
 }

@@ -198,7 +198,7 @@ func (s *schedule) assistAdoption(w *world) {
 	isRestored := func() bool { return w.record.Stage == pair.StageRestored }
 	for _, h := range w.parts {
 		_, listed := w.record.Host(pair.HostID(h.file.Primary))
-		if isRestored() && h.known && !listed && h.file.Hosts == nil {
+		if isRestored() && h.known && !listed && h.file.Hosts == nil && pair.Epoch(h.file.Epoch) > w.record.Epoch {
 			s.submitRequest(w, w.replicaRequest(h.file.Primary, false, 0))
 			return
 		}

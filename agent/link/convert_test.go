@@ -44,6 +44,7 @@ var notTaken = map[string]string{
 	"witness.v1.Policy.spare_after":       "the witness uses spares",
 	"witness.v1.Procedure.hosts_off":      "the witness evaluates it",
 	"witness.v1.Policy.preferred_primary": "the witness starts failbacks",
+	"witness.v1.Policy.sites":             "the witness chooses spares and warns",
 	"witness.v1.Policy.failback_window":   "the witness starts failbacks",
 	"witness.v1.Shared.trial":             "the witness fails back by itself",
 }

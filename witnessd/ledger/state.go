@@ -87,8 +87,23 @@ func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Chang
 		panic(fmt.Sprintf("ledger: log entry %d comes after entry %d", index, s.applied))
 	}
 	var d decoder
-	var result Result
-	var changes []*Change
+	result, changes := s.applyBody(&d, term, e)
+	if d.err != nil {
+		panic(fmt.Sprintf("ledger: log entry %d: %v: %s", index, d.err, upgradeHint))
+	}
+	if e.GetAudit() != nil {
+		changes = append(changes, s.applyAudit(e, result.Refusal))
+	}
+	s.applied = index
+	result.Index = index
+	for _, c := range changes {
+		c.Index, c.Term = index, term
+	}
+	return result, changes
+}
+
+// applyBody applies the body of an entry, unless d fails to decode it.
+func (s *state) applyBody(d *decoder, term uint64, e *logv1.Entry) (result Result, changes []*Change) {
 	switch b := e.GetBody().(type) {
 	case *logv1.Entry_Command:
 		if c := d.decodeCommand(b.Command); d.err == nil {
@@ -143,17 +158,6 @@ func (s *state) applyEntry(index, term uint64, e *logv1.Entry) (Result, []*Chang
 		if e.GetAudit() == nil {
 			d.fail("no body that this release knows")
 		}
-	}
-	if d.err != nil {
-		panic(fmt.Sprintf("ledger: log entry %d: %v: %s", index, d.err, upgradeHint))
-	}
-	if e.GetAudit() != nil {
-		changes = append(changes, s.applyAudit(e, result.Refusal))
-	}
-	s.applied = index
-	result.Index = index
-	for _, c := range changes {
-		c.Index, c.Term = index, term
 	}
 	return result, changes
 }

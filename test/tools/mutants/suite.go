@@ -104,8 +104,8 @@ type command struct {
 
 func (c command) equal(o command) bool { return c.suite == o.suite && slices.Equal(c.args, o.args) }
 
-// withFurtherSeeds returns the command, followed by its repetitions if it is a random test of the simulation. Any change
-// can shift what a seed draws, so a catch must not depend on one batch.
+// withFurtherSeeds returns the command, followed by its repetitions if it is a random test of the simulation. Any
+// change can shift what a seed draws, so a catch must not depend on one batch.
 func (c command) withFurtherSeeds() []command {
 	list := []command{c}
 	for n := 1; c.suite == simSuite && n <= extraBatches; n++ {

@@ -38,10 +38,10 @@ func AdmitCreate(v View, spec pair.Create) *pair.Refusal {
 // stop now. before is nil for a new pair.
 func (v *View) checkDrainsStaySafe(before *pair.Record, after pair.Record) *pair.Refusal {
 	bad := v.predictWithoutDrained(after)
-	if bad == nil || before != nil && v.predictWithoutDrained(*before) != nil {
-		return nil
+	if bad != nil && (before == nil || v.predictWithoutDrained(*before) == nil) {
+		return bad
 	}
-	return bad
+	return nil
 }
 
 func (v *View) predictWithoutDrained(r pair.Record) *pair.Refusal {

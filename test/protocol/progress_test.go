@@ -181,7 +181,8 @@ func (s *schedule) recoverMembers(w *world) bool {
 		for _, c := range w.record.Replicas.All() {
 			s.isolateHosts(string(c.Host))
 		}
-		return w.isSettled() || w.record.Stage != pair.StageReady || w.membersLackData()
+		return w.isSettled() || w.record.Stage != pair.StageReady || w.membersLackData() ||
+			slices.ContainsFunc(s.agents, s.isKeptOff) // for the adoption of another pair
 	})
 }
 

@@ -41,7 +41,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	s.task.checked = s.task.checked || e.UpgradePending || e.Running && e.Role == RolePrimary
 	s.trackResponsive(e)
 	s.compareWithMarks(&e, former.Running && former.Role == RolePrimary, now)
-	if e.SystemID != former.SystemID {
+	if e.SystemID != s.foreignID {
 		s.foreign = false // the data directory was replaced
 	}
 	if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {

@@ -96,8 +96,9 @@ type State struct {
 	shutdown  shutdown
 	hung      hungState
 	unmanaged bool
-	foreign   bool
-	allowed   bool // the fence was last told that the host may serve
+	foreign   bool   // the last rejoin found the data of another database
+	foreignID string // the identity of that data
+	allowed   bool   // the fence was last told that the host may serve
 	renewed   Renew
 	complaint string
 

@@ -298,7 +298,9 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	s.backoff = s.backoff.addFailure(e.Op, s.File, e.Err)
 	wait := s.backoff.nextDelay(now.Sub(s.opBegan))
 	s.failedOp, s.retryAt = e.Op, now.Add(wait)
-	s.foreign = e.Foreign
+	if s.foreign = e.Foreign; s.foreign {
+		s.foreignID = s.engine.SystemID
+	}
 	s.complaint = fmt.Sprintf("%v: %s", e.Op, e.Err)
 	if !e.Foreign && (e.Op != OpTask || isRetried(s.task.running.Kind)) {
 		s.complaint += s.backoff.retryText(wait)

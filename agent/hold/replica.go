@@ -112,6 +112,7 @@ func (s *State) assignRoles(epoch Epoch, primary, mirror string, o *out) {
 	if primary == s.Self || primary == f.Primary && epoch == f.Epoch+1 && f.Followed == f.Epoch {
 		f.Followed = epoch // no other primary can have written in between
 	}
+	s.foreign = s.foreign && primary == f.Primary // another primary may have the same database
 	if s.op == OpFollow && primary != f.Primary {
 		s.cancelOp(o) // a clone from the former primary cannot finish
 	}

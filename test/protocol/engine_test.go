@@ -124,7 +124,7 @@ func TestEngineTrouble(t *testing.T) {
 			if b := w.hosts["b"].db; !b.data || b.system != "y" {
 				t.Fatal("data of another database was touched")
 			}
-			w.hosts["b"].db.wipe()
+			w.hosts["b"].wipe() // the agent learns of the exit before it sees the empty directory
 			w.armedAgain(t)
 		}},
 		{"database of an exposed primary dies: restarted in place however often it fails", func(t *testing.T, w *world) {

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -291,6 +292,21 @@ func TestReplicasAfterKeptOlderData(t *testing.T) {
 			t.Errorf("before its rejoin, c has the file %+v", w.hosts["c"].file)
 		}
 		w.setMode(t, pair.ModeAutomatic)
+		w.wantRecovery(t)
+	}}})
+}
+
+// TestForeignPrimaryIsReplaced: replicas that have refused one primary's database try the next primary.
+func TestForeignPrimaryIsReplaced(t *testing.T) {
+	runSiteScenarios(t, pair.Protection{}, []scenario{{"they rejoin", func(t *testing.T, w *world) {
+		c := w.hosts["c"]
+		w.hosts["a"].db.system = "y"
+		c.db.kill()
+		w.waitFor(t, time.Minute, "c refuses", func() bool { return strings.Contains(c.report().Complaint, "another") })
+		w.hosts["a"].db.system = c.db.system
+		w.hosts["b"].restart()
+		w.armedAgain(t)
+		w.mustSubmit(t, pair.SwitchoverRequest{})
 		w.wantRecovery(t)
 	}}})
 }

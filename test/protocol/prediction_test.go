@@ -77,8 +77,8 @@ func (w *world) checkPrediction(r pair.Record, predicted pair.Prediction, at tim
 			return
 		}
 	}
-	// The last lease may have been renewed a heartbeat before the loss.
-	took, earliest := w.firstAck(want, at)-at, predicted.Outage-r.Policy.Lease-r.Policy.Heartbeat
+	// A prediction allows a second for the promotion, which may take far less.
+	took, earliest := w.firstAck(want, at)-at, predicted.Outage-r.Policy.Lease-stopTime
 	if predicted.Fate == pair.FateMoves && (took < earliest || took > predicted.Outage+r.Policy.Lease) {
 		w.stall("wrong prediction", "%+v; it took %v, and a lease is %v", predicted, took, r.Policy.Lease)
 	}

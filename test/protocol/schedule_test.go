@@ -155,9 +155,9 @@ func (s *schedule) endTransientFaults() {
 	}
 }
 
-// waitForReports runs for at least three heartbeats of any profile, and an election.
+// waitForReports outlasts an election, and the two thirds of the longest lease after which a report is overdue.
 func (s *schedule) waitForReports() {
-	s.run(7*time.Second + s.reportInterval + randomMillis(s.r, 0, 20_000))
+	s.run(9*time.Second + s.reportInterval + randomMillis(s.r, 0, 20_000))
 }
 
 func (w *world) summary() string {

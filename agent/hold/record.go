@@ -89,6 +89,9 @@ func (s *State) handleFirstResponse(e WitnessResponse) {
 	if neverArmed := s.Known && s.File.Epoch == 0 || e.Epoch == 0; !neverArmed {
 		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 	}
+	if s.promise != 0 && e.Longest > s.File.Longest {
+		s.promise = max(s.promise, s.Started.Add(e.Longest)) // R7: the file may have been reverted to an earlier policy
+	}
 	if !s.Known {
 		// R7: without an epoch file, earlier promises are unknown, so assume the longest.
 		s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
@@ -102,6 +105,9 @@ func (s *State) handleFirstResponse(e WitnessResponse) {
 func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	f := s.File
 	f.Name, f.Revision, f.Longest, f.Timing = e.Name, e.Revision, e.Longest, e.Timing
+	if s.promise.Sub(now) > e.Longest {
+		f.Longest = max(f.Longest, s.File.Longest) // R7: a reverted host may have granted a lease of an earlier policy
+	}
 	if e.Peer.Host != "" {
 		if e.Peer.Host != f.Peer.Host {
 			s.claim.partner = "" // that incarnation belonged to the former mirror

@@ -29,6 +29,34 @@ func TestPolicyChange(t *testing.T) {
 			w.wantSteady(t, from, 1)
 			w.armedAgain(t)
 		}},
+		{"a mirror that went back to longer leases remembers them through a restart", func(t *testing.T, w *world) {
+			b := w.hosts["b"]
+			w.oneWay("w", "b")
+			b.killAgent()
+			b.file.Longest, b.file.Timing.Lease = 12*time.Second, 12*time.Second
+			b.boot()
+			w.run(2 * time.Second)
+			clear(w.cuts)
+			w.isolateHosts("a")
+			w.run(2 * time.Second)
+			b.restart()
+			w.run(20 * time.Second)
+			w.servedBy(t, "b", w.now-time.Second, time.Second)
+		}},
+		{"a mirror that went back to shorter leases assumes the present ones", func(t *testing.T, w *world) {
+			b := w.hosts["b"]
+			file := b.file
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+			w.run(5 * time.Second)
+			w.cut("a", "w")
+			w.run(20 * time.Second)
+			w.isolateHosts("a")
+			b.killAgent()
+			b.file = file
+			b.boot()
+			w.run(20 * time.Second)
+			w.servedBy(t, "b", w.now-time.Second, time.Second)
+		}},
 		{"epoch learned from the partner is no policy learned from the witness", func(t *testing.T, w *world) {
 			// b learns epochs only from a, so it keeps granting 12 s leases. The witness must not assume that b has
 			// the shorter policy.

@@ -15,6 +15,10 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 		if r.isBusy() || r.worksOn(h) || w.Pending.Active {
 			return unknownFate(ReasonProcedureUnderWay, underWay(r, w))
 		}
+		if spare := NextSpare(r, w, now); spare != "" && r.Right == RightSole && w.SpareDue(r) < now.Add(r.Policy.Lease) &&
+			SpareVerdict(r, w, now).OK() { // the new epoch disarms site failover for a moment
+			return unknownFate(ReasonChangeUndecided, fmt.Sprintf("spare %s is about to become the mirror", spare))
+		}
 		if !w.lastKnown(r, h).Report.HearsPartner { // the pair is about to be disarmed, or its outage has begun
 			return unknownFate(ReasonPrimarySilent, fmt.Sprintf("site standby %s cannot reach %s", h, r.Primary))
 		}

@@ -46,6 +46,9 @@ func (s *schedule) drainAndLose() {
 	a.powerOff()
 	s.run(30 * time.Second)
 	for w, was := range before {
+		if last := w.record.Last; last != was.Last && last.Done && last.Procedure.Campaign != "" && w.record.IsReplica(host) {
+			was = w.record // a campaign has gone on after a spare had replaced the host
+		}
 		spare := was.IsReplica(w.record.Mirror) // its exchange begins an epoch
 		if w.record.Epoch != was.Epoch && !spare || w.firstAck(string(was.Primary), w.now-2*time.Second) < 0 {
 			w.stall("unsafe drain", "without %s, %s did not keep serving: %s", host, was.Primary, w.summary())

@@ -94,10 +94,12 @@ func withoutPlannedWork(r pair.Record) (_ pair.Record, work string) {
 // proposedRepair names the change of roles with which the leader would answer an event, or returns "".
 func (w *world) proposedRepair(r pair.Record, ev pair.Event) string {
 	watch, acts := pair.Step(r, w.leader.watch, ev, w.leader.instant())
-	if len(acts) > 0 && watch.IsPreempting() && !w.leader.watch.IsPreempting() {
-		c := acts[0].(pair.Propose).Command
+	for len(acts) > 0 && watch.IsPreempting() && !w.leader.watch.IsPreempting() {
+		i := slices.IndexFunc(acts, func(a pair.Action) bool { _, ok := a.(pair.Propose); return ok })
+		c := acts[i].(pair.Propose).Command
 		after, _, _ := r.Apply(c, c.Term)
-		_, acts = pair.Step(after, watch, pair.Applied{Before: r, Body: c.Body}, w.leader.instant())
+		watch, acts = pair.Step(after, watch, pair.Applied{Before: r, Body: c.Body}, w.leader.instant())
+		r = after
 	}
 	for _, a := range acts {
 		p, _ := a.(pair.Propose)

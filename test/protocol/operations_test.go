@@ -145,7 +145,8 @@ func (s *schedule) drawRole(h *host, r *rand.Rand) {
 func replaceMirror(s *schedule, r *rand.Rand) {
 	w := s.anyPair(r)
 	others := slices.DeleteFunc(s.hostNames(), func(name string) bool { return slices.Contains(w.memberNames(), name) })
-	if len(others) == 0 {
+	// The break glass of a removed host is never recorded, so its partner could not be started again.
+	if len(others) == 0 || slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride) {
 		return
 	}
 	name := pick(r, others...)

@@ -89,6 +89,22 @@ func TestRevertedPrimary(t *testing.T) {
 				t.Error("acknowledged writes were lost")
 			}
 		}},
+		{"likewise if the waiver comes before that host is admitted", func(t *testing.T, w *world) {
+			backup, b := w.record, w.hosts["b"]
+			w.hosts["a"].powerOff()
+			w.run(10 * time.Second)
+			b.powerOff()
+			b.loseFile()
+			w.reverted = true
+			w.restore(backup, 0)
+			w.bootHosts("a", "b")
+			w.run(time.Second)
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b"})
+			w.isolateHosts("b")
+			w.run(3 * time.Second)
+			clear(w.cuts)
+			w.wantClosed(t, "a")
+		}},
 		{"the mirror's agent has seen no mark: its commits are still kept", func(t *testing.T, w *world) {
 			a := w.hosts["a"]
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})

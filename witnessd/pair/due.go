@@ -27,7 +27,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy), w.SpareDue(r))
 	}
 	if r.Stage != StageReady {
-		deadlines = append(deadlines, overrideAdoptionDue(r, w))
+		deadlines = append(deadlines, allReportsDue(r, w))
 	}
 	if r.Procedure != nil {
 		for _, m := range r.Hosts() {
@@ -64,8 +64,8 @@ func adoptionDue(r Record, w Watch) Instant {
 	return w.Since.Add(longest)
 }
 
-// overrideAdoptionDue returns when a restored pair may adopt a break glass. Until then another host may report a later
-// epoch, also one whose new boot must first be admitted (rule R17).
-func overrideAdoptionDue(r Record, w Watch) Instant {
+// allReportsDue returns when each running host of a restored pair has reported, also one that rule R17 must first
+// admit. Until then a host may still turn out to have a later epoch or newer data.
+func allReportsDue(r Record, w Watch) Instant {
 	return adoptionDue(r, w).Add(w.InitialInterval + r.LongestLease)
 }

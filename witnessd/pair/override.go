@@ -26,7 +26,7 @@ func overrideOf(r Record, w *Watch) *Report {
 // lease to wait for. But if the partner is serving as the recorded primary, the operator's confirmation was wrong
 // or is outdated, and the partner stays primary: the overridden host may come back from repair weeks later.
 func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
-	if awaitsAdoption(r, w) && now < overrideAdoptionDue(r, w) {
+	if awaitsAdoption(r, w) && now < allReportsDue(r, w) {
 		return w, nil
 	}
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)

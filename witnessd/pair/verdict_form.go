@@ -86,6 +86,11 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 			string(m.Host)+" has reported its epoch file", ReasonFileMissing, func() string {
 				return fmt.Sprintf("%s: %s", m.Host, fileText(s, waived))
 			})
+		if waived && !s.Heard && *w.hostState(&r, m.Host).refusedAt != 0 && now < allReportsDue(r, w) {
+			q.require(false, string(m.Host)+" is admitted", ReasonGrace, func() string {
+				return fmt.Sprintf("the agent of %s has just started, and may have newer data", m.Host)
+			})
+		}
 		if !s.Heard || !s.Report.FileKnown {
 			gap = waivedEpochGap
 			continue

@@ -169,8 +169,8 @@ func (s *State) protectUnmarked(o *out) {
 func (s *State) markReceived(o *out) {
 	mark, received := &s.data.marks.Acknowledged, &s.File.Data.Received
 	end := s.engine.History.EndOf(mark.Point)
-	// A former primary has no mark of its own after a crash. Until it has rejoined, only this one protects its commits.
-	first := received.IsZero() && !mark.IsZero() && !s.File.Data.Unmarked && s.File.Data.Former.Epoch+1 < mark.Epoch
+	// A crashed primary, or a host that has lost its file, has no mark. Until it rejoins, this one protects its commits.
+	first := received.IsZero() && !mark.IsZero() && !s.File.Data.Unmarked
 	newBranch := !end.IsZero() && (s.File.Data.Unmarked || !end.SameBranch(received.Point))
 	if mark.Epoch == uint64(s.File.Epoch) && (first || newBranch) {
 		*received, s.File.Data.Unmarked = *mark, false

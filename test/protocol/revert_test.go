@@ -137,6 +137,18 @@ func TestRevertedPrimary(t *testing.T) {
 			w.bootHosts("a", "b")
 			w.wantClosed(t, "b")
 		}},
+		{"so does a stopped mirror that has lost its epoch file", func(t *testing.T, w *world) {
+			b, revert := w.hosts["b"], w.snapshotAfterBatch("a")
+			w.setMode(t, pair.ModeManual)
+			b.powerOff()
+			b.loseFile()
+			b.db.opaque = true
+			revert()
+			w.bootHosts("a", "b")
+			if w.wantClosed(t, "a"); b.file.Data.Received.IsZero() {
+				t.Error("b would forget the mark in a reboot")
+			}
+		}},
 		{"exposed: the mark is logged when it falls silent", func(t *testing.T, w *world) {
 			w.loseMirror(t)
 			w.snapshotAfterBatch("a")()

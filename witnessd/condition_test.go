@@ -42,7 +42,11 @@ func TestSiteReadinessAgreesWithWhatIf(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTwoSites(t)
 		w.armSite()
-		w.stop("n3")
+		unused := "n3" // a and b each report through one node only
+		if w.a.via[0] == unused || w.b.via[0] == unused {
+			unused = "n2"
+		}
+		w.stop(unused)
 		time.Sleep(15 * time.Second)
 		p := w.getPair("n1")
 		lost, err := w.adminClient("n1").ListPredictions(t.Context(),

@@ -207,7 +207,9 @@ func (s *schedule) assistAdoption(w *world) {
 		}
 	}
 	for _, h := range w.parts {
-		if isRestored() && !h.known {
+		if _, listed := w.record.Host(h.id()); isRestored() && !h.known && !listed && h.db.primary {
+			s.submitRequest(w, w.replicaRequest(h.name, false, 0)) // naming it in pair adopt would state that it is off
+		} else if isRestored() && !h.known {
 			w.reverted = true // the files that are left may name a primary with older data
 			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})
 		}

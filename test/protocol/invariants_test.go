@@ -46,7 +46,8 @@ func (w *world) checkReplicaCommand(before *pair.Record, body pair.Body) {
 	w.trackStrict()
 	switch b := body.(type) {
 	case pair.Arm:
-		if db := w.hosts[string(before.Mirror)].db; db.data && !w.reverted && len(w.missingWrites(db)) > 0 {
+		overtaken := slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride) // proposed before that break glass
+		if db := w.hosts[string(before.Mirror)].db; db.data && !w.reverted && !overtaken && len(w.missingWrites(db)) > 0 {
 			w.violate("I2: armed although %s lacks acknowledged writes", before.Mirror)
 		}
 	case pair.ExchangeMirror:

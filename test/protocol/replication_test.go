@@ -86,7 +86,7 @@ type lagMeter struct {
 // measureLag processes a message from another host.
 func (h *host) measureLag(msg *hold.PartnerMessage) {
 	if m := &h.meter; msg.Engine.Role == hold.RolePrimary {
-		if m.contact = h.w.now; m.missing <= uint64(len(h.db.log)) {
+		if m.contact = h.w.now; m.missing <= uint64(len(h.db.log)) || m.missing > msg.Engine.Position {
 			m.missing, m.missingAt = msg.Engine.Position, h.w.now
 		}
 	}

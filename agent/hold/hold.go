@@ -429,8 +429,10 @@ func (s *State) handleForget(o *out) {
 	if s.op != OpNone {
 		o.add(Do{Op: OpNone})
 	}
+	// A lease that the witness has never backed may come from a partner that was reverted to before this host left.
+	unconfirmed := !s.haveRecord && s.mark == Mark{}
 	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying &&
-		(!s.allowed || s.isOverridden()) {
+		(!s.allowed || s.isOverridden() || unconfirmed) {
 		// Removing the pair must not open a database that may be running as a primary without a right. A pair that
 		// never began has not touched the database, so nothing is fenced then.
 		o.add(Fence{Why: "the pair was removed, and this host had no write lease for it"})

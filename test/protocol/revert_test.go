@@ -339,6 +339,21 @@ func TestForeignPrimaryIsReplaced(t *testing.T) {
 	}}})
 }
 
+// TestReplacedHostBesideRevertedPartner: the two reopen their old epoch, until the witness dismisses the replaced host.
+func TestReplacedHostBesideRevertedPartner(t *testing.T) {
+	runScenarios(t, []scenario{{"it stops", func(t *testing.T, w *world) {
+		a := w.hosts["a"]
+		w.loseWitness()
+		a.powerOff()
+		a.boot()
+		w.waitFor(t, time.Minute, "a opens on its partner's lease", a.db.isOpen)
+		a.forgetPair()
+		if w.run(time.Second); a.db.running {
+			t.Error("a keeps running as a primary")
+		}
+	}}})
+}
+
 // TestRevertedUpgrade checks rule R27 across a major upgrade, whose positions cannot be compared with earlier marks.
 func TestRevertedUpgrade(t *testing.T) {
 	for _, opaque := range []bool{false, true} {

@@ -73,7 +73,7 @@ func (r *Record) listReplicasIn(site string) (hosts []HostID) {
 }
 
 // rememberSites records the sites that a command makes the pair leave, and forgets them when it is back. A pair that
-// stops spanning sites remembers them whoever has asked, because an operator's exchange may be a repair too.
+// stops spanning sites always remembers them, because an operator's exchange may be a repair too.
 func (r *Record) rememberSites(before *Record, body Body) {
 	home, was, is := &r.Policy.Sites, before.currentSites(), r.currentSites()
 	if home.Declared || is == was {

@@ -92,7 +92,7 @@ func (i instance) isKnown() bool { return i.isReachable() && i.stateErr == nil }
 func (i instance) label() string { return cmp.Or(i.Name, i.address) }
 
 // missingGrants returns the statements that give the login what it lacks.
-func (f facts) missingGrants(i instance) []tsql.Statement {
+func (f *facts) missingGrants(i instance) []tsql.Statement {
 	if i.Sysadmin {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (f facts) missingGrants(i instance) []tsql.Statement {
 }
 
 // pairGroups returns the configured groups that the local instance knows.
-func (f facts) pairGroups() []Group {
+func (f *facts) pairGroups() []Group {
 	var groups []Group
 	for _, name := range f.config.GroupNames() {
 		if g, ok := f.local.Group(name); ok && f.mode == sqlserver.ModeAvailability {
@@ -111,7 +111,7 @@ func (f facts) pairGroups() []Group {
 }
 
 // pairSessions returns the local mirroring sessions that belong to the pair.
-func (f facts) pairSessions() []sqlserver.MirroringRow {
+func (f *facts) pairSessions() []sqlserver.MirroringRow {
 	if f.mode == sqlserver.ModeAvailability {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (f facts) pairSessions() []sqlserver.MirroringRow {
 }
 
 // pairDatabases returns the names of the databases that fail over together.
-func (f facts) pairDatabases() []string {
+func (f *facts) pairDatabases() []string {
 	names := slices.Clone(f.config.Databases)
 	if len(names) == 0 {
 		for _, s := range f.pairSessions() {
@@ -138,7 +138,7 @@ type peer struct {
 	configurationOnly bool
 }
 
-func (f facts) peers() []peer {
+func (f *facts) peers() []peer {
 	var peers []peer
 	add := func(p peer) {
 		if !slices.ContainsFunc(peers, func(o peer) bool { return sqlserver.SamePartnerAddress(o.url, p.url) }) {
@@ -159,7 +159,7 @@ func (f facts) peers() []peer {
 }
 
 // witnessURLs returns the URLs of SQL Server's own witness and of its spares.
-func (f facts) witnessURLs() []string {
+func (f *facts) witnessURLs() []string {
 	urls := append([]string{f.config.Rescue.Witness}, f.config.Rescue.Spares...)
 	for _, s := range f.pairSessions() {
 		urls = append(urls, s.Witness)
@@ -173,7 +173,7 @@ type sessionProblem struct {
 }
 
 // sessionProblems applies the mirroring engine's rules to each session of the pair.
-func (f facts) sessionProblems() []sessionProblem {
+func (f *facts) sessionProblems() []sessionProblem {
 	if f.mode != sqlserver.ModeMirroring {
 		return nil
 	}

@@ -47,6 +47,9 @@ func (i *Instance) reconcileRoles(s *session, m message) {
 	switch {
 	case s.Role == rolePrincipal && m.Role == roleMirror:
 		i.attachMirror(s, m)
+	case s.Role == roleMirror && m.Role == roleMirror && s.Witness != "" && s.Seq > m.Seq:
+		// This side stepped down for a takeover whose grant never reached the partner. It still has every commit.
+		s.taking = &takeover{seq: s.Seq + 1, manual: true}
 	case s.Role == rolePrincipal && m.Role == rolePrincipal:
 		if m.Seq > s.Seq || m.Seq == s.Seq && i.advertise < s.Partner {
 			i.stepDown(s, m.Seq)

@@ -76,7 +76,7 @@ func TestAdoptRefused(t *testing.T) {
 			}
 			check(t, appendText(a.inst.Path("postgresql.conf"), way.later+"\n"))
 			if way.unfit {
-				a.Engine.cfg.Listen = "127.0.0.1:1"
+				a.editConfig().Listen = "127.0.0.1:1"
 			}
 			before := a.readGateFiles()
 			err := a.Promote(timeoutContext(t, eventTimeout), b.asPeer())

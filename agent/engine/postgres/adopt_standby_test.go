@@ -34,7 +34,7 @@ func TestAdoptStandby(t *testing.T) {
 			a.mustExec("create table t (n int)")
 
 			a.becomePrimary(b)
-			b.Engine.cfg.Settings = map[string]string{"restore_command": "false"}
+			b.editConfig().Settings = map[string]string{"restore_command": "false"}
 			if steps := b.becomeMirror(a); strings.TrimSuffix(steps, " catch-up") != "attach" {
 				t.Errorf("got the steps %q, want only attach", steps)
 			}

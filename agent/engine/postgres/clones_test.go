@@ -27,7 +27,7 @@ func TestSlowRestore(t *testing.T) {
 	a, b := newHosts(t)
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
-	b.Engine.cfg.Settings = map[string]string{"restore_command": "sleep 12; false", "cluster_name": "15/main"}
+	b.editConfig().Settings = map[string]string{"restore_command": "sleep 12; false", "cluster_name": "15/main"}
 	if clones, err := b.followCountingClones(1, time.Minute, a); clones != 1 || err != nil {
 		t.Errorf("%d clones; the mirror follows: %v", clones, err)
 	}
@@ -169,7 +169,7 @@ func TestOnlyCopy(t *testing.T) {
 func TestCloneOnWALDisk(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)
-	b.Engine.cfg.Rejoin.KeepDiverged = 0
+	b.editConfig().Rejoin.KeepDiverged = 0
 	disk := filepath.Join(filepath.Dir(b.cfg.DataDir), "wal")
 	fill := onSmallDisk(t, disk, 24)
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))

@@ -106,9 +106,9 @@ func TestCorruptDataCloned(t *testing.T) {
 			for range maxDataFaults {
 				refused("a start that fails")
 			}
-			b.Engine.cfg.Rejoin.AllowClone = false
+			b.editConfig().Rejoin.AllowClone = false
 			refused("where no clone is allowed")
-			b.Engine.cfg.Rejoin.AllowClone = true
+			b.editConfig().Rejoin.AllowClone = true
 			if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
 				t.Errorf("rejoined by %q", steps)
 			}

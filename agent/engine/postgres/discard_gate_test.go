@@ -33,7 +33,7 @@ func TestKeepsCommits(t *testing.T) {
 	peer.Keep = []lineage.Point{mark.WholeBranch()}
 	peer.OnDiverged = func(d engine.Divergence) { reported = append(reported, d) }
 	for _, rewind := range []bool{true, false} {
-		b.Engine.cfg.Rejoin.AllowRewind = rewind
+		b.editConfig().Rejoin.AllowRewind = rewind
 		if err := b.Follow(timeoutContext(t, eventTimeout), peer, nil); !errors.Is(err, engine.ErrKeepsCommits) {
 			t.Fatalf("allow_rewind %v: got %v, want ErrKeepsCommits", rewind, err)
 		}

@@ -155,7 +155,7 @@ func TestFenceDuringFollow(t *testing.T) {
 		t.Errorf("the fenced call returned %v", err)
 	}
 	t.Logf("a clone was cut short in %v", time.Since(began))
-	b.Engine.cfg.Rejoin.CloneRate = ""
+	b.editConfig().Rejoin.CloneRate = ""
 	b.becomeMirror(a)
 }
 

@@ -82,13 +82,13 @@ func TestRejoinFromArchive(t *testing.T) {
 	damaged := b.queryValue("select pg_walfile_name(pg_current_wal_insert_lsn())")
 	b.outrunMirror()
 	b.runShell("mv ../../archive/" + damaged + " ../../archive/hidden")
-	a.Engine.cfg.Rejoin.AllowClone = false
+	a.editConfig().Rejoin.AllowClone = false
 	err := a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), nil)
 	if !errors.Is(err, engine.ErrNeedsClone) {
 		t.Fatalf("got %v at a gap in the archive, want a refused clone", err)
 	}
 	a.awaitState("a standby that still runs", func(s engine.State) bool { return s.Running })
-	a.Engine.cfg.Rejoin.AllowClone = true
+	a.editConfig().Rejoin.AllowClone = true
 	b.runShell("mv ../../archive/hidden ../../archive/" + damaged)
 	b.runShell("dd if=/dev/zero bs=48 seek=1 count=1 conv=notrunc of=../../archive/" + damaged)
 	rejoin(a, b, 1)
@@ -100,10 +100,10 @@ func TestCloneCommand(t *testing.T) {
 	a.runShell(fmt.Sprintf("%s/pg_basebackup -h %s -p %s -U postgres -c fast -N -X none -D ../../archive/base && "+
 		"touch ../../archive/base/global/restored", a.inst.BinDir(), a.cfg.SocketDir, a.inst.ListenPort()))
 	a.outrunMirror()
-	b.Engine.cfg.Rejoin.AllowClone = false // A request overrides it.
+	b.editConfig().Rejoin.AllowClone = false // A request overrides it.
 	reclone := func(then string, wantBackup bool) {
 		t.Helper()
-		b.Engine.cfg.Rejoin.CloneCommand = `cp -R ../../archive/base/. "$PGDATA" && ` + then
+		b.editConfig().Rejoin.CloneCommand = `cp -R ../../archive/base/. "$PGDATA" && ` + then
 		eventually(t, then, func() error { return b.Reclone(timeoutContext(t, eventTimeout), a.asPeer(), nil) })
 		if got := fsutil.Exists(b.inst.Path("global/restored")); got != wantBackup {
 			t.Errorf("%s: cloned from the backup: %v, want %v", then, got, wantBackup)
@@ -112,7 +112,7 @@ func TestCloneCommand(t *testing.T) {
 	}
 
 	// Interrupt the first clone when it is consistent, but lacks what is not archived yet.
-	b.Engine.cfg.Rejoin.CloneCommand = "cp -R ../../archive/base/. ."
+	b.editConfig().Rejoin.CloneCommand = "cp -R ../../archive/base/. ."
 	ctx, cancel := context.WithCancel(timeoutContext(t, eventTimeout))
 	defer cancel()
 	err := b.Reclone(ctx, a.asPeer(), func(p engine.Progress) {
@@ -130,7 +130,7 @@ func TestCloneCommand(t *testing.T) {
 
 	// This backup passes the checks, but does not start. Interrupt the copy of the primary that replaces it.
 	b.runShell("touch original")
-	b.Engine.cfg.Rejoin.CloneCommand += " && sed -i /CHECKPOINT/d backup_label"
+	b.editConfig().Rejoin.CloneCommand += " && sed -i /CHECKPOINT/d backup_label"
 	ctx, cancel = context.WithCancel(timeoutContext(t, eventTimeout))
 	defer cancel()
 	err = b.Reclone(ctx, a.asPeer(), func(p engine.Progress) {
@@ -141,7 +141,7 @@ func TestCloneCommand(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v, want the unusable backup deleted before the next copy", err)
 	}
-	b.Engine.cfg.Rejoin.AllowClone = true
+	b.editConfig().Rejoin.AllowClone = true
 	eventually(t, "the clone", func() error { return b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil) })
 	b.awaitRows("6")
 	if saved := b.savedDirs(); len(saved) != 1 || !fsutil.Exists(saved[0]+"/original") {

@@ -159,6 +159,18 @@ func (h *host) openEngine() {
 	h.Engine = e
 }
 
+// editConfig returns the open engine's configuration for a change, once no background check is reading it.
+func (h *host) editConfig() *Config {
+	h.t.Helper()
+	eventually(h.t, h.name+": background work", func() error {
+		if !h.tasks.IsIdle() {
+			return errors.New("still running")
+		}
+		return nil
+	})
+	return h.Engine.cfg
+}
+
 func testLogger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
 }

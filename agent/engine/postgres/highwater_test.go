@@ -302,7 +302,7 @@ func TestHighWaterLifecycle(t *testing.T) {
 		rows++
 		a.reopenEngine()
 		if round == 1 {
-			a.Engine.cfg.Rejoin.AllowRewind = false
+			a.editConfig().Rejoin.AllowRewind = false
 		}
 		if steps := a.rejoin(b); !strings.Contains(steps, []string{"rewind", "clone"}[round]) {
 			t.Errorf("rejoined by %s", steps)

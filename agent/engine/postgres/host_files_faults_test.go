@@ -162,7 +162,7 @@ func TestSocketInDataDir(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t, func(c *Config) { c.SocketDirs = "." })
 	diverge(t, a, b)
-	a.Engine.cfg.Rejoin.AllowClone = false
+	a.editConfig().Rejoin.AllowClone = false
 	wantErrorText(t, a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), nil), ".s.PGSQL.")
 	b.awaitWarning("rejoin_files", "socket")
 }

@@ -77,7 +77,7 @@ func TestRejoinIsCheckedFirst(t *testing.T) {
 	a, b := newPair(t)
 	diverge(t, a, b)
 	follow := func() error { return a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), nil) }
-	a.Engine.cfg.Rejoin.AllowClone = false
+	a.editConfig().Rejoin.AllowClone = false
 	b.runShell("echo x > x.bak; chmod 0 x.bak")
 	wantErrorText(t, follow(), "the server on b cannot read")
 	wantErrorText(t, a.Reclone(t.Context(), b.asPeer(), nil), "fix that on b")

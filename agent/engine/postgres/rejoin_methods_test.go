@@ -30,7 +30,7 @@ func TestThrottledClone(t *testing.T) {
 	a, b := newHosts(t)
 	a.becomePrimary(b)
 	const rate = 4 << 20
-	b.Engine.cfg.Rejoin.CloneRate = "4M"
+	b.editConfig().Rejoin.CloneRate = "4M"
 	var seen []engine.Progress
 	began := time.Now()
 	check(t, b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), func(p engine.Progress) {
@@ -240,7 +240,7 @@ func TestNoRoom(t *testing.T) {
 		!fsutil.Exists(kept) {
 		t.Errorf("a directory that must be kept: %v", err)
 	}
-	b.Engine.cfg.Rejoin.KeepDiverged = 0
+	b.editConfig().Rejoin.KeepDiverged = 0
 	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); !errors.Is(err, copies.ErrNoSpace) ||
 		!fsutil.Exists(kept) {
 		t.Errorf("a directory that may be the only copy: %v", err)

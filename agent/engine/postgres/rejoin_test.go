@@ -148,13 +148,13 @@ func TestClone(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	diverge(t, a, b)
-	a.Engine.cfg.Rejoin.AllowClone = false
+	a.editConfig().Rejoin.AllowClone = false
 	b.mustExec("revoke pg_checkpoint from " + a.cfg.ReplicationUser)
 	err := a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), nil)
 	if !errors.Is(err, engine.ErrNeedsClone) || !strings.Contains(err.Error(), "grant pg_checkpoint") {
 		t.Fatalf("got %v", err)
 	}
-	a.Engine.cfg.Rejoin.AllowClone = true
+	a.editConfig().Rejoin.AllowClone = true
 	if steps := a.rejoin(b); steps != "rewind clone keep-aside catch-up" {
 		t.Errorf("rejoined by %q", steps)
 	}

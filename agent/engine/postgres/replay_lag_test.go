@@ -23,7 +23,7 @@ func TestLowerSetting(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	check(t, a.Stop(timeoutContext(t, eventTimeout)))
-	a.Engine.cfg.Settings = map[string]string{"max_connections": "150"}
+	a.editConfig().Settings = map[string]string{"max_connections": "150"}
 	a.becomePrimary(b)
 	a.mustExec("insert into t values (1)")
 	reported := b.awaitState("has noticed", func(s engine.State) bool { return !s.Promotable })

@@ -23,7 +23,7 @@ func TestLowerSettings(t *testing.T) {
 			"max_prepared_transactions": "5", "max_locks_per_transaction": "80",
 		}
 	})
-	b.Engine.cfg.Settings = map[string]string{"max_connections": "50", "max_locks_per_transaction": "100"}
+	b.editConfig().Settings = map[string]string{"max_connections": "50", "max_locks_per_transaction": "100"}
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
@@ -34,7 +34,7 @@ func TestLowerSettings(t *testing.T) {
 
 	// Raising the setting on the primary pauses replay on the running mirror.
 	check(t, a.Stop(timeoutContext(t, eventTimeout)))
-	a.Engine.cfg.Settings["max_connections"] = "170"
+	a.editConfig().Settings["max_connections"] = "170"
 	a.becomePrimary(b)
 	ask := func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
 		return sqlconn.Query(ctx, b.newClient().PgConn, sql, args...)

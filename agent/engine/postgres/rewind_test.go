@@ -29,7 +29,7 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 	a, b := newPair(t, func(c *Config) {
 		c.Settings = map[string]string{"checkpoint_timeout": "1d", "max_wal_size": "10GB", "wal_keep_size": "0"}
 	})
-	a.Engine.cfg.Rejoin.AllowClone, b.Engine.cfg.Rejoin.AllowClone = false, false
+	a.editConfig().Rejoin.AllowClone, b.editConfig().Rejoin.AllowClone = false, false
 	failOver := func(from, to *host, rows string, lose func()) {
 		t.Helper()
 		to.awaitRows(rows)
@@ -50,9 +50,9 @@ func TestRewindWithoutCheckpoint(t *testing.T) {
 	a.crashServer()
 	b.becomePrimary(a)
 	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
-	a.Engine.cfg.Rejoin.AllowRewind = false // A rewind would ask b for a checkpoint.
+	a.editConfig().Rejoin.AllowRewind = false // A rewind would ask b for a checkpoint.
 	a.rejoin(b)
-	a.Engine.cfg.Rejoin.AllowRewind = true
+	a.editConfig().Rejoin.AllowRewind = true
 	b.fillSegments(3)
 	failOver(b, a, "4", func() {
 		timeline := b.observeState().Position.Timeline

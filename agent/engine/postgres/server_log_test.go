@@ -33,11 +33,11 @@ func TestStartFails(t *testing.T) {
 			}
 		}
 	}
-	a.Engine.cfg.Settings = map[string]string{"shared_preload_libraries": "none_such"}
+	a.editConfig().Settings = map[string]string{"shared_preload_libraries": "none_such"}
 	fails("none_such", "No such file")
-	a.Engine.cfg.Settings = map[string]string{"work_mem": "much", "logging_collector": "on"}
+	a.editConfig().Settings = map[string]string{"work_mem": "much", "logging_collector": "on"}
 	fails("work_mem", "contains errors")
-	a.Engine.cfg.Settings = map[string]string{"logging_collector": "on"}
+	a.editConfig().Settings = map[string]string{"logging_collector": "on"}
 	taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", a.cfg.Listen)
 	check(t, err)
 	fails("Address already in use", "Is another postmaster already running")

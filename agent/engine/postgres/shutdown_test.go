@@ -209,7 +209,7 @@ func TestArchiveLeft(t *testing.T) {
 	if err != nil || len(left) == 0 {
 		t.Fatalf("nothing is left: %v", err)
 	}
-	a.Engine.cfg.Settings["archive_command"] = command
+	a.editConfig().Settings["archive_command"] = command
 	// This file was archived, but not marked before the crash. Like many archives, this one rejects duplicates.
 	const refused = "000000010000000000000001"
 	check(t, os.WriteFile(filepath.Join(archive.dir, refused), nil, 0o644))

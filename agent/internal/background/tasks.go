@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,7 @@ type Tasks struct {
 	closed  bool
 	closing chan struct{}
 	workers sync.WaitGroup
+	running atomic.Int32
 }
 
 // Go runs work in a goroutine, or returns false after Close. The work keeps the values of ctx and outlives it. It is
@@ -31,7 +33,9 @@ func (t *Tasks) Go(ctx context.Context, until <-chan struct{}, work func(context
 		return false
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	t.running.Add(1)
 	t.workers.Go(func() {
+		defer t.running.Add(-1)
 		defer cancel()
 		work(ctx)
 	})
@@ -45,6 +49,9 @@ func (t *Tasks) Go(ctx context.Context, until <-chan struct{}, work func(context
 	})
 	return true
 }
+
+// IsIdle reports whether all work has returned.
+func (t *Tasks) IsIdle() bool { return t.running.Load() == 0 }
 
 // Starter runs work in a goroutine whose context outlives ctx, or returns false if it cannot do so now.
 type Starter func(ctx context.Context, work func(context.Context)) bool

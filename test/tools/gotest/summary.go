@@ -74,6 +74,10 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 		s.printf("%s", lines[len(lines)-1])
 	case e.Action == "pass":
 		s.passed++
+		// A report can appear in the output of any test that runs at the time, also of one that passes.
+		if text := strings.Join(lines, ""); strings.Contains(text, "WARNING: DATA RACE") {
+			s.printf("%s", text)
+		}
 	case e.Action == "skip" && e.Test != "":
 		reason := strings.TrimSpace(strings.Join(lines[:len(lines)-1], ""))
 		top, _, _ := strings.Cut(e.Test, "/")

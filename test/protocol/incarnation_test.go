@@ -252,3 +252,28 @@ func TestBreakGlass(t *testing.T) {
 		}},
 	})
 }
+
+// TestOldBreakGlassAndStuckPrimary: a host that returns from repair does not displace an exposed primary that
+// completes no commit at that moment.
+func TestOldBreakGlassAndStuckPrimary(t *testing.T) {
+	runScenarios(t, []scenario{{"exposed", func(t *testing.T, w *world) {
+		a, b := w.hosts["a"], w.hosts["b"]
+		w.loseWitness()
+		a.powerOff()
+		w.run(5 * time.Second)
+		b.step(hold.Override{})
+		w.runUntil(5*time.Second, func() bool { return b.file.Override })
+		b.powerOff()
+		w.electLeader(0)
+		a.boot()
+		w.run(20 * time.Second)
+		a.editReport = func(r *pair.Report) { r.Serving = false }
+		b.boot()
+		w.run(10 * time.Second)
+		if w.record.Primary != "a" {
+			t.Errorf("the only copy of the latest commits was displaced: %s", w.summary())
+		}
+		a.editReport = nil
+		w.armedAgain(t)
+	}}})
+}

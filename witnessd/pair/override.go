@@ -37,7 +37,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	if !w.areMembersCurrent(&r, now) || reported.Interval > 0 && reported.TermHeard != w.Term && w.Fresh(r, partner, now) {
 		return w, nil // with a long report interval, neither an old report nor a missing one shows whether it serves
 	}
-	serving := w.Host(&r, partner, now).Serves() && reported.TermHeard == w.Term
+	serving := isPrimaryInUse(w.Host(&r, partner, now)) && reported.TermHeard == w.Term
 	if r.Stage == StageReady && r.Primary == partner && serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
@@ -61,6 +61,13 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 		}
 	}
 	return propose(r, w, a, 0, nil)
+}
+
+// isPrimaryInUse reports whether a primary overrules a break glass. One that runs without its mirror does so even while
+// it completes no commit, as with a full disk, because no other copy has its latest commits.
+func isPrimaryInUse(v HostView) bool {
+	rep := v.Current()
+	return v.Serves() || rep.Epoch == v.epoch && rep.Sole && !rep.Engine.Stopped && !rep.LacksMark
 }
 
 // withoutReplicas drops the replicas' reports, whose break-glass epoch would suspend a failover (rule R15).

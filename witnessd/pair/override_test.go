@@ -1,0 +1,25 @@
+package pair_test
+
+import (
+	"testing"
+
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(*pair.Report)
+		want   pair.HostID
+	}{
+		"has the only copy of its commits": {func(*pair.Report) {}, "a"},
+		"commits wait for the mirror":      {func(r *pair.Report) { r.Sole = false }, "b"},
+		"stopped":                          {func(r *pair.Report) { r.Engine.Stopped = true }, "b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := formedLeader(t)
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole = false, true }, test.change)
+			l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
+			l.wantEpoch(test.want, 1001)
+		})
+	}
+}

@@ -53,8 +53,9 @@ var bans = []ban{
 	{"agent/fence/...", grpc, "a fence must close without the network"},
 	{"client", "witnessd/...", "other programs import the client"},
 	{"client", "agent/...", "other programs import the client"},
-	{"cmd/witnessctl/...", "witnessd/...", "it must run on a laptop and talk to nodes of another release"},
-	{"cmd/witnessctl/...", "agent/...", "it must run on a laptop and talk to agents of another release"},
+	// Of witnessctl, only the playground contains a node and an agent.
+	{"cmd/witnessctl/internal/cli/...", "witnessd/...", "it must talk to nodes of another release"},
+	{"cmd/witnessctl/internal/cli/...", "agent/...", "it must talk to agents of another release"},
 	{"cmd/witnessctl", "cmd/witnessctl/endpoints", "that package only keeps old programs compiling; use client"},
 	{"cmd/witness-agent/...", "witnessd/...", "a database host needs no witness code"},
 	{"cmd/witnessd/...", "agent/...", "a node needs no database driver"},

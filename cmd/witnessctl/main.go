@@ -9,12 +9,17 @@ import (
 	"syscall"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/playground"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	if code, ok := playground.RunChild(ctx, os.Args); ok {
+		os.Exit(code)
+	}
 	// The first interrupt cancels the command, which reports what keeps running. The second kills the process.
 	context.AfterFunc(ctx, stop)
+	ctx = cli.WithPlayground(ctx, playground.Run)
 	os.Exit(cli.Run(hangup.CancelOnHangup(ctx), os.Args[1:]))
 }

@@ -1,7 +1,9 @@
-// Package command exposes the commands of witnessd to programs that check or generate documentation.
+// Package command exposes the commands of witnessd to the playground and to checks of the documentation.
 package command
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/cmd/witnessd/internal/nodecmd"
@@ -9,3 +11,6 @@ import (
 
 // New returns the tree of commands.
 func New() *cobra.Command { return nodecmd.Command() }
+
+// Run executes a command line and returns the exit code.
+func Run(ctx context.Context, args []string) int { return nodecmd.Run(ctx, args) }

@@ -40,7 +40,7 @@ func (r *runner) rootCommand() *cobra.Command {
 	cmd.AddCommand(r.pairCommand(), r.replicaCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(),
 		r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
 		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(),
-		r.clusterCommand(), r.versionCommand())
+		r.clusterCommand(), r.demoCommand(), r.versionCommand())
 	registerCompletion(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},
 		cobra.ShellCompDirectiveNoFileComp))
 	return cmd

@@ -20,18 +20,18 @@ func (r *runner) witnessCommand() *cobra.Command {
 		r.witnessInit())
 }
 
-func (r *runner) witnessInit() *cobra.Command {
-	var i install.Installer
-	copies, inspected := false, false
-	cmd := &cobra.Command{
-		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
-		Long: `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
+const witnessInitHelp = `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
 /etc on that node. The output lists the commands to run. --copy runs them, with scp and ssh; without it nothing
 is sent over the network. With --sudo they log in as you, or as the User in ~/.ssh/config, and call sudo, which
 may ask for your password. Otherwise they log in as root.
 
 NODE is the DNS name under which the other nodes, the database hosts and you reach the node, or NAME=ADDRESS.
 List three or five nodes. Each node's certificate is valid for its name and its address.
+
+A node may run on a database host (docs/guides/three-machines.md). If the agent was installed first, use
+--copy, which leaves its files alone and puts the node's certificate in /etc/witnessd/node-tls.
+
+With --join, list only new nodes for the running witness whose CA is in --dir. They wait for witnessctl node add.
 
 The nodes also get the CA key, so that database hosts can enroll (witnessctl token create) and renew their
 certificates automatically. Anyone with that key can impersonate any node, host or user. With --tokens=false
@@ -44,8 +44,16 @@ You can edit all generated files. Repeating the command adds missing files and k
 configurations.
 
 --copy first inspects all nodes. It writes nothing, here or there, if one cannot be inspected, or has another
-CA, another identity or a newer certificate. So repeat the command only with the same --dir.`,
-		Example: `  witnessctl witness init witness1 witness2 witness3 --copy --sudo
+CA, another identity or a newer certificate. So repeat the command only with the same --dir.`
+
+func (r *runner) witnessInit() *cobra.Command {
+	var i install.Installer
+	copies, inspected := false, false
+	cmd := &cobra.Command{
+		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
+		Long: witnessInitHelp,
+		Example: `  witnessctl witness init db1 db2 witness1 --copy --sudo
+  witnessctl witness init witness2 --join --copy --sudo
   witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -54,6 +62,7 @@ CA, another identity or a newer certificate. So repeat the command only with the
 		"house)")
 	cmd.Flags().StringVar(&i.Admin, "admin", "", "`name` of the first admin (default: your user name)")
 	cmd.Flags().BoolVar(&i.Tokens, "tokens", true, "give the nodes the CA key, so that hosts can enroll")
+	cmd.Flags().BoolVar(&i.Join, "join", false, "prepare new nodes for a running witness")
 	cmd.Flags().BoolVar(&copies, "copy", false, "copy the files to the nodes and start witnessd, over ssh")
 	cmd.Flags().BoolVar(&i.Sudo, "sudo", false, "log in to the nodes as yourself and use sudo, instead of as root")
 	cmd.Flags().BoolVar(&inspected, "inspected", false, "for the Ansible role: check its reports about the machines, "+

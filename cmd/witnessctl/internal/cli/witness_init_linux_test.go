@@ -143,3 +143,26 @@ func TestWitnessInitKeepsUserFiles(t *testing.T) {
 		}
 	}
 }
+
+// TestWitnessInitBesideAgent reinstalls w3 with the agent first, and then with the node first.
+func TestWitnessInitBesideAgent(t *testing.T) {
+	for _, line := range []string{"w1 w2 w3 --copy", "w1 w2 w3 --copy --sudo"} {
+		o := newFakeNodes(t)
+		o.mustInit(line)
+		o.signLater(identity.Host)
+		o.runScript("cd w3/witnessd; rm -r witnessd.yaml authority; cp ../../host.crt tls/tls.crt; echo key >tls/tls.key")
+		agent := o.readTree("w3/witnessd/tls")
+		for _, script := range []string{"", "rm -r w3/witnessd/node-tls", "rm -r ca/etc", "rm -r ca/etc w3/*/[nw]*"} {
+			o.runScript(script)
+			o.mustInit(line)
+			if !maps.Equal(agent, o.readTree("w3/witnessd/tls")) {
+				t.Fatalf("%s after %q changed the agent's files", line, script)
+			}
+			o.runScript(`cmp ca/nodes/w3/tls.key w3/witnessd/node-tls/tls.key
+				[ $(grep -c ': /etc/witnessd/node-tls/' w3/witnessd/witnessd.yaml) = 3 ]`)
+		}
+		o.runScript("rm -r w3/witnessd")
+		o.mustInit(line)
+		o.runScript("cmp ca/nodes/w3/tls.key w3/witnessd/tls/tls.key; ! grep node-tls w3/witnessd/witnessd.yaml")
+	}
+}

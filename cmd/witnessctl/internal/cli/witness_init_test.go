@@ -165,7 +165,9 @@ func TestWitnessInitCopies(t *testing.T) {
 	}
 	for _, want := range []string{
 		"scp -rp " + o.dir + "/ca/etc/n2/witnessd root@10.0.0.2:/etc/\n" +
-			"ssh root@10.0.0.2 chown -R witnessd: /etc/witnessd && sync -f /etc/witnessd && systemctl enable --now witnessd\n", "root@[fd00::3]:/etc/", "ssh root@fd00::3 ",
+			"ssh root@10.0.0.2 cd /etc/witnessd && chown root:witnessd . && chown -R witnessd: witnessd.yaml tls authority " +
+			"&& sync -f . && systemctl enable --now witnessd\n",
+		"root@[fd00::3]:/etc/", "ssh root@fd00::3 ",
 	} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("%q is missing in\n%s", want, text)
@@ -197,5 +199,20 @@ func TestWitnessInitSudoRefused(t *testing.T) {
 	}
 	if left, err := os.ReadDir(remote); err != nil || len(left) > 0 {
 		t.Errorf("left on the node: %v, %v", left, err)
+	}
+}
+
+func TestWitnessInitJoin(t *testing.T) {
+	o := newCertFixture(t)
+	if code, out := o.runInit("w4 --join"); code != exitUsage || !strings.Contains(out, "needs the CA") {
+		t.Errorf("exit code %d without a CA\n%s", code, out)
+	}
+	o.mustInit("w1 w2 w3")
+	if code, out := o.runInit("w4 --join"); code != exitDone || !strings.Contains(out, "node add w4 --raft w4:7400") {
+		t.Fatalf("exit code %d\n%s", code, out)
+	}
+	c, err := witnessd.ParseConfig(o.readFile("ca/etc/w4/witnessd/witnessd.yaml"))
+	if err != nil || !c.Join || len(c.Nodes) > 0 {
+		t.Errorf("the new node would not wait to be added: %v, %+v", err, c)
 	}
 }

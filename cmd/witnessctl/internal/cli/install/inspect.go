@@ -23,11 +23,8 @@ import (
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
-// The files that deploy.InspectScript reports besides nodeConfig, relative to nodeConfigDir.
+// The files that deploy.InspectScript reports besides nodeConfig and those of a tlsDir, relative to nodeConfigDir.
 const (
-	trustedCAs = nodeTLS + "/" + certs.CAFile
-	ownCert    = nodeTLS + "/" + certs.CertFile
-	ownKey     = nodeTLS + "/" + certs.KeyFile
 	signingCA  = nodeAuthority + "/" + certs.CAFile
 	signingKey = nodeAuthority + "/" + certs.CAKeyFile
 )
@@ -141,29 +138,32 @@ func parseReport(report string) (machine, error) {
 
 // findConflict returns what forbids the installation, as a phrase that follows the machine's name, or "".
 func (i *Installer) findConflict(name string, m machine, ours []*x509.Certificate) string {
-	if m.has(trustedCAs) && (len(ours) == 0 || !containsAll(m[trustedCAs].certificates, ours[:1])) {
-		return fmt.Sprintf("belongs to a witness whose CA is not in %s", i.Dir)
+	for _, d := range []tlsDir{defaultTLS, nodeTLS, agentTLS} {
+		if m.has(d.ca()) && (len(ours) == 0 || !containsAll(m[d.ca()].certificates, ours[:1])) {
+			return fmt.Sprintf("belongs to a witness whose CA is not in %s", i.Dir)
+		}
 	}
 	if !slices.ContainsFunc(i.nodes, func(n node) bool { return n.name == name }) {
 		return "" // A host's files are never replaced.
 	}
-	for _, file := range []string{trustedCAs, signingCA} {
+	own := i.selectTLSDir(name)
+	for _, file := range []string{own.ca(), signingCA} {
 		if !containsAll(ours, m[file].certificates) {
 			return fmt.Sprintf("has a CA in %s/%s that %s lacks", nodeConfigDir, file, i.Dir)
 		}
 	}
 	// An interrupted copy can leave a file without the certificate that shows its origin.
 	for _, f := range []struct{ name, proof string }{
-		{ownKey, ownCert}, {signingKey, signingCA}, {nodeConfig, trustedCAs},
+		{own.key(), own.cert()}, {signingKey, signingCA}, {nodeConfig, own.ca()},
 	} {
 		if m.has(f.name) && !m.has(f.proof) && !hasHash(filepath.Join(i.Dir.NodeDir(name), f.name), m[f.name].hash) {
 			return fmt.Sprintf("has a file %s/%s that is not from %s", nodeConfigDir, f.name, i.Dir)
 		}
 	}
-	if !m.has(ownCert) {
+	if !m.has(own.cert()) {
 		return ""
 	}
-	return i.findIdentityConflict(name, m[ownCert].certificates[0], ours)
+	return i.findIdentityConflict(name, m[own.cert()].certificates[0], ours)
 }
 
 // findIdentityConflict is findConflict for a node's own certificate, which may have expired.

@@ -29,6 +29,7 @@ type Installer struct {
 	Witness string // the name of the witness; optional
 	Admin   string // the name of the first admin
 	Tokens  bool   // give the nodes the CA key
+	Join    bool   // the nodes wait to be added to a running witness
 	Sudo    bool   // log in to the nodes as an ordinary user with sudo, instead of as root
 	// UserConfig and UserTLS are the paths of the configuration file and certificate directory of witnessctl. They are
 	// empty if the user has no home directory.
@@ -50,18 +51,19 @@ const (
 	// nodeConfigDir is the configuration directory on a node.
 	nodeConfigDir = "/etc/witnessd"
 	// Its entries.
-	nodeConfig, nodeTLS, nodeAuthority = certs.NodeConfigFile, "tls", "authority"
+	nodeConfig, nodeAuthority = certs.NodeConfigFile, "authority"
 )
 
 // stagingDir returns the directory that is copied to /etc on a node.
 func (i *Installer) stagingDir(n node) string { return i.Dir.NodeDir(n.name) }
 
 // certSubdirs returns the subdirectories of a node's staging directory.
-func (i *Installer) certSubdirs() []string {
+func (i *Installer) certSubdirs(n node) []string {
+	dirs := []string{string(i.stagedTLSDir(n.name))}
 	if i.Tokens {
-		return []string{nodeTLS, nodeAuthority}
+		dirs = append(dirs, nodeAuthority)
 	}
-	return []string{nodeTLS}
+	return dirs
 }
 
 // WriteFiles generates the missing files. Call ParseNodes first.
@@ -75,6 +77,9 @@ func (i *Installer) WriteFiles() error {
 			return err
 		}
 	}
+	if i.Join {
+		return nil
+	}
 	return i.writeAdmin(a)
 }
 
@@ -82,6 +87,10 @@ func (i *Installer) WriteFiles() error {
 func (i *Installer) loadOrCreateCA() (*authority.Authority, error) {
 	_, err := os.Stat(i.Dir.Path(certs.CAFile))
 	if errors.Is(err, fs.ErrNotExist) {
+		if i.Join {
+			return nil, &usage.Error{Text: fmt.Sprintf("--join needs the CA of the running witness, but %s has none", i.Dir),
+				Remedy: "name its directory with --dir"}
+		}
 		if i.Witness == "" {
 			i.Witness = "house"
 		}
@@ -137,9 +146,15 @@ func modeOf(name string) os.FileMode {
 }
 
 func (i *Installer) writeNode(a *authority.Authority, n node) error {
-	folder := i.stagingDir(n)
+	folder, own := i.stagingDir(n), i.selectTLSDir(n.name)
+	if err := i.moveStagedTLS(n, own); err != nil {
+		return err
+	}
 	who := identity.Identity{Kind: identity.Node, Name: n.name}
-	if err := i.installCertificate(who, certs.MachineDays, filepath.Join(folder, nodeTLS), n.address); err != nil {
+	if err := i.installCertificate(who, certs.MachineDays, filepath.Join(folder, string(own)), n.address); err != nil {
+		return err
+	}
+	if err := os.Chmod(folder, configDirMode(own)); err != nil { // The copy preserves it.
 		return err
 	}
 	if i.Tokens {
@@ -154,7 +169,7 @@ func (i *Installer) writeNode(a *authority.Authority, n node) error {
 			}
 		}
 	}
-	text, err := i.renderConfig(n)
+	text, err := i.renderConfig(n, own)
 	if err != nil {
 		return err
 	}
@@ -162,7 +177,7 @@ func (i *Installer) writeNode(a *authority.Authority, n node) error {
 }
 
 // renderConfig fills in the example configuration for a node.
-func (i *Installer) renderConfig(n node) (string, error) {
+func (i *Installer) renderConfig(n node, own tlsDir) (string, error) {
 	var nodes strings.Builder
 	for _, o := range i.nodes {
 		fmt.Fprintf(&nodes, "\n  - id: %q\n    raft: %q\n    api: %q", o.name, o.hostPort(portRaft), o.hostPort(portAPI))
@@ -170,6 +185,11 @@ func (i *Installer) renderConfig(n node) (string, error) {
 	values := map[string]string{
 		"node": strconv.Quote(n.name), "nodes": nodes.String(),
 		"raft.advertise": strconv.Quote(n.hostPort(portRaft)), "api.advertise": strconv.Quote(n.hostPort(portAPI)),
+		"tls.cert": nodeConfigDir + "/" + own.cert(), "tls.key": nodeConfigDir + "/" + own.key(),
+		"tls.ca": nodeConfigDir + "/" + own.ca(),
+	}
+	if i.Join {
+		values["join"], values["nodes"] = "true", "[]"
 	}
 	if i.Tokens {
 		values["authority.cert"] = nodeConfigDir + "/authority/" + certs.CAFile

@@ -25,9 +25,12 @@ const (
 	portAPI  = "7401"
 )
 
-// startNode is the shell command that starts a node whose files are in place. It needs root.
-const startNode = "chown -R witnessd: " + nodeConfigDir + " && sync -f " + nodeConfigDir +
-	" && systemctl enable --now witnessd"
+// startCommand returns the shell command that starts a node whose files are in place. It needs root. The node's user
+// gets only the node's files: with the directory, it could replace the configuration of an agent, which runs as root.
+func (i *Installer) startCommand(n node) string {
+	return fmt.Sprintf("cd %s && chown root:witnessd . && chown -R witnessd: %s %s && sync -f . && "+
+		"systemctl enable --now witnessd", nodeConfigDir, nodeConfig, strings.Join(i.certSubdirs(n), " "))
+}
 
 // CopyToNodes installs and starts one node after the other. Call InspectNodes first. An existing configuration is kept.
 func (i *Installer) CopyToNodes(ctx context.Context, stderr io.Writer) error {
@@ -71,7 +74,10 @@ func (i *Installer) ParseNodes(args []string) error {
 		}
 		i.nodes = append(i.nodes, n)
 	}
-	if len(i.nodes) != 3 && len(i.nodes) != 5 {
+	if i.Join && len(i.nodes) == 0 {
+		return usage.Errorf("--join needs at least one NODE")
+	}
+	if !i.Join && len(i.nodes) != 3 && len(i.nodes) != 5 {
 		return &usage.Error{Text: fmt.Sprintf("a witness needs three or five nodes; %d were named", len(i.nodes)),
 			Remedy: "for example: witnessctl witness init witness1 witness2 witness3"}
 	}
@@ -125,19 +131,19 @@ func (i *Installer) installCommand(n node, known bool) string {
 	give := "scp -rp " + shell.Quote(folder) + " " + to + "/etc/"
 	if known {
 		var parts []string
-		for _, part := range i.certSubdirs() {
+		for _, part := range i.certSubdirs(n) {
 			parts = append(parts, shell.Quote(filepath.Join(folder, part)))
 		}
 		give = fmt.Sprintf("if ssh root@%s test -e %s/%s; then scp -rp %s %s%s/; else %s; fi", n.address, nodeConfigDir,
 			nodeConfig, strings.Join(parts, " "), to, nodeConfigDir, give)
 	}
-	return fmt.Sprintf("%s &&\n  ssh root@%s '%s'", give, n.address, startNode)
+	return fmt.Sprintf("%s &&\n  ssh root@%s '%s'", give, n.address, i.startCommand(n))
 }
 
 // sudoCommand is installCommand for an ordinary user. The files pass through a private directory on the node, because
 // a pipe would leave sudo no terminal to ask for a password. They include keys, so they are removed even if sudo fails.
 func (i *Installer) sudoCommand(n node, known bool) string {
-	install := "cp -r --preserve=mode $tmp/witnessd /etc/ && " + startNode
+	install := "cp -r --preserve=mode $tmp/witnessd /etc/ && " + i.startCommand(n)
 	if known {
 		install = fmt.Sprintf("{ test ! -e %s/%s || rm $tmp/witnessd/%[2]s; } && %s", nodeConfigDir, nodeConfig, install)
 	}
@@ -174,14 +180,21 @@ func (i *Installer) Summary(copied bool) string {
 		b.WriteString("The nodes are installed and started: see witnessctl status\n\n")
 	} else {
 		b.WriteString("Next, with the witnessd package installed on the nodes, run these commands (or use --copy):\n\n" +
-			strings.Join(i.Result().Next, "\n") + "\nwitnessctl status\n\nThe witness becomes available once all its nodes " +
-			"have started.\nUnlike --copy, these commands overwrite a node's certificates unchecked: use them only on " +
-			"new nodes.\n")
+			strings.Join(i.Result().Next, "\n") + "\nwitnessctl status\n\nUnlike --copy, these commands overwrite " +
+			"certificates unchecked: use them only on machines that have\nneither a node nor an agent yet.\n")
 	}
 	if !copied && !i.Sudo {
 		b.WriteString("If root cannot log in with ssh, repeat witness init with --sudo.\n")
 	}
-	b.WriteString("Then set up the database hosts: see ")
+	if i.Join {
+		b.WriteString("Then add each node to the witness (docs/guides/nodes.md):\n")
+		for _, n := range i.nodes {
+			fmt.Fprintf(&b, "witnessctl node add %s --raft %s --api %s\n", n.name, shell.Quote(n.hostPort(portRaft)),
+				shell.Quote(n.hostPort(portAPI)))
+		}
+		return b.String()
+	}
+	b.WriteString("The witness is available once all its nodes have started.\nThen set up the database hosts: see ")
 	if i.Tokens {
 		b.WriteString("witnessctl token create --help\n")
 	} else {

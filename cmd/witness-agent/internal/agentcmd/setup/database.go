@@ -20,13 +20,15 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/tools"
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
-	"github.com/witnessd/witnessd/deploy"
 )
 
 // runDatabase sets up an engine that the registry can discover: PostgreSQL or MariaDB.
 func (s *setup) runDatabase(ctx context.Context) error {
 	c, text, err := s.planConfig(ctx)
 	if err != nil {
+		return err
+	}
+	if err := s.checkIdentity(c); err != nil {
 		return err
 	}
 	if err := s.promptIfEmpty("the other host of the pair", "--partner", &s.partner); err != nil {
@@ -209,7 +211,7 @@ func (s *setup) renderConfig(ctx context.Context, database config.Instance) (str
 	for key, value := range keys {
 		values["instances."+spec.Section+"."+key] = strconv.Quote(value)
 	}
-	return deploy.Fill(spec.Example, values)
+	return s.fillExample(spec.Example, values)
 }
 
 // selectMirror returns the instance that --mirror applies to: the one that --data-dir selects, or the only one. It

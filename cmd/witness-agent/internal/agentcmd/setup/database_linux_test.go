@@ -25,6 +25,7 @@ func newSetup(t *testing.T, answers string, dirs ...string) (*setup, *bytes.Buff
 	var out bytes.Buffer
 	s := &setup{path: filepath.Join(t.TempDir(), "etc", "witness-agent.yaml"), host: "db1", out: &out,
 		in: bufio.NewReader(strings.NewReader(answers)), interactive: answers != ""}
+	s.defaultCert = filepath.Join(filepath.Dir(s.path), "tls", "tls.crt")
 	s.find = func() ([]config.Instance, error) {
 		var found []config.Instance
 		for _, dir := range dirs {

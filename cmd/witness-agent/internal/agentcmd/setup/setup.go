@@ -44,6 +44,7 @@ type setup struct {
 	interactive bool // standard input is a terminal
 
 	defaultConfig string
+	defaultCert   string // the default of tls.cert
 	startAgent    StartFunc
 }
 
@@ -53,7 +54,9 @@ type StartFunc func(ctx context.Context, out io.Writer, path string, start bool)
 
 // Command returns the setup command. defaultConfig is the default of --config.
 func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
-	s := setup{find: config.Discover, defaultConfig: defaultConfig, startAgent: startAgent}
+	s := setup{
+		find: config.Discover, defaultConfig: defaultConfig, defaultCert: config.Default().TLS.Cert, startAgent: startAgent,
+	}
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "prepare this host for a pair: configuration, certificate and database",
@@ -76,6 +79,8 @@ database is moved only with --set-aside.
 
 --replica does the same for a further copy of an existing pair, whose primary is the --partner. Then add the
 host with "witnessctl replica add". SQL Server has no replicas.
+
+If this machine already has a witness node, the host's certificate goes to /etc/witnessd/agent-tls.
 
 A running PostgreSQL standby keeps its data. Setup changes nothing while Patroni, repmgr or pg_auto_failover
 manages the server.
@@ -120,6 +125,7 @@ certificate and paired database.`,
 	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")
 	flags.StringVar(&s.tokenFile, "token-file", "", "`file` with the token (default: standard input)")
 	s.sql.registerFlags(flags)
+	cmd.SetUsageFunc(s.printUsage)
 	return cmd
 }
 
@@ -292,7 +298,10 @@ func witnessEndpoints(nodes []string) []string {
 
 // enroll gets a certificate, unless there is one.
 func (s *setup) enroll(ctx context.Context, c config.Config) error {
-	if _, err := os.Stat(c.TLS.Cert); err == nil {
+	if err := s.reclaimSharedDir(); err != nil {
+		return errors.Join(err, s.removeNewConfig())
+	}
+	if exists(c.TLS.Cert) {
 		s.printLine("certificate: keeping the existing %s", c.TLS.Cert)
 		return nil
 	}

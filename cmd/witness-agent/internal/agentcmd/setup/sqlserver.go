@@ -54,7 +54,11 @@ func (s *setup) runSQLServer(ctx context.Context) error {
 	}
 	if existing != nil {
 		s.reportKeptConfig(c, s.sql.conflictsWith(*existing)...)
-	} else if c, err = s.configureSQLServer(plan); err != nil {
+		err = s.checkIdentity(c)
+	} else {
+		c, err = s.configureSQLServer(plan)
+	}
+	if err != nil {
 		return err
 	}
 	if !s.dryRun {
@@ -171,7 +175,7 @@ func (s *setup) configureSQLServer(plan *tools.Plan) (config.Config, error) {
 	} {
 		values["instances.sqlserver."+key] = value
 	}
-	text, err := deploy.Fill(deploy.SQLServerConfig, values)
+	text, err := s.fillExample(deploy.SQLServerConfig, values)
 	if err != nil {
 		return config.Config{}, err
 	}
@@ -180,6 +184,9 @@ func (s *setup) configureSQLServer(plan *tools.Plan) (config.Config, error) {
 		return parsed, cmdio.UsageError(fmt.Errorf("the flags do not produce a valid configuration: %w", err))
 	}
 	parsed.File = s.path
+	if err := s.checkIdentity(parsed); err != nil {
+		return parsed, err
+	}
 	members := strings.Join(append(c.GroupNames(), c.Databases...), ", ")
 	if s.dryRun {
 		s.printLine("configuration: would write %s, for %s on %s", s.path, members, c.Listen)

@@ -52,10 +52,7 @@ func (f *sqlServerFlags) registerFlags(to *pflag.FlagSet) {
 		"configuration-only instance without verifying its certificate")
 	flags.BoolVar(&f.LoginOnly, "login-only", false, "only create the login, as the configuration-only instance needs it")
 	flags.BoolVar(&f.ResetPassword, "reset-password", false, "give an existing login the password from the file")
-	flags.VisitAll(func(flag *pflag.Flag) {
-		flag.Usage = "for SQL Server: " + flag.Usage
-		f.names = append(f.names, flag.Name)
-	})
+	flags.VisitAll(func(flag *pflag.Flag) { f.names = append(f.names, flag.Name) })
 	to.AddFlagSet(flags)
 }
 

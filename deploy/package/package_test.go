@@ -7,9 +7,11 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,8 +26,10 @@ var contents = map[string]string{
 -rw-r--r-- root root /usr/share/bash-completion/completions/witnessctl
 -rw-r--r-- root root /usr/share/doc/witnessctl/CHANGELOG.md
 -rw-r--r-- root root /usr/share/doc/witnessctl/copyright
+Lrwxrwxrwx   /usr/share/doc/witnessctl/docs
 -rw-r--r-- root root /usr/share/fish/vendor_completions.d/witnessctl.fish
 -rw-r--r-- root root /usr/share/man/man1/witnessctl.1
+MANUAL
 -rw-r--r-- root root /usr/share/witnessd/monitoring/alerts.yaml
 -rw-r--r-- root root /usr/share/witnessd/monitoring/dashboard.json
 -rw-r--r-- root root /usr/share/witnessd/monitoring/pairs.yaml
@@ -77,6 +81,7 @@ func TestContents(t *testing.T) {
 	}
 	for name, want := range contents {
 		t.Run(name, func(t *testing.T) {
+			want := strings.Replace(want, "MANUAL", listManual(t), 1)
 			deb := buildPackage(t, nfpm, built, name, "deb")
 			if !bytes.Equal(deb, buildPackage(t, nfpm, built, name, "deb")) {
 				t.Error("the deb package is not reproducible")
@@ -89,6 +94,22 @@ func TestContents(t *testing.T) {
 			}
 		})
 	}
+}
+
+// listManual returns the lines of contents for every file below docs.
+func listManual(t *testing.T) string {
+	t.Helper()
+	var lines []string
+	if err := fs.WalkDir(os.DirFS("../.."), "docs", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			lines = append(lines, "-rw-r--r-- root root /usr/share/witnessd/"+name)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "\n")
 }
 
 func buildPackage(t *testing.T, nfpm, built, name, format string) []byte {

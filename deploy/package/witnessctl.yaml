@@ -36,5 +36,8 @@ contents:
   - src: deploy/monitoring/{alerts.yaml,pairs.yaml,dashboard.json}
     dst: /usr/share/witnessd/monitoring/
     file_info: {mode: 0644}
+  # The manual that messages cite. Minimal systems discard the files in /usr/share/doc.
+  - {src: docs/, dst: /usr/share/witnessd/docs, file_info: {mode: 0644}}
+  - {src: ../../witnessd/docs, dst: /usr/share/doc/witnessctl/docs, type: symlink}
   - {src: LICENSE, dst: /usr/share/doc/witnessctl/copyright, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/witnessctl/CHANGELOG.md, file_info: {mode: 0644}}

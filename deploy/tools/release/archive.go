@@ -17,7 +17,9 @@ import (
 )
 
 // extraFiles lists the documentation, configuration, alert rules and units that every archive includes.
-var extraFiles = []string{"LICENSE", "README.md", "CHANGELOG.md", "deploy/config", "deploy/monitoring", "deploy/systemd"}
+var extraFiles = []string{
+	"LICENSE", "README.md", "CHANGELOG.md", "docs", "deploy/config", "deploy/monitoring", "deploy/systemd",
+}
 
 func (t target) binaryName(program string) string {
 	if t.os == "windows" {

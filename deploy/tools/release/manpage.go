@@ -15,6 +15,7 @@ func renderManPage(ctx context.Context, program string, v version) ([]byte, erro
 	if err := describeCommand(ctx, &b, program, nil); err != nil {
 		return nil, err
 	}
+	b.WriteString(".SH FILES\n.TP\n/usr/share/witnessd/docs\nThe manual, which messages cite as docs/...\n")
 	return []byte(b.String()), nil
 }
 
@@ -46,15 +47,19 @@ func describeCommand(ctx context.Context, b *strings.Builder, program string, wo
 	return nil
 }
 
-// parseSubcommands returns the subcommand names in cobra's help output.
+// parseSubcommands returns the subcommand names in cobra's help output, under whatever headings they are grouped.
 func parseSubcommands(help string) []string {
-	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	list, _, _ = strings.Cut(list, "\n\n")
+	_, usage, _ := strings.Cut(help, "\nUsage:\n")
 	var found []string
-	for line := range strings.Lines(list) {
-		name, isName := strings.CutPrefix(line, "  ")
-		if !isName || strings.HasPrefix(name, " ") {
-			continue // continuation of a description
+	inList := false
+	for line := range strings.Lines(usage) {
+		name, indented := strings.CutPrefix(line, "  ")
+		if !indented {
+			heading, isHeading := strings.CutSuffix(line, ":\n")
+			inList = isHeading && heading != "Examples" && heading != "Aliases" && !strings.HasSuffix(heading, "Flags")
+		}
+		if !inList || !indented || strings.HasPrefix(name, " ") { // The last continues a description.
+			continue
 		}
 		if name = strings.Fields(name)[0]; name != "help" && name != "completion" {
 			found = append(found, name)

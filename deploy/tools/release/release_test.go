@@ -26,11 +26,22 @@ func TestVersion(t *testing.T) {
 func TestSubcommands(t *testing.T) {
 	const help = `About it.
 
+Everyday commands:
+  pair list   list them
+
+Usage:
+  ctl [command]
+
+Examples:
+  ctl pair
+
 Available Commands:
   completion  Generate a script
   help        Help about any command
   pair        show pairs,
               and change them
+
+Run the witness:
   node-add    add a node
 
 Flags:

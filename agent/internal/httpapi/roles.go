@@ -28,10 +28,12 @@ type endpoint struct {
 	is   func(st InstanceStatus, now hold.Instant, limit lagLimit) bool
 }
 
+func isPrimary(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st.IsServing(now) }
+
 func listEndpoints() []endpoint {
 	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool { return st.isWithin(limit, now) }
 	return []endpoint{
-		{path: "primary", is: func(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st.IsServing(now) }},
+		{path: "primary", is: isPrimary},
 		{path: "mirror", is: func(st InstanceStatus, _ hold.Instant, _ lagLimit) bool {
 			return st.isFollowing() && !st.Status.Replica
 		}},
@@ -41,6 +43,13 @@ func listEndpoints() []endpoint {
 		}},
 		{path: "readiness", lag: true, is: func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
 			return st.IsServing(now) || replica(st, now, limit) && st.Status.Engine.Promotable
+		}},
+		// Patroni's names.
+		{path: "leader", is: isPrimary},
+		{path: "master", is: isPrimary},
+		{path: "read-write", is: isPrimary},
+		{path: "read-only", lag: true, is: func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
+			return st.IsServing(now) || replica(st, now, limit)
 		}},
 	}
 }
@@ -59,6 +68,8 @@ func (r roles) addRoutes(mux *http.ServeMux) {
 			mux.HandleFunc(method+" /"+q.path, r.newHandler(q))
 			mux.HandleFunc(method+" /{instance}/"+q.path, r.newHandler(q))
 		}
+		// As in Patroni: HAProxy's "option httpchk" without a path sends OPTIONS /.
+		mux.HandleFunc(method+" /{$}", r.newHandler(endpoint{is: isPrimary}))
 		mux.HandleFunc(method+" /liveness", r.serveLiveness)
 	}
 }

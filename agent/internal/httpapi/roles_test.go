@@ -112,7 +112,25 @@ func TestRoleEndpoints(t *testing.T) {
 			if got := strings.Join(yes, " "); got != tt.yes {
 				t.Errorf("200 from %q, want %q", got, tt.yes)
 			}
+			checkPatroniPaths(t, b)
 		})
+	}
+}
+
+// checkPatroniPaths compares Patroni's paths with the endpoints that define them.
+func checkPatroniPaths(t *testing.T, b *fixture) {
+	t.Helper()
+	primary := b.statusCode("/primary")
+	for path, want := range map[string]int{
+		"/": primary, "/leader": primary, "/master": primary, "/read-write": primary, "/main/leader": primary,
+		"/read-only":         min(primary, b.statusCode("/replica")),
+		"/read-only?lag=1kB": min(primary, b.statusCode("/replica?lag=1kB")),
+	} {
+		for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodOptions} {
+			if got := b.sendRequest(method, path).Code; got != want {
+				t.Errorf("%s %s: %d, want %d", method, path, got, want)
+			}
+		}
 	}
 }
 
@@ -202,7 +220,7 @@ func TestWaysToAsk(t *testing.T) {
 		want         int
 	}{
 		{one, "GET", "/primary", 200}, {one, "HEAD", "/primary", 200}, {one, "OPTIONS", "/primary", 200},
-		{one, "OPTIONS", "/mirror", 503}, {one, "POST", "/primary", 405}, {one, "GET", "/leader", 404},
+		{one, "OPTIONS", "/mirror", 503}, {one, "POST", "/primary", 405}, {one, "GET", "/nothing", 404},
 		{one, "GET", "/primary?instance=main", 200}, {one, "GET", "/main/primary", 200},
 		{one, "OPTIONS", "/main/primary", 200}, {one, "GET", "/other/primary", 404},
 		{one, "GET", "/primary?instance=other", 404},

@@ -68,7 +68,7 @@ func (s *Server) HandleAnswer(sequence uint64, m *witnessv1.ClusterAnswer) {
 			s.log.add(slog.LevelError, "the witness's vote is not understood; upgrade the agent", "error", err)
 		case m == nil && (s.answer != nil || s.answered.sequence == 0):
 			s.log.add(slog.LevelWarn, "this host is in no cluster of the witness, so it gets no vote",
-				"do", "witnessctl cluster add NAME HOST")
+				"do", "witnessctl cluster add NAME --host HOST")
 		}
 		s.answered, s.answer = sent, m
 	})

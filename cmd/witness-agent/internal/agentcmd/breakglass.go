@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -23,7 +24,6 @@ const writablePollInterval = 100 * time.Millisecond
 func breakGlassCommand() *cobra.Command {
 	var path string
 	var req agent.BreakGlassRequest
-	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "break-glass [INSTANCE]",
 		Short: "make this host accept writes alone, when the witness and the partner are both lost",
@@ -38,7 +38,7 @@ type all names, separated by commas. A replica refuses this command.
 The host keeps serving across restarts and reboots, and tells the witness and the partner at first contact.
 The command exits with 0 when clients can commit. You may repeat it.`,
 		Example: `  witness-agent break-glass
-  witness-agent break-glass main --partner-is-off db2`,
+  witness-agent break-glass main --host-off db2`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := config.Load(path)
@@ -51,12 +51,15 @@ The command exits with 0 when clients can commit. You may repeat it.`,
 			if req.Instance, err = breakGlass(cmd, c.RunDir, req); err != nil {
 				return err
 			}
-			return awaitWritable(cmd.Context(), cmd.OutOrStdout(), c.RunDir, req.Instance, timeout)
+			return awaitWritable(cmd.Context(), cmd.OutOrStdout(), c.RunDir, req.Instance, cmdline.WaitTimeout(cmd.Flags()))
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
-	cmd.Flags().StringVar(&req.PartnerOff, "partner-is-off", "", "the partner's `name`, to confirm without a prompt")
-	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "how long to wait for the database to accept writes")
+	cmd.Flags().StringVar(&req.PartnerOff, "host-off", "", "confirm without a prompt that these `hosts` are off")
+	cmdline.DefineAlias(cmd.Flags(), "partner-is-off", "host-off")
+	wait := cmdline.DefineWait(cmd.Flags(), nil, 2*time.Minute, "wait until the database accepts writes")
+	cmd.Flags().DurationVar(&wait.Timeout, "timeout", wait.Timeout, "")
+	cmdline.MarkOlder(cmd.Flags(), "timeout", "--wait=DURATION")
 	return cmd
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/agent"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/setup"
@@ -68,6 +69,14 @@ Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configur
 		breakGlassCommand(), cleanupUpgradeCommand(), conformanceCommand(), versionCommand())
 	cmd.AddCommand(serviceCommands()...)
 	cmd.AddCommand(setup.Command(defaultConfig, startAgent), cluster.Command(defaultConfig))
+	cmdline.GroupCommands(cmd,
+		cmdline.Group{Title: "Check this host", Commands: "status doctor config"},
+		cmdline.Group{Title: "Install and run", Commands: "setup enroll run service cluster conformance"},
+		cmdline.Group{Title: "Repair and clean up", Commands: "break-glass fence free cleanup-upgrade"})
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error {
+		cmd.Print(cmdline.Usage(cmd, 0))
+		return nil
+	})
 	// Give cobra's own commands summaries in the same style.
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultCompletionCmd()

@@ -16,23 +16,27 @@ import (
 )
 
 func (r *runner) clusterAdd() *cobra.Command {
-	var labels []string
+	var hosts, labels []string
 	cmd := &cobra.Command{
-		Use: "add NAME HOST [HOST]", Short: "add enrolled hosts to a cluster, and create it if needed",
+		Use: "add NAME --host HOST [--host HOST]", Short: "add enrolled hosts to a cluster, and create it if needed",
 		Long: `Make hosts the nodes of a cluster, which is created if it does not exist. Then run "witness-agent cluster
 join" on each. For a host that is not enrolled yet, use "token create --cluster" instead.
 
 NAME need not be corosync's cluster_name. A host can be in only one cluster.`,
-		Example: `  witnessctl cluster add files pve1 pve2 --label team=storage`,
+		Example: `  witnessctl cluster add files --host pve1 --host pve2 --label team=storage`,
 		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				args = slices.Concat(args, hosts) // in the older form, the hosts follow NAME
+			}
 			if len(args) > 2 {
 				return exactArgs("NAME", "HOST", "HOST")(cmd, args)
 			}
-			return exactArgs("NAME", "HOST")(cmd, args)
+			return exactArgs("NAME", "--host HOST")(cmd, args)
 		},
 		ValidArgsFunction: r.completeCluster,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) (err error) {
+		args = slices.Concat(args, hosts)
 		if len(args) > 2 && args[1] == args[2] {
 			return usage.Errorf("%s is named twice", args[1])
 		}
@@ -57,6 +61,8 @@ NAME need not be corosync's cluster_name. A host can be in only one cluster.`,
 			return c.GetName() + " is forming; on both nodes, run: witness-agent cluster join\n"
 		})
 	})
+	cmd.Flags().StringArrayVar(&hosts, "host", nil, "an enrolled `host`; give it once or twice")
+	registerCompletion(cmd, "host", cobra.NoFileCompletions)
 	cmd.Flags().StringArrayVar(&labels, "label", nil, "access label of a new cluster, as `KEY=VALUE` (repeatable)")
 	return cmd
 }

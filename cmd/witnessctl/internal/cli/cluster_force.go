@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
@@ -30,7 +31,7 @@ which node had it. Unless the storage is shared, changes that only the partner h
 Confirm that the partner is powered off, at the prompt or with --host-off. A wrong confirmation causes split
 brain: both nodes have quorum. There is no prompt if stdin is not a terminal.
 
-The command returns when the node has confirmed the vote and reports quorum. After 30 s it exits with 5, and
+The command returns when the node has confirmed the vote and reports quorum. On timeout it exits with 5, and
 the vote stays with that node.`,
 		Example: `  witnessctl cluster force files --host-off pve1 --reason "pve1 burnt down"`,
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completeCluster,
@@ -54,7 +55,8 @@ the vote stays with that node.`,
 	})
 	cmd.Flags().StringVar(&q.HostOff, "host-off", "", "confirm that this `host` is powered off")
 	cmd.Flags().Uint64Var(&q.ExpectedEpoch, "expect-epoch", 0, "refuse if the cluster's `epoch` has changed")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return as soon as the witness has recorded the vote")
+	cmdline.DefineWait(cmd.Flags(), &noWait, voteTimeout, "wait until the node has quorum")
+	olderNoWaitFlag(cmd.Flags(), &noWait)
 	reasonFlag(cmd.Flags(), &q.Reason)
 	registerCompletion(cmd, "host-off", r.completeClusterNode)
 	return cmd
@@ -96,7 +98,7 @@ func (r *runner) forceVote(
 func (r *runner) awaitVote(ctx context.Context, forced *witnessv1.Cluster) (*witnessv1.Cluster, error) {
 	host := forced.GetHolder()
 	defer r.progress.Start(func() string { return "waiting for " + host + " to confirm the vote" })()
-	for deadline := clock.Now().Add(voteTimeout); ; {
+	for deadline := clock.Now().Add(r.waitTimeout); ; {
 		_ = clock.Sleep(ctx, confirmInterval) // the next call reports an interrupt
 		a, err := r.getCluster(ctx, forced.GetId(), false)
 		if err != nil {

@@ -203,6 +203,9 @@ func classifyError(cmd *cobra.Command, err error) output.ErrorDocument {
 		}
 	}
 	if s, ok := errors.AsType[*watchLostError](err); ok {
+		if errors.Is(err, errWaitExpired) {
+			e.Code, e.Why = exitUnreached, errWaitExpired.Error()
+		}
 		if e.Code == exitRefused { // only the watch was refused, not the procedure
 			e.Code = exitUnreached
 		}

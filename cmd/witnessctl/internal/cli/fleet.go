@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -43,7 +44,7 @@ func (o *campaignOptions) defineFlags(flags *pflag.FlagSet) {
 func (o *campaignOptions) defineCommonFlags(flags *pflag.FlagSet) {
 	reasonFlag(flags, &o.reason)
 	flags.BoolVar(&o.dry, "dry-run", false, "show the plan and any blocked steps, and change nothing")
-	flags.BoolVar(&o.noWait, "no-wait", false, "start the campaign and return immediately")
+	waitFlag(flags, &o.noWait)
 }
 
 func (r *runner) fleetRestart() *cobra.Command {
@@ -208,6 +209,7 @@ func (r *runner) fleetWait() *cobra.Command {
 		}
 		return r.checkReboot(ctx, c, where, err)
 	})
+	cmdline.DefineWait(cmd.Flags(), nil, 0, waitUsage)
 	return cmd
 }
 

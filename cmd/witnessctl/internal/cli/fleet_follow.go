@@ -52,7 +52,7 @@ func (r *runner) runCampaign(ctx context.Context, o *campaignOptions) (*witnessv
 	return r.followCampaign(ctx, c.GetId(), true)
 }
 
-// campaignWatcher holds the state of followCampaign.
+// campaignWatcher holds the state of watchCampaign.
 type campaignWatcher struct {
 	run     *runner
 	start   time.Time
@@ -61,8 +61,17 @@ type campaignWatcher struct {
 	last    *witnessv1.Campaign
 }
 
-// followCampaign prints the steps of a campaign until it finishes, and reconnects if a node fails.
-func (r *runner) followCampaign(ctx context.Context, id string, started bool) (*witnessv1.Campaign, error) {
+// followCampaign is watchCampaign within the limit of --wait.
+func (r *runner) followCampaign(ctx context.Context, id string, started bool) (c *witnessv1.Campaign, err error) {
+	err = r.limitWait(ctx, "campaign "+id, "witnessctl fleet wait "+id, func(ctx context.Context) (err error) {
+		c, err = r.watchCampaign(ctx, id, started)
+		return err
+	})
+	return c, err
+}
+
+// watchCampaign prints the steps of a campaign until it finishes, and reconnects if a node fails.
+func (r *runner) watchCampaign(ctx context.Context, id string, started bool) (*witnessv1.Campaign, error) {
 	nodes, err := r.apiClient()
 	if err != nil {
 		return nil, err

@@ -2,11 +2,11 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/view/table"
 )
 
@@ -19,10 +19,11 @@ func (r *runner) configureHelp(root *cobra.Command) {
 		}
 	}
 	width := r.outputWidth()
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ",
-		fmt.Sprintf(".FlagUsagesWrapped %d ", width)))
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		cmd.Print(reflowText(cmp.Or(cmd.Long, cmd.Short), width) + "\n" + cmd.UsageString())
+		cmd.Print(reflowText(cmp.Or(cmd.Long, cmd.Short), width) + "\n" + cmdline.Usage(cmd, width))
+		if cmd == root {
+			cmd.Print("\n" + reflowText(exitCodesHelp(), width))
+		}
 	})
 }
 

@@ -77,3 +77,33 @@ func TestFlagAliases(t *testing.T) {
 		c.expect("pair list --json -o yaml", exitUsage, "conflicts")
 	})
 }
+
+func TestCommandsAreGrouped(t *testing.T) {
+	root := Command()
+	walkCommands(root, func(cmd *cobra.Command) {
+		if cmd.HasParent() && len(cmd.Parent().Groups()) > 0 && cmd.GroupID == "" && cmd.Name() != "version" {
+			t.Errorf("%s is under no heading of the help", cmd.CommandPath())
+		}
+	})
+	for _, m := range regexp.MustCompile(`(?m)^  (\S.*?)  `).FindAllStringSubmatch(rootHelp, -1) {
+		if cmd, _, _ := root.Find(strings.Fields(m[1])); cmd == root || isGroup(cmd) {
+			t.Errorf("the everyday command %q does not exist", m[1])
+		}
+	}
+}
+
+func TestSuggestions(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.expect("list -W", exitUsage, "did you mean witnessctl pair list?")
+		c.expect("switchover sales --candidate db2", exitUsage, "witnessctl pair switchover NAME?")
+		c.expect("pair reinit", exitUsage, "witnessctl pair reclone")
+		c.expect("drain db1", exitUsage, "did you mean witnessctl host drain?")
+		for word := range strings.FieldsSeq("dsn edit-config failover flush history list pause query reinit reload " +
+			"remove restart resume show-config switchover topology") {
+			same := patronictlEquivalent(word)
+			if c.run(same); c.code == exitUsage {
+				t.Errorf("%s: the suggestion %q is invalid:\n%s", word, same, c.err)
+			}
+		}
+	})
+}

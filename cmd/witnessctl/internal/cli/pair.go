@@ -8,18 +8,25 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 func (r *runner) pairCommand() *cobra.Command {
-	return groupCommand("pair", "create, inspect, configure and switch over pairs",
+	cmd := groupCommand("pair", "create, inspect, configure and switch over pairs",
 		"A pair is one database service: a primary, its mirror (a synchronous standby) and any replicas.",
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
 		r.pairSwitchover(), r.pairDrill(), r.pairFailover(), r.pairPause(), r.pairResume(), r.pairRemove(),
 		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt(),
 		r.pairReclone(), r.pairUpgrade(), r.pairCancel())
+	cmdline.GroupCommands(cmd,
+		cmdline.Group{Title: "Inspect", Commands: "list show explain watch wait"},
+		cmdline.Group{Title: "Do maintenance", Commands: "switchover restart upgrade drill pause resume cancel"},
+		cmdline.Group{Title: "Create and configure", Commands: "create configure reload set label remove"},
+		cmdline.Group{Title: "Repair", Commands: "failover reclone replace-mirror adopt"})
+	return cmd
 }
 
 // staleFlag defines --stale. It is for reads only: changes always go through the leader.

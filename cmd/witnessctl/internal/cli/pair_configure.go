@@ -58,7 +58,7 @@ allowed_libraries on both hosts, and archive_mode, if both have an archive_comma
 	flags.StringArrayVar(&q.Unset, "unset", nil, "reset this `setting` (repeatable)")
 	flags.StringArrayVar(&q.Allow, "allow", nil, "add this pg_hba.conf `rule` on every host (repeatable)")
 	flags.StringArrayVar(&q.Disallow, "disallow", nil, "remove a `rule` that --allow added (repeatable)")
-	noWaitFlag(flags, &noWait)
+	waitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	return cmd
 }
@@ -92,7 +92,11 @@ func (r *runner) configurePair(
 	p := a.GetPair()
 	asked := p.GetShared().GetRevision()
 	stop := r.progress.Start(func() string { return "the hosts are applying the change" })
-	for p.GetShared().GetTrial() && !noWait {
+	for start := clock.Now(); p.GetShared().GetTrial() && !noWait; {
+		if r.waitTimeout > 0 && clock.Since(start) >= r.waitTimeout {
+			stop()
+			return &watchLostError{"the change", "witnessctl pair show " + p.GetName() + " --verbose", errWaitExpired}
+		}
 		if clock.Sleep(ctx, configurePollInterval) != nil {
 			stop()
 			return &client.CanceledError{}

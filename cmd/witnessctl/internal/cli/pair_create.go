@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
@@ -18,7 +19,7 @@ import (
 func (r *runner) pairCreate() *cobra.Command {
 	var hosts []string
 	var primary, mode string
-	var wait time.Duration
+	noWait := true
 	var t policyFlags
 	cmd := &cobra.Command{
 		Use: "create NAME --host HOST[=INSTANCE] --host HOST[=INSTANCE]", Short: "create a pair",
@@ -56,16 +57,15 @@ Repeating the command with the same hosts is not an error.`,
 			}
 			q.Mode = m
 		}
-		if cmd.Flags().Changed("wait") && wait <= 0 {
-			return usage.Errorf("--wait=%v must be positive", wait)
+		if noWait {
+			return r.createPair(ctx, q, 0)
 		}
-		return r.createPair(ctx, q, wait)
+		return r.createPair(ctx, q, r.waitTimeout)
 	})
 	cmd.Flags().StringArrayVar(&hosts, "host", nil, "one of the two hosts, as `HOST[=INSTANCE]`; give it twice")
 	cmd.Flags().StringVar(&primary, "primary", "", "initial primary `host` (default: the first --host)")
 	cmd.Flags().StringVar(&mode, "mode", "", "failover `mode`: automatic, manual (paused) or observe (default automatic)")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "wait up to this `duration` until the pair is armed")
-	cmd.Flags().Lookup("wait").NoOptDefVal = "1h"
+	cmdline.DefineWait(cmd.Flags(), &noWait, time.Hour, "wait until the pair is armed")
 	t.defineFlags(cmd)
 	registerCompletion(cmd, "mode", cobra.FixedCompletions([]string{"automatic", "manual", "observe"},
 		cobra.ShellCompDirectiveNoFileComp))

@@ -15,7 +15,7 @@ func (r *runner) pairDrill() *cobra.Command {
 	var d drillOptions
 	cmd := &cobra.Command{
 		Use: "drill NAME", Short: "test a failover and measure its downtime",
-		Long: `Test the loss of a pair's primary. Without --switchover or --pull-plug this is a dry run: it shows
+		Long: `Test the loss of a pair's primary. With --dry-run, or without --switchover or --pull-plug, it only shows
 whether a drill could start now, its steps, and the expected write downtime.
 
   --switchover  switch over to the mirror, then switch back
@@ -32,7 +32,7 @@ time. It continues if you interrupt this command. --stop aborts it, as does any 
 then does not fail back, but a plug that is already pulled still causes its failover.
 
 Confirm a drill by typing the primary's name, or with --confirm.`,
-		Example: `  witnessctl pair drill sales
+		Example: `  witnessctl pair drill sales --dry-run
   witnessctl pair drill sales --pull-plug --reason "drill of the fourth quarter"`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -47,18 +47,20 @@ Confirm a drill by typing the primary's name, or with --confirm.`,
 	flags.BoolVar(&d.plug, drillPlug, false, "simulate the loss of the primary's host, then fail back")
 	flags.BoolVar(&d.stop, "stop", false, "abort the running drill")
 	flags.StringVar(&d.confirmed, "confirm", "", "confirm the interruption by naming the primary `host`")
-	flags.BoolVar(&d.noWait, "no-wait", false, "start the drill and return immediately")
+	flags.BoolVar(&d.dry, "dry-run", false, "show the plan, and change nothing")
+	waitFlag(flags, &d.noWait)
 	reasonFlag(flags, &d.request.Reason)
 	cmd.MarkFlagsMutuallyExclusive(drillSwitchover, drillPlug, "stop")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "stop")
 	registerCompletion(cmd, "confirm", r.completeHost)
 	return cmd
 }
 
 // drillOptions holds the flags of pair drill.
 type drillOptions struct {
-	switchover, plug, stop, noWait bool
-	confirmed                      string
-	request                        witnessv1.StartDrillRequest
+	switchover, plug, stop, dry, noWait bool
+	confirmed                           string
+	request                             witnessv1.StartDrillRequest
 }
 
 func (d *drillOptions) degree() witnessv1.DrillDegree {
@@ -74,20 +76,20 @@ func (d *drillOptions) degree() witnessv1.DrillDegree {
 
 func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) error {
 	q := &witnessv1.ExplainDrillRequest{Pair: name, Degree: d.degree()}
-	dryRun := q.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_UNSPECIFIED
-	if dryRun {
+	unspecified := q.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_UNSPECIFIED
+	if unspecified {
 		q.Degree = witnessv1.DrillDegree_DRILL_DEGREE_PLUG
 	}
 	plan, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	commands := view.View.Drills
-	if dryRun && plan.GetPair().GetPolicy().GetStrict() {
+	if unspecified && plan.GetPair().GetPolicy().GetStrict() {
 		q.Degree, commands = witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER, view.View.SwitchoverDrill
 		plan, err = callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainDrill, q)
 	}
 	if err != nil {
 		return err
 	}
-	if dryRun {
+	if unspecified || d.dry {
 		text := func(v view.View) string { return v.DrillPlan(plan) + commands(v, plan.GetPair().GetName()) }
 		if err := r.printResponse(plan, text); err != nil {
 			return err
@@ -125,7 +127,10 @@ func (r *runner) runDrill(ctx context.Context, name string, d *drillOptions) err
 	if err := r.printInfo("drill %s\n%s", started.GetDrill(), drillHints(p.GetName())); err != nil {
 		return err
 	}
-	return r.followDrill(ctx, p.GetId(), started.GetDrill(), newest.GetNewest())
+	return r.limitWait(ctx, "the drill", "witnessctl events --follow --pair "+p.GetName(),
+		func(ctx context.Context) error {
+			return r.followDrill(ctx, p.GetId(), started.GetDrill(), newest.GetNewest())
+		})
 }
 
 func drillHints(pair string) string {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -82,7 +83,7 @@ func (r *runner) pairFailover() *cobra.Command {
 	flags.StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
 	flags.BoolVar(&dry, "dry-run", false, "compare the copies and show the loss, but change nothing")
 	reasonFlag(flags, &q.Reason)
-	noWaitFlag(flags, &noWait)
+	waitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	registerCompletion(cmd, "host-off", r.completeHost)
 	registerCompletion(cmd, "to", r.completeHost)
@@ -149,7 +150,7 @@ func (r *runner) acceptOlderPrimary(
 		return h.GetFresh() && h.GetReport().GetComplaint() == findPrimary(p).GetReport().GetComplaint()
 	}}
 	r.progress.PrintNote(q.GetTarget() + " is opening with its older data")
-	if err := w.wait(ctx, p.GetName(), defaultWaitTimeout); err != nil {
+	if err := w.wait(ctx, p.GetName(), cmp.Or(r.waitTimeout, defaultWaitTimeout)); err != nil {
 		return err
 	}
 	return r.printInfo("done: %s accepts writes\n%s\n", w.last.GetPrimary(), saved)

@@ -16,7 +16,7 @@ func (r *runner) pairReclone() *cobra.Command {
 	var e expectedState
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "reclone [NAME] HOST", Short: "replace the data of a mirror or replica with a new clone",
+		Use: "reclone [NAME] --host HOST", Short: "replace the data of a mirror or replica with a new clone",
 		Long: `Clone a PostgreSQL or MariaDB standby again, for example after its disk was damaged. The host uses its
 configured clone method, and saves the old data. NAME may be omitted if the host is in only one pair.
 
@@ -24,21 +24,22 @@ The primary keeps accepting writes. Before a mirror is touched, the pair is expo
 failover until the clone has caught up. The command waits until the pair is armed again.
 
 The clone goes on if this command is interrupted. To abort it, run witnessctl pair cancel.`,
-		Example: `  witnessctl pair reclone sales db2 --reason "checksum errors"`,
+		Example: `  witnessctl pair reclone sales --host db2 --reason "checksum errors"`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 {
-				return exactArgs("HOST")(cmd, args)
+			if q.GetHost() != "" {
+				return optionalArg(cmd, args)
 			}
-			return exactArgs("NAME", "HOST")(cmd, args)
-		},
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			if len(args) == 1 {
-				return r.completeHost(cmd, args, prefix)
+			if len(args) == 1 { // the older form, [NAME] HOST
+				return nil
 			}
-			return r.completePair(cmd, args, prefix)
+			return exactArgs("NAME", "--host HOST")(cmd, args)
 		},
+		ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		if q.GetHost() != "" {
+			args = append(args, q.GetHost())
+		}
 		p, err := r.findPairOfHost(ctx, args)
 		if err != nil {
 			return err
@@ -55,8 +56,10 @@ The clone goes on if this command is interrupted. To abort it, run witnessctl pa
 		}
 		return r.finishProcedure(ctx, b, noWait)
 	})
+	cmd.Flags().StringVar(&q.Host, "host", "", "the `host` whose data is replaced")
+	registerCompletion(cmd, "host", r.completeHost)
 	reasonFlag(cmd.Flags(), &q.Reason)
-	noWaitFlag(cmd.Flags(), &noWait)
+	waitFlag(cmd.Flags(), &noWait)
 	e.defineFlags(cmd.Flags())
 	return cmd
 }
@@ -79,10 +82,10 @@ func (r *runner) findPairOfHost(ctx context.Context, args []string) (*witnessv1.
 		}
 	}
 	if len(found) == 0 {
-		return nil, usage.Errorf("no pair has a host named %q: give both NAME and HOST", host)
+		return nil, usage.Errorf("no pair has a host named %q: give both NAME and --host HOST", host)
 	}
 	if len(found) > 1 {
-		return nil, usage.Errorf("%d pairs have a host named %q: give both NAME and HOST", len(found), host)
+		return nil, usage.Errorf("%d pairs have a host named %q: give both NAME and --host HOST", len(found), host)
 	}
 	return found[0], nil
 }

@@ -51,7 +51,7 @@ confirm that its host is off, at the prompt or with --host-off.`,
 	})
 	cmd.Flags().StringVar(&q.HostOff, "host-off", "", "confirm that this `host`, the primary, is off")
 	reasonFlag(cmd.Flags(), &q.Reason)
-	noWaitFlag(cmd.Flags(), &noWait)
+	waitFlag(cmd.Flags(), &noWait)
 	e.defineFlags(cmd.Flags())
 	registerCompletion(cmd, "host-off", r.completeHost)
 	return cmd

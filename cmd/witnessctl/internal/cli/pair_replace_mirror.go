@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -76,7 +77,8 @@ clone. A pair that is strict or has replicas accepts only a replica: use "witnes
 		return r.printInfo("%s", formerMirrorNote(p))
 	})
 	cmd.Flags().StringVar(&host, "host", "", "the new mirror, as `HOST[=INSTANCE]`")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "start the exchange with a replica and return immediately")
+	cmdline.DefineWait(cmd.Flags(), &noWait, 0, "wait for the end of an exchange with a replica")
+	olderNoWaitFlag(cmd.Flags(), &noWait)
 	e.defineFlags(cmd.Flags())
 	registerCompletion(cmd, "host", r.completeReplica)
 	return cmd

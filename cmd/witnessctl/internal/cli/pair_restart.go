@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -31,7 +32,7 @@ in place, with downtime. Use --interrupt also to lower a setting that must not b
 the primary, such as max_connections.
 
 Replicas restart before the mirror, one at a time; a failure there is only a warning. This command drives that
-part, and waits for it even with --no-wait. --interrupt restarts no replica.`,
+part, and waits for it regardless of --wait. --interrupt restarts no replica.`,
 		Example: `  witnessctl pair restart sales --reason "more connections"`,
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -73,13 +74,14 @@ part, and waits for it even with --no-wait. --interrupt restarts no replica.`,
 	})
 	cmd.Flags().BoolVar(&q.Interrupt, "interrupt", false,
 		"restart the primary in place, with downtime")
-	cmd.Flags().StringVar(&q.Replica, "replica", "", "restart only the replica on this `host`")
-	cmd.MarkFlagsMutuallyExclusive("interrupt", "replica")
-	registerCompletion(cmd, "replica", r.completeReplica)
+	cmd.Flags().StringVar(&q.Replica, "host", "", "restart only the replica on this `host`")
+	cmdline.DefineAlias(cmd.Flags(), "replica", "host")
+	cmd.MarkFlagsMutuallyExclusive("interrupt", "host")
+	registerCompletion(cmd, "host", r.completeReplica)
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
-	noWaitFlag(cmd.Flags(), &o.noWait)
-	o.defineAtFlag(cmd, "interrupt", "replica", "accept-warnings")
+	waitFlag(cmd.Flags(), &o.noWait)
+	o.defineAtFlag(cmd, "interrupt", "host", "accept-warnings")
 	e.defineFlags(cmd.Flags())
 	return cmd
 }
@@ -117,7 +119,7 @@ func (r *runner) restartReplicas(ctx context.Context, q *witnessv1.RestartReques
 		}
 		if failure != "" {
 			r.printStderr("warning: the restart of replica %[1]s failed: %[2]s\n  do:  witnessctl pair restart %[3]s "+
-				"--replica %[1]s\n", one.GetReplica(), table.Clean(failure), p.GetName())
+				"--host %[1]s\n", one.GetReplica(), table.Clean(failure), p.GetName())
 		}
 	}
 	return nil

@@ -75,7 +75,7 @@ meanwhile, and keep doing so if there is no such spare.`,
 	cmd.Flags().StringVar(&q.Target, "to", "", "the new primary `host` (default: the mirror)")
 	acceptWarningsFlag(cmd.Flags(), &q.AcceptWarnings)
 	reasonFlag(cmd.Flags(), &q.Reason)
-	noWaitFlag(cmd.Flags(), &o.noWait)
+	waitFlag(cmd.Flags(), &o.noWait)
 	cmd.Flags().BoolVar(&o.dry, "dry-run", false, "check whether a switchover could start now, and change nothing")
 	o.defineAtFlag(cmd, "dry-run", "accept-warnings")
 	e.defineFlags(cmd.Flags())

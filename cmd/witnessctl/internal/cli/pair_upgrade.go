@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -39,7 +40,7 @@ func (r *runner) pairUpgrade() *cobra.Command {
 	var resume, rollback, noWait bool
 	cmd := &cobra.Command{
 		Use: "upgrade NAME", Short: "upgrade a pair to another major version of PostgreSQL", Long: upgradeHelp,
-		Example: `  witnessctl pair upgrade sales --to 17 --check
+		Example: `  witnessctl pair upgrade sales --to 17 --dry-run
   witnessctl pair upgrade sales --to 17`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
@@ -70,18 +71,20 @@ func (r *runner) pairUpgrade() *cobra.Command {
 		case noWait || !q.GetHold() && !rollback:
 			return r.finishProcedure(ctx, b, noWait)
 		}
-		return r.awaitHoldOrRollback(ctx, b, rollback)
+		return r.limitWait(ctx, "the upgrade", "witnessctl procedure wait "+b.id,
+			func(ctx context.Context) error { return r.awaitHoldOrRollback(ctx, b, rollback) })
 	})
 	flags := cmd.Flags()
 	flags.Func("to", "the new major `version`", setMajorVersion(&q.Version))
-	flags.BoolVar(&q.CheckOnly, "check", false, "only run the checks, without downtime")
+	flags.BoolVar(&q.CheckOnly, "dry-run", false, "only run the checks, without downtime")
+	cmdline.DefineAlias(flags, "check", "dry-run")
 	flags.BoolVar(&q.Hold, "hold", false, "keep the primary stopped after the conversion")
 	flags.BoolVar(&resume, "continue", false, "open the new version after --hold")
 	flags.BoolVar(&rollback, "rollback", false, "return to the old version, unless the new one was opened")
 	cmd.MarkFlagsMutuallyExclusive("to", "continue", "rollback")
-	cmd.MarkFlagsMutuallyExclusive("check", "hold", "continue", "rollback")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "hold", "continue", "rollback")
 	reasonFlag(flags, &q.Reason)
-	noWaitFlag(flags, &noWait)
+	waitFlag(flags, &noWait)
 	e.defineFlags(flags)
 	return cmd
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -26,9 +27,8 @@ const confirmInterval = 100 * time.Millisecond
 
 func (r *runner) pairWait() *cobra.Command {
 	w := &pairWaiter{run: r}
-	limit := defaultWaitTimeout
 	cmd := &cobra.Command{
-		Use:   "wait NAME --armed|--serving|--site-armed|--replica HOST",
+		Use:   "wait NAME --armed|--serving|--site-armed|--host HOST",
 		Short: "wait until a pair is armed or accepts writes",
 		Long: `Wait until a pair accepts writes (--serving), or until it would also survive the loss of either host, as
 "what-if" predicts it (--armed). Only reports that the hosts send after the wait has started count. State
@@ -36,31 +36,33 @@ changes are printed meanwhile. A strict pair does not accept writes while its co
 needs a database host for its quorum even with all nodes up, no wait can help: --armed then succeeds once
 everything else holds, and prints "not ready".
 
---site-armed waits until the site standby would take over. --replica waits until that replica could become the
+--site-armed waits until the site standby would take over. --host waits until that replica could become the
 mirror or, if it is delayed, until it replicates. If you give several conditions, all must hold.
 
 The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachable at the end.`,
-		Example: `  witnessctl pair create sales --host db1 --host db2 && witnessctl pair wait sales --armed --for 1h
-  witnessctl pair wait sales --armed --for 1m || exit 1   # before the other host is restarted`,
+		Example: `  witnessctl pair create sales --host db1 --host db2 && witnessctl pair wait sales --armed --wait=1h
+  witnessctl pair wait sales --armed --wait=1m || exit 1   # before the other host is restarted`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
-		if limit <= 0 {
-			return usage.Errorf("--for %v must be positive", limit)
+		if r.waitTimeout <= 0 {
+			return usage.Errorf("--for %v must be positive", r.waitTimeout)
 		}
-		if cmd.Flags().Changed("replica") && w.replica == "" {
-			return usage.Errorf("--replica needs a host")
+		if cmd.Flags().Changed("host") && w.replica == "" {
+			return usage.Errorf("--host needs a host")
 		}
-		return w.wait(ctx, args[0], limit)
+		return w.wait(ctx, args[0], r.waitTimeout)
 	})
 	cmd.Flags().BoolVar(&w.armed, "armed", false, "wait until the pair accepts writes and would survive the loss of "+
 		"either host")
 	cmd.Flags().BoolVar(&w.serving, "serving", false, "wait until the pair accepts writes")
 	cmd.Flags().BoolVar(&w.siteArmed, "site-armed", false, "wait until the pair would survive the loss of its site")
-	cmd.Flags().StringVar(&w.replica, "replica", "", "wait until the replica on this `host` has caught up")
-	registerCompletion(cmd, "replica", r.completeReplica)
-	cmd.MarkFlagsOneRequired("armed", "serving", "site-armed", "replica")
-	cmd.Flags().DurationVar(&limit, "for", limit, "maximum `duration` of the wait")
+	cmd.Flags().StringVar(&w.replica, "host", "", "wait until the replica on this `host` has caught up")
+	cmdline.DefineAlias(cmd.Flags(), "replica", "host")
+	registerCompletion(cmd, "host", r.completeReplica)
+	cmd.MarkFlagsOneRequired("armed", "serving", "site-armed", "host")
+	wait := cmdline.DefineWait(cmd.Flags(), nil, defaultWaitTimeout, "wait until the conditions hold")
+	olderForFlag(cmd.Flags(), &wait.Timeout)
 	return cmd
 }
 

@@ -1,16 +1,9 @@
 package cli
 
-import (
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-)
+import "github.com/spf13/cobra"
 
 func (r *runner) procedureCommand() *cobra.Command {
 	return groupCommand("procedure", "show and wait for operations such as switchovers",
 		"A procedure is a multi-step operation, such as a switchover. It runs in the witness, independently of witnessctl.",
 		r.procedureShow(), r.procedureWait())
-}
-
-func noWaitFlag(flags *pflag.FlagSet, noWait *bool) {
-	flags.BoolVar(noWait, "no-wait", false, "start the operation and return immediately")
 }

@@ -34,11 +34,13 @@ type procedureWatcher struct {
 
 // followProcedure is watchProcedure, followed by the command's result.
 func (r *runner) followProcedure(ctx context.Context, id, what string, started bool) error {
-	w, err := r.watchProcedure(ctx, id, what, started)
-	if err != nil {
-		return err
-	}
-	return w.reportOutcome(ctx)
+	return r.limitWait(ctx, what, "witnessctl procedure wait "+id, func(limited context.Context) error {
+		w, err := r.watchProcedure(limited, id, what, started)
+		if err != nil {
+			return err
+		}
+		return w.reportOutcome(ctx)
+	})
 }
 
 // reportOutcome prints the result, and returns an error unless the procedure was done.

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 )
 
 func (r *runner) procedureWait() *cobra.Command {
@@ -16,5 +18,6 @@ failed.`,
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		return r.followProcedure(ctx, args[0], "procedure "+args[0], false)
 	})
+	cmdline.DefineWait(cmd.Flags(), nil, 0, waitUsage)
 	return cmd
 }

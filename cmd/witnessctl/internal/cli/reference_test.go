@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 )
 
@@ -156,7 +157,7 @@ func firstUpper(text string) string { return strings.ToUpper(text[:1]) + text[1:
 func flagTable(flags *pflag.FlagSet) string {
 	var b strings.Builder
 	b.WriteString("| flag | |\n|---|---|\n")
-	flags.VisitAll(func(f *pflag.Flag) {
+	cmdline.DocumentedFlags(flags).VisitAll(func(f *pflag.Flag) {
 		if f.Hidden || f.Name == "help" {
 			return
 		}

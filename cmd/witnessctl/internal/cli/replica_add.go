@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -16,11 +17,11 @@ import (
 
 // replicaOptions holds the flags of replica add.
 type replicaOptions struct {
-	host               string
-	spare, wait        bool
-	delay, waitTimeout time.Duration
-	expected           expectedState
-	flags              *pflag.FlagSet
+	host          string
+	spare, noWait bool
+	delay         time.Duration
+	expected      expectedState
+	flags         *pflag.FlagSet
 }
 
 func (r *runner) replicaAdd() *cobra.Command {
@@ -36,17 +37,17 @@ A delayed replica is never a spare, and is never promoted.
 
 Once a pair has a replica, a primary that reboots accepts writes only after it has reached the witness.`,
 		Example: `  witnessctl replica add sales --host rep1
-  witnessctl replica add sales --host db3 --spare --wait --for 8h
+  witnessctl replica add sales --host db3 --spare --wait=8h
   witnessctl replica add sales --host rep2 --delay 1h`,
 		Args: exactArgs("PAIR"), ValidArgsFunction: r.completePair,
 	}
 	flags := cmd.Flags()
-	o := &replicaOptions{flags: flags}
+	o := &replicaOptions{flags: flags, noWait: true}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		switch {
 		case o.host == "":
 			return usage.Errorf("name the replica: --host HOST[=INSTANCE]")
-		case o.waitTimeout <= 0, flags.Changed("for") && !o.wait:
+		case r.waitTimeout <= 0, flags.Changed("for") && o.noWait:
 			return usage.Errorf("--for needs --wait and a positive duration")
 		}
 		return r.addReplica(ctx, args[0], o)
@@ -54,8 +55,8 @@ Once a pair has a replica, a primary that reboots accepts writes only after it h
 	flags.StringVar(&o.host, "host", "", "the replica, as `HOST[=INSTANCE]`")
 	flags.BoolVar(&o.spare, "spare", false, "let the witness make it the mirror or the site standby")
 	flags.DurationVar(&o.delay, "delay", 0, "apply each commit only after this `duration`")
-	flags.BoolVar(&o.wait, "wait", false, "wait until it has caught up, as pair wait --replica does")
-	flags.DurationVar(&o.waitTimeout, "for", defaultWaitTimeout, "maximum `duration` of --wait")
+	wait := cmdline.DefineWait(flags, &o.noWait, defaultWaitTimeout, "wait until it has caught up")
+	olderForFlag(flags, &wait.Timeout)
 	flags.Var(&o.expected.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	registerCompletion(cmd, "host", cobra.NoFileCompletions)
 	return cmd
@@ -86,13 +87,13 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 			return err
 		}
 	}
-	if o.wait {
-		return (&pairWaiter{run: r, replica: host}).wait(ctx, p.GetId(), o.waitTimeout)
+	if !o.noWait {
+		return (&pairWaiter{run: r, replica: host}).wait(ctx, p.GetId(), r.waitTimeout)
 	}
 	return r.printResponse(a, func(view.View) string {
 		text := view.ReplicaLine(a.GetPair(), host) + "\n"
 		if !view.CaughtUp(a.GetPair(), host) {
-			text += "watch it: witnessctl pair wait " + p.GetName() + " --replica " + host + "\n"
+			text += "watch it: witnessctl pair wait " + p.GetName() + " --host " + host + "\n"
 		}
 		return text
 	})

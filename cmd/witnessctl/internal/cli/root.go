@@ -3,29 +3,38 @@ package cli
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 )
 
 const program = "witnessctl"
 
 const rootHelp = `witnessctl manages database pairs (a primary and its synchronous standby, the mirror) through the
-witness, the Raft cluster that decides on failovers. It also manages the corosync clusters that use the
-witness as their quorum device.
+witness, the Raft cluster that decides on failovers.
 
-List the witness nodes with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Any node
-accepts any request; if one is down, the others are tried.`
+Everyday commands:
+  pair list              all pairs, problems first
+  pair show NAME         a pair's primary, lag and readiness
+  pair explain NAME      why a pair would not fail over, and what to do
+  pair switchover NAME   swap primary and mirror without data loss
+  pair configure NAME    change database settings on every host
+  pair restart NAME      restart the databases, one at a time
+  host drain HOST        make a host safe to reboot; undrain ends that
+  events                 what happened, and who did it
+  status                 the witness nodes and their quorum
+  console                the web console
 
-const examples = `  witnessctl pair list
-  witnessctl pair explain sales
-  witnessctl pair switchover sales --reason "patch db1"
-  witnessctl pair list -o json | jq '.pairs[] | select(.failover_ready | not) | .name'`
+Name the witness nodes with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Any node accepts any
+request. Add --help to a command for its flags and examples.`
 
 // rootCommand builds the command tree.
 func (r *runner) rootCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: program, Short: "show and change the pairs of a witness",
-		Long: rootHelp + "\n\n" + exitCodesHelp(), Example: examples,
+		Long:         rootHelp,
 		SilenceUsage: true, SilenceErrors: true,
 		Args: cobra.ArbitraryArgs,
 	}
@@ -41,6 +50,12 @@ func (r *runner) rootCommand() *cobra.Command {
 		r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
 		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(),
 		r.clusterCommand(), r.demoCommand(), r.versionCommand())
+	cmdline.GroupCommands(cmd,
+		cmdline.Group{Title: "Manage databases and clusters", Commands: "pair replica apply export cluster"},
+		cmdline.Group{Title: "Do maintenance", Commands: "host fleet procedure what-if"},
+		cmdline.Group{Title: "Monitor and diagnose", Commands: "status events console report support-bundle"},
+		cmdline.Group{Title: "Try, install and run the witness", Commands: "demo witness node token certs snapshot"})
+	cmd.SetFlagErrorFunc(explainFlagError)
 	registerCompletion(cmd, "output", cobra.FixedCompletions([]string{outputTable, outputJSON, outputYAML},
 		cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -61,12 +76,7 @@ func missingSubcommand(cmd *cobra.Command, args []string) error {
 		}
 		return fmt.Errorf("%s needs a command", cmd.CommandPath())
 	}
-	cmd.SuggestionsMinimumDistance = 2
-	text := fmt.Sprintf("%s has no command %q", cmd.CommandPath(), args[0])
-	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		text += "; did you mean " + strings.Join(near, " or ") + "?"
-	}
-	return fmt.Errorf("%s", text)
+	return unknownCommandError(cmd, args[0])
 }
 
 // exactArgs requires exactly the named arguments.
@@ -76,7 +86,11 @@ func exactArgs(want ...string) cobra.PositionalArgs {
 		case len(args) < len(want):
 			return fmt.Errorf("%s needs %s", cmd.CommandPath(), strings.Join(want[len(args):], " and "))
 		case len(args) > len(want):
-			return fmt.Errorf("%s does not take %q", cmd.CommandPath(), args[len(want)])
+			extra := args[len(want)]
+			if _, err := time.ParseDuration(extra); err == nil && cmd.Flags().Changed("wait") {
+				return fmt.Errorf("%s does not take %q; write --wait=%[2]s", cmd.CommandPath(), extra)
+			}
+			return fmt.Errorf("%s does not take %q", cmd.CommandPath(), extra)
 		}
 		return nil
 	}

@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/advice"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/progress"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/rpcerror"
@@ -35,6 +37,8 @@ type runner struct {
 	progress *progress.Printer
 	lines    int          // lines printed since the last warnInsecure
 	changes  view.Changes // merges printed events with their audit records
+
+	waitTimeout time.Duration // of --wait; 0: no limit
 }
 
 // Run executes a command line with the standard streams and environment of the process, and returns the exit code.
@@ -77,6 +81,7 @@ func (a *commandError) Unwrap() error { return a.err }
 // runE adapts a command's body to cobra. It loads the settings first, and adds context to errors.
 func (r *runner) runE(do commandFunc) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
+		r.waitTimeout = cmdline.WaitTimeout(cmd.Flags())
 		_, err := r.loadSettings()
 		if err == nil {
 			err = checkUTF8(cmd, args)

@@ -12,7 +12,7 @@ import (
 // File names stay local and may contain any bytes.
 func checkUTF8(cmd *cobra.Command, args []string) error {
 	const advice = "is not valid UTF-8; set the terminal or the script to UTF-8, or use ASCII only"
-	for _, name := range []string{"reason", "by", "cluster", "host-off"} {
+	for _, name := range []string{"reason", "by", "cluster", "host", "host-off"} {
 		if f := cmd.Flags().Lookup(name); f != nil && !utf8.ValidString(f.Value.String()) {
 			return usage.Errorf("--%s %q %s", name, f.Value.String(), advice)
 		}

@@ -17,6 +17,7 @@ import (
 type decoder struct {
 	aliases map[*ast.AliasNode]ast.Node
 	root    reflect.Type // for suggestions of keys
+	lines   Lines
 }
 
 // decode sets into from node. path names the key in errors.
@@ -168,6 +169,7 @@ func (d decoder) decodeStruct(node ast.Node, into reflect.Value, path string) er
 		if !found {
 			return d.unknownKey(e, path)
 		}
+		d.lines[childPath(path, e.key)] = e.at.Position.Line
 		if err := d.decode(e.value, field, childPath(path, e.key)); err != nil {
 			return err
 		}
@@ -208,7 +210,9 @@ func (d decoder) decodeMap(node ast.Node, into reflect.Value, path string) error
 	into.Set(reflect.MakeMapWithSize(into.Type(), len(entries)))
 	for _, e := range entries {
 		value := reflect.New(into.Type().Elem()).Elem()
-		if err := d.decode(e.value, value, childPath(path, shorten(e.key, maxKeyLength))); err != nil {
+		child := childPath(path, shorten(e.key, maxKeyLength))
+		d.lines[child] = e.at.Position.Line
+		if err := d.decode(e.value, value, child); err != nil {
 			return err
 		}
 		into.SetMapIndex(reflect.ValueOf(e.key).Convert(into.Type().Key()), value)
@@ -223,7 +227,11 @@ func (d decoder) decodeList(node ast.Node, into reflect.Value, path string) erro
 	}
 	into.Set(reflect.MakeSlice(into.Type(), len(list.Values), len(list.Values)))
 	for i, item := range list.Values {
-		if err := d.decode(item, into.Index(i), fmt.Sprintf("%s[%d]", path, i)); err != nil {
+		child := fmt.Sprintf("%s[%d]", path, i)
+		if item != nil {
+			d.lines[child] = item.GetToken().Position.Line
+		}
+		if err := d.decode(item, into.Index(i), child); err != nil {
 			return err
 		}
 	}

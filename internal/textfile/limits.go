@@ -24,6 +24,15 @@ const (
 	maxRescanned = 32 << 20
 )
 
+// shape holds the limits that depend on the kind of file. The parser's memory grows with their product.
+type shape struct{ values, depth int }
+
+// An inventory is longer than a configuration, but flatter.
+const (
+	maxInventoryValues = 100_000
+	maxInventoryDepth  = 7
+)
+
 func limitError(at *token.Token, limit int, unit string) error {
 	return errorAt(at, "more than the limit of %d %s: check that it is the right file", limit, unit)
 }
@@ -95,7 +104,7 @@ func (n *nesting) addToken(one, entry *token.Token) {
 }
 
 // checkTokens bounds the work of the parser.
-func checkTokens(tokens token.Tokens) error {
+func checkTokens(tokens token.Tokens, limit shape) error {
 	var open nesting
 	var previous, entry *token.Token
 	values, aliases := 0, 0
@@ -116,16 +125,16 @@ func checkTokens(tokens token.Tokens) error {
 			values++
 		}
 		switch {
-		case len(open) > maxDepth:
-			return limitError(one, maxDepth, "levels of nesting")
+		case len(open) > limit.depth:
+			return limitError(one, limit.depth, "levels of nesting")
 		case len(open) > 0 && open[len(open)-1].keys > maxMappingKeys:
 			return limitError(entry, maxMappingKeys, "keys in one mapping")
 		case one.Type == token.MappingValueType && previous != nil && len(previous.Value) > maxKeyLength:
 			return limitError(previous, maxKeyLength, "bytes in a key")
 		case aliases > maxAliases:
 			return limitError(one, maxAliases, "anchors, aliases and tags")
-		case values > maxValues:
-			return limitError(one, maxValues, "keys and values")
+		case values > limit.values:
+			return limitError(one, limit.values, "keys and values")
 		}
 		previous = one
 	}
@@ -146,12 +155,13 @@ type aliasResolver struct {
 	anchors map[string]anchor
 	targets map[*ast.AliasNode]ast.Node
 	total   expansion
+	limit   shape
 }
 
 // resolveAliases returns what each alias stands for, and refuses a document that is too large with them expanded. An
 // anchor is known only after its value, so no alias can contain itself.
-func resolveAliases(body ast.Node) (map[*ast.AliasNode]ast.Node, error) {
-	r := &aliasResolver{anchors: map[string]anchor{}, targets: map[*ast.AliasNode]ast.Node{}}
+func resolveAliases(body ast.Node, limit shape) (map[*ast.AliasNode]ast.Node, error) {
+	r := &aliasResolver{anchors: map[string]anchor{}, targets: map[*ast.AliasNode]ast.Node{}, limit: limit}
 	return r.targets, r.walk(body)
 }
 
@@ -164,8 +174,8 @@ func (r *aliasResolver) walk(nodes ...ast.Node) error {
 			return err
 		}
 		switch {
-		case r.total.values > maxValues:
-			return limitError(node.GetToken(), maxValues, "keys and values, with aliases expanded")
+		case r.total.values > r.limit.values:
+			return limitError(node.GetToken(), r.limit.values, "keys and values, with aliases expanded")
 		case r.total.bytes > MaxSize:
 			return limitError(node.GetToken(), MaxSize>>20, "MiB, with aliases expanded")
 		}

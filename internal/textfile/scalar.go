@@ -9,6 +9,14 @@ import (
 	"time"
 )
 
+// ParseValue reads a single value as [DecodeYAML] does.
+func ParseValue[T bool | time.Duration](text string) (value T, err error) {
+	if expected := setScalar(text, reflect.ValueOf(&value).Elem()); expected != "" {
+		err = fmt.Errorf("must be %s", expected)
+	}
+	return value, err
+}
+
 // setScalar sets into from the text of a single value. If the text does not fit, it returns what was expected.
 func setScalar(text string, into reflect.Value) (expected string) {
 	switch {

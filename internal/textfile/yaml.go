@@ -18,12 +18,41 @@ import (
 // cause, they name it and its replacement. io.EOF means that the file has only comments. Time and memory are
 // bounded for any input: see limits.go.
 func DecodeYAML(raw []byte, into any) error {
+	return decodeYAML(raw, into, shape{maxValues, maxDepth}, Lines{})
+}
+
+// Lines maps the keys and list items of a file, such as pairs[2].name, to their line numbers.
+type Lines map[string]int
+
+// Find returns the line of a path or, if the file lacks it, of the nearest enclosing key or item.
+func (l Lines) Find(path string) int {
+	for l[path] == 0 && path != "" {
+		path = path[:max(0, strings.LastIndexAny(path, ".["))]
+	}
+	return max(1, l[path])
+}
+
+// DecodeInventory is [DecodeYAML] for a file that lists thousands of similar items. It also returns their lines, for
+// the caller's own checks. Errors begin with name:line:column.
+func DecodeInventory(name string, raw []byte, into any) (Lines, error) {
+	lines := Lines{}
+	err := decodeYAML(raw, into, shape{maxInventoryValues, maxInventoryDepth}, lines)
+	if at, ok := errors.AsType[positionError](err); ok {
+		return nil, fmt.Errorf("%s:%d:%d: %s", name, at.line, at.column, strings.ReplaceAll(at.what, "\n", "; "))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return lines, nil
+}
+
+func decodeYAML(raw []byte, into any, limit shape, lines Lines) error {
 	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
 	if err := checkText(plain); err != nil {
 		return err
 	}
 	text := newSourceText(plain)
-	if err := checkTokens(text.tokens); err != nil {
+	if err := checkTokens(text.tokens, limit); err != nil {
 		return err
 	}
 	if err := text.checkLookalikes(); err != nil {
@@ -33,11 +62,11 @@ func DecodeYAML(raw []byte, into any) error {
 	if err != nil {
 		return err
 	}
-	aliases, err := resolveAliases(body)
+	aliases, err := resolveAliases(body, limit)
 	if err != nil {
 		return err
 	}
-	err = decoder{aliases: aliases, root: reflect.TypeOf(into)}.decode(body, reflect.ValueOf(into).Elem(), "")
+	err = decoder{aliases: aliases, root: reflect.TypeOf(into), lines: lines}.decode(body, reflect.ValueOf(into).Elem(), "")
 	if at, ok := errors.AsType[positionError](err); ok {
 		if bad := text.explainError(at.line, false); bad != nil {
 			return bad

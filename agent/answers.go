@@ -21,6 +21,7 @@ func (a *Agent) handleAnswer(ctx context.Context, answer link.Answer) error {
 	}
 	delete(b.sent, answer.Sequence)
 	b.schedule.Answered(sent)
+	b.answered = max(b.answered, sent)
 	if answer.Sequence > b.termOf {
 		b.termOf = answer.Sequence
 		if answer.Term != b.term {

@@ -9,12 +9,12 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/hoststatus"
 )
 
 // Break glass (rule R18) reaches the running agent through a socket in run_dir. Only the agent's user and root
@@ -44,14 +44,12 @@ const (
 	maxControlRequest = 4 << 10
 )
 
-func controlSocket(runDir string) string { return filepath.Join(runDir, "control") }
-
 // BreakGlass sends a request to the agent that runs with runDir.
 func BreakGlass(ctx context.Context, runDir string, req BreakGlassRequest) (BreakGlassStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	var status BreakGlassStatus
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", controlSocket(runDir))
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", hoststatus.Socket(runDir))
 	if err != nil {
 		return status, fmt.Errorf("reach this host's agent: %w; start the agent, and run this command as root", err)
 	}
@@ -76,7 +74,7 @@ type controlServer struct {
 
 // serveControl listens on the socket. The agent's other work does not depend on it, so a failure is only logged.
 func (s controlServer) serveControl(ctx context.Context) {
-	path := controlSocket(s.runDir)
+	path := hoststatus.Socket(s.runDir)
 	_ = os.Remove(path) // left by an agent that was killed; the lock on the state directory rules out a live one
 	listener, err := new(net.ListenConfig).Listen(ctx, "unix", path)
 	if err == nil {
@@ -91,7 +89,7 @@ func (s controlServer) serveControl(ctx context.Context) {
 		}
 	}
 	if !errors.Is(err, net.ErrClosed) {
-		s.log.WarnContext(ctx, "witness-agent break-glass will not work until run_dir is fixed and the agent restarted",
+		s.log.WarnContext(ctx, "status and break-glass will not work until run_dir is fixed and the agent restarted",
 			"error", err)
 	}
 }
@@ -107,12 +105,25 @@ func (s controlServer) answerControl(ctx context.Context, conn net.Conn) {
 	defer cancel()
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	var req BreakGlassRequest
+	var req struct {
+		BreakGlassRequest
+		hoststatus.Request
+	}
 	if json.NewDecoder(io.LimitReader(conn, maxControlRequest)).Decode(&req) != nil {
 		return
 	}
+	if req.Status {
+		reply := make(chan hoststatus.Report, 1)
+		s.post(statusEvent{reply})
+		forwardReply(ctx, conn, reply)
+		return
+	}
 	reply := make(chan BreakGlassStatus, 1)
-	s.post(breakGlassEvent{req, reply})
+	s.post(breakGlassEvent{req.BreakGlassRequest, reply})
+	forwardReply(ctx, conn, reply)
+}
+
+func forwardReply[T any](ctx context.Context, conn net.Conn, reply <-chan T) {
 	select {
 	case status := <-reply:
 		_ = json.NewEncoder(conn).Encode(status) // the caller reports a missing answer

@@ -30,6 +30,7 @@ type heartbeatState struct {
 	term           uint64 // from the newest answer; not the highest term, which a restore can lower
 	termOf         uint64 // sequence number of that answer
 	last           hold.Instant
+	answered       hold.Instant // when the latest answered heartbeat was sent
 	schedule       reporting.Schedule[hold.Instant]
 	reportInterval time.Duration           // from the latest answer
 	reported       []link.PairReport       // in the last heartbeat

@@ -206,6 +206,8 @@ func (a *Agent) handleEvent(ctx context.Context, ev event) error {
 		a.updateKernelRules(ctx, i)
 	case breakGlassEvent:
 		return a.breakGlass(ctx, e)
+	case statusEvent:
+		e.reply <- a.reportHostStatus()
 	case rescueStep:
 		i := a.findInstance(e.name)
 		i.hooks.recordRescue(ctx, i.pairFile(), e.act)

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/setup"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/status"
 	"github.com/witnessd/witnessd/internal/version"
 )
 
@@ -30,7 +31,9 @@ func Run(ctx context.Context, args []string) int {
 	cmd := Command()
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); err != nil {
-		cmd.PrintErrln("witness-agent:", err)
+		if !errors.Is(err, status.ErrUnhealthy) {
+			cmd.PrintErrln("witness-agent:", err)
+		}
 		return exitCode(err)
 	}
 	return 0
@@ -68,7 +71,7 @@ Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configur
 	cmd.AddCommand(runCommand(), enrollCommand(), doctorCommand(), fenceCommand(), freeCommand(), configCommand(),
 		breakGlassCommand(), cleanupUpgradeCommand(), conformanceCommand(), versionCommand())
 	cmd.AddCommand(serviceCommands()...)
-	cmd.AddCommand(setup.Command(defaultConfig, startAgent), cluster.Command(defaultConfig))
+	cmd.AddCommand(setup.Command(defaultConfig, startAgent), cluster.Command(defaultConfig), status.Command(defaultConfig))
 	cmdline.GroupCommands(cmd,
 		cmdline.Group{Title: "Check this host", Commands: "status doctor config"},
 		cmdline.Group{Title: "Install and run", Commands: "setup enroll run service cluster conformance"},

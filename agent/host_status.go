@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/hoststatus"
+)
+
+// maxObservationAge is the age at which a health check no longer tells what clients experience.
+const maxObservationAge = 5 * time.Second
+
+// statusEvent carries a request of "witness-agent status" to the loop.
+type statusEvent struct{ reply chan<- hoststatus.Report }
+
+// reportHostStatus is called by the loop.
+func (a *Agent) reportHostStatus() hoststatus.Report {
+	r := hoststatus.Report{Host: a.config.Host, Problems: a.listProblems()}
+	for _, i := range a.instances {
+		r.Instances = append(r.Instances, a.reportInstanceStatus(i, a.clock()))
+	}
+	if node := a.cluster.Load(); node != nil {
+		s := node.Status()
+		r.Cluster = &hoststatus.Cluster{
+			WitnessReachable: s.WitnessAnswers, HasVote: s.CountsVote, Quorate: s.Report.GetQuorate(),
+		}
+	}
+	return r
+}
+
+func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.Instance {
+	published := a.buildStatus(i, now)
+	st, e := published.Status, published.Status.Engine
+	s := hoststatus.Instance{
+		Name: i.name, Pair: st.Name, Running: e.Running, Watched: e.Watched, Progress: e.Step,
+		Responsive: e.Began != 0 && now.Sub(e.Began) <= maxObservationAge, Error: cmp.Or(st.Complaint, e.Refused),
+		WitnessReachable: a.heartbeat.answered != 0 &&
+			now.Sub(a.heartbeat.answered) <= i.state.File.Longest+a.heartbeat.reportInterval,
+	}
+	for _, w := range e.Warnings {
+		if w.NotReady || w.Severity == hold.SeverityCritical {
+			s.Blocker = cmp.Or(s.Blocker, w.Text)
+		}
+	}
+	if !st.Managed {
+		return s
+	}
+	report := i.state.Report(now)
+	s.Role, s.Partner, s.Replicating = hoststatus.Mirror, report.Primary, st.Following && e.Running
+	switch {
+	case report.Primary == a.config.Host:
+		s.Role, s.Partner, s.Replicating = hoststatus.Primary, st.Peer.Host, e.MirrorAttached
+	case st.Replica:
+		s.Role = hoststatus.Replica
+	case !e.Promotable:
+		s.Blocker = "this copy cannot be promoted: " + e.NotPromotable
+	}
+	s.PartnerReachable, s.Armed, s.HandingOver = report.HearsPartner, st.Right == hold.RightLeased, st.HandingOver
+	s.MayWrite = st.ServesFor != 0
+	s.CommitsWait = st.Serving && (st.CommitsWait || e.Commits == hold.CommitsHeld && !e.MirrorAttached)
+	s.Writable = published.IsServing(now) && report.Serving && !s.CommitsWait
+	s.Responsive = s.Responsive && report.HungFor < probeTimeout
+	s.BreakGlassActive = st.Primary && report.Override || i.state.OverridePending()
+	s.BreakGlassAllowed, s.HostsOff = i.state.OverrideRefusal(now) == "", i.state.OverrideHosts()
+	return s
+}

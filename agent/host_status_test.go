@@ -1,0 +1,40 @@
+package agent
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/hoststatus"
+)
+
+func TestHostStatus(t *testing.T) {
+	t.Parallel()
+	status := func(h copyHost) hoststatus.Instance {
+		reply := make(chan hoststatus.Report, 1)
+		h.agent.post(statusEvent{reply})
+		return (<-reply).Instances[0]
+	}
+	withReplica(t, func(t *testing.T, w *world, a, b, c copyHost) {
+		for role, h := range map[hoststatus.Role]copyHost{"primary": a, "mirror": b, "replica": c} {
+			if s := status(h); s.Role != role || !s.WitnessReachable || !s.PartnerReachable || !s.Responsive ||
+				s.Writable != (role == hoststatus.Primary) || s.BreakGlassAllowed {
+				t.Errorf("a healthy %s: %+v", role, s)
+			}
+		}
+		w.setSilent(true)
+		time.Sleep(10 * time.Second)
+		if s := status(a); s.WitnessReachable || !s.Writable || s.BreakGlassAllowed {
+			t.Errorf("without the witness: %+v", s)
+		}
+		b.stop()
+		c.stop()
+		defer b.start()
+		defer c.start()
+		time.Sleep(10 * time.Second)
+		if s := status(a); s.Writable || s.MayWrite || s.PartnerReachable || !s.BreakGlassAllowed ||
+			!slices.Contains(s.HostsOff, "db2") {
+			t.Errorf("without the witness and the mirror: %+v", s)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package hold
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -294,6 +295,14 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 	s.vanished = false // if the database is down, this operation stopped it
 }
 
+// failureText names the operation once. Most errors of engines begin with it, as in "follow db2: connection refused".
+func (e EngineDone) failureText() string {
+	if op := e.Op.String(); strings.HasPrefix(e.Err, op+":") || strings.HasPrefix(e.Err, op+" ") {
+		return "cannot " + e.Err
+	}
+	return fmt.Sprintf("%v: %s", e.Op, e.Err)
+}
+
 func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	s.backoff = s.backoff.addFailure(e.Op, s.File, e.Err)
 	wait := s.backoff.nextDelay(now.Sub(s.opBegan))
@@ -301,7 +310,7 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	if s.foreign = e.Foreign; s.foreign {
 		s.foreignID = s.engine.SystemID
 	}
-	s.complaint = fmt.Sprintf("%v: %s", e.Op, e.Err)
+	s.complaint = e.failureText()
 	if !e.Foreign && (e.Op != OpTask || isRetried(s.task.running.Kind)) {
 		s.complaint += s.backoff.retryText(wait)
 	}

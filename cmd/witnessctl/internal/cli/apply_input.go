@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/manifest"
+	"github.com/witnessd/witnessd/internal/textfile"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// maxManifestBytes limits all files together, in case the wrong directory was named.
+const maxManifestBytes = 64 << 20
+
+func readManifests(paths []string, stdin io.Reader) (files []manifest.File, _ error) {
+	size := 0
+	for _, path := range paths {
+		names, err := listManifests(path)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			f, err := readManifest(name, stdin)
+			if err != nil {
+				return nil, err
+			}
+			if size += len(f.Content); size > maxManifestBytes {
+				return nil, fmt.Errorf("the files exceed the limit of %d MiB at %s", maxManifestBytes>>20, name)
+			}
+			files = append(files, f)
+		}
+	}
+	return files, nil
+}
+
+func readManifest(name string, stdin io.Reader) (manifest.File, error) {
+	if name != "-" {
+		raw, err := textfile.ReadRaw(name)
+		return manifest.File{Name: name, Content: raw}, err
+	}
+	raw, err := io.ReadAll(io.LimitReader(stdin, textfile.MaxSize+1))
+	if len(raw) > textfile.MaxSize {
+		err = fmt.Errorf("standard input is larger than the limit of %d MiB", textfile.MaxSize>>20)
+	}
+	return manifest.File{Name: "stdin", Content: raw}, err
+}
+
+// listManifests returns path itself or, for a directory, the YAML and JSON files below it that are not hidden.
+func listManifests(path string) (names []string, _ error) {
+	if info, _ := os.Stat(path); path == "-" || info == nil || !info.IsDir() {
+		return []string{path}, nil
+	}
+	err := fs.WalkDir(os.DirFS(path), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || name == ".":
+			return err
+		case strings.HasPrefix(d.Name(), "."):
+			if d.IsDir() {
+				return fs.SkipDir
+			}
+		case !d.IsDir() && slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))):
+			names = append(names, filepath.Join(path, name))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the directory %s: %w", path, err)
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("%s has no .yaml, .yml or .json files", path)
+	}
+	return names, nil
+}
+
+// livePairs holds the witness's pairs by name.
+type livePairs map[string]*witnessv1.Pair
+
+// trialWaitTimeout exceeds the time after which the witness keeps or rolls back a change of settings.
+const trialWaitTimeout = 30 * time.Second
+
+func isOnTrial(p *witnessv1.Pair) bool { return p.GetShared().GetTrial() }
+
+// readLivePairs returns the pairs as a quorum confirms them. It waits for settings that may still be rolled back.
+func (r *runner) readLivePairs(ctx context.Context) (livePairs, error) {
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	if asOf := a.GetAsOf(); asOf == nil || asOf.GetStale() {
+		return nil, &client.UnavailableError{Attempts: []client.Attempt{{
+			Endpoint: asOf.GetNode(), Detail: "answered from its own state, which may be out of date",
+		}}}
+	}
+	view.SetAsOf(a.GetPairs(), a.GetAsOf())
+	bounded, cancel := context.WithTimeout(ctx, trialWaitTimeout)
+	defer cancel()
+	pairs := livePairs{}
+	for _, p := range a.GetPairs() {
+		pairs[p.GetName()] = r.pollPair(bounded, p, trialWaitTimeout, isOnTrial)
+	}
+	return pairs, ctx.Err()
+}

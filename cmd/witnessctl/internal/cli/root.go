@@ -47,7 +47,7 @@ func (r *runner) rootCommand() *cobra.Command {
 	}
 	r.globals.defineFlags(cmd.PersistentFlags())
 	cmd.AddCommand(r.pairCommand(), r.replicaCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(),
-		r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
+		r.applyCommand(), r.exportCommand(), r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
 		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(),
 		r.clusterCommand(), r.demoCommand(), r.versionCommand())
 	cmdline.GroupCommands(cmd,

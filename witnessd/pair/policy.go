@@ -51,13 +51,11 @@ type Protection struct {
 
 // Values and limits of Protection.
 const (
-	DefaultSpareAfter = 5 * time.Minute
-	SpareOff          = time.Duration(-1)
-	MaximumSpareAfter = 30 * 24 * time.Hour
-	MinimumSiteLimit  = 15 * time.Second
-	MaximumSiteLimit  = 5 * time.Minute
-	// siteLimitLeases leaves a primary time to disarm: the last lease of the limit is reserved for its watchdog.
-	siteLimitLeases = 5
+	DefaultSpareAfter = timing.DefaultSpareAfter
+	SpareOff          = timing.SpareOff
+	MaximumSpareAfter = timing.MaximumSpareAfter
+	MinimumSiteLimit  = timing.MinimumSiteLimit
+	MaximumSiteLimit  = timing.MaximumSiteLimit
 )
 
 // SpareTimeout returns SpareAfter with the default filled in.
@@ -70,7 +68,7 @@ type Targets struct {
 }
 
 // DefaultTargets returns the targets that apply if none are configured.
-func DefaultTargets() Targets { return Targets{RTO: 5 * time.Minute, RPO: 5 * time.Minute} }
+func DefaultTargets() Targets { return Targets{RTO: timing.DefaultTarget, RPO: timing.DefaultTarget} }
 
 // timingProfiles returns the profiles described in docs/reference/timing.md.
 func timingProfiles() map[string]Policy {
@@ -78,7 +76,8 @@ func timingProfiles() map[string]Policy {
 	for _, p := range timing.Profiles() {
 		policies[p.Name] = Policy{
 			Profile: p.Name, Heartbeat: p.Heartbeat, Lease: p.Lease, Guard: p.Guard, MirrorTimeout: p.MirrorTimeout,
-			ReleaseTimeout: 30 * time.Second, PromoteTimeout: 60 * time.Second, Targets: DefaultTargets(),
+			ReleaseTimeout: timing.DefaultReleaseTimeout, PromoteTimeout: timing.DefaultPromoteTimeout,
+			Targets: DefaultTargets(),
 		}
 	}
 	return policies
@@ -107,52 +106,21 @@ func ProfilePolicy(name string) (Policy, bool) {
 
 // MinimumGuard is the shortest guard that the engine-level fence can keep: killing a database server takes
 // up to 200 ms on a busy host (measured, docs/reference/timing.md).
-const MinimumGuard = 200 * time.Millisecond
+const MinimumGuard = timing.MinimumGuard
 
 // MaximumLease limits the lease, and with it every wait that safety requires.
-const MaximumLease = 5 * time.Minute
+const MaximumLease = timing.MaximumLease
 
 // Validate returns one message for each violated constraint. If it returns nil, the safety argument holds.
 func (p Policy) Validate() []string {
-	var bad []string
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			bad = append(bad, fmt.Sprintf(format, args...))
-		}
+	bad := timing.Timeouts{
+		Heartbeat: p.Heartbeat, Lease: p.Lease, Guard: p.Guard,
+		MirrorTimeout: p.MirrorTimeout, ReleaseTimeout: p.ReleaseTimeout, PromoteTimeout: p.PromoteTimeout,
+		RTO: p.RTO, RPO: p.RPO, SpareAfter: p.SpareAfter, SiteLimit: p.SiteLimit,
+	}.Validate()
+	if wrong := p.Drills.validate(); wrong != "" {
+		bad = append(bad, wrong)
 	}
-	check(p.Heartbeat >= 50*time.Millisecond, "heartbeat (%v) must be at least 50ms", p.Heartbeat)
-	// Check the bounds first, because the calculations below could overflow without them.
-	check(p.Lease > 0 && p.Lease <= MaximumLease, "lease (%v) must be at most %v", p.Lease, MaximumLease)
-	if len(bad) > 0 {
-		return bad
-	}
-	check(p.Guard >= MinimumGuard, "guard (%v) must be at least %v, the time a fence may need",
-		p.Guard, MinimumGuard)
-	check(p.Guard-MinimumGuard >= p.Lease/50,
-		"guard (%v) must be at least 2 %% of lease (%v) longer than %v: clock rates may differ by 1 %% each way",
-		p.Guard, p.Lease, MinimumGuard)
-	check((p.Lease-p.Guard)/3 >= p.Heartbeat,
-		"lease (%v) must be at least three heartbeats (%v each) plus the guard (%v), so that two lost messages do not "+
-			"stop the primary",
-		p.Lease, p.Heartbeat, p.Guard)
-	check(p.MirrorTimeout >= p.Heartbeat, "mirror_timeout (%v) must be at least one heartbeat (%v)",
-		p.MirrorTimeout, p.Heartbeat)
-	check(p.ReleaseTimeout >= time.Second, "release_timeout (%v) must be at least 1s", p.ReleaseTimeout)
-	check(p.PromoteTimeout >= time.Second, "promote_timeout (%v) must be at least 1s", p.PromoteTimeout)
-	check(p.RTO >= p.Lease, "rto (%v) must be at least lease (%v): a failover waits for the lease to expire",
-		p.RTO, p.Lease)
-	check(p.RPO >= time.Second, "rpo (%v) must be at least 1s", p.RPO)
-	check(p.SpareAfter == SpareOff || p.SpareTimeout() >= p.Lease && p.SpareAfter <= MaximumSpareAfter,
-		"spare-after (%v) must be off, or between the lease (%v) and 30 days", p.SpareAfter, p.Lease)
-	if p.SiteLimit != 0 {
-		check(p.SiteLimit >= MinimumSiteLimit && p.SiteLimit <= MaximumSiteLimit,
-			"site-failover (%v) must be off, or between %v and %v", p.SiteLimit, MinimumSiteLimit, MaximumSiteLimit)
-		check(p.SiteLimit >= siteLimitLeases*p.Lease, "site-failover (%v) must be at least %d leases of %v",
-			p.SiteLimit, siteLimitLeases, p.Lease)
-		check(p.SiteLimit <= p.RPO, "site-failover (%v) must not exceed the rpo (%v)", p.SiteLimit, p.RPO)
-	}
-	wrong := p.Drills.validate()
-	check(wrong == "", "%s", wrong)
 	return bad
 }
 

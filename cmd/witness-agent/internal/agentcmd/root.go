@@ -61,6 +61,8 @@ func Command() *cobra.Command {
 promotes or stops the database, and cuts clients off (fences) when a write lease expires. On a node of a
 corosync cluster, it relays the witness's vote to corosync-qdevice.
 
+Messages cite the manual as docs/...: it is in /usr/share/witnessd/docs, and in every release archive.
+
 Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configuration or other wrong usage,
 70 the agent's own disk failed and its databases were fenced.`,
 		Version:       version.Line("witness-agent"),

@@ -28,7 +28,9 @@ Everyday commands:
   console                the web console
 
 Name the witness nodes with --endpoint, in WITNESS_ENDPOINTS or in ~/.config/witnessctl.yaml. Any node accepts any
-request. Add --help to a command for its flags and examples.`
+request. Add --help to a command for its flags and examples.
+
+Messages cite the manual as docs/...: it is in /usr/share/witnessd/docs, and in every release archive.`
 
 // rootCommand builds the command tree.
 func (r *runner) rootCommand() *cobra.Command {

@@ -46,6 +46,8 @@ func Command() *cobra.Command {
 		Long: `witnessd is one of the three (or five) Raft nodes of a witness. For any number of database pairs, each a
 primary and its synchronous standby (the mirror), the nodes decide together which host may accept writes.
 
+Messages cite the manual as docs/...: it is in /usr/share/witnessd/docs, and in every release archive.
+
 Exit codes:
   0   success, or stopped by a signal
   1   failure

@@ -34,8 +34,13 @@ help:
 build: ## the programs, into bin/
 	CGO_ENABLED=0 go build $(STAMP) -trimpath -o bin/ ./cmd/...
 
-demo: ## three nodes, two pairs, five faults (ENGINE=demo|postgres|mariadb)
-	$(EXPLORE) -demo -engine $(or $(ENGINE),demo)
+# The test lab plays the same faults for the engines that the playground lacks.
+demo: ## the playground's tour of five faults (ENGINE=demo|postgres|mariadb)
+ifeq ($(filter-out demo postgres,$(ENGINE)),)
+	go run ./cmd/witnessctl demo --tour $(call flag,-engine,ENGINE) $(call flag,-slack,SLACK)
+else
+	$(EXPLORE) -demo -engine $(ENGINE)
+endif
 
 demo-sites: ## a pair with spares in a second site (ENGINE as for demo)
 	$(EXPLORE) -demo -run sites -engine $(or $(ENGINE),demo)

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 
@@ -69,8 +70,9 @@ func serveDatabase(ctx context.Context, args []string) error {
 	o.Socket = filepath.Join(o.Dir, kv.SocketFile)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	agent := os.Getppid()
 	go func() {
-		_ = poll(ctx, func() bool { return os.Getppid() == 1 })
+		_ = poll(ctx, func() bool { return agent == 1 || os.Getppid() != agent })
 		cancel()
 	}()
 	return kv.Run(ctx, o)
@@ -82,7 +84,7 @@ const (
 	inUseFD = 4 // write end; the cleaner holds the other
 )
 
-// supervise runs a command until it exits or stopFD ends. It returns the command's exit code once no descendant is left.
+// supervise runs a command until it exits or stopFD ends. It returns the exit code once no descendant is left.
 func supervise(argv []string) (int, error) {
 	hangup.Ignore()
 	syscall.CloseOnExec(stopFD)
@@ -90,7 +92,9 @@ func supervise(argv []string) (int, error) {
 	if err := adoptOrphans(); err != nil {
 		return 0, fmt.Errorf("supervise %s: %w", argv[0], err)
 	}
-	child, err := os.StartProcess(argv[0], argv, &os.ProcAttr{Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
+	runtime.LockOSThread() // dieWithParent refers to the thread.
+	child, err := os.StartProcess(argv[0], argv,
+		&os.ProcAttr{Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: dieWithParent()})
 	if err != nil {
 		return 0, err
 	}

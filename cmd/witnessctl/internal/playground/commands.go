@@ -307,6 +307,11 @@ func (p *playground) showLog(ctx context.Context, names []string) error {
 }
 
 func (p *playground) awaitPairs(ctx context.Context, _ []string) error {
+	for _, m := range p.machines() {
+		if !m.process.running() {
+			p.out.printf("%s is down, which may keep a pair from becoming ready.\n", m.name)
+		}
+	}
 	if err := runAll(p.writers, func(w *writer) error { return p.awaitPair(ctx, w, "--armed") }); err != nil {
 		return err
 	}

@@ -199,7 +199,8 @@ func (p *playground) createPair(ctx context.Context, w *writer) error {
 	if err := p.database.create(ctx, w.hosts); err != nil {
 		return err
 	}
-	if err := p.runQuietly(ctx, "pair", "create", w.pair, "--host", w.hosts[0].name, "--host", w.hosts[1].name); err != nil {
+	primary, mirror, replicas := w.hosts[0], w.hosts[1], w.hosts[2:]
+	if err := p.runQuietly(ctx, "pair", "create", w.pair, "--host", primary.name, "--host", mirror.name); err != nil {
 		return err
 	}
 	if err := runAll(w.hosts, p.boot); err != nil {
@@ -211,7 +212,7 @@ func (p *playground) createPair(ctx context.Context, w *writer) error {
 	for _, h := range w.hosts {
 		p.background.Go(func() { w.writeTo(ctx, h) })
 	}
-	for _, h := range w.hosts[2:] {
+	for _, h := range replicas {
 		if err := p.runQuietly(ctx, "replica", "add", w.pair, "--host", h.name); err != nil {
 			return err
 		}

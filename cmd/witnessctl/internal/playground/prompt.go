@@ -67,7 +67,7 @@ func (p *playground) readCommands(ctx context.Context, in io.Reader) error {
 }
 
 func (p *playground) runPrompt(ctx context.Context, lines *bufio.Scanner) error {
-	p.out.printf("\nTry \"crash db1\", \"lose db4\", \"pair list\" and \"start db4\". There are also \"help\" and \"quit\".\n\n")
+	p.out.printf("\n%s\n\n", `Try "crash db1", "lose db4", "pair list", "start db4", "help" and "quit".`)
 	for {
 		p.out.setPrompting(true)
 		line, err := readLine(ctx, lines)

@@ -214,7 +214,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The witness has no leader: failover is unavailable, and armed primaries accept writes only while they can reach their mirror"
-          do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Do not touch the databases: they keep running."
+          do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Restart no database. witness-agent status on a host shows whether its database accepts writes."
       - alert: WitnessNodeGone
         expr: max_over_time(witnessd_leader[1h]) * 0 unless witnessd_leader
         for: 5m

@@ -100,7 +100,7 @@ tests:
           - exp_labels: {severity: critical, job: w}
             exp_annotations:
               summary: "The witness has no leader: failover is unavailable, and armed primaries accept writes only while they can reach their mirror"
-              do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Do not touch the databases: they keep running."
+              do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Restart no database. witness-agent status on a host shows whether its database accepts writes."
 
   - name: one node is gone, one is behind, and the leader's disk is slow
     interval: 15s

@@ -41,6 +41,48 @@ func Reword(eventKind, text string) string {
 	if rest, paused := strings.CutPrefix(text, "mode is now manual"); paused && eventKind == "MODE_CHANGED" {
 		return "mode is now paused" + rest
 	}
+	switch eventKind {
+	case "EXPOSED":
+		return strings.Replace(text, " serves alone: ", " runs without a synchronous standby: ", 1)
+	case "MODE_CHANGED", "PROCEDURE_STARTED", "DRILL_STARTED", "CAMPAIGN_STARTED": // these end with a user's reason
+		return text
+	}
+	return Plain(text)
+}
+
+// Plain replaces the protocol's terms in a text of the witness. Nodes still write some of them, because all releases
+// must derive the same history from the Raft log.
+func Plain(text string) string {
+	if !strings.Contains(text, "release") && !strings.Contains(text, "right") {
+		return text // lists call this for thousands of pairs
+	}
+	return strings.NewReplacer(
+		" released epoch ", " stepped down in epoch ",
+		" was released and ", " was ended by its primary and ",
+		" was released while ", " was ended by its primary while ",
+		"step release", "step demote",
+		": release (", ": demote (",
+		"right is sole", "pair is exposed",
+		"right is leased", "replication is synchronous",
+		" (right: sole)", "",
+	).Replace(text)
+}
+
+// HostError rewords an agent's error, which begins with the operation that failed. Older agents name it twice.
+func HostError(text string) string {
+	if rest, ok := strings.CutPrefix(strings.TrimPrefix(text, "follow: "), "follow "); ok {
+		return "cannot replicate from " + rest
+	}
+	operation, rest, _ := strings.Cut(text, ": ")
+	cause, repeated := strings.CutPrefix(rest, operation+": ")
+	switch {
+	case operation == "release commits":
+		return "cannot turn synchronous replication off: " + cause
+	case operation == "hold commits":
+		return "cannot turn synchronous replication on: " + cause
+	case repeated:
+		return rest
+	}
 	return text
 }
 

@@ -3,6 +3,7 @@ package view
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -132,8 +133,9 @@ func betterChoice(p *witnessv1.Pair, target, better string) string {
 
 // forceCommand returns the command that promotes a host by force; an empty target omits --to.
 func forceCommand(p *witnessv1.Pair, target string) string {
+	args := []string{"--force", "--epoch", strconv.FormatUint(p.GetEpoch(), 10), "--accept-loss"}
 	if target != "" {
-		target = " --to " + target
+		args = slices.Insert(args, 0, "--to", target)
 	}
-	return fmt.Sprintf("witnessctl pair failover %s%s --force --epoch %d --accept-loss", p.GetName(), target, p.GetEpoch())
+	return pairCommand(p, "failover", args...)
 }

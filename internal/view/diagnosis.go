@@ -1,6 +1,9 @@
 package view
 
 import (
+	"cmp"
+	"slices"
+
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -11,6 +14,8 @@ type Diagnosis struct {
 	Clients string     // what clients experience
 	Why     string     // the cause
 	Steps   []NextStep // the safest first; each later one is for when those before it do not help
+
+	quoted Remark // the warning that Why and Steps give in full, which a screen need not repeat
 }
 
 // NextStep is one thing that an operator can do.
@@ -37,40 +42,139 @@ func (s NextStep) Where() string {
 
 // Diagnose returns the diagnosis of a pair. witness may be nil; with it, the steps name the nodes that are down.
 func Diagnose(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis {
-	if p.GetAsOf().GetStale() && p.GetAsOf().GetLeader() == "" {
-		return DiagnoseWitness(witness)
-	}
 	s := StateOf(p)
-	if s.Level == Fine {
+	switch {
+	case p.GetStage() == witnessv1.Stage_STAGE_REMOVED:
+		return Diagnosis{Level: s.Level, Clients: "unknown: the witness no longer manages this pair",
+			Why:   cmp.Or(s.Note, "it was removed"),
+			Steps: []NextStep{{Text: "see the current pairs", Command: "witnessctl pair list"}}}
+	case p.GetAsOf().GetStale():
+		return diagnoseRecord(p, witness)
+	case s.Level == Fine:
 		return Diagnosis{Level: Fine}
 	}
-	d := Diagnosis{Level: s.Level, Clients: Writer(p).Text, Why: s.Note}
-	if text := FailoverRemedy(p); text != "" {
-		d.Steps = append(d.Steps, NextStep{Text: text})
+	d := Diagnosis{Level: s.Level, Clients: describeClients(p), Why: describeCause(p, s), Steps: pairSteps(p, witness)}
+	if len(d.Steps) > 0 {
+		return d
 	}
-	for _, o := range Options(p) {
-		d.Steps = append(d.Steps, NextStep{Text: o.Text, Command: o.Command, Loses: o.Command != ""})
+	w := leadingWarning(p)
+	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p)
+	switch d.Steps = hostSteps(p); {
+	case onlyWarns && s.Level == Attention && w.GetSeverity() == witnessv1.Severity_SEVERITY_NOTICE:
+		return Diagnosis{Level: Fine}
+	case w != nil && onlyWarns, checkFailed(p) && w.GetNotReady():
+		d.quoted = formatWarnings([]*witnessv1.Warning{w})[0]
+		d.Why = d.quoted.Label() + " from " + w.GetHost() + " (" + w.GetCode() + "): " + w.GetText()
+		d.Steps = []NextStep{warningStep(p, w)}
+	case len(d.Steps) > 0:
+	case p.GetFailoverBlocked().GetReason() == "MIRROR_NOT_PROMOTABLE":
+		d.Steps = []NextStep{fixErrorStep(p, p.GetMirror())}
+	default:
+		d.Steps = []NextStep{waitStep(p, "see whether this passes by itself"),
+			{Text: "find the cause in the hosts' full reports", Command: pairCommand(p, "show", "--verbose")}}
 	}
 	return d
 }
 
-// DiagnoseWitness returns the diagnosis of the witness, from the status of any node that has tried to reach the others.
-// s is nil if no node answers.
-func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
-	d := Diagnosis{Level: Attention, Clients: "not affected", Why: Quorum(s).Text}
-	for _, n := range s.GetNodes() {
-		if !n.GetReachable() {
-			d.Steps = append(d.Steps,
-				NextStep{Text: "start node " + n.GetId(), Command: "sudo systemctl start witnessd", Host: n.GetId()})
-		}
+// diagnoseRecord is for a stale response, which has no reports of hosts.
+func diagnoseRecord(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis {
+	hosts := p.GetPrimary() + " and " + p.GetMirror()
+	switch {
+	case witness != nil && witness.GetLeader() == "":
+		return diagnoseQuorum(witness, hosts)
+	case p.GetAsOf().GetLeader() == "":
+		d := diagnoseQuorum(nil, hosts)
+		d.Clients, d.Why = clientsWithoutQuorum, "the witness has no leader"
+		return d
 	}
-	if !Voters(s).HasQuorum() {
-		d.Level, d.Clients = Outage, "unknown: a primary that has also lost its mirror may have stopped"
-		d.Steps = append(d.Steps, NextStep{Text: "see whether a database accepts writes",
-			Command: "sudo witness-agent status", Host: "each database host"})
+	return Diagnosis{Level: StateOf(p).Level, Clients: "unknown", Why: "this is only the last recorded state",
+		Steps: []NextStep{{Text: "ask the leader", Command: pairCommand(p, "show")}}}
+}
+
+// describeClients says that clients can write only if the primary has just reported so.
+func describeClients(p *witnessv1.Pair) string {
+	c, primary := conditionOf(p), p.GetPrimary()
+	switch {
+	case c.GetService() == serviceSplit:
+		return "can write to both " + primary + " and " + c.GetSecondWriter() + ", whose data diverges (split brain)"
+	case CommitsWait(p):
+		return "hang: their commits wait for a synchronous standby"
+	case Serves(p):
+		return "can write to " + primary + describeRisk(p)
+	case p.GetStage() != witnessv1.Stage_STAGE_READY:
+		return "unknown: the witness is not in control of this pair, and would not fail it over"
+	case c.GetService() == serviceDown:
+		return "cannot write"
+	case c.GetService() == serviceUnknown:
+		return "unknown until " + primary + " reports"
+	case foregroundProcedure(p).GetStopsPrimary():
+		return "cannot write until the " + foregroundProcedure(p).GetName() + " has finished"
+	case hostReachingPrimary(p) != "":
+		return "can probably still write to " + primary + ", which " + hostReachingPrimary(p) + " reaches"
+	case p.GetRight() == witnessv1.Right_RIGHT_LEASED && findHost(p, p.GetMirror()).GetFresh():
+		return "cannot write"
 	}
-	if len(d.Steps) == 0 {
-		return Diagnosis{Level: Fine}
+	return "cannot write, unless " + primary + " still runs and only its contact with the witness is lost"
+}
+
+// describeRisk continues "clients can write" with what they are not protected from.
+func describeRisk(p *witnessv1.Pair) string {
+	switch {
+	case len(findKeepers(p)) > 0:
+		return ", but acknowledged rows are missing there"
+	case foregroundProcedure(p).GetStopsPrimary():
+		return ", but are about to be disconnected"
+	case slices.ContainsFunc(HostWarnings(findHost(p, p.GetPrimary())), (*witnessv1.Warning).GetNotReady):
+		return " as far as its agent can tell, but a check fails there, so writes may fail or hang"
+	case checkFailed(p):
+		return "; a failover would be attempted, but may fail"
+	case !p.GetFailoverReady():
+		return ", but there is no automatic failover"
+	case Critical(p) != "":
+		return ", but a failover could lose rows or lock them out"
+	case Protected(p):
+		return ", and automatic failover is ready"
 	}
-	return d
+	return ""
+}
+
+// describeCause expands the note of a state, which is written for one line of a list.
+func describeCause(p *witnessv1.Pair, s State) string {
+	c, primary, mirror := conditionOf(p), p.GetPrimary(), p.GetMirror()
+	switch _, older := olderState(p); {
+	case p.GetStage() == witnessv1.Stage_STAGE_RESTORED:
+		return "the witness was restored, and needs every host to tell which is the primary: " + s.Note
+	case older:
+		return olderCause(p)
+	case p.GetStage() != witnessv1.Stage_STAGE_READY, c.GetService() == serviceSplit, CommitsWait(p):
+	case foregroundProcedure(p) != nil:
+		return joinClauses(s.Note, firstHostError(p))
+	case PrimaryUnreachable(p):
+		return joinClauses("the primary "+overdueText(findHost(p, primary), primary), whyNoFailover(p))
+	case c.GetService() == serviceDown:
+		return joinClauses("the primary "+primary+" is down: "+s.Note, whyNoFailover(p))
+	case c.GetProtection() == protectionPaused && !isReplicating(findHost(p, mirror)):
+		return "an operator turned automatic failover off: " + s.Note + "; also, " + exposureCause(p)
+	case c.GetProtection() == protectionPaused:
+		return "an operator turned automatic failover off: " + s.Note
+	case c.GetProtection() == protectionExposed:
+		return primary + " commits without a synchronous standby: " + s.Note
+	}
+	return cmp.Or(s.Note, Blocked(p))
+}
+
+// whyNoFailover explains why the mirror does not replace a failed primary, or returns "" if it will.
+func whyNoFailover(p *witnessv1.Pair) string {
+	mirror := p.GetMirror()
+	switch m := findHost(p, mirror); {
+	case failsOver(p), checkFailed(p), p.GetFailoverBlocked() == nil:
+		return ""
+	case !m.GetFresh():
+		return "the mirror " + overdueText(m, mirror)
+	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
+		return mirror + " was not promoted, because automatic failover is off: " + pausedBy(p) + "; it may lack commits"
+	case p.GetRight() == witnessv1.Right_RIGHT_SOLE && !p.GetPolicy().GetStrict():
+		return mirror + " was not promoted, because " + p.GetPrimary() + " had been committing without it"
+	}
+	return "no failover: " + Blocked(p)
 }

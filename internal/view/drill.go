@@ -53,7 +53,9 @@ func (v View) DrillPlan(d *witnessv1.ExplainDrillResponse) string {
 	for i, step := range r.Steps {
 		b.WriteString(v.renderParagraph(fmt.Sprintf("%d. %s", i+1, step), "   ", table.Plain))
 	}
-	b.WriteString(v.renderParagraph(r.Cost, "", table.Strong) + "\n" + v.renderQuestion(d.GetVerdict()))
+	v.Verbose = true // a dry run is evidence of what was checked
+	b.WriteString(v.renderParagraph(r.Cost, "", table.Strong) + "\n" +
+		v.renderQuestion(d.GetVerdict().GetQuestion(), d.GetVerdict()))
 	return b.String()
 }
 

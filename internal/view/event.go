@@ -49,8 +49,8 @@ func (v View) Event(e *witnessv1.Event) string {
 	return v.Screen.Paint(text, EventStyle(e.GetKind()))
 }
 
-// Cause is the text of an event for people. Stored texts cannot change, so two are corrected here: a call of Configure
-// only proposes settings, and mode manual is called paused.
+// Cause is the text of an event for people. Stored texts cannot change, so they are corrected here: a call of Configure
+// only proposes settings, and the protocol's terms give way to the manual's.
 func Cause(e *witnessv1.Event) string {
 	if e.GetKind() == "CHANGE" && e.GetCall() == "Configure" && (e.GetOutcome() == "OK" || e.GetOutcome() == "STARTED") {
 		return "Configure from " + e.GetFrom() + ": passed on to the hosts, which may refuse it"

@@ -3,21 +3,19 @@ package view
 import (
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Explain shows each verdict on a pair with its preconditions and their values.
+// Explain shows a pair's diagnosis, and each verdict with its failed preconditions.
 func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	p := e.GetPair()
-	s := StateOf(p)
 	var b strings.Builder
-	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n")
-	b.WriteString(v.renderTitle(p, s) + "\n" + v.renderWarnings(p, Remark.Critical))
-	if _, older := olderState(p); older {
-		b.WriteString(v.renderParagraph(s.Note, "", table.Bad) + v.renderOptions(p))
-	}
-	if len(e.GetVerdicts()) > 0 {
+	d := Diagnose(p, v.WitnessStatus)
+	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderLead(p, d))
+	b.WriteString(v.renderWarnings(p, func(m Remark) bool { return m.Critical() && m != d.quoted }) + v.renderCopies(p))
+	if len(e.GetVerdicts()) > 0 && (v.Verbose || Protected(p)) {
 		b.WriteString(v.renderVerdict(p) + "\n" + v.renderTargets(p))
 	}
 	for _, f := range Safeguards(p) {
@@ -26,23 +24,44 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	if Awaited(p) {
 		b.WriteString("\n" + v.Arrivals(p))
 	}
-	for _, verdict := range e.GetVerdicts() {
-		b.WriteString("\n" + v.renderQuestion(verdict))
+	text := strings.TrimRight(b.String(), "\n") + "\n"
+	for _, q := range failedFirst(e.GetVerdicts(), func(q *witnessv1.Verdict) bool { return q.GetOk() || q.GetReady() }) {
+		question := q.GetQuestion()
+		if q.GetAsked() == "FAILOVER" && PrimaryUnreachable(p) {
+			question = "may " + p.GetMirror() + " take over automatically?"
+		}
+		text += "\n" + v.renderQuestion(question, q)
 	}
 	if len(e.GetVerdicts()) == 0 {
-		b.WriteString("\nthe witness makes no decisions for a pair that is " + s.Word + "\n")
+		text += "\nthe witness makes no decisions for a pair that is " + StateOf(p).Word + "\n"
 	}
-	return b.String()
+	return text
 }
 
-func (v View) renderQuestion(q *witnessv1.Verdict) string {
+// failedFirst returns a copy of list in which the items that pass come last.
+func failedFirst[T any](list []T, passes func(T) bool) []T {
+	var failed, passed []T
+	for _, item := range list {
+		if passes(item) {
+			passed = append(passed, item)
+		} else {
+			failed = append(failed, item)
+		}
+	}
+	return append(failed, passed...)
+}
+
+func (v View) renderQuestion(question string, q *witnessv1.Verdict) string {
 	answer := Answer(q)
 	t := table.Table{Columns: []table.Column{{}, {Min: 20, Good: 40, Wrap: true}, {Min: 30, Wrap: true}}}
 	for _, row := range Preconditions(q) {
+		if !v.Verbose && row[0].Style != table.Bad {
+			continue
+		}
 		row[0].Text = "  " + row[0].Text
 		t.Rows = append(t.Rows, row)
 	}
-	return table.Wrap(q.GetQuestion(), v.Screen.Width, "") + " " + v.Screen.Paint(answer.Text, answer.Style) + "\n" +
+	return table.Wrap(question, v.Screen.Width, "") + " " + v.Screen.Paint(answer.Text, answer.Style) + "\n" +
 		t.Render(v.Screen)
 }
 
@@ -69,9 +88,10 @@ func Answer(q *witnessv1.Verdict) table.Cell {
 // met precondition without a value: "pair is ready" means only that the pair has formed.
 func Preconditions(q *witnessv1.Verdict) [][]table.Cell {
 	var rows [][]table.Cell
-	for _, c := range q.GetPreconditions() {
+	passes := func(c *witnessv1.Precondition) bool { return c.GetOk() || c.GetPrimaryLoss() }
+	for _, c := range failedFirst(q.GetPreconditions(), passes) {
 		mark := table.Cell{Text: "pass", Style: table.Good}
-		detail := c.GetDetail()
+		detail := oldtext.Plain(c.GetDetail())
 		switch {
 		case c.GetOk() && (!q.GetOk() && !q.GetReady() || detail == c.GetName()):
 			continue

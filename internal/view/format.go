@@ -24,6 +24,10 @@ type View struct {
 	Zone   *time.Location
 	// NoPairs replaces the default text of an empty pair list.
 	NoPairs string
+	// Verbose makes Explain show every check, and not only the failed ones.
+	Verbose bool
+	// WitnessStatus lets the diagnosis of a pair name the nodes that are down. It may be nil.
+	WitnessStatus *witnessv1.GetStatusResponse
 }
 
 // Right returns the API's name of a right: leased or sole.
@@ -51,6 +55,14 @@ func Mode(m witnessv1.Mode) string {
 
 // Step names a step of a procedure.
 func Step(s witnessv1.ProcedureStep) string { return enumWord(s.String(), "PROCEDURE_STEP_") }
+
+// stepName is Step in the words of the manual.
+func stepName(s witnessv1.ProcedureStep) string {
+	if s == witnessv1.ProcedureStep_PROCEDURE_STEP_RELEASE {
+		return "demote"
+	}
+	return Step(s)
+}
 
 // Kind names a kind of procedure.
 func Kind(k witnessv1.ProcedureKind) string {

@@ -33,8 +33,10 @@ func findKeepers(p *witnessv1.Pair) (hosts []string) {
 
 // olderState returns the state of a pair in which a host's data went back in time, and whether p is such a pair.
 func olderState(p *witnessv1.Pair) (State, bool) {
-	const older = " is older than the pair: it lacks acknowledged commits, as after the restore of a disk or snapshot"
-	primary, mirror := p.GetPrimary(), p.GetMirror()
+	primary, cause := p.GetPrimary(), olderCause(p)
+	if cause == "" || runningProcedure(p).GetStopsPrimary() {
+		return State{}, false
+	}
 	s, clients := State{Word: "no primary serving", Level: Outage}, "; clients cannot write"
 	switch {
 	case Serves(p):
@@ -45,31 +47,47 @@ func olderState(p *witnessv1.Pair) (State, bool) {
 	if hostReachingPrimary(p) != "" && !findHost(p, primary).GetFresh() {
 		clients = "; clients may still write to " + primary
 	}
-	switch keepers := findKeepers(p); {
-	case runningProcedure(p).GetStopsPrimary():
-		return State{}, false
-	case len(keepers) > 0:
-		if Serves(p) {
-			clients += " and do not see those commits"
-		}
-		s.Note = primary + older + "; " + keepers[0] + " has them and does not rejoin" + clients
-	case isOlder(p, primary):
-		s.Note = primary + older + clients
-	case isOlder(p, mirror):
-		s.Note = mirror + older + ", and is not promoted automatically" + clients
+	if len(findKeepers(p)) > 0 && Serves(p) {
+		clients += " and do not see those commits"
 	}
-	return s, s.Note != ""
+	s.Note = cause + clients
+	return s, true
 }
 
-// olderRemedy is FailoverRemedy for a pair in olderState.
-func olderRemedy(p *witnessv1.Pair) string {
-	switch {
-	case len(Options(p)) > 0:
-		return "decide which data to keep; witnessctl pair failover " + p.GetName() + " --dry-run compares the copies"
-	case failsOver(p):
-		return "wait: " + p.GetMirror() + " takes over automatically"
+// olderCause names the host whose data went back in time, or returns "".
+func olderCause(p *witnessv1.Pair) string {
+	const older = " is older than the pair: it lacks acknowledged commits, as after the restore of a disk or snapshot"
+	primary, mirror := p.GetPrimary(), p.GetMirror()
+	switch keepers := findKeepers(p); {
+	case len(keepers) > 0:
+		return primary + older + "; " + keepers[0] + " has them and does not rejoin"
+	case isOlder(p, primary):
+		return primary + older
+	case isOlder(p, mirror):
+		return mirror + older + ", and is not promoted automatically"
 	}
-	return "wait until " + p.GetMirror() + " has caught up with " + p.GetPrimary()
+	return ""
+}
+
+// olderSteps is for a pair in olderState. A dry run precedes the choices that give up commits.
+func olderSteps(p *witnessv1.Pair) []NextStep {
+	var safe, lossy []NextStep
+	for _, o := range Options(p) {
+		if o.Command == "" {
+			safe = append(safe, NextStep{Text: o.Text})
+		} else {
+			lossy = append(lossy, NextStep{Text: o.Text, Command: o.Command, Loses: true})
+		}
+	}
+	switch {
+	case len(safe)+len(lossy) > 0:
+		compare := NextStep{Text: "compare the copies, to decide which data to keep; this dry run changes nothing",
+			Command: pairCommand(p, "failover", "--dry-run")}
+		return append(append(safe, compare), lossy...)
+	case failsOver(p):
+		return []NextStep{waitStep(p, "wait: "+p.GetMirror()+" takes over automatically")}
+	}
+	return []NextStep{waitStep(p, "wait until "+p.GetMirror()+" has caught up with "+p.GetPrimary())}
 }
 
 // Options lists the operator's choices while a host is older than the pair; none if the pair recovers by itself.
@@ -113,7 +131,7 @@ func keeperOptions(p *witnessv1.Pair, keepers []string) (options []Option) {
 	}
 	for _, h := range keepers {
 		options = append(options, Option{describe(primary, h, h+" saves its whole data directory"),
-			"witnessctl pair reclone " + p.GetName() + " " + h})
+			pairCommand(p, "reclone", h)})
 	}
 	return append(options, Option{describe(keepers[0], primary, howPrimarySaves(p)), forceCommand(p, keepers[0])})
 }
@@ -141,10 +159,11 @@ func howPrimarySaves(p *witnessv1.Pair) string {
 	return p.GetPrimary() + " saves those transactions beside its data directory when it rejoins"
 }
 
-// renderOptions shows the copies and the choices, if there are choices.
-func (v View) renderOptions(p *witnessv1.Pair) string {
-	if choices := v.renderChoices(p); choices != "" {
-		return v.Copies(p) + choices + "\n"
+// renderCopies compares the copies if an operator may have to choose one.
+func (v View) renderCopies(p *witnessv1.Pair) string {
+	lost := PrimaryUnreachable(p) && !failsOver(p) && hostReachingPrimary(p) == "" && bestStandby(p) != ""
+	if text := v.Copies(p); text != "" && (lost || len(Options(p)) > 0) {
+		return text + "\n"
 	}
 	return ""
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -57,7 +58,7 @@ func ProcedureOf(s *witnessv1.ProcedureState) *witnessv1.Procedure {
 // StepLine describes a procedure's current step.
 func StepLine(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
-	text := Step(q.GetStep()) + ": " + cmp.Or(s.GetWaitsFor(), stepMeaning(s))
+	text := stepName(q.GetStep()) + ": " + cmp.Or(oldtext.Plain(s.GetWaitsFor()), stepMeaning(s))
 	if q.GetTimeout() != nil {
 		text += " (limit " + formatSetting(q.GetTimeout()) + ")"
 	}
@@ -72,7 +73,7 @@ func stepMeaning(s *witnessv1.ProcedureState) string {
 		if off := q.GetHostsOff(); len(off) > 0 {
 			return "waiting until no host can accept writes; taken to be off: " + strings.Join(off, ", ")
 		}
-		return fmt.Sprintf("the primary stops and releases epoch %d", q.GetEpoch())
+		return "the primary stops and steps down"
 	case witnessv1.ProcedureStep_PROCEDURE_STEP_WITHHOLD:
 		if q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SITE_FAILOVER {
 			return q.GetTarget() + " confirms that its last site lease has expired"
@@ -113,7 +114,7 @@ func OutcomeText(o *witnessv1.Outcome) string {
 	if !o.GetDone() {
 		word = "NOT done"
 	}
-	text := word + ": " + cmp.Or(o.GetDetail(), "no detail is known")
+	text := word + ": " + cmp.Or(oldtext.Plain(o.GetDetail()), "no detail is known")
 	if !o.GetDone() && o.GetReason() != "" {
 		text += " (" + o.GetReason() + ")"
 	}

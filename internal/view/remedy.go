@@ -1,46 +1,129 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
+	"github.com/witnessd/witnessd/internal/shell"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// FailoverRemedy returns how to restore commits or automatic failover, or "" if they work or no remedy is known.
+// FailoverRemedy returns the steps of a pair's [Diagnosis] as one line, or "" if commits and automatic failover work.
 func FailoverRemedy(p *witnessv1.Pair) string {
-	name, m := p.GetName(), findHost(p, p.GetMirror())
-	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
-	switch _, older := olderState(p); {
-	case blockedPrimaryRemedy(p) != "":
-		return blockedPrimaryRemedy(p)
-	case older:
-		return olderRemedy(p)
-	case CommitsWait(p) && awaitedProcedure(p) == nil:
-		return waitingRemedy(p)
-	case p.GetFailoverReady(), p.GetAsOf().GetStale(), p.GetStage() != witnessv1.Stage_STAGE_READY:
-		return ""
-	case QuorumAtRisk(p):
-		return "start the witness nodes that are down, or add nodes on other machines; see witnessctl status"
-	case pulledPlugRemedy(p) != "":
-		return pulledPlugRemedy(p)
-	case lostSiteRemedy(p) != "":
-		return lostSiteRemedy(p)
-	case !m.GetHeard() && !findHost(p, p.GetPrimary()).GetHeard():
-		return "" // the witness's leader has just changed
-	case awaitedProcedure(p) != nil && p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
-		return "witnessctl pair upgrade " + name + " --continue (or --rollback)"
-	case awaitedProcedure(p) != nil:
-		return "wait for it to finish: witnessctl pair watch " + name
-	case (sole || !m.GetFresh()) && !findHost(p, p.GetPrimary()).GetFresh():
-		return lostPrimaryRemedy(p)
-	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
-		return "witnessctl pair resume " + name
-	case checkFailed(p):
-		return checkRemedy(p)
-	case mirrorRemedy(p) == "":
+	if Protected(p) && len(Options(p)) == 0 || p.GetAsOf().GetStale() {
 		return ""
 	}
-	return joinAlternatives(mirrorRemedy(p), exchangeRemedy(p))
+	return Diagnose(p, nil).Remedy()
+}
+
+// pairCommand returns a command line for a pair, quoted for a shell.
+func pairCommand(p *witnessv1.Pair, verb string, args ...string) string {
+	words := append([]string{"witnessctl", "pair", verb, p.GetName()}, args...)
+	for i, word := range words {
+		words[i] = shell.Quote(word)
+	}
+	return strings.Join(words, " ")
+}
+
+func waitStep(p *witnessv1.Pair, text string) NextStep {
+	return NextStep{Text: text, Command: pairCommand(p, "watch")}
+}
+
+// mayRunWindows reports whether the hosts may lack sudo and systemd.
+func mayRunWindows(p *witnessv1.Pair) bool { return strings.HasPrefix(primaryEngine(p), "sqlserver") }
+
+// agentStep returns a step that runs a witness-agent command on a host.
+func agentStep(p *witnessv1.Pair, host, verb, text string) NextStep {
+	s := NextStep{Text: text, Command: "witness-agent " + verb, Host: host}
+	if !mayRunWindows(p) {
+		s.Command = "sudo " + s.Command
+	}
+	return s
+}
+
+// bringBackStep is for an unreachable host. Its command is harmless if the agent runs and only the network has failed.
+func bringBackStep(p *witnessv1.Pair, host, effect string) NextStep {
+	s := agentStep(p, host, "status", "bring "+host+" back (power, network, agent)"+effect)
+	if !mayRunWindows(p) {
+		s.Command = "sudo systemctl start witness-agent; " + s.Command
+	}
+	return s
+}
+
+// pairSteps returns what restores commits or automatic failover, or nil if there is no more than a warning to act on.
+func pairSteps(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) []NextStep {
+	c := conditionOf(p)
+	switch _, older := olderState(p); {
+	case p.GetStage() != witnessv1.Stage_STAGE_READY:
+		return formingSteps(p)
+	case c.GetService() == serviceSplit:
+		return []NextStep{agentStep(p, c.GetSecondWriter(), "status", "cut clients off from "+c.GetSecondWriter()+
+			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")}
+	case c.GetReason() == "AGENT_AHEAD_OF_RECORD":
+		return []NextStep{{Command: "witnessctl status", Text: "leave the databases alone; check that these nodes are " +
+			"the current witness, and follow docs/guides/recovery.md, After a recovery or a restore"}}
+	case blockedPrimarySteps(p) != nil:
+		return blockedPrimarySteps(p)
+	case older:
+		return olderSteps(p)
+	case pulledPlugRemedy(p) != "":
+		return []NextStep{waitStep(p, pulledPlugRemedy(p))}
+	case awaitedProcedure(p) != nil:
+		return procedureSteps(p)
+	case CommitsWait(p):
+		return waitingSteps(p)
+	case c.GetService() == serviceUnknown:
+		return []NextStep{waitStep(p, "wait a few seconds for the hosts to report")}
+	case PrimaryUnreachable(p):
+		return lostPrimarySteps(p)
+	case c.GetService() == serviceDown:
+		return stoppedPrimarySteps(p)
+	case QuorumAtRisk(p):
+		return append(nodeSteps(witness), NextStep{Command: "witnessctl status",
+			Text: "keep all witness nodes up, or add nodes on other machines (docs/guides/nodes.md)"})
+	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC && isReplicating(findHost(p, p.GetMirror())):
+		return []NextStep{resumeStep(p)}
+	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
+		return append(mirrorSteps(p), resumeStep(p))
+	case p.GetFailoverReady(), checkFailed(p):
+		return nil
+	}
+	return append(mirrorSteps(p), exchangeSteps(p)...)
+}
+
+func resumeStep(p *witnessv1.Pair) NextStep {
+	return NextStep{Command: pairCommand(p, "resume"), Text: "once " + cmp.Or(p.GetPause().GetBy(), "its owner") +
+		" confirms that the work is finished, turn automatic failover on"}
+}
+
+// formingSteps is for a pair that is new, only watched, or restored from a backup of the witness.
+func formingSteps(p *witnessv1.Pair) []NextStep {
+	for _, h := range AllHosts(p) {
+		switch name := h.GetHost(); {
+		case h.GetArrival().GetDo() != "":
+			return []NextStep{agentStep(p, name, "doctor", h.GetArrival().GetDo())}
+		case !h.GetFresh() && p.GetStage() == witnessv1.Stage_STAGE_RESTORED:
+			return []NextStep{bringBackStep(p, name, ", which loses nothing"), {
+				Text:    "only if " + name + " is gone for good and stays off, continue without it",
+				Command: pairCommand(p, "adopt", "--host", name), Loses: true,
+			}}
+		case !h.GetFresh():
+			return []NextStep{bringBackStep(p, name, "")}
+		}
+	}
+	return nil
+}
+
+func procedureSteps(p *witnessv1.Pair) []NextStep {
+	if p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
+		return []NextStep{
+			{Text: "finish the upgrade", Command: pairCommand(p, "upgrade", "--continue")},
+			{Text: "return to the old version", Command: pairCommand(p, "upgrade", "--rollback")},
+		}
+	}
+	return []NextStep{waitStep(p, "wait for it to finish")}
 }
 
 // awaitedProcedure is foregroundProcedure, unless that has lost a member and would make way for the repair (rule R32).
@@ -61,79 +144,161 @@ func awaitedProcedure(p *witnessv1.Pair) *witnessv1.Activity {
 	return a
 }
 
-// blockedPrimaryRemedy is for a stopped primary that its agent refuses to start, while the mirror cannot take over
-// automatically. It returns "" for any other pair.
-func blockedPrimaryRemedy(p *witnessv1.Pair) string {
+// blockedPrimarySteps is for a stopped primary that its agent refuses to start, while the mirror cannot take over
+// automatically. It returns nil for any other pair.
+func blockedPrimarySteps(p *witnessv1.Pair) []NextStep {
 	primary, m := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
 	e := primary.GetReport().GetEngine()
 	blocked := primary.GetFresh() && !e.GetRunning() && e.GetNotPromotable() != ""
 	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && m.GetReport().GetEngine().GetNotPromotable() != ""
-	fix := fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable())
+	fix := agentStep(p, p.GetPrimary(), "doctor",
+		fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable()))
 	switch best := bestStandby(p); {
 	case !blocked || awaitedProcedure(p) != nil || len(Options(p)) > 0:
 	case best != "" && p.GetRight() == witnessv1.Right_RIGHT_SOLE:
-		return fmt.Sprintf("%s; but if %s has lost data, %s may have more: first compare their positions, and to "+
-			"promote it and give up whatever it lacks, run %s", fix, p.GetPrimary(), best, forceCommand(p, best))
+		fix.Text += fmt.Sprintf("; but if %s has lost data, %s may have more", p.GetPrimary(), best)
+		return []NextStep{fix, dryRunStep(p, best, "before you give up any data"),
+			{Text: "promote " + best + ", and give up whatever it lacks", Command: forceCommand(p, best), Loses: true}}
 	case mirrorUnfit:
-		return p.GetMirror() + " cannot take over, so " + fix
+		fix.Text = p.GetMirror() + " cannot take over, so " + fix.Text
+		return []NextStep{fix}
 	}
-	return ""
+	return nil
 }
 
-// mirrorRemedy returns how to make the mirror a synchronous standby again, or "" if it is one.
-func mirrorRemedy(p *witnessv1.Pair) string {
-	name, mirror := p.GetName(), p.GetMirror()
-	m, e := findHost(p, mirror), findHost(p, mirror).GetReport().GetEngine()
-	sole := p.GetRight() == witnessv1.Right_RIGHT_SOLE
-	switch {
-	case !m.GetFresh():
-		return "start " + mirror + " and its agent; if they are running, run witness-agent doctor on that host"
-	case sole && (e.GetStep() != "" || e.GetFollowing()):
-		if warns := worstWarning(p); warns != "" {
-			return "fix what may keep " + mirror + " from catching up; " + warns
-		}
-		return "wait: the pair arms automatically once " + mirror + " has caught up; witnessctl pair watch " + name +
-			" shows the progress"
-	case m.GetReport().GetComplaint() != "":
-		return "fix the error that " + mirror + " reports, and the pair arms automatically: " +
-			m.GetReport().GetComplaint()
-	case sole:
-		return "check the agent's log on " + mirror + " to see why it is not replicating"
-	default:
-		return ""
+// stoppedPrimarySteps is for a primary that reports, but accepts no writes.
+func stoppedPrimarySteps(p *witnessv1.Pair) (steps []NextStep) {
+	primary := p.GetPrimary()
+	switch h := findHost(p, primary); {
+	case failsOver(p):
+		steps = append(steps, waitStep(p, "wait: "+primary+" recovers, or "+p.GetMirror()+" takes over automatically"))
+	case !findHost(p, p.GetMirror()).GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED:
+		steps = append(steps, bringBackStep(p, p.GetMirror(), ", so that it can take over"))
+	case hostError(h) == "" && h.GetReport().GetEngine().GetStep() != "":
+		steps = append(steps, waitStep(p, "wait until "+primary+" has started"))
 	}
+	steps = append(steps, agentStep(p, primary, "doctor", "fix what stops the database on "+primary+
+		", which loses nothing; to check the host"))
+	if p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC {
+		steps = append(steps, resumeStep(p))
+	}
+	if best := bestStandby(p); best != "" && !failsOver(p) {
+		steps = append(steps, dryRunStep(p, best, "only if "+primary+" cannot be repaired"))
+	}
+	return steps
 }
 
-// lostPrimaryRemedy is for an unreachable primary that is standalone or has no reachable mirror. Such a pair cannot
-// fail over automatically in any mode, so resuming it would not help.
-func lostPrimaryRemedy(p *witnessv1.Pair) string {
-	primary, m := p.GetPrimary(), findHost(p, p.GetMirror())
+// lostPrimarySteps is for an unreachable primary. Resuming a paused pair would not help, because its mirror may lack
+// commits. The steps end with a dry run, which states the loss and prints the command that accepts it.
+func lostPrimarySteps(p *witnessv1.Pair) []NextStep {
+	primary, mirror := p.GetPrimary(), p.GetMirror()
+	m := findHost(p, mirror)
+	steps := []NextStep{bringBackStep(p, primary, ": writes then resume, and nothing is lost")}
 	switch {
 	case hostReachingPrimary(p) != "":
-		return fmt.Sprintf("repair the connection from %s to the witness: %s still reaches it", primary,
-			hostReachingPrimary(p))
+		return []NextStep{agentStep(p, primary, "doctor", fmt.Sprintf(
+			"repair the connection from %s to the witness, and force nothing: %s still reaches it", primary,
+			hostReachingPrimary(p)))}
+	case failsOver(p), checkFailed(p):
+		return slices.Insert(steps, 0, waitStep(p, "wait: "+mirror+" takes over automatically"))
+	case !m.GetFresh() && p.GetSiteFailoverReady():
+		return append(steps, waitStep(p, fmt.Sprintf(
+			"wait: %s takes over automatically about %v after its last contact with %s, and may lack commits",
+			p.GetSiteStandby(), siteLimit(p), primary)))
+	case !m.GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED:
+		steps = append(steps, bringBackStep(p, mirror, ": it was synchronous, so it can take over"))
 	case !m.GetFresh():
-		return fmt.Sprintf("start %s and its agent; %s is unreachable too", primary, p.GetMirror())
-	case betterReplicaRemedy(p) != "":
-		return betterReplicaRemedy(p)
+		steps = append(steps, bringBackStep(p, mirror, "; it may lack commits, and will not take over by itself"))
+	case !m.GetReport().GetEngine().GetPromotable():
+		steps = append(steps, agentStep(p, mirror, "doctor", "fix what keeps "+mirror+" from being promoted"))
 	}
-	return fmt.Sprintf("bring %s back; or, if it is off and the commits that %s lacks may be lost: %s --host-off %s",
-		primary, p.GetMirror(), forceCommand(p, ""), primary)
+	best := bestStandby(p)
+	switch {
+	case len(p.GetCopies()) > 0: // a node of an earlier release sends no ranking
+	case m.GetFresh():
+		best = mirror
+	case len(p.GetReplicas()) > 0:
+		best = "REPLICA"
+	}
+	if best != "" {
+		steps = append(steps, dryRunStep(p, best, "only if that is impossible"))
+	}
+	return steps
 }
 
-// checkRemedy is the remedy of the failed readiness check that the witness names: the mirror's first.
-func checkRemedy(p *witnessv1.Pair) string {
-	const attempted = "until the check passes, a failover would still be attempted, but may fail"
-	for _, name := range []string{p.GetMirror(), p.GetPrimary()} {
-		for _, w := range HostWarnings(findHost(p, name)) {
-			switch {
-			case !w.GetNotReady() || !findHost(p, name).GetFresh():
-			case w.GetRemedy() == "":
-				return attempted
-			default:
-				return w.GetRemedy() + "; " + attempted
-			}
+// mirrorSteps returns how to make the mirror a synchronous standby again, or nil if it is one.
+func mirrorSteps(p *witnessv1.Pair) []NextStep {
+	mirror := p.GetMirror()
+	m, e := findHost(p, mirror), findHost(p, mirror).GetReport().GetEngine()
+	switch {
+	case plannedExposure(p) != "" && slices.ContainsFunc(p.GetDrained(),
+		func(d *witnessv1.HostDrain) bool { return d.GetHost() == mirror }):
+		return []NextStep{undrainStep(mirror)}
+	case !m.GetFresh():
+		return []NextStep{bringBackStep(p, mirror, ": it then catches up by itself")}
+	case hostError(m) != "" && e.GetStep() != "":
+		return []NextStep{agentStep(p, mirror, "doctor", mirror+" is retrying; if its error returns, fix the cause")}
+	case hostError(m) != "" && !e.GetFollowing():
+		return []NextStep{fixErrorStep(p, mirror)}
+	case p.GetRight() != witnessv1.Right_RIGHT_SOLE:
+		return nil
+	case e.GetStep() == "" && !e.GetFollowing():
+		return []NextStep{agentStep(p, mirror, "doctor", "find out why "+mirror+" is not replicating")}
+	}
+	steps := []NextStep{waitStep(p, "wait until "+mirror+" has caught up, which needs no action")}
+	if w := leadingWarning(p); w != nil && w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE {
+		fix := warningStep(p, w)
+		fix.Text = "if it makes no progress: " + w.GetHost() + ": " + w.GetText() + "; " + fix.Text
+		steps = append(steps, fix)
+	}
+	return steps
+}
+
+func fixErrorStep(p *witnessv1.Pair, host string) NextStep {
+	return agentStep(p, host, "doctor", "fix the error that "+host+" reports, and its agent retries; to check the fix")
+}
+
+func undrainStep(host string) NextStep {
+	return NextStep{Text: "once the work on " + host + " is finished and it is up, end its drain",
+		Command: "witnessctl host undrain " + shell.Quote(host)}
+}
+
+// leadingWarning returns the warning to act on first, or nil. Like the witness, it starts with the mirror's failed
+// readiness checks.
+func leadingWarning(p *witnessv1.Pair) *witnessv1.Warning {
+	list := currentWarnings([]*witnessv1.HostState{findHost(p, p.GetMirror()), findHost(p, p.GetPrimary())})
+	if i := slices.IndexFunc(list, (*witnessv1.Warning).GetNotReady); i >= 0 {
+		return list[i]
+	}
+	if list = sortBySeverity(slices.Concat(p.GetCondition().GetWarnings(), list)); len(list) > 0 {
+		return list[0]
+	}
+	return nil
+}
+
+func warningStep(p *witnessv1.Pair, w *witnessv1.Warning) NextStep {
+	text := cmp.Or(w.GetRemedy(), "fix that")
+	if w.GetCommand() == "" {
+		return NextStep{Text: text + "; to check the fix", Command: pairCommand(p, "explain")}
+	}
+	return NextStep{Text: text, Command: w.GetCommand(), Host: w.GetCommandHost()}
+}
+
+// hostSteps returns a step for each host that is duplicated, unreachable, failing or drained.
+func hostSteps(p *witnessv1.Pair) (steps []NextStep) {
+	for _, h := range AllHosts(p) {
+		switch name := h.GetHost(); {
+		case h.GetDuplicate() != nil:
+			steps = append(steps, NextStep{Command: "witnessctl host list",
+				Text: "shut down the copy of " + name + ", or give it a name and a certificate of its own; to check"})
+		case !h.GetFresh():
+			steps = append(steps, bringBackStep(p, name, ": it then catches up by itself"))
+		case hostError(h) != "":
+			steps = append(steps, fixErrorStep(p, name))
 		}
 	}
-	return attempted
+	for _, d := range p.GetDrained() {
+		steps = append(steps, undrainStep(d.GetHost()))
+	}
+	return steps
 }

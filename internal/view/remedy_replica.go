@@ -2,32 +2,23 @@ package view
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// waitingRemedy lists the ways to end the wait of a strict pair's commits.
-func waitingRemedy(p *witnessv1.Pair) string {
-	others := joinAlternatives(exchangeRemedy(p),
-		"commit without a synchronous standby: witnessctl pair set "+p.GetName()+" --strict=false")
-	m := findHost(p, p.GetMirror())
-	switch rejoins := m.GetFresh() && m.GetReport().GetEngine().GetStep() != ""; {
-	case rejoins && IsCloneBlocked(p):
-		return others
-	case rejoins, isReplicating(m):
-		return "wait until " + p.GetMirror() + " has caught up; or " + others
+// waitingSteps lists the ways to end the wait of a strict pair's commits.
+func waitingSteps(p *witnessv1.Pair) []NextStep {
+	steps := append(exchangeSteps(p), NextStep{Command: pairCommand(p, "set", "--strict=false"),
+		Text: "commit without a synchronous standby, so that new commits may exist only on " + p.GetPrimary()})
+	if findHost(p, p.GetMirror()).GetFresh() && IsCloneBlocked(p) {
+		return steps
 	}
-	return "bring " + p.GetMirror() + " back; or " + others
-}
-
-// joinAlternatives joins two remedies, either of which may be empty.
-func joinAlternatives(a, b string) string {
-	if a == "" || b == "" {
-		return a + b
+	first := mirrorSteps(p)
+	if first == nil {
+		first = []NextStep{waitStep(p, "wait until "+p.GetMirror()+" has caught up")}
 	}
-	return a + "; or " + b
+	return append(first, steps...)
 }
 
 // IsCloneBlocked reports whether the waiting commits of a strict pair keep a clone from finishing.
@@ -37,10 +28,10 @@ func IsCloneBlocked(p *witnessv1.Pair) bool {
 	})
 }
 
-// exchangeRemedy names a replica that could replace a mirror that does not replicate, or returns "".
-func exchangeRemedy(p *witnessv1.Pair) string {
+// exchangeSteps names a replica that could replace a mirror that does not replicate, or returns nil.
+func exchangeSteps(p *witnessv1.Pair) []NextStep {
 	if isReplicating(findHost(p, p.GetMirror())) || !findHost(p, p.GetPrimary()).GetFresh() {
-		return ""
+		return nil
 	}
 	var local, remote string
 	for _, c := range p.GetReplicas() {
@@ -55,48 +46,27 @@ func exchangeRemedy(p *witnessv1.Pair) string {
 	host, cost := cmp.Or(p.GetNextSpare(), local, remote), ""
 	switch host {
 	case "":
-		return ""
+		return nil
 	case remote:
 		cost = ", so that commits cross sites"
 	}
-	return fmt.Sprintf("make %[1]s the mirror now%[2]s: witnessctl pair replace-mirror %[3]s --host %[1]s", host, cost,
-		p.GetName())
+	return []NextStep{{Text: "make " + host + " the mirror now" + cost,
+		Command: pairCommand(p, "replace-mirror", "--host", host)}}
 }
 
-// lostSiteRemedy is for a pair whose primary and mirror are both unreachable. It returns "" for any other, and if no
-// replica can help.
-func lostSiteRemedy(p *witnessv1.Pair) string {
-	primary := findHost(p, p.GetPrimary())
-	if primary.GetFresh() || findHost(p, p.GetMirror()).GetFresh() || awaitedProcedure(p) != nil {
-		return ""
+// dryRunStep previews the promotion of the best standby, and names the copy with the most data.
+func dryRunStep(p *witnessv1.Pair, best, when string) NextStep {
+	text := when + ", see what promoting " + best + " would lose; this dry run changes nothing"
+	switch c := findCopy(p, best); {
+	case c == nil:
+	case c.GetBehind() != "":
+		text += "; " + c.GetBehind() + " has more data, but cannot be promoted now"
+	case c.GetUncertain() != "":
+		text += "; " + c.GetUncertain() + " may have more data"
+	case len(p.GetReplicas()) > 0:
+		text += "; of the reachable standbys, " + best + " has the most data"
 	}
-	best := bestStandby(p)
-	if len(p.GetCopies()) == 0 && len(p.GetReplicas()) > 0 {
-		best = "REPLICA" // a node of an earlier release sends no ranking
-	}
-	switch {
-	case best == "", hostReachingPrimary(p) != "":
-		return ""
-	case p.GetSiteFailoverReady():
-		return fmt.Sprintf("wait: %s takes over automatically about %v after its last contact with %s",
-			p.GetSiteStandby(), siteLimit(p), p.GetPrimary())
-	}
-	return fmt.Sprintf("bring %s or %s back; or, if both are off, %s", p.GetPrimary(), p.GetMirror(),
-		dryRunAdvice(p, best))
-}
-
-// betterReplicaRemedy leads to a dry run unless the mirror is the best copy for a forced failover; else it is "".
-func betterReplicaRemedy(p *witnessv1.Pair) string {
-	best := bestStandby(p)
-	if c := findCopy(p, best); c == nil || best == p.GetMirror() && c.GetBehind() == "" && c.GetUncertain() == "" {
-		return ""
-	}
-	return fmt.Sprintf("bring %s back; or, if it is off, %s", p.GetPrimary(), dryRunAdvice(p, best))
-}
-
-func dryRunAdvice(p *witnessv1.Pair, host string) string {
-	return fmt.Sprintf("see what promoting %[1]s would lose: witnessctl pair failover %[2]s --to %[1]s --dry-run",
-		host, p.GetName())
+	return NextStep{Text: text, Command: pairCommand(p, "failover", "--to", best, "--dry-run")}
 }
 
 // hostReachingPrimary returns a host that reaches the primary's agent, or "".

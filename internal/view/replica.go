@@ -108,7 +108,7 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 	default:
 		state = table.Cell{Text: "not replicating", Style: table.Bad}
 	}
-	if text := h.GetReport().GetComplaint(); text != "" {
+	if text := hostError(h); text != "" {
 		detail = joinClauses(detail, "error: "+text)
 	}
 	return state, detail

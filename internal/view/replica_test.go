@@ -117,7 +117,7 @@ func TestReplicaRemedies(t *testing.T) {
 		want string
 	}{
 		{"only remote spares", withReplicas(nodetest.Silent("db5", time.Hour), nodetest.MirrorLost),
-			"commits cross sites: witnessctl pair replace-mirror sales --host db3"},
+			"commits cross sites (run here): witnessctl pair replace-mirror sales --host db3"},
 		{"leader lost with the site", withReplicas(nodetest.SiteLost, nodetest.NeverHeard), "--to db4 --dry-run"},
 		{"site-armed", withReplicas(nodetest.SiteArmed, nodetest.SiteLost), "wait: db3 takes over automatically"},
 		{"older witness", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { p.Copies = nil }), "--to REPLICA --dry-run"},
@@ -129,7 +129,7 @@ func TestReplicaRemedies(t *testing.T) {
 		{"mirror's end unknown", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {
 			p.Copies[0].Uncertain = "db3"
 		}), "--to db2 --dry-run"},
-		{"mirror ranked first, whatever its position", withReplicas(nodetest.Exposed, primaryLost), "failover sales --force"},
+		{"mirror ranked first, whatever its position", withReplicas(nodetest.Exposed, primaryLost), "db2 has the most data"},
 	} {
 		if got := view.FailoverRemedy(tt.pair); !strings.Contains(got, tt.want) {
 			t.Errorf("%s: got %q, want %q in it", tt.name, got, tt.want)
@@ -162,7 +162,7 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	mirror.LacksMark, mirror.Engine.NotPromotable = false, "it was rolled back"
 	expect(p, blocked)
 	p.Hosts[1].Fresh = false
-	expect(p, "start db2")
+	expect(p, "bring db2 back")
 	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE
 	p.Copies = []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Promotable: true}}
 	expect(p, "fix what keeps db1 from starting: it has rebooted; but if db1 has lost data, db2 may have more")

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -14,18 +14,12 @@ import (
 // Show renders pair show --verbose: the witness's record of a pair, and each host's full report.
 func (v View) Show(p *witnessv1.Pair) string {
 	var b strings.Builder
-	s := StateOf(p)
-	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n")
-	b.WriteString(v.renderTitle(p, s))
-	if s.Note != "" {
-		taken := utf8.RuneCountInString(p.GetName() + "  " + s.Word)
-		b.WriteString(table.Behind(taken, ": "+s.Note, v.Screen.Width))
-	}
-	b.WriteString("\n" + v.renderFacts(append(v.Record(p), Safeguards(p)...)) + "\n")
+	b.WriteString(v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderLead(p, Diagnose(p, v.WitnessStatus)))
+	b.WriteString(v.renderFacts(append(v.Record(p), Safeguards(p)...)) + "\n")
 	if len(p.GetHosts()) > 0 {
 		b.WriteString(v.renderHosts(p) + "\n")
 	}
-	b.WriteString(v.renderOptions(p) + v.renderReplicas(p))
+	b.WriteString(v.renderCopies(p) + v.renderReplicas(p))
 	if text := v.Remedies(p); text != "" {
 		b.WriteString(text + "\n")
 	}
@@ -84,7 +78,7 @@ func (v View) Record(p *witnessv1.Pair) []Fact {
 	case p.GetRight() == witnessv1.Right_RIGHT_SOLE && p.GetPolicy().GetStrict():
 		right += ": the mirror is never promoted automatically"
 	case p.GetRight() == witnessv1.Right_RIGHT_SOLE:
-		right += ": " + p.GetPrimary() + " runs standalone, and the mirror is never promoted automatically"
+		right += ": " + p.GetPrimary() + " needs no lease, and the mirror is never promoted automatically"
 	case !now.GetStale():
 		right += ": " + p.GetPrimary() + " may hold a lease from the witness for another " +
 			Duration(p.GetLeaseLeft().AsDuration())
@@ -189,7 +183,7 @@ func (v View) lastProcedureText(o *witnessv1.Outcome, now *witnessv1.AsOf) strin
 			done += " (" + o.GetReason() + ")"
 		}
 	}
-	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done, o.GetDetail(),
+	return fmt.Sprintf("%s (%s) %s: %s; ended %s%s", procedureTitle(q), q.GetId(), done, oldtext.Plain(o.GetDetail()),
 		v.formatTimeAgo(o.GetEnded(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 
@@ -204,7 +198,7 @@ func requestedBy(by, reason string) string {
 	}
 }
 
-// renderVerdict shows whether the pair would fail over and, if not, why and what to do.
+// renderVerdict shows whether the pair would fail over and, if not, why.
 func (v View) renderVerdict(p *witnessv1.Pair) string {
 	const question = "would fail over if the primary were lost now: "
 	switch {
@@ -226,11 +220,7 @@ func (v View) renderVerdict(p *witnessv1.Pair) string {
 		} else if QuorumAtRisk(p) {
 			answer = "not ready"
 		}
-		text := question + v.Screen.Paint(answer, table.Bad) + table.Behind(len(question+answer), why, v.Screen.Width)
-		if do := FailoverRemedy(p); do != "" {
-			text += "\n" + table.Wrap(table.Clean("do: "+do), v.Screen.Width, "    ")
-		}
-		return text
+		return question + v.Screen.Paint(answer, table.Bad) + table.Behind(len(question+answer), why, v.Screen.Width)
 	}
 }
 

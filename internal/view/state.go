@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -72,7 +73,7 @@ func stateOf(p *witnessv1.Pair) State {
 		return State{"restored", Problem,
 			cmp.Or(firstOverdueHost(p), "waiting for the epoch files of "+bothOrAll(p)+" agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
-		return State{"removed", Attention, p.GetLast().GetDetail()}
+		return State{"removed", Attention, oldtext.Plain(p.GetLast().GetDetail())}
 	default:
 	}
 	if p.GetAsOf().GetStale() {
@@ -129,7 +130,7 @@ func outageState(p *witnessv1.Pair) (State, bool) {
 		return State{"forming", Attention, p.GetPrimary() + " is starting to accept writes"}, true
 	}
 	return State{"no primary serving", Outage,
-		cmp.Or(primary.GetReport().GetComplaint(), primary.GetReport().GetEngine().GetStep(),
+		cmp.Or(hostError(primary), primary.GetReport().GetEngine().GetStep(),
 			p.GetPrimary()+" is reporting, but accepts no writes")}, true
 }
 
@@ -165,7 +166,7 @@ func protectionState(p *witnessv1.Pair) (State, bool) {
 	case c.GetProtection() == protectionExposed:
 		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}, true
 	case c.GetProtection() == protectionNotReady:
-		return State{"not ready", Problem, c.GetDetail()}, true
+		return State{"not ready", Problem, oldtext.Plain(c.GetDetail())}, true
 	case c.GetProtection() == protectionAtRisk, c.GetProtection() == protectionUnknown && Critical(p) != "":
 		return State{"at risk", Problem, cmp.Or(Critical(p), c.GetDetail())}, true
 	}
@@ -219,7 +220,7 @@ func stepText(q *witnessv1.Procedure) string {
 	if q.GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
 		return procedureTitle(q) + " on hold, clients cannot write"
 	}
-	return procedureTitle(q) + ": step " + Step(q.GetStep())
+	return procedureTitle(q) + ": step " + stepName(q.GetStep())
 }
 
 func pausedBy(p *witnessv1.Pair) string {
@@ -253,10 +254,13 @@ func bothOrAll(p *witnessv1.Pair) string {
 	return "both"
 }
 
+// hostError returns the error that a host reports, or "".
+func hostError(h *witnessv1.HostState) string { return oldtext.HostError(h.GetReport().GetComplaint()) }
+
 // firstHostError returns the first error that a host reports, or "".
 func firstHostError(p *witnessv1.Pair) string {
 	for _, h := range p.GetHosts() {
-		if c := h.GetReport().GetComplaint(); c != "" {
+		if c := hostError(h); c != "" {
 			return h.GetHost() + ": " + c
 		}
 	}
@@ -295,7 +299,7 @@ func Blocked(p *witnessv1.Pair) string {
 }
 
 func blockedText(b *witnessv1.Precondition) string {
-	return cmp.Or(b.GetDetail(), b.GetReason(), "the witness gives no reason")
+	return cmp.Or(oldtext.Plain(b.GetDetail()), b.GetReason(), "the witness gives no reason")
 }
 
 // checkFailed reports whether only a readiness check has failed. A failover would still be attempted.
@@ -314,7 +318,7 @@ func exposureCause(p *witnessv1.Pair) string {
 	case m.GetFresh() && e.GetStep() != "":
 		// The recovery step is more informative than the error, which remains until the step succeeds.
 		text := p.GetMirror() + ": " + e.GetStep()
-		if before := m.GetReport().GetComplaint(); before != "" {
+		if before := hostError(m); before != "" {
 			text += "; last error: " + before
 		}
 		return text

@@ -14,6 +14,11 @@ import (
 
 // Status shows the witness's nodes and quorum. alone means that s is one node's local view.
 func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
+	return v.StatusWithPairs(s, alone, nil)
+}
+
+// StatusWithPairs is Status, led also by the diagnoses of those pairs that are not healthy.
+func (v View) StatusWithPairs(s *witnessv1.GetStatusResponse, alone bool, pairs []*witnessv1.Pair) string {
 	if others := RemovedFrom(s); len(others) > 0 {
 		return v.Screen.Paint(table.Clean(s.GetNode()+" is no longer a member of the witness, and cannot report its state"),
 			table.Warn) + "\n" + table.Clean("the other nodes when it was removed: "+strings.Join(others, ", ")) + "\n"
@@ -28,6 +33,9 @@ func (v View) Status(s *witnessv1.GetStatusResponse, alone bool) string {
 	}
 	b.WriteString(v.Screen.Paint(table.Clean(fmt.Sprintf("answered by %s, %s, term %d, at %s", s.GetNode(), leader,
 		s.GetTerm(), v.formatTime(s.GetAt()))), style) + "\n\n")
+	if !alone && !Outside(s) {
+		b.WriteString(v.renderDiagnoses(s, pairs))
+	}
 	b.WriteString(v.renderNodes(s, alone) + "\n")
 
 	switch {

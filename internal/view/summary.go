@@ -20,17 +20,13 @@ const libpqOptions = "target_session_attrs=read-write connect_timeout=2 tcp_user
 
 // Summary renders pair show: the state of a pair on one screen, without protocol details. [View.Show] has those.
 func (v View) Summary(p *witnessv1.Pair) string {
-	s := StateOf(p)
-	if p.GetAsOf().GetStale() {
-		s.Note = "last recorded state; the current one is unknown"
+	d := Diagnose(p, v.WitnessStatus)
+	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderLead(p, d) + v.renderFacts(v.summaryFacts(p, d))
+	if d.Level > Outage {
+		text += v.renderConnectionString(ConnectionString(p))
 	}
-	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, s)
-	if s.Note != "" && s.Note != worstWarning(p) && s.Note != layoutNote(p) {
-		text += table.Behind(len(p.GetName()+"  "+s.Word), ": "+s.Note, v.Screen.Width)
-	}
-	text += "\n" + v.renderFacts(v.summaryFacts(p, s)) + v.renderConnectionString(ConnectionString(p)) + "\n"
-	text += v.renderOptions(p) + v.renderReplicas(p)
-	if warnings := v.renderTopWarnings(p); warnings != "" {
+	text += "\n" + v.renderCopies(p) + v.renderReplicas(p)
+	if warnings := v.renderTopWarnings(p, d.quoted); warnings != "" {
 		text += warnings + "\n"
 	}
 	return text
@@ -47,12 +43,11 @@ func (l *factList) addCell(name string, c table.Cell) {
 
 func (l *factList) addText(name, text string) { l.addCell(name, table.Cell{Text: text}) }
 
-func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
+func (v View) summaryFacts(p *witnessv1.Pair, d Diagnosis) []Fact {
 	var rows factList
 	rows.addCell("primary", memberStatus(p, p.GetPrimary()))
 	rows.addCell("mirror", memberStatus(p, p.GetMirror()))
 	rows.addCell("failover", failoverStatus(p))
-	rows.addText("what to do", FailoverRemedy(p))
 	rows.addCell("replication", Replication(p))
 	rows = append(rows, Safeguards(p)...)
 	rows = append(rows, Targets(p)...)
@@ -77,7 +72,7 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 		rows.addText("databases", fmt.Sprintf("%d; list them with --databases", n))
 	}
 	for _, h := range p.GetHosts() {
-		rows.addHostNotes(p, h, s.Note+FailoverRemedy(p))
+		rows.addHostNotes(p, h, d.Why)
 	}
 	for _, h := range p.GetHosts() {
 		if c := Delays(p, h); h.GetFresh() && c.Text != "" {
@@ -86,10 +81,12 @@ func (v View) summaryFacts(p *witnessv1.Pair, s State) []Fact {
 	}
 	for _, c := range p.GetReplicas() {
 		// A replica's error is in its own row, and its fencing note usually repeats the primary's.
-		shown := c.GetHost().GetReport().GetComplaint() + findHost(p, p.GetPrimary()).GetReport().GetFenceNote()
+		shown := hostError(c.GetHost()) + findHost(p, p.GetPrimary()).GetReport().GetFenceNote()
 		rows.addHostNotes(p, c.GetHost(), shown)
 	}
-	rows.addText("connect", connectHint(p))
+	if d.Level > Outage {
+		rows.addText("connect", connectHint(p))
+	}
 	return rows
 }
 
@@ -104,7 +101,7 @@ func (l *factList) addHostNotes(p *witnessv1.Pair, h *witnessv1.HostState, shown
 	if !h.GetFresh() {
 		return
 	}
-	add("error", "", table.Cell{Text: h.GetReport().GetComplaint(), Style: table.Bad})
+	add("error", "", table.Cell{Text: hostError(h), Style: table.Bad})
 	if c := appliedCell(p, h); c.Style != table.Plain {
 		add("settings", "", c)
 	}
@@ -166,13 +163,13 @@ func failoverStatus(p *witnessv1.Pair) table.Cell {
 	case p.GetAsOf().GetStale():
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
 	case checkFailed(p):
-		return table.Cell{Text: "may fail: " + Blocked(p), Style: table.Bad}
+		return table.Cell{Text: "may fail: a readiness check fails", Style: table.Bad}
 	case QuorumAtRisk(p):
 		return table.Cell{Text: "NOT ready: " + Blocked(p), Style: table.Bad}
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "NOT possible: " + Blocked(p), Style: table.Bad}
 	case Critical(p) != "":
-		return table.Cell{Text: "at risk: see the critical warning below", Style: table.Bad}
+		return table.Cell{Text: "at risk: there is a critical warning", Style: table.Bad}
 	case !Protected(p):
 		return table.Cell{Text: "possible, but " + Unprotected(p), Style: table.Warn}
 	}
@@ -297,11 +294,14 @@ func connectHint(p *witnessv1.Pair) string {
 }
 
 // renderTopWarnings renders the most severe warnings, and only the codes of the rest.
-func (v View) renderTopWarnings(p *witnessv1.Pair) string {
+func (v View) renderTopWarnings(p *witnessv1.Pair, shown Remark) string {
 	var b strings.Builder
 	var omitted []string
 	count := 0
 	b.WriteString(v.renderWarnings(p, func(m Remark) bool {
+		if m == shown {
+			return false
+		}
 		if count++; count <= summaryWarnings || m.Critical() {
 			return true
 		}

@@ -37,7 +37,7 @@ func TestReplicationLagInSeconds(t *testing.T) {
 func TestRemedyNamesBothUnreachableHosts(t *testing.T) {
 	p := nodetest.Pair("sales", nodetest.Blocked("MIRROR_SILENT", "db2 has not reported"))
 	p.Hosts[0].Fresh, p.Hosts[1].Fresh = false, false
-	if got, want := FailoverRemedy(p), "start db1 and its agent; db2 is unreachable too"; got != want {
+	if got, want := FailoverRemedy(p), "or bring db2 back"; !strings.HasPrefix(got, "bring db1 back") || !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -45,10 +45,10 @@ func TestRemedyNamesBothUnreachableHosts(t *testing.T) {
 func TestSummaryKeepsCriticalWarnings(t *testing.T) {
 	p := nodetest.Pair("sales")
 	e := p.GetHosts()[1].GetReport().GetEngine()
-	for range 4 {
+	for i := range 4 {
 		e.Warnings = append(e.Warnings,
 			&witnessv1.Warning{Host: "db2", Code: "minor", Severity: witnessv1.Severity_SEVERITY_WARNING},
-			&witnessv1.Warning{Host: "db2", Code: "major", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
+			&witnessv1.Warning{Host: "db2", Code: "major", Text: strings.Repeat("x", i), Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	}
 	got := View{Zone: time.UTC}.Summary(p)
 	if strings.Count(got, "CRITICAL") != 4 || !strings.Contains(got, "4 more (minor)") || strings.Contains(got, "ready:") {

@@ -73,7 +73,7 @@ func TestStateOf(t *testing.T) {
 		"crm":      {"exposed", view.Problem, "db2 has not reported for 3m20s"},
 		"docs":     {"paused", view.Attention, "storage is being moved (ann@desk)"},
 		"events":   {"observing", view.Attention, "storage is being moved (ann@desk)"},
-		"files":    {"switching over", view.Attention, "switchover to db2: step release"},
+		"files":    {"switching over", view.Attention, "switchover to db2: step demote"},
 		"games":    {"failing over", view.Outage, "failover to db2: step promote; db1 has not reported for 4.0s"},
 		"hr": {"primary unreachable", view.Outage,
 			"db1 has not reported for 1m30s; no failover: db2 cannot be promoted: its disk is full"},
@@ -190,7 +190,7 @@ func TestShow(t *testing.T) {
 			summary := plain(80).Summary(tt.pair)
 			nodetest.Golden(t, "summary-"+tt.name+".txt", summary)
 			// The witness's line follows, and then the prompt.
-			if lines := strings.Count(summary, "\n") + 2; lines > 26 || tt.pair.GetFailoverReady() && lines > 24 {
+			if lines := strings.Count(summary, "\n") + 2; lines > 30 || view.Protected(tt.pair) && lines > 24 {
 				t.Errorf("the summary takes %d lines", lines)
 			}
 		})
@@ -217,6 +217,7 @@ func TestExplain(t *testing.T) {
 		},
 	}
 	nodetest.Golden(t, "explain.txt", plain(0).Explain(e))
+	nodetest.Golden(t, "explain-verbose.txt", view.View{Verbose: true}.Explain(e))
 	nodetest.Golden(t, "explain-72.txt", plain(72).Explain(e))
 	nodetest.Golden(t, "explain-removed.txt", plain(0).Explain(&witnessv1.ExplainPairResponse{
 		Pair: nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_REMOVED)),
@@ -340,9 +341,9 @@ func TestSteps(t *testing.T) {
 
 func TestEvent(t *testing.T) {
 	e := &witnessv1.Event{Sequence: 17, At: nodetest.Ago(0), Kind: "PROMOTED", PairName: "sales", Epoch: 8, Host: "db2",
-		Cause: "db2 promoted: db1 stopped and released epoch 7", By: "ann@desk"}
+		Cause: "db2 promoted: db1 stopped and stepped down in epoch 7", By: "ann@desk"}
 	want := "2026-11-23 12:00:00 UTC  #17     sales            epoch 8     PROMOTED               " +
-		"db2 promoted: db1 stopped and released epoch 7 (requested by ann@desk)"
+		"db2 promoted: db1 stopped and stepped down in epoch 7 (requested by ann@desk)"
 	if got := plain(0).Event(e); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -467,7 +468,7 @@ func TestRemedies(t *testing.T) {
 	} {
 		p := nodetest.Pair("sales")
 		w.Host, w.Code = "db2", "x"
-		p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{w}
+		p.GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Host: "db2", Text: "the diagnosis"}, w}
 		v := plain(60)
 		for name, output := range map[string]string{"show": v.Show(p), "explain": v.Warnings(p)} {
 			if !strings.Contains(output, want) {

@@ -133,7 +133,8 @@ func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 // Warnings lists the warnings that are not critical, after an empty line; Explain leads with the others. Empty if
 // there are none.
 func (v View) Warnings(p *witnessv1.Pair) string {
-	if text := v.renderWarnings(p, func(m Remark) bool { return !m.Critical() }); text != "" {
+	shown := Diagnose(p, v.WitnessStatus).quoted
+	if text := v.renderWarnings(p, func(m Remark) bool { return !m.Critical() && m != shown }); text != "" {
 		return "\n" + text
 	}
 	return ""

@@ -13,7 +13,7 @@ func Writer(p *witnessv1.Pair) table.Cell {
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return table.Cell{Text: "not decided: " + StateOf(p).Note, Style: table.Warn}
 	case !h.GetFresh() && sole:
-		return table.Cell{Text: name + " (standalone, no lease needed), but " + overdueText(h, name), Style: table.Bad}
+		return table.Cell{Text: name + ", but " + overdueText(h, name), Style: table.Bad}
 	case !h.GetFresh():
 		return table.Cell{
 			Text:  "unknown: " + overdueText(h, name) + ", and stops accepting writes when its lease expires",
@@ -24,7 +24,7 @@ func Writer(p *witnessv1.Pair) table.Cell {
 	case conditionOf(p).GetService() == serviceDown:
 		return table.Cell{Text: "none: " + name + " is primary, but accepts no writes", Style: table.Bad}
 	case sole:
-		return table.Cell{Text: name + " (standalone, no lease needed)"}
+		return table.Cell{Text: name + " (no lease needed)"}
 	}
 	return table.Cell{Text: name + leaseGrantors(p)}
 }

@@ -374,7 +374,7 @@ func (r *Record) replaceMirror(b ReplaceMirror) (Fact, *Refusal) {
 		return Fact{}, r.refuseBusy()
 	case r.Right != RightSole:
 		return Fact{}, refuse(ReasonRightSole, "pause the pair first",
-			"the hosts of pair %s can be changed only while it is not armed (right: sole)", r.Name)
+			"the hosts of pair %s can be changed only while it is not armed", r.Name)
 	case r.IsReplica(b.Member.Host):
 		return Fact{}, refuse(ReasonBadSpec, "", "%s is a replica", b.Member.Host)
 	case b.Member.Host == r.Primary:

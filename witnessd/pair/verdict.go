@@ -70,7 +70,7 @@ func (q *checklist) checkLossBound(r Record, w Watch) {
 			bound := fmt.Sprintf("its engine may have acknowledged unreplicated commits for up to %v", round(e.LossBound))
 			switch {
 			case w.epochReleased(r):
-				return fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)
+				return fmt.Sprintf("%s stepped down in epoch %d", r.Primary, r.Epoch)
 			case accepted:
 				return "an operator accepted the loss"
 			case e.NeedsRelease:
@@ -105,7 +105,7 @@ func (q *checklist) checkLeaseExpired(r Record, w Watch, now Instant) {
 	switch {
 	case w.epochReleased(r):
 		q.requireLoss(true, "primary's lease has expired", "", func() string {
-			return fmt.Sprintf("%s released epoch %d", r.Primary, r.Epoch)
+			return fmt.Sprintf("%s stepped down in epoch %d", r.Primary, r.Epoch)
 		})
 	case left <= 0:
 		q.requireLoss(true, "primary's lease has expired", "", func() string {

@@ -6,7 +6,7 @@ import "fmt"
 // depends on it. It fails for an unreachable host, whose fence may have changed since its last report.
 func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	q := newChecklist(QuestionFence,
-		fmt.Sprintf("would service on %s end in time if its agent were killed or frozen (G1)?", r.Primary))
+		fmt.Sprintf("would %s stop accepting writes in time if its agent were killed or frozen?", r.Primary))
 	s := w.lastKnown(r, r.Primary)
 	fresh, reason := w.Fresh(r, r.Primary, now), ReasonFenceNeedsAgent
 	if !fresh && s.Report.fencesWithoutAgent() {

@@ -226,7 +226,12 @@ func operate(c *Call) {
 		return
 	}
 	best, text := p.GetCopies()[0], c.Ctl("pair show sales")
-	_, advised, _ := strings.Cut(view.FailoverRemedy(p), "give up whatever it lacks, run witnessctl ")
+	var advised string // the way past a primary that refuses to start
+	for _, step := range view.Diagnose(p, nil).Steps {
+		if step.Loses && len(view.Options(p)) == 0 && p.GetStage() == witnessv1.Stage_STAGE_READY {
+			advised = strings.TrimPrefix(step.Command, "witnessctl ")
+		}
+	}
 	switch {
 	case advised != "" && slices.ContainsFunc(c.calls, func(other *Call) bool {
 		return other.reverted != nil && other.Host.Name == p.GetPrimary()

@@ -19,6 +19,9 @@ import (
 // warnInsecure is shown on every screen when TLS is off.
 const warnInsecure = "INSECURE: no TLS (--insecure): neither the witness nor its clients are authenticated"
 
+// onDatabaseHost begins the remedy for a missing certificate, because operators log in to a database host first.
+const onDatabaseHost = "on a database host, run sudo witness-agent status, which needs none; for witnessctl, "
+
 // repeatInsecureWarning prints warnInsecure again when it may have scrolled off the screen. Commands with unbounded
 // output call it after each line.
 func (r *runner) repeatInsecureWarning() {
@@ -43,7 +46,7 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 	}
 	if s.TLS == "" {
 		return nil, &usage.Error{Text: "no client certificate is configured",
-			Remedy: "name a directory with tls.crt, tls.key and ca.crt with --tls or " + envTLS +
+			Remedy: onDatabaseHost + "name a directory with tls.crt, tls.key and ca.crt with --tls or " + envTLS +
 				"; witnessctl certs user issues one"}
 	}
 	files := identity.Files{
@@ -52,8 +55,8 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 	k, err := identity.Open(files, identity.User, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &usage.Error{Text: err.Error(),
-			Remedy: "put tls.crt, tls.key and ca.crt there, or name their directory with --tls or " + envTLS +
-				"; create them with witnessctl certs user or, for a new witness, witnessctl witness init"}
+			Remedy: onDatabaseHost + "put tls.crt, tls.key and ca.crt there, or name their directory with --tls or " +
+				envTLS + "; witnessctl certs user issues them, where the CA is"}
 	}
 	if err != nil {
 		return nil, &usage.Error{Text: err.Error(), Remedy: "see witnessctl certs --help"}

@@ -32,10 +32,10 @@ STATE is the most serious condition of a pair:
   watched              only monitored: the witness does not manage its failover
   armed                ready to fail over automatically
 
-EPOCH rises with each promotion. LEASE shows whether the primary needs a write lease; a standalone primary
-needs none. LAG is the replication lag; synced means that commits wait for the mirror. AGE is the age of the
-older of the two hosts' reports. A "!" after a host means that its report is overdue. REPLICAS, shown if
-there are any, is how many of them replicate.`,
+EPOCH rises with each promotion. LEASE shows whether the primary needs a write lease; that of an exposed
+or paused pair needs none. LAG is the replication lag; synced means that commits wait for the mirror.
+AGE is the age of the older of the two hosts' reports. A "!" after a host means that its report is overdue.
+REPLICAS, shown if there are any, is how many of them replicate.`,
 		Args: exactArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {

@@ -18,6 +18,7 @@ func (r *runner) pairShow() *cobra.Command {
 		Use: "show NAME", Short: "show a pair's primary, failover readiness and lag",
 		Long: `Show a pair's primary and mirror, whether it would fail over now, its replication lag, how to connect,
 its replicas and warnings. --verbose shows leases, timeouts, shared settings and each host's full report.
+If the pair is unhealthy, the output begins with what clients see, why, and what to do, the safest step first.
 
 A pair with several databases (SQL Server) has a row for each with --verbose. --databases shows only these
 rows, --set only those of a set in the agents' configuration, and --exclude omits some.`,
@@ -28,7 +29,7 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair,
 			&witnessv1.GetPairRequest{Pair: args[0], Stale: stale, Witness: true})
 		if err != nil {
-			return err
+			return r.diagnoseUnavailable(ctx, args[0], err)
 		}
 		p := a.GetPair()
 		if databases || len(choice.Sets)+len(choice.Exclude) > 0 {
@@ -36,6 +37,7 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 			return r.printResponse(a, func(v view.View) string { return v.DatabasesOnly(p) })
 		}
 		return r.printResponse(a, func(v view.View) string {
+			v.WitnessStatus = a.GetWitness()
 			return renderPair(v, p, verbose) + v.UnfinishedReclones(p, r.listRecentEvents(ctx, p)) + v.Witness(a.GetWitness())
 		})
 	})

@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/advice"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -18,6 +21,7 @@ func (r *runner) statusCommand() *cobra.Command {
 		Use: "status", Short: "show the witness nodes and their quorum",
 		Long: `Show the witness nodes, the leader, and how many more nodes can fail before the witness loses quorum. A
 node counts only if it has recently responded to the leader over Raft. Corosync clusters are counted by state.
+If the witness or a pair is unhealthy, the output begins with what clients see, why, and what to do next.
 
 The exit code is 4 unless the leader itself reports a quorum; the first node's view is printed in any case.
 With --stale it is 4 only if that node knows no leader.`,
@@ -30,13 +34,16 @@ With --stale it is 4 only if that node knows no leader.`,
 		}
 		a, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus, q)
 		if err != nil {
-			return err
+			return r.diagnoseUnavailable(ctx, "", err)
 		}
 		alone := q.GetLocal()
 		if a.GetLeader() != a.GetNode() && !alone {
 			a, alone = r.findLeaderStatus(ctx, nodes, a)
 		}
-		if err := r.printResponse(a, func(v view.View) string { return v.Status(a, alone) }); err != nil {
+		err = r.printResponse(a, func(v view.View) string {
+			return v.StatusWithPairs(a, alone, r.listCurrentPairs(ctx, a, alone))
+		})
+		if err != nil {
 			return err
 		}
 		if err := statusError(a, q.GetLocal()); err != nil || a.GetClusters() == 0 || r.settings.Output != outputTable {
@@ -50,6 +57,38 @@ With --stale it is 4 only if that node knows no leader.`,
 	})
 	staleFlag(cmd.Flags(), &q.Local)
 	return cmd
+}
+
+// listCurrentPairs returns the pairs if the witness can tell their state. A failure is only a note, because the exit
+// code of status is about the quorum.
+func (r *runner) listCurrentPairs(ctx context.Context, s *witnessv1.GetStatusResponse, alone bool) []*witnessv1.Pair {
+	if alone || s.GetPairs() == 0 || !view.Voters(s).HasQuorum() {
+		return nil
+	}
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{})
+	if err != nil {
+		r.progress.PrintNote("cannot list the pairs, so their state is unknown: " + rpcerror.Describe(err))
+	}
+	view.SetAsOf(a.GetPairs(), a.GetAsOf())
+	return a.GetPairs()
+}
+
+// diagnoseUnavailable prints what is still known if err means that no leader answers, and returns err. pair may be "".
+func (r *runner) diagnoseUnavailable(ctx context.Context, pair string, err error) error {
+	u, ok := errors.AsType[*client.UnavailableError](err)
+	v := r.newView()
+	switch {
+	case !ok, r.settings.Output != outputTable:
+	case !u.NoLeader && u.Remedy() == "":
+		return cmp.Or(r.write(v.WitnessDiagnosis(nil)), err)
+	case u.NoLeader && pair != "":
+		a, errRead := callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair,
+			&witnessv1.GetPairRequest{Pair: pair, Stale: true, Witness: true})
+		if v.WitnessStatus = a.GetWitness(); errRead == nil {
+			return cmp.Or(r.write(v.Summary(a.GetPair())), err)
+		}
+	}
+	return err
 }
 
 // statusError returns nil only if the witness has a quorum or, with stale, if the node knows its leader.

@@ -63,7 +63,8 @@ func (s Subject) NoLeaderHint() string {
 	if s.Cluster != "" {
 		return "until then no vote can move; cluster list, cluster show and events work with --stale"
 	}
-	return "until then pairs keep running, without failover; pair list, pair show and events work with --stale"
+	return "until then nothing fails over, and a primary may have stopped: run witness-agent status on its host; " +
+		"pair list, pair show and events work with --stale"
 }
 
 // DefaultRemedy names a command with more information.
@@ -126,7 +127,8 @@ func pairAdvice(reason, pair string) string {
 	case "HOST_OFF_NOT_CONFIRMED":
 		return "make sure that the primary is powered off or isolated from its clients, then add --host-off HOST"
 	case "LOSS_NOT_ACCEPTED":
-		return "add --accept-loss if commits that the mirror lacks may be lost"
+		return "bring the primary back if you can; otherwise see what would be lost with witnessctl pair failover " + pair +
+			" --dry-run, and then add --accept-loss"
 	case "FENCING_FAILED":
 		return "fence the old primary manually, then retry with --host-off HOST"
 	case "LOSS_NOT_EXCLUDED":

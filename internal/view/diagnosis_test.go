@@ -1,0 +1,110 @@
+package view_test
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+var protocolWord = regexp.MustCompile(`(?i)\b(right|sole|leased|standalone|release[sd]?|promise[sd]?)\b`)
+
+func losePrimary(p *witnessv1.Pair) {
+	nodetest.Silent("db1", time.Minute)(p)
+	for _, h := range view.AllHosts(p) {
+		if h.GetReport() != nil {
+			h.Report.HearsPartner = false
+		}
+	}
+}
+
+// pairsInTrouble returns every state, procedure and step, also with either host lost.
+func pairsInTrouble() (all []*witnessv1.Pair) {
+	for _, fault := range []func(*witnessv1.Pair){func(*witnessv1.Pair) {}, losePrimary, nodetest.Silent("db2", time.Hour)} {
+		list := append(pairsInEveryState(), withReplicas(nodetest.SiteLost), withReplicas(nodetest.CommitsWait),
+			withReplicas(breakReplicas), withReplicas(nodetest.MirrorLost), nodetest.Pair("older", nodetest.OlderPrimary),
+			nodetest.Pair("stale", nodetest.Recorded), nodetest.Pair("gone", withStage(witnessv1.Stage_STAGE_REMOVED)),
+			nodetest.Pair("old-node", nodetest.Exposed, nodetest.Blocked("EXPOSED", "right is sole: the mirror may lack commits")))
+		for kind := range witnessv1.ProcedureKind_name {
+			list = append(list, nodetest.Pair("busy", nodetest.UnderWay(witnessv1.ProcedureKind(kind), release)))
+		}
+		for step := range witnessv1.ProcedureStep_name {
+			list = append(list, nodetest.Pair("busy", nodetest.UnderWay(failover, witnessv1.ProcedureStep(step))))
+		}
+		for _, p := range list {
+			fault(p)
+		}
+		all = append(all, list...)
+	}
+	return all
+}
+
+func TestEveryUnhealthyStateLeadsWithItsDiagnosis(t *testing.T) {
+	v := plain(0)
+	for _, p := range pairsInTrouble() {
+		d := view.Diagnose(p, nil)
+		if d.Healthy() != (view.StateOf(p).Level == view.Fine) {
+			t.Fatalf("got %+v in state %+v", d, view.StateOf(p))
+		}
+		if d.Healthy() {
+			continue
+		}
+		first := slices.IndexFunc(d.Steps, func(s view.NextStep) bool { return s.Command != "" })
+		if d.Clients == "" || d.Why == "" || first < 0 || d.Steps[first].Loses {
+			t.Fatalf("%s: want clients, a cause and a safe first command, got %+v", p.GetName(), d)
+		}
+		if strings.HasPrefix(d.Clients, "can write") && !view.Serves(p) && d.Level != view.Split {
+			t.Errorf("%s: clients %s, without a report of that", p.GetName(), d.Clients)
+		}
+		for _, s := range d.Steps {
+			if strings.Contains(s.Command, "--force") && !s.Loses || strings.Contains(s.Command, "witness-agent") && s.Host == "" {
+				t.Errorf("%s: a step lacks its loss or its host: %+v", p.GetName(), s)
+			}
+		}
+		lead := fmt.Sprintf("  clients  %s\n  why      %s\n  next     %s", d.Clients, d.Why, d.Steps[0].Text)
+		for _, screen := range []string{
+			v.Summary(p), v.Explain(nodetest.Explained(p)), v.StatusWithPairs(nodetest.Status(), false, []*witnessv1.Pair{p}),
+		} {
+			if body := strings.SplitN(screen, "\n", 4)[3]; !strings.HasPrefix(body, lead) || protocolWord.MatchString(screen) {
+				t.Fatalf("want no protocol word (%q), and at the top\n%s\ngot\n%s", protocolWord.FindString(screen), lead, screen)
+			}
+		}
+	}
+}
+
+func TestDiagnoses(t *testing.T) {
+	var b strings.Builder
+	for _, p := range append(pairsInEveryState(), nodetest.Pair("armed", losePrimary),
+		nodetest.Pair("it's; exposed", nodetest.Exposed, losePrimary), nodetest.Pair("paused", nodetest.Paused, losePrimary),
+		nodetest.Pair("older", nodetest.OlderPrimary), withReplicas(nodetest.SiteLost), withReplicas(nodetest.CommitsWait),
+		nodetest.Pair("refused", nodetest.Exposed, func(p *witnessv1.Pair) {
+			p.Hosts[1].Report.Complaint, p.Hosts[1].Report.Engine.Following = "follow: follow db1: connection refused", false
+		})) {
+		if !view.Diagnose(p, nil).Healthy() {
+			b.WriteString(strings.Split(plain(120).Summary(p), "\n\n")[1] + "\n")
+		}
+	}
+	nodetest.Golden(t, "diagnoses.txt", b.String())
+}
+
+func TestEventsAvoidProtocolWords(t *testing.T) {
+	for _, cause := range []string{
+		"db1 lost its database and released epoch 7", "epoch 7 was released and db2 could not be promoted",
+		"epoch 7 was released while only db1 had all commits", "forced failover: release (fenced)",
+		"step release took longer than 30s (right is sole: the mirror may lack acknowledged commits)",
+	} {
+		if got := plain(0).Event(&witnessv1.Event{Cause: cause}); protocolWord.MatchString(got) {
+			t.Errorf("got %s", got)
+		}
+	}
+	const reason = "the fix was released and is being installed"
+	if got := view.Cause(&witnessv1.Event{Kind: "MODE_CHANGED", Cause: reason}); got != reason {
+		t.Errorf("a user's reason became %q", got)
+	}
+}

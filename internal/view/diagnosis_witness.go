@@ -1,0 +1,104 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+const (
+	// clientsWithoutQuorum claims nothing about any pair, because only a leader receives the hosts' reports.
+	clientsWithoutQuorum = "unknown from here: nothing fails over, and a primary that has also lost its mirror may " +
+		"have stopped"
+	startNodeCommand = "sudo systemctl start witnessd"
+	nodeLogCommand   = "sudo journalctl -u witnessd -n 50"
+)
+
+// DiagnoseWitness returns the diagnosis of the witness, from the status of any node that has tried to reach the others.
+// s is nil if no node answers.
+func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
+	if !Voters(s).HasQuorum() {
+		return diagnoseQuorum(s, "each database host")
+	}
+	d := Diagnosis{Level: Attention, Clients: "not affected by this: the witness has its quorum", Steps: nodeSteps(s)}
+	if len(d.Steps) > 0 {
+		d.Why = joinClauses(nodeFaults(s), Quorum(s).Text)
+		return d
+	}
+	for _, w := range slices.Concat(caWarnings(s), certificateWarnings(s)) {
+		if w.Style == table.Bad && !slices.ContainsFunc(s.GetNodes(), (*witnessv1.NodeStatus).GetInsecure) {
+			d.Level, d.Clients, d.Why = Problem, "not affected by this until a node or an agent reconnects", w.Text
+			d.Steps = []NextStep{{Command: "witnessctl certs node --help",
+				Text: "restart nothing, and replace the certificate (docs/guides/certificates.md)"}}
+			return d
+		}
+	}
+	return Diagnosis{Level: Fine}
+}
+
+// diagnoseQuorum is for a witness that is not known to have a quorum. hosts names the database hosts to ask instead.
+func diagnoseQuorum(s *witnessv1.GetStatusResponse, hosts string) Diagnosis {
+	d := Diagnosis{Level: Outage, Clients: clientsWithoutQuorum, Steps: nodeSteps(s)}
+	switch c := Voters(s); {
+	case s == nil:
+		d.Clients = "unknown from here: if the witness is down, nothing fails over, and primaries may have stopped"
+		d.Why = "no witness node answers: they are down, or cannot be reached at these addresses"
+		d.Steps = []NextStep{{Text: "check the addresses and the network, and start the nodes that are down",
+			Command: startNodeCommand, Host: "each witness node"}}
+	case s.GetLeader() == "":
+		d.Why = joinClauses(fmt.Sprintf("the witness has no quorum, which takes %d of its %d nodes", c.Needed, c.Total),
+			nodeFaults(s))
+	default:
+		d.Clients, d.Why = "unknown from here: failovers may not be possible", joinClauses(Quorum(s).Text, nodeFaults(s))
+	}
+	if len(d.Steps) == 0 {
+		d.Steps = []NextStep{{Command: nodeLogCommand, Host: s.GetNode(),
+			Text: "if this lasts more than a few seconds, check the network between the nodes, and their logs"}}
+	}
+	d.Steps = append(d.Steps, NextStep{Command: "sudo witness-agent status", Host: hosts,
+		Text: "meanwhile, see whether the database accepts writes, and whether an emergency start (break glass) applies"})
+	if s != nil && s.GetLeader() == "" {
+		d.Steps = append(d.Steps, NextStep{Text: "only if most nodes have permanently lost their data or changed their " +
+			"addresses, use witnessd recover (docs/guides/recovery.md)"})
+	}
+	return d
+}
+
+// downNodes returns the nodes that neither answer nor take part in Raft.
+func downNodes(s *witnessv1.GetStatusResponse) (names []string) {
+	for _, n := range s.GetNodes() {
+		if !n.GetReachable() && !TakesPart(s, n) && n.GetId() != s.GetLeader() {
+			names = append(names, n.GetId())
+		}
+	}
+	return names
+}
+
+// nodeFaults names the nodes that are down or do not fully take part, or returns "".
+func nodeFaults(s *witnessv1.GetStatusResponse) (text string) {
+	if down := downNodes(s); len(down) > 0 {
+		text = "no answer from " + strings.Join(down, " and ")
+	}
+	for _, w := range participationWarnings(s) {
+		text = joinClauses(text, w.Text)
+	}
+	return text
+}
+
+// nodeSteps returns the steps for nodeFaults.
+func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
+	if down := strings.Join(downNodes(s), " and "); down != "" {
+		steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd), which loses nothing",
+			Command: startNodeCommand, Host: down})
+	}
+	for _, n := range s.GetNodes() {
+		if participationWarning(s, n) != "" {
+			steps = append(steps, NextStep{Text: "restart no other node, and read the log of " + n.GetId(),
+				Command: nodeLogCommand, Host: n.GetId()})
+		}
+	}
+	return steps
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/rpcerror"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -129,7 +130,7 @@ func (r *runner) reportError(cmd *cobra.Command, err error) int {
 		}
 	}
 	r.printStderr("%s: %s\n", e.Word, table.Clean(e.What))
-	why := e.Why
+	why := oldtext.Plain(e.Why)
 	if e.Reason != "" {
 		why += " (" + e.Reason + ")"
 	}

@@ -35,7 +35,7 @@ func TestOperationHidesNoRepair(t *testing.T) {
 		c.expect("pair show sales", exitDone, "wait for it to finish")
 		c.expectCount("(work,", 1)
 		c.setPair(nodetest.Pair("sales", recloningMirror, nodetest.Silent("db2", time.Minute)))
-		c.expect("pair show sales", exitDone, "start db2 and its agent")
+		c.expect("pair show sales", exitDone, "bring db2 back")
 		p := nodetest.Pair("sales", recloningMirror, nodetest.Silent("db1", time.Minute))
 		p.Condition.Service = witnessv1.ServiceState_SERVICE_STATE_UNREACHABLE
 		p.GetHosts()[1].Report.HearsPartner = false
@@ -72,7 +72,7 @@ func TestEndedRecloneStaysVisible(t *testing.T) {
 
 func TestStoppedPlugDrill(t *testing.T) {
 	withHarness(t, func(c *harness) {
-		for age, want := range map[time.Duration]string{5 * time.Second: "db2 returns by itself", time.Minute: "start db2"} {
+		for age, want := range map[time.Duration]string{5 * time.Second: "db2 returns by itself", time.Minute: "bring db2 back"} {
 			p := nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db2", age))
 			p.Drill = &witnessv1.Drill{Degree: witnessv1.DrillDegree_DRILL_DEGREE_PLUG, Home: "db2", Writer: "db1", Trouble: "x"}
 			c.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: p})

@@ -332,10 +332,10 @@ func TestExplain(t *testing.T) {
 		warned.GetPair().GetHosts()[1].GetReport().GetEngine().Warnings = []*witnessv1.Warning{full}
 		c.Say("ExplainPair", warned)
 		c.expect("pair explain sales --exit-code", exitDone,
-			"\n\nwarning from db2 (disk_filling): the disk is nearly full; free some space\n")
+			"warning from db2 (disk_filling): the disk is nearly full\n  next     free some space")
 		full.Severity = witnessv1.Severity_SEVERITY_CRITICAL
 		c.Say("ExplainPair", warned)
-		c.expect("pair explain sales --exit-code", exitRefused, "sales  at risk\nCRITICAL from db2 (disk_filling): ")
+		c.expect("pair explain sales --exit-code", exitRefused, "sales  at risk\n", "CRITICAL from db2 (disk_filling): ")
 	})
 }
 

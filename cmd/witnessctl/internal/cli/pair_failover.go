@@ -21,7 +21,7 @@ respond:
 
   - if it needs a write lease (the pair was armed), the witness waits for the lease to expire,
     and no data is lost;
-  - if it runs standalone (exposed or paused), commits may be lost (--accept-loss), and it may still
+  - if the pair is exposed or paused, commits may be lost (--accept-loss), and it may still
     accept writes. Confirm that it is powered off or isolated from its clients, at the prompt or with
     --host-off HOST, unless the witness has a fencing command that succeeds.
 

@@ -141,7 +141,7 @@ func TestLineAfterProcedure(t *testing.T) {
 	}{
 		{"attaching", func(*witnessv1.Pair) {}, ""},
 		{"long after", func(p *witnessv1.Pair) { p.EpochChanged = nodetest.Ago(time.Minute) },
-			"now sales: exposed, primary db2, mirror db1, epoch 8, lease none, mode automatic: db1: follow: "},
+			"now sales: exposed, primary db2, mirror db1, epoch 8, lease none, mode automatic: db1: cannot replicate "},
 		{"unreachable", nodetest.Silent("db1", 5*time.Second), "now sales: exposed, "},
 		{"paused", nodetest.Paused, "now sales: paused, "},
 		{"moved again", func(p *witnessv1.Pair) { p.Primary, p.Mirror = "db1", "db2" }, "now sales: no primary serving, "},
@@ -227,8 +227,8 @@ func TestWaitAcrossNodes(t *testing.T) {
 				p.end = 20 * time.Second
 				c.scriptProcedure("Switchover", startSwitchover(), p)
 				time.AfterFunc(time.Second, func() { tt.do(c, c.calledNodes("WatchProcedure")[0]) })
-				c.expect("pair switchover sales", exitDone, "release: ", "promote: ", "done: db2 serves epoch 8")
-				for _, once := range []string{"release: ", "promote: ", "done: "} {
+				c.expect("pair switchover sales", exitDone, "demote: ", "promote: ", "done: db2 serves epoch 8")
+				for _, once := range []string{"demote: ", "promote: ", "done: "} {
 					if n := strings.Count(c.out.String(), once); n != 1 {
 						t.Errorf("%q %d times:\n%s", once, n, c.allOutput())
 					}

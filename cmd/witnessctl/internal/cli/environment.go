@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/bundle"
 	"github.com/witnessd/witnessd/internal/hangup"
 )
 
@@ -27,6 +28,7 @@ type environment struct {
 	zone                                 *time.Location // in which times are printed
 	dial                                 func(ctx context.Context, address string) (net.Conn, error)
 	ignoreBrokenPipe                     func() (stop func()) // see hangup.Unread
+	runProgram                           func(ctx context.Context, w io.Writer, command ...string) error
 
 	credentials credentials.TransportCredentials // if nil, they are loaded from the certificate directory
 }
@@ -45,7 +47,7 @@ func systemEnvironment() environment {
 		dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp", address)
 		},
-		ignoreBrokenPipe: hangup.IgnoreBrokenPipe,
+		ignoreBrokenPipe: hangup.IgnoreBrokenPipe, runProgram: bundle.RunProgram,
 	}
 }
 

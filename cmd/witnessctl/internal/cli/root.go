@@ -51,7 +51,7 @@ func (r *runner) rootCommand() *cobra.Command {
 	cmd.AddCommand(r.pairCommand(), r.replicaCommand(), r.hostCommand(), r.fleetCommand(), r.procedureCommand(),
 		r.applyCommand(), r.exportCommand(), r.eventsCommand(), r.reportCommand(), r.statusCommand(), r.whatIf(),
 		r.consoleCommand(), r.nodeCommand(), r.snapshotCommand(), r.witnessCommand(), r.certsCommand(), r.tokenCommand(),
-		r.clusterCommand(), r.demoCommand(), r.versionCommand())
+		r.clusterCommand(), r.demoCommand(), r.supportBundleCommand(), r.versionCommand())
 	cmdline.GroupCommands(cmd,
 		cmdline.Group{Title: "Manage databases and clusters", Commands: "pair replica apply export cluster"},
 		cmdline.Group{Title: "Do maintenance", Commands: "host fleet procedure what-if"},

@@ -47,6 +47,12 @@ func Run(ctx context.Context, args []string) int { return execute(ctx, systemEnv
 // execute runs one command line and returns the exit code.
 func execute(ctx context.Context, s environment, args []string) int {
 	r := &runner{environment: s}
+	return r.reportError(r.runCommandLine(teamscope.Accept(ctx), args))
+}
+
+// runCommandLine returns the command that args name, and its error.
+func (r *runner) runCommandLine(ctx context.Context, args []string) (*cobra.Command, error) {
+	s := r.environment
 	r.progress = progress.New(s.err, s.errTerminal, func() int {
 		width, _ := s.size()
 		return width
@@ -58,11 +64,11 @@ func execute(ctx context.Context, s environment, args []string) int {
 	root.SetErr(s.err)
 	addCompletionCommand(root)
 	r.configureHelp(root)
-	cmd, err := root.ExecuteContextC(teamscope.Accept(ctx))
+	cmd, err := root.ExecuteContextC(ctx)
 	if r.nodes != nil {
 		err = errors.Join(err, r.nodes.Close())
 	}
-	return r.reportError(cmd, err)
+	return cmd, err
 }
 
 // commandFunc is the body of a command.

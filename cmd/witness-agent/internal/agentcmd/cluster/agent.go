@@ -64,7 +64,8 @@ func (n *node) askWitness(ctx context.Context) (agentStatus, error) {
 		return agentStatus{}, errors.New("the witness does not answer the agent; see witnessctl status and journalctl -u " +
 			agentUnit)
 	case s.answer == nil:
-		return agentStatus{}, fmt.Errorf("the witness knows no cluster of this host; run witnessctl cluster add NAME --host %s",
+		return agentStatus{}, fmt.Errorf("the witness knows no cluster of this host; "+
+			"run witnessctl cluster add NAME --host %s",
 			n.config.Host)
 	}
 	return s, nil

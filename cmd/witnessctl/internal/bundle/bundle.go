@@ -1,0 +1,175 @@
+// Package bundle collects diagnostic files into one archive, within limits on time and size.
+//
+// Everything is redacted before it is written, error messages included. A configuration keeps only the values of keys
+// that are known to be harmless. Free text loses the secrets that the configurations name, and whatever looks like a
+// secret or like row data. A secret in free text that is neither is not recognized.
+package bundle
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+	"time"
+)
+
+// Limits of one file, in bytes. The pairs of a large fleet need most of the second.
+const (
+	maxTextSize = 2 << 20
+	maxJSONSize = 64 << 20
+)
+
+// Source produces one file. The extension of its name selects the redaction: .yaml, .json or text.
+type Source struct {
+	Name string
+	// Collect writes the content. What it has written is kept even if it fails.
+	Collect func(ctx context.Context, w io.Writer) error
+}
+
+// File is the redacted result of a source.
+type File struct {
+	Name    string `json:"name"`
+	Size    int    `json:"bytes"`             // 0: not collected
+	Problem string `json:"problem,omitempty"` // why it is missing or incomplete
+
+	content []byte
+}
+
+type result struct {
+	content []byte
+	secrets []string
+	err     error
+}
+
+// Collect runs all sources at once. When ctx ends it abandons those that have not finished, because a read from a hung
+// disk cannot be interrupted.
+func Collect(ctx context.Context, sources []Source) []File {
+	pending := make([]chan result, len(sources))
+	for i, s := range sources {
+		pending[i] = make(chan result, 1)
+		go func() { pending[i] <- s.run(ctx) }()
+	}
+	var results []result
+	var secrets []string
+	for _, done := range pending {
+		r := awaitResult(ctx, done)
+		results, secrets = append(results, r), append(secrets, r.secrets...)
+	}
+	redactor := newRedactor(secrets)
+	var files []File
+	for i, r := range results {
+		content, err := redactor.redactFile(sources[i].Name, r.content)
+		f := File{Name: sources[i].Name, Size: len(content), content: content}
+		if err := errors.Join(r.err, err); err != nil {
+			f.Problem = strings.Join(strings.Fields(redactor.redactText(err.Error())), " ")
+		}
+		files = append(files, f)
+	}
+	return files
+}
+
+func awaitResult(ctx context.Context, done <-chan result) result {
+	select {
+	case r := <-done:
+		return r
+	case <-ctx.Done():
+		if len(done) > 0 {
+			return <-done
+		}
+		return result{err: errors.New("it did not finish in time")}
+	}
+}
+
+func (s Source) run(ctx context.Context) result {
+	kind := path.Ext(s.Name)
+	out := &tailBuffer{limit: maxTextSize}
+	if kind == ".json" {
+		out.limit = maxJSONSize
+	}
+	err := s.Collect(ctx, out)
+	content, truncated := out.lastLines()
+	switch {
+	case truncated && (kind == ".json" || kind == ".yaml"): // a part cannot be redacted by its structure
+		return result{err: fmt.Errorf("it is larger than %d MiB", out.limit>>20)}
+	case truncated:
+		err = errors.Join(err, fmt.Errorf("only its last %d MiB were kept", out.limit>>20))
+	case kind == ".yaml" && len(content) > 0:
+		return redactConfig(content)
+	case len(content) == 0 && err == nil:
+		err = errors.New("it is empty")
+	}
+	return result{content: content, err: err}
+}
+
+// tailBuffer keeps the end of what is written to it.
+type tailBuffer struct {
+	limit     int
+	kept      bytes.Buffer
+	truncated bool
+}
+
+func (t *tailBuffer) Write(p []byte) (int, error) {
+	t.kept.Write(p)
+	if over := t.kept.Len() - t.limit; over > 0 {
+		t.kept.Next(over)
+		t.truncated = true
+	}
+	return len(p), nil
+}
+
+// lastLines omits a truncated first line, which may have lost the word that marks its secret.
+func (t *tailBuffer) lastLines() (lines []byte, truncated bool) {
+	if lines = t.kept.Bytes(); t.truncated {
+		_, lines, _ = bytes.Cut(lines, []byte("\n"))
+	}
+	return lines, t.truncated
+}
+
+// Summarize lists what was collected and what was not. Files with the same problem share an entry.
+func Summarize(files []File) string {
+	var headings []string
+	names := map[string]string{}
+	for _, f := range files {
+		heading := "collected"
+		if f.Size == 0 {
+			heading = "not collected: " + f.Problem
+		} else if f.Problem != "" {
+			heading = "collected in part: " + f.Problem
+		}
+		if names[heading] == "" {
+			headings = append(headings, heading)
+		}
+		names[heading] += "  " + f.Name + "\n"
+	}
+	var b strings.Builder
+	for _, heading := range headings {
+		b.WriteString(heading + "\n" + names[heading])
+	}
+	return b.String()
+}
+
+// WriteArchive writes the files and their summary below dir, as a compressed tar archive.
+func WriteArchive(w io.Writer, dir string, at time.Time, files []File) error {
+	compressed := gzip.NewWriter(w)
+	archive := tar.NewWriter(compressed)
+	for _, f := range append([]File{{Name: "CONTENTS.txt", content: []byte(Summarize(files))}}, files...) {
+		if len(f.content) == 0 {
+			continue
+		}
+		header := &tar.Header{
+			Name: path.Join(dir, f.Name), Mode: 0o600, Size: int64(len(f.content)), ModTime: at.Truncate(time.Second),
+		}
+		if err := archive.WriteHeader(header); err != nil {
+			return err
+		}
+		if _, err := archive.Write(f.content); err != nil {
+			return err
+		}
+	}
+	return errors.Join(archive.Close(), compressed.Close())
+}

@@ -13,7 +13,7 @@ func TestIsReadOnly(t *testing.T) {
 	readOnly := map[protoreflect.Name]bool{
 		"GetPair": true, "ListPairs": true, "ExplainPair": true, "ListPredictions": true, "GetProcedure": true,
 		"ExplainCampaign": true, "ListCampaigns": true, "ExplainDrill": true, "ListEvents": true, "GetStatus": true,
-		"ListTokens": true, "ExplainPromotion": true, "GetCluster": true, "ListClusters": true,
+		"ListTokens": true, "ExplainPromotion": true, "GetCluster": true, "ListClusters": true, "ListSamples": true,
 	}
 	for _, file := range []protoreflect.FileDescriptor{
 		witnessv1.File_witness_v1_admin_proto, witnessv1.File_witness_v1_node_proto, witnessv1.File_witness_v1_enroll_proto,

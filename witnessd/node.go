@@ -279,6 +279,7 @@ func (n *Node) Run(ctx context.Context) error {
 		})
 	}
 	parts.Go(func() { n.store.Supervise(work) })
+	parts.Go(func() { n.keepSamples(work) })
 	parts.Go(func() { n.backups.run(work) })
 	parts.Go(func() { n.stopIfDuplicate(work, n.probe) })
 	if n.console != nil {

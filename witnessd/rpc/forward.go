@@ -44,8 +44,9 @@ func needsLeader(method string, req any) bool {
 	if r, ok := req.(interface{ GetLocal() bool }); ok && r.GetLocal() {
 		return false
 	}
-	// A follower's events lag slightly but are never wrong, and its stream survives leader changes.
-	return method != witnessv1.AdminService_WatchEvents_FullMethodName
+	// A follower's events and samples lag slightly but are never wrong, and its stream survives leader changes.
+	return method != witnessv1.AdminService_WatchEvents_FullMethodName &&
+		method != witnessv1.AdminService_ListSamples_FullMethodName
 }
 
 // isReadOnly reports whether a method changes nothing, and so can be retried after any transport failure.

@@ -164,6 +164,9 @@ func readSeeds() map[string][]proto.Message {
 		"AdminService.ListPairs":   {&witnessv1.ListPairsRequest{}, &witnessv1.ListPairsRequest{Stale: true}},
 		"AdminService.WatchPairs":  {&witnessv1.WatchPairsRequest{Pair: "sales"}, &witnessv1.WatchPairsRequest{Pair: long}},
 		"AdminService.ExplainPair": {&witnessv1.ExplainPairRequest{Pair: "busy"}, &witnessv1.ExplainPairRequest{Pair: long}},
+		"AdminService.ListSamples": {
+			&witnessv1.ListSamplesRequest{}, &witnessv1.ListSamplesRequest{Pair: "sales"}, &witnessv1.ListSamplesRequest{Pair: long},
+		},
 		"AdminService.ListPredictions": {
 			&witnessv1.ListPredictionsRequest{Lost: []string{"host=a", "node=n1"}}, &witnessv1.ListPredictionsRequest{},
 			&witnessv1.ListPredictionsRequest{Lost: []string{long, "//=,"}},

@@ -69,6 +69,7 @@ func rightsTable() map[string]right {
 		witnessv1.AdminService_WatchPairs_FullMethodName:       viewerRight(scopeAnswer),
 		witnessv1.AdminService_ExplainPair_FullMethodName:      viewerRight(scopePair),
 		witnessv1.AdminService_ListPredictions_FullMethodName:  viewerRight(scopeAnswer),
+		witnessv1.AdminService_ListSamples_FullMethodName:      viewerRight(scopeAnswer),
 		witnessv1.AdminService_GetProcedure_FullMethodName:     viewerRight(scopeAnswer),
 		witnessv1.AdminService_WatchProcedure_FullMethodName:   viewerRight(scopeAnswer),
 		witnessv1.AdminService_ListEvents_FullMethodName:       viewerRight(scopeAnswer),

@@ -6970,12 +6970,123 @@ func (x *CancelOperationResponse) GetPair() *Pair {
 	return nil
 }
 
+// ListSamplesRequest requests the recent history of pairs.
+type ListSamplesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id; empty: all pairs.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// Return only the rounds after this time; absent: from the oldest.
+	After         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSamplesRequest) Reset() {
+	*x = ListSamplesRequest{}
+	mi := &file_witness_v1_admin_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSamplesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSamplesRequest) ProtoMessage() {}
+
+func (x *ListSamplesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSamplesRequest.ProtoReflect.Descriptor instead.
+func (*ListSamplesRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *ListSamplesRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *ListSamplesRequest) GetAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+// ListSamplesResponse has the whole hour of one pair. For all pairs it ends with the round that reaches 20,000 samples:
+// repeat the call with the time of that round until none is returned.
+type ListSamplesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node that responded.
+	AsOf *AsOf `protobuf:"bytes,1,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	// Oldest first. An interval in which no leader took samples has no round.
+	Rounds        []*SampleRound `protobuf:"bytes,2,rep,name=rounds,proto3" json:"rounds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSamplesResponse) Reset() {
+	*x = ListSamplesResponse{}
+	mi := &file_witness_v1_admin_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSamplesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSamplesResponse) ProtoMessage() {}
+
+func (x *ListSamplesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_admin_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSamplesResponse.ProtoReflect.Descriptor instead.
+func (*ListSamplesResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_admin_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *ListSamplesResponse) GetAsOf() *AsOf {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
+func (x *ListSamplesResponse) GetRounds() []*SampleRound {
+	if x != nil {
+		return x.Rounds
+	}
+	return nil
+}
+
 var File_witness_v1_admin_proto protoreflect.FileDescriptor
 
 const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/admin.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x1awitness/v1/condition.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\"\xcb\x01\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x1awitness/v1/condition.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\x1a\x18witness/v1/samples.proto\"\xcb\x01\n" +
 	"\x04AsOf\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -7484,14 +7595,20 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x11expected_revision\x18\x05 \x01(\x04R\x10expectedRevision\x12%\n" +
 	"\x0eexpected_epoch\x18\x06 \x01(\x04R\rexpectedEpoch\"?\n" +
 	"\x17CancelOperationResponse\x12$\n" +
-	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair*^\n" +
+	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"Z\n" +
+	"\x12ListSamplesRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x120\n" +
+	"\x05after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\"m\n" +
+	"\x13ListSamplesResponse\x12%\n" +
+	"\x05as_of\x18\x01 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\x12/\n" +
+	"\x06rounds\x18\x02 \x03(\v2\x17.witness.v1.SampleRoundR\x06rounds*^\n" +
 	"\x04Fate\x12\x14\n" +
 	"\x10FATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tFATE_DOWN\x10\x01\x12\x10\n" +
 	"\fFATE_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
 	"FATE_MOVES\x10\x03\x12\x0f\n" +
-	"\vFATE_SERVES\x10\x042\x83\x1b\n" +
+	"\vFATE_SERVES\x10\x042\xd3\x1b\n" +
 	"\fAdminService\x12K\n" +
 	"\n" +
 	"CreatePair\x12\x1d.witness.v1.CreatePairRequest\x1a\x1e.witness.v1.CreatePairResponse\x12B\n" +
@@ -7500,7 +7617,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"WatchPairs\x12\x1d.witness.v1.WatchPairsRequest\x1a\x1e.witness.v1.WatchPairsResponse0\x01\x12N\n" +
 	"\vExplainPair\x12\x1e.witness.v1.ExplainPairRequest\x1a\x1f.witness.v1.ExplainPairResponse\x12Z\n" +
-	"\x0fListPredictions\x12\".witness.v1.ListPredictionsRequest\x1a#.witness.v1.ListPredictionsResponse\x12K\n" +
+	"\x0fListPredictions\x12\".witness.v1.ListPredictionsRequest\x1a#.witness.v1.ListPredictionsResponse\x12N\n" +
+	"\vListSamples\x12\x1e.witness.v1.ListSamplesRequest\x1a\x1f.witness.v1.ListSamplesResponse\x12K\n" +
 	"\n" +
 	"Switchover\x12\x1d.witness.v1.SwitchoverRequest\x1a\x1e.witness.v1.SwitchoverResponse\x12T\n" +
 	"\rForceFailover\x12 .witness.v1.ForceFailoverRequest\x1a!.witness.v1.ForceFailoverResponse\x12<\n" +
@@ -7563,7 +7681,7 @@ func file_witness_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_witness_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_witness_v1_admin_proto_goTypes = []any{
 	(Fate)(0),                        // 0: witness.v1.Fate
 	(*AsOf)(nil),                     // 1: witness.v1.AsOf
@@ -7658,92 +7776,95 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*DecideUpgradeResponse)(nil),    // 90: witness.v1.DecideUpgradeResponse
 	(*CancelOperationRequest)(nil),   // 91: witness.v1.CancelOperationRequest
 	(*CancelOperationResponse)(nil),  // 92: witness.v1.CancelOperationResponse
-	(*durationpb.Duration)(nil),      // 93: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 94: google.protobuf.Timestamp
-	(Stage)(0),                       // 95: witness.v1.Stage
-	(*Member)(nil),                   // 96: witness.v1.Member
-	(Right)(0),                       // 97: witness.v1.Right
-	(Mode)(0),                        // 98: witness.v1.Mode
-	(*Policy)(nil),                   // 99: witness.v1.Policy
-	(*Procedure)(nil),                // 100: witness.v1.Procedure
-	(*Outcome)(nil),                  // 101: witness.v1.Outcome
-	(*Shared)(nil),                   // 102: witness.v1.Shared
-	(*HostDrain)(nil),                // 103: witness.v1.HostDrain
-	(*Drill)(nil),                    // 104: witness.v1.Drill
-	(*Condition)(nil),                // 105: witness.v1.Condition
-	(*Campaign)(nil),                 // 106: witness.v1.Campaign
-	(ProcedureKind)(0),               // 107: witness.v1.ProcedureKind
-	(*PairReport)(nil),               // 108: witness.v1.PairReport
-	(*Hello)(nil),                    // 109: witness.v1.Hello
-	(*GetStatusResponse)(nil),        // 110: witness.v1.GetStatusResponse
-	(*Setting)(nil),                  // 111: witness.v1.Setting
-	(DrillDegree)(0),                 // 112: witness.v1.DrillDegree
-	(*Replica)(nil),                  // 113: witness.v1.Replica
-	(*Cluster)(nil),                  // 114: witness.v1.Cluster
-	(Handover)(0),                    // 115: witness.v1.Handover
-	(*ExplainCampaignRequest)(nil),   // 116: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 117: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 118: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 119: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 120: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 121: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 122: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 123: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 124: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 125: witness.v1.WatchCampaignResponse
+	(*ListSamplesRequest)(nil),       // 93: witness.v1.ListSamplesRequest
+	(*ListSamplesResponse)(nil),      // 94: witness.v1.ListSamplesResponse
+	(*durationpb.Duration)(nil),      // 95: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 96: google.protobuf.Timestamp
+	(Stage)(0),                       // 97: witness.v1.Stage
+	(*Member)(nil),                   // 98: witness.v1.Member
+	(Right)(0),                       // 99: witness.v1.Right
+	(Mode)(0),                        // 100: witness.v1.Mode
+	(*Policy)(nil),                   // 101: witness.v1.Policy
+	(*Procedure)(nil),                // 102: witness.v1.Procedure
+	(*Outcome)(nil),                  // 103: witness.v1.Outcome
+	(*Shared)(nil),                   // 104: witness.v1.Shared
+	(*HostDrain)(nil),                // 105: witness.v1.HostDrain
+	(*Drill)(nil),                    // 106: witness.v1.Drill
+	(*Condition)(nil),                // 107: witness.v1.Condition
+	(*Campaign)(nil),                 // 108: witness.v1.Campaign
+	(ProcedureKind)(0),               // 109: witness.v1.ProcedureKind
+	(*PairReport)(nil),               // 110: witness.v1.PairReport
+	(*Hello)(nil),                    // 111: witness.v1.Hello
+	(*GetStatusResponse)(nil),        // 112: witness.v1.GetStatusResponse
+	(*Setting)(nil),                  // 113: witness.v1.Setting
+	(DrillDegree)(0),                 // 114: witness.v1.DrillDegree
+	(*Replica)(nil),                  // 115: witness.v1.Replica
+	(*Cluster)(nil),                  // 116: witness.v1.Cluster
+	(Handover)(0),                    // 117: witness.v1.Handover
+	(*SampleRound)(nil),              // 118: witness.v1.SampleRound
+	(*ExplainCampaignRequest)(nil),   // 119: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 120: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 121: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 122: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 123: witness.v1.WatchCampaignRequest
+	(*ExplainCampaignResponse)(nil),  // 124: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 125: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 126: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 127: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 128: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
-	93,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
-	94,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
-	95,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
-	96,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
-	97,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
-	98,  // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
+	95,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
+	96,  // 1: witness.v1.AsOf.at:type_name -> google.protobuf.Timestamp
+	97,  // 2: witness.v1.Pair.stage:type_name -> witness.v1.Stage
+	98,  // 3: witness.v1.Pair.members:type_name -> witness.v1.Member
+	99,  // 4: witness.v1.Pair.right:type_name -> witness.v1.Right
+	100, // 5: witness.v1.Pair.mode:type_name -> witness.v1.Mode
 	8,   // 6: witness.v1.Pair.pause:type_name -> witness.v1.PauseNote
-	99,  // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
-	93,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
-	100, // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
-	101, // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
-	94,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
-	94,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
+	101, // 7: witness.v1.Pair.policy:type_name -> witness.v1.Policy
+	95,  // 8: witness.v1.Pair.longest_lease:type_name -> google.protobuf.Duration
+	102, // 9: witness.v1.Pair.procedure:type_name -> witness.v1.Procedure
+	103, // 10: witness.v1.Pair.last:type_name -> witness.v1.Outcome
+	96,  // 11: witness.v1.Pair.changed:type_name -> google.protobuf.Timestamp
+	96,  // 12: witness.v1.Pair.epoch_changed:type_name -> google.protobuf.Timestamp
 	9,   // 13: witness.v1.Pair.hosts:type_name -> witness.v1.HostState
 	23,  // 14: witness.v1.Pair.failover_blocked:type_name -> witness.v1.Precondition
-	93,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
+	95,  // 15: witness.v1.Pair.lease_left:type_name -> google.protobuf.Duration
 	1,   // 16: witness.v1.Pair.as_of:type_name -> witness.v1.AsOf
-	102, // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
+	104, // 17: witness.v1.Pair.shared:type_name -> witness.v1.Shared
 	4,   // 18: witness.v1.Pair.estimate:type_name -> witness.v1.Estimate
 	5,   // 19: witness.v1.Pair.cost:type_name -> witness.v1.Cost
-	103, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
-	104, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
-	94,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
+	105, // 20: witness.v1.Pair.drained:type_name -> witness.v1.HostDrain
+	106, // 21: witness.v1.Pair.drill:type_name -> witness.v1.Drill
+	96,  // 22: witness.v1.Pair.drilled:type_name -> google.protobuf.Timestamp
 	26,  // 23: witness.v1.Pair.next_fault:type_name -> witness.v1.Prediction
 	63,  // 24: witness.v1.Pair.replicas:type_name -> witness.v1.ReplicaState
 	23,  // 25: witness.v1.Pair.site_failover_blocked:type_name -> witness.v1.Precondition
-	93,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
+	95,  // 26: witness.v1.Pair.spare_in:type_name -> google.protobuf.Duration
 	3,   // 27: witness.v1.Pair.copies:type_name -> witness.v1.CopyState
-	105, // 28: witness.v1.Pair.condition:type_name -> witness.v1.Condition
-	106, // 29: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
-	93,  // 30: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
-	93,  // 31: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	93,  // 32: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	107, // 33: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	94,  // 34: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	93,  // 35: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	93,  // 36: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	107, // 28: witness.v1.Pair.condition:type_name -> witness.v1.Condition
+	108, // 29: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	95,  // 30: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
+	95,  // 31: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	95,  // 32: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	109, // 33: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	96,  // 34: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	95,  // 35: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	95,  // 36: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
 	2,   // 37: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	93,  // 38: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	108, // 39: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	109, // 40: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	95,  // 38: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	110, // 39: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	111, // 40: witness.v1.HostState.agent:type_name -> witness.v1.Hello
 	11,  // 41: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
 	10,  // 42: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	94,  // 43: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	94,  // 44: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	96,  // 45: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	98,  // 46: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	99,  // 47: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	96,  // 43: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	96,  // 44: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	98,  // 45: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	100, // 46: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	101, // 47: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
 	2,   // 48: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 49: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	110, // 50: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	112, // 50: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
 	2,   // 51: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
 	1,   // 52: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
 	2,   // 53: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
@@ -7756,158 +7877,163 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	1,   // 60: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
 	26,  // 61: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
 	0,   // 62: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	93,  // 63: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	95,  // 63: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
 	2,   // 64: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
 	2,   // 65: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	98,  // 66: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	100, // 66: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
 	2,   // 67: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
 	2,   // 68: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	99,  // 69: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	101, // 69: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
 	2,   // 70: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	111, // 71: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	113, // 71: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
 	2,   // 72: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
 	2,   // 73: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	96,  // 74: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	98,  // 74: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
 	2,   // 75: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
 	2,   // 76: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
 	2,   // 77: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	112, // 78: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	114, // 78: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
 	2,   // 79: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
 	22,  // 80: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	93,  // 81: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	93,  // 82: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	93,  // 83: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	112, // 84: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	95,  // 81: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	95,  // 82: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	95,  // 83: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	114, // 84: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
 	2,   // 85: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
 	2,   // 86: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
 	57,  // 87: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
 	57,  // 88: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	100, // 89: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	101, // 90: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	102, // 89: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	103, // 90: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
 	1,   // 91: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	94,  // 92: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	107, // 93: witness.v1.Event.procedure_kind:type_name -> witness.v1.ProcedureKind
+	96,  // 92: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	109, // 93: witness.v1.Event.procedure_kind:type_name -> witness.v1.ProcedureKind
 	58,  // 94: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
 	1,   // 95: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
 	58,  // 96: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	113, // 97: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	115, // 97: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
 	9,   // 98: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	93,  // 99: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	95,  // 99: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
 	23,  // 100: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	113, // 101: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	115, // 101: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
 	2,   // 102: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
 	2,   // 103: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
 	2,   // 104: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	93,  // 105: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	93,  // 106: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	95,  // 105: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	95,  // 106: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
 	23,  // 107: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
 	2,   // 108: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	114, // 109: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	114, // 110: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	116, // 109: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	116, // 110: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
 	76,  // 111: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
 	1,   // 112: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
 	26,  // 113: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	114, // 114: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	116, // 114: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
 	1,   // 115: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	115, // 116: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	114, // 117: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	114, // 118: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	114, // 119: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	117, // 116: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	116, // 117: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	116, // 118: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	116, // 119: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
 	2,   // 120: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
 	2,   // 121: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
 	2,   // 122: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
 	2,   // 123: witness.v1.CancelOperationResponse.pair:type_name -> witness.v1.Pair
-	12,  // 124: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	14,  // 125: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	16,  // 126: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	18,  // 127: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	20,  // 128: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	24,  // 129: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	27,  // 130: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	29,  // 131: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	31,  // 132: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	33,  // 133: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	35,  // 134: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	37,  // 135: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	39,  // 136: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	85,  // 137: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
-	87,  // 138: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
-	89,  // 139: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
-	91,  // 140: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
-	41,  // 141: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	64,  // 142: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	66,  // 143: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	68,  // 144: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	70,  // 145: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	43,  // 146: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	6,   // 147: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	45,  // 148: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	53,  // 149: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	55,  // 150: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	116, // 151: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	117, // 152: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	118, // 153: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	119, // 154: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	120, // 155: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	47,  // 156: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	49,  // 157: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	51,  // 158: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	72,  // 159: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	74,  // 160: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	77,  // 161: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	79,  // 162: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	81,  // 163: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	83,  // 164: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	59,  // 165: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	61,  // 166: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	13,  // 167: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	15,  // 168: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	17,  // 169: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	19,  // 170: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	21,  // 171: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	25,  // 172: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	28,  // 173: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	30,  // 174: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	32,  // 175: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	34,  // 176: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	36,  // 177: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	38,  // 178: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	40,  // 179: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	86,  // 180: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
-	88,  // 181: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
-	90,  // 182: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
-	92,  // 183: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
-	42,  // 184: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	65,  // 185: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	67,  // 186: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	69,  // 187: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	71,  // 188: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	44,  // 189: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	7,   // 190: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	46,  // 191: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	54,  // 192: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	56,  // 193: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	121, // 194: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	122, // 195: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	123, // 196: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	124, // 197: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	125, // 198: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	48,  // 199: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	50,  // 200: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	52,  // 201: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	73,  // 202: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	75,  // 203: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	78,  // 204: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	80,  // 205: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	82,  // 206: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	84,  // 207: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	60,  // 208: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	62,  // 209: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	167, // [167:210] is the sub-list for method output_type
-	124, // [124:167] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	96,  // 124: witness.v1.ListSamplesRequest.after:type_name -> google.protobuf.Timestamp
+	1,   // 125: witness.v1.ListSamplesResponse.as_of:type_name -> witness.v1.AsOf
+	118, // 126: witness.v1.ListSamplesResponse.rounds:type_name -> witness.v1.SampleRound
+	12,  // 127: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	14,  // 128: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	16,  // 129: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	18,  // 130: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	20,  // 131: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	24,  // 132: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	93,  // 133: witness.v1.AdminService.ListSamples:input_type -> witness.v1.ListSamplesRequest
+	27,  // 134: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	29,  // 135: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	31,  // 136: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	33,  // 137: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	35,  // 138: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	37,  // 139: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	39,  // 140: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	85,  // 141: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	87,  // 142: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	89,  // 143: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	91,  // 144: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
+	41,  // 145: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	64,  // 146: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	66,  // 147: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	68,  // 148: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	70,  // 149: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	43,  // 150: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	6,   // 151: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	45,  // 152: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	53,  // 153: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	55,  // 154: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	119, // 155: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	120, // 156: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	121, // 157: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	122, // 158: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	123, // 159: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	47,  // 160: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	49,  // 161: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	51,  // 162: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	72,  // 163: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	74,  // 164: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	77,  // 165: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	79,  // 166: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	81,  // 167: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	83,  // 168: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	59,  // 169: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	61,  // 170: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	13,  // 171: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	15,  // 172: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	17,  // 173: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	19,  // 174: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	21,  // 175: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	25,  // 176: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	94,  // 177: witness.v1.AdminService.ListSamples:output_type -> witness.v1.ListSamplesResponse
+	28,  // 178: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	30,  // 179: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	32,  // 180: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	34,  // 181: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	36,  // 182: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	38,  // 183: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	40,  // 184: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	86,  // 185: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	88,  // 186: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	90,  // 187: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	92,  // 188: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
+	42,  // 189: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	65,  // 190: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	67,  // 191: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	69,  // 192: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	71,  // 193: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	44,  // 194: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	7,   // 195: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	46,  // 196: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	54,  // 197: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	56,  // 198: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	124, // 199: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	125, // 200: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	126, // 201: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	127, // 202: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	128, // 203: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	48,  // 204: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	50,  // 205: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	52,  // 206: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	73,  // 207: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	75,  // 208: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	78,  // 209: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	80,  // 210: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	82,  // 211: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	84,  // 212: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	60,  // 213: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	62,  // 214: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	171, // [171:215] is the sub-list for method output_type
+	127, // [127:171] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }
@@ -7922,6 +8048,7 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
+	file_witness_v1_samples_proto_init()
 	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
@@ -7934,7 +8061,7 @@ func file_witness_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_admin_proto_rawDesc), len(file_witness_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   92,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	AdminService_WatchPairs_FullMethodName       = "/witness.v1.AdminService/WatchPairs"
 	AdminService_ExplainPair_FullMethodName      = "/witness.v1.AdminService/ExplainPair"
 	AdminService_ListPredictions_FullMethodName  = "/witness.v1.AdminService/ListPredictions"
+	AdminService_ListSamples_FullMethodName      = "/witness.v1.AdminService/ListSamples"
 	AdminService_Switchover_FullMethodName       = "/witness.v1.AdminService/Switchover"
 	AdminService_ForceFailover_FullMethodName    = "/witness.v1.AdminService/ForceFailover"
 	AdminService_Pause_FullMethodName            = "/witness.v1.AdminService/Pause"
@@ -92,6 +93,9 @@ type AdminServiceClient interface {
 	ExplainPair(ctx context.Context, in *ExplainPairRequest, opts ...grpc.CallOption) (*ExplainPairResponse, error)
 	// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
 	ListPredictions(ctx context.Context, in *ListPredictionsRequest, opts ...grpc.CallOption) (*ListPredictionsResponse, error)
+	// ListSamples returns the state and lag of pairs over the last hour. The contacted node responds from its own memory,
+	// also without a leader.
+	ListSamples(ctx context.Context, in *ListSamplesRequest, opts ...grpc.CallOption) (*ListSamplesResponse, error)
 	// Switchover starts a planned change of primary, without loss.
 	Switchover(ctx context.Context, in *SwitchoverRequest, opts ...grpc.CallOption) (*SwitchoverResponse, error)
 	// ForceFailover starts a failover at the operator's own risk.
@@ -243,6 +247,16 @@ func (c *adminServiceClient) ListPredictions(ctx context.Context, in *ListPredic
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListPredictionsResponse)
 	err := c.cc.Invoke(ctx, AdminService_ListPredictions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListSamples(ctx context.Context, in *ListSamplesRequest, opts ...grpc.CallOption) (*ListSamplesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListSamplesResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListSamples_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -674,6 +688,9 @@ type AdminServiceServer interface {
 	ExplainPair(context.Context, *ExplainPairRequest) (*ExplainPairResponse, error)
 	// ListPredictions predicts the effect on each pair of losing the given hosts and nodes now.
 	ListPredictions(context.Context, *ListPredictionsRequest) (*ListPredictionsResponse, error)
+	// ListSamples returns the state and lag of pairs over the last hour. The contacted node responds from its own memory,
+	// also without a leader.
+	ListSamples(context.Context, *ListSamplesRequest) (*ListSamplesResponse, error)
 	// Switchover starts a planned change of primary, without loss.
 	Switchover(context.Context, *SwitchoverRequest) (*SwitchoverResponse, error)
 	// ForceFailover starts a failover at the operator's own risk.
@@ -779,6 +796,9 @@ func (UnimplementedAdminServiceServer) ExplainPair(context.Context, *ExplainPair
 }
 func (UnimplementedAdminServiceServer) ListPredictions(context.Context, *ListPredictionsRequest) (*ListPredictionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPredictions not implemented")
+}
+func (UnimplementedAdminServiceServer) ListSamples(context.Context, *ListSamplesRequest) (*ListSamplesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSamples not implemented")
 }
 func (UnimplementedAdminServiceServer) Switchover(context.Context, *SwitchoverRequest) (*SwitchoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Switchover not implemented")
@@ -1009,6 +1029,24 @@ func _AdminService_ListPredictions_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).ListPredictions(ctx, req.(*ListPredictionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListSamples_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListSamplesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListSamples(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListSamples_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListSamples(ctx, req.(*ListSamplesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1684,6 +1722,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListPredictions",
 			Handler:    _AdminService_ListPredictions_Handler,
+		},
+		{
+			MethodName: "ListSamples",
+			Handler:    _AdminService_ListSamples_Handler,
 		},
 		{
 			MethodName: "Switchover",

@@ -2,7 +2,7 @@
 // backups) and EnrollService (host certificates).
 //
 // Package rpc has authorized each call and forwarded it to the leader before it arrives here. Only stale reads, event
-// watches and status requests also run on followers. Handlers filter their results by the caller's labels.
+// watches, samples and status requests also run on followers. Handlers filter their results by the caller's labels.
 package admin
 
 import (
@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -51,6 +52,7 @@ type Service struct {
 	machines    sync.Map      // a machine by node id, as last queried
 	placesRetry atomic.Int64  // the uptime before which learnNodePlaces does not query again
 	listSlots   listSlots
+	samples     samples.Store
 	enrollments limits.Quota // of all hosts together
 	renewals    limits.Quota // by host
 }

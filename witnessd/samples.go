@@ -1,0 +1,33 @@
+package witnessd
+
+import (
+	"context"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/samples"
+)
+
+const (
+	// sampleCheckInterval is how often a node checks whether it lacks a round. It also paces a node that catches up.
+	sampleCheckInterval = time.Second
+	// firstSampleDelay, plus the report interval, lets hosts report to a new leader. Until then their pairs look down.
+	firstSampleDelay = 2 * time.Second
+)
+
+// keepSamples maintains the history for the console's charts until ctx ends. The leader takes the samples and the
+// followers copy them, so that the history survives the loss of the leader's machine, when it is needed most.
+func (n *Node) keepSamples(ctx context.Context) {
+	lastFollowed := clock.Now()
+	for clock.Sleep(ctx, sampleCheckInterval) == nil {
+		update := n.rpc.TakeSamples
+		if term, _ := n.currentTerm(); term == nil {
+			update, lastFollowed = n.rpc.CopySamples, clock.Now()
+		} else if clock.Since(lastFollowed) < firstSampleDelay+n.rpc.ReportInterval() {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, samples.Interval/2)
+		_ = update(attempt) // fails during an election or under a leader of an older release; the charts show the gap
+		cancel()
+	}
+}

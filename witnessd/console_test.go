@@ -81,7 +81,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		_, account := get(follower, html.UnescapeString(link[1]))
 		for _, text := range []string{
 			"b became primary of sales", "lease of a ended", "R5: every lease", "s without a primary, nothing lost",
-			"b is synchronized; armed", "PROCEDURE_DONE", "Write downtime", "– house</title>",
+			"b is synchronized; armed", "Failover finished", "Write downtime", "– n1, n2, n3</title>",
 		} {
 			if !strings.Contains(account, text) {
 				t.Errorf("%q is not in the incident report:\n%s", text, account)
@@ -107,7 +107,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second)
 		_, page := get(follower, "/pairs/sales")
-		for _, text := range []string{"stored state", "the recorded primary is b", "incident report"} {
+		for _, text := range []string{"stored state", "the recorded primary is b", "incident report", `class="states"`} {
 			if !strings.Contains(page, text) {
 				t.Errorf("without a quorum, %q is not on the pair's page:\n%s", text, page)
 			}

@@ -48,8 +48,6 @@ type Console struct {
 
 // cache is the state that all requests share.
 type cache struct {
-	samples recorder
-
 	mu          sync.Mutex
 	snapshot    *snapshot     // the newest; never nil
 	changed     chan struct{} // closed when the snapshot is replaced
@@ -64,8 +62,8 @@ func New(o Options) *Console {
 	c := &Console{
 		options: o, view: view.View{Zone: o.Zone}, guard: newGuard(o),
 		cache: &cache{
-			samples: recorder{pairs: map[string]*pairSamples{}}, drainChecks: map[string]drainCheck{},
-			snapshot: &snapshot{}, changed: make(chan struct{}), wake: make(chan struct{}, 1),
+			drainChecks: map[string]drainCheck{},
+			snapshot:    &snapshot{}, changed: make(chan struct{}), wake: make(chan struct{}, 1),
 		},
 	}
 	c.pages = parsePages(c.trustedClass)

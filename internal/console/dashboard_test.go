@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/console"
+	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -27,29 +28,30 @@ func TestFleetAtAGlance(t *testing.T) {
 	})
 }
 
-// TestCharts: an idle console records, and the time without a witness stays a gap.
+// TestCharts: a new console shows the past, from the first sample on, and the time without a leader stays a gap.
 func TestCharts(t *testing.T) {
 	p := nodetest.Pair("till")
 	e := p.GetHosts()[0].GetReport().GetEngine()
 	e.MirrorFlushed, e.CommitWait = e.GetPosition()-2048, durationpb.New(1500*time.Microsecond)
+	history := &witnessv1.ListSamplesResponse{}
+	for ago := 15 * time.Minute; ago > 0; ago -= samples.Interval {
+		if ago > 10*time.Minute || ago <= 5*time.Minute {
+			history.Rounds = append(history.Rounds,
+				&witnessv1.SampleRound{At: nodetest.Ago(ago), Pairs: []*witnessv1.PairSample{samples.Measure(p)}})
+		}
+	}
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{p, nodetest.Pair("old")}, func(b *browser) {
-		watch, start := b.Answering("WatchPairs"), time.Now()
-		b.Do("WatchPairs", func(c nodetest.Call, send func(proto.Message) error) error {
-			if time.Since(start).Truncate(5*time.Minute) == 5*time.Minute {
-				return nodetest.Refusal(codes.Unavailable, "NO_LEADER", "no leader", "")
-			}
-			return watch(c, func(m proto.Message) error {
-				m.(*witnessv1.WatchPairsResponse).AsOf.At = nodetest.Ago(-time.Since(start))
-				return send(m)
-			})
-		})
-		time.Sleep(15 * time.Minute)
-		page := b.expectPage("/pairs/till", "<strong>lag 2.0 kB", "12:02:00 UTC\nflush: 2.0 kB", "12:07:00 UTC\nflush: no data",
-			"12:12:00 UTC\nwait: 1.5ms", "unknown from 12:05:00 UTC; healthy from 12:10:00 UTC")
+		b.expectPage("/pairs/till", "No charts: this node runs an older release")
+		b.Say("ListSamples", history)
+		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: "PROMOTED", At: nodetest.Ago(55 * time.Second)})
+		page := b.expectPage("/pairs/till", "11:47:00 UTC\nflush: 2.0 kB", "11:52:00 UTC\nflush: no data",
+			"11:57:00 UTC\nwait: 1.5ms", "<span>11:45</span>", "State: healthy from 11:45:00 UTC; unknown from 11:50:00 UTC; "+
+				"healthy from 11:55:00 UTC; down from 11:59:00 UTC; healthy from 11:59:10 UTC;")
 		if path := regexp.MustCompile(`class="line" d="[^"]+`).FindString(page); strings.Count(path, "M") != 2 {
 			t.Errorf("want a line in two parts, got %s", path)
 		}
-		b.expectPage("/pairs/old", "No samples in the last hour") // its agent measures no commit wait
+		b.Say("ListSamples", &witnessv1.ListSamplesResponse{})
+		b.expectPage("/pairs/old", "Not reported in this period") // its agent measures no commit wait
 	})
 }
 
@@ -68,7 +70,7 @@ func TestOpenedWithoutQuorum(t *testing.T) {
 		start := time.Now()
 		for _, path := range []string{"/", "/pairs", "/pairs/till", "/hosts", "/hosts/db1", "/campaigns", "/incidents", "/witness"} {
 			b.expectNoGreen(path, "stored state")
-			b.expectAbsent(path, `class="button"`, "unreachable", "accepts writes")
+			b.expectAbsent(path, `class="button"`, "unreachable", ">accepts writes")
 		}
 		if took := time.Since(start); took > 0 {
 			t.Errorf("the pages waited %v for a leader", took)
@@ -137,7 +139,7 @@ func TestSwitchoverIsConfirmed(t *testing.T) {
 				p.Last = &witnessv1.Outcome{Done: true, Ended: nodetest.Ago(age),
 					Procedure: &witnessv1.Procedure{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER, Target: "db1"}}
 			}))
-			if page := b.expectPage("/pairs/till", want); strings.Contains(page, "To fix") != (age == time.Minute) {
+			if page := b.expectPage("/pairs/till", want); strings.Contains(page, `class="diagnosis`) != (age == time.Minute) {
 				t.Errorf("wrong advice %v after a switchover:\n%s", age, page)
 			}
 		}

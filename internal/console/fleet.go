@@ -55,6 +55,14 @@ func countFleet(p *snapshot, clusters clusterOverview) (tiles []tile) {
 	if v := view.Voters(p.status); p.isTrusted() {
 		nodes.Value, nodes.Style = formatCount(v.Active), view.Quorum(p.status).Style
 		nodes.About = "of " + formatCount(v.Total) + ", leader " + p.status.GetLeader()
+	} else if p.knowsNodes() && p.lacksLeader() {
+		up := 0
+		for _, n := range p.status.GetNodes() {
+			if n.GetVoter() && n.GetReachable() {
+				up++
+			}
+		}
+		nodes.Value, nodes.About = formatCount(up), "of "+formatCount(v.Total)+" reachable, "+formatCount(v.Needed)+" needed"
 	}
 	return append(tiles, nodes)
 }
@@ -72,17 +80,23 @@ type siteMap struct {
 	More  int // sites that are not shown
 }
 
+// HasSites reports whether any host or node has a site label.
+func (m siteMap) HasSites() bool {
+	return slices.ContainsFunc(m.Sites, func(s *site) bool { return s.Name != "" })
+}
+
 type site struct {
 	Name, Path           string
 	All, Primaries, More int // More counts the hosts that are not shown
 	Named, Small         []mapHost
-	Nodes                []table.Cell
+	Nodes                []nodeChip
 	worst                health
 }
 
 type mapHost struct {
 	Name, About string
-	Health      health
+	Style       table.Style
+	Unreachable bool
 }
 
 func drawSiteMap(p *snapshot, hosts []*hostSummary) siteMap {
@@ -102,17 +116,8 @@ func drawSiteMap(p *snapshot, hosts []*hostSummary) siteMap {
 		findSite(m).addHost(m)
 	}
 	for _, n := range p.status.GetNodes() {
-		node := table.Cell{Text: n.GetId()}
-		if !p.isTrusted() {
-			node = table.Cell{Text: n.GetId() + " (state unknown)", Style: table.Faint}
-		} else if !view.TakesPart(p.status, n) {
-			node = table.Cell{Text: n.GetId() + " (inactive)", Style: table.Bad}
-		}
 		s := findSite(n)
-		s.Nodes = append(s.Nodes, node)
-	}
-	if s := sites[""]; s != nil && s.All == 0 { // only nodes without a site label
-		delete(sites, "")
+		s.Nodes = append(s.Nodes, drawNode(p, n))
 	}
 	list := slices.SortedFunc(maps.Values(sites), func(a, b *site) int {
 		return cmp.Or(cmp.Compare(b.worst, a.worst), cmp.Compare(a.Name, b.Name))
@@ -126,12 +131,20 @@ func (s *site) addHost(m *hostSummary) {
 	s.All, s.Primaries, s.worst = s.All+1, s.Primaries+m.Primaries, max(s.worst, m.health)
 	switch {
 	case len(s.Named) < mapNamedHosts:
-		s.Named = append(s.Named, mapHost{m.Name, m.describeBriefly(), m.health})
+		s.Named = append(s.Named, drawHost(m))
 	case len(s.Small) < mapSmallHosts:
-		s.Small = append(s.Small, mapHost{m.Name, m.describeBriefly(), m.health})
+		s.Small = append(s.Small, drawHost(m))
 	default:
 		s.More++
 	}
+}
+
+// drawHost reserves red for an unreachable host, so that it stands out from the survivors of its pairs.
+func drawHost(m *hostSummary) mapHost {
+	if m.Silent {
+		return mapHost{m.Name, m.describeBriefly(), table.Bad, true}
+	}
+	return mapHost{m.Name, m.describeBriefly(), min(m.health, healthUnprotected).Style(), false}
 }
 
 // describeBriefly gives the reason for a host's color, or else its main role.
@@ -142,9 +155,9 @@ func (m *hostSummary) describeBriefly() string {
 	case m.Silent:
 		return "unreachable"
 	case m.Down > 0:
-		return plural(m.Down, "pair", "pairs") + " down"
+		return "up, " + plural(m.Down, "pair", "pairs") + " down"
 	case m.health == healthDown:
-		return "cluster down"
+		return "up, cluster down"
 	case m.Drained != "":
 		return "drained"
 	case m.health == healthUnprotected:

@@ -1,8 +1,10 @@
 package console
 
 import (
+	"github.com/witnessd/witnessd/internal/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // health is the class in which a pair is counted and colored.
@@ -10,28 +12,15 @@ type health int
 
 // The classes. A higher one is worse, and so prevails in a summary.
 const (
-	healthUnknown health = iota
-	healthGood
-	healthWatched
-	healthWarned
-	healthUnprotected
-	healthDown
+	healthUnknown     = health(witnessv1.PairHealth_PAIR_HEALTH_UNSPECIFIED)
+	healthGood        = health(witnessv1.PairHealth_PAIR_HEALTH_GOOD)
+	healthWatched     = health(witnessv1.PairHealth_PAIR_HEALTH_WATCHED)
+	healthWarned      = health(witnessv1.PairHealth_PAIR_HEALTH_WARNED)
+	healthUnprotected = health(witnessv1.PairHealth_PAIR_HEALTH_UNPROTECTED)
+	healthDown        = health(witnessv1.PairHealth_PAIR_HEALTH_DOWN)
 )
 
-func (e *entry) classifyHealth() health {
-	switch {
-	case e.Down():
-		return healthDown
-	case e.Unprotected():
-		return healthUnprotected
-	case e.Warned():
-		return healthWarned
-	case e.Watched():
-		return healthWatched
-	default:
-		return healthGood
-	}
-}
+func (e *entry) classifyHealth() health { return health(samples.Classify(e.Pair, e.State.Level)) }
 
 func classifyCluster(c view.Cluster) health {
 	switch {

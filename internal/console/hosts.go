@@ -161,11 +161,12 @@ func (c *Console) hostsPage(r *http.Request) (page, error) {
 
 type hostData struct {
 	*hostSummary
-	Offers   offers
-	Messages []hostMessage
-	Rows     []row
-	Clusters []view.Cluster
-	Window   pagination
+	Diagnoses []diagnosis
+	Offers    offers
+	Messages  []hostMessage
+	Rows      []row
+	Clusters  []view.Cluster
+	Window    pagination
 }
 
 // hostMessage is an error, warning or note that a host reports for one or more pairs.
@@ -186,6 +187,7 @@ func (c *Console) hostPage(r *http.Request) (page, error) {
 	d := hostData{hostSummary: all[i], Messages: all[i].groupMessages(), Clusters: p.findHostClusters(name)}
 	entries := slices.Clone(all[i].entries)
 	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.rank, b.rank) })
+	d.Diagnoses = diagnoseAll(p, entries)
 	entries, d.Window = paginate(r.URL, entries)
 	if c.options.By != "" && p.isTrusted() && d.Pairs() > 0 {
 		d.Offers = c.offerDrain(r.Context(), d.hostSummary)

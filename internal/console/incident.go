@@ -123,12 +123,15 @@ func (c *Console) incidentPage(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	d := incidentData{Pair: a.pair.GetName(), Before: c.eventRows(a.before), Steps: c.eventRows(a.events),
+	d := incidentData{Pair: a.pair.GetName(), Before: c.summarizeEvents(a.before),
 		JSON: "/incidents/" + url.PathEscape(r.PathValue("procedure")) + "/json?" + r.URL.RawQuery}
-	slices.Reverse(d.Before)
-	slices.Reverse(d.Steps)
+	for _, e := range a.events {
+		if e.GetCall() == "" { // not an audit record
+			d.Steps = append(d.Steps, c.newTitledEvent(e))
+		}
+	}
 	decision := a.decisionEvent()
-	d.Decision, d.Rule = c.eventRows([]*witnessv1.Event{decision})[0], promotionRule(a, decision)
+	d.Decision, d.Rule = c.newTitledEvent(decision), promotionRule(a, decision)
 	d.At, d.What = c.formatTime(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
 	d.By, d.Cost, d.Timeline = detectedBy(a, decision), a.impactText(), c.drawTimeline(a)
 	d.Lossy, d.Saved = a.promotesReplica() && decision.GetKind() == "PROMOTED", c.eventRows(a.saved)

@@ -110,7 +110,7 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 }
 
 func recordedIncident(i output.Incident) incidentRow {
-	r := incidentRow{Pair: i.Pair, at: i.Ended, Missed: i.Missed(), Cost: table.Clean(i.Detail),
+	r := incidentRow{Pair: i.Pair, at: i.Ended, Missed: i.Missed(), Cost: table.Clean(oldtext.Plain(i.Detail)),
 		What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair)}
 	switch i.Kind {
 	case output.IncidentOutage:

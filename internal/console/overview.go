@@ -107,6 +107,7 @@ type overviewData struct {
 	All                       int
 	Down, Unprotected, Warned shortList
 	Others                    shortList // the healthy pairs, or all if the data is stale
+	Diagnoses                 []diagnosis
 	Tiles                     []tile
 	Map                       siteMap
 	Witness                   table.Cell
@@ -148,6 +149,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	}
 	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts),
 		plural(len(hosts), "host is unreachable", "hosts are unreachable")
+	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.Down() || e.Unprotected() }))
 	d.Headline, d.Survives = headlineCell(p, d), survivalCell(p, d)
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }

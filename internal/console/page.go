@@ -200,13 +200,19 @@ func (c *Console) staleWarning(p *snapshot) string {
 	}
 }
 
-// witnessName returns the witness's name. One without certificates has none, and is known by its nodes.
+// defaultName is what witnessctl witness init calls a witness that was given no name.
+const defaultName = "house"
+
+// witnessName returns the witness's name. One without certificates or a name of its own is known by its nodes.
 func (c *Console) witnessName(p *snapshot) string {
+	if name := c.options.Name; name != "" && name != defaultName {
+		return name
+	}
 	var nodes []string
 	for _, n := range p.status.GetNodes() {
 		nodes = append(nodes, n.GetId())
 	}
-	return cmp.Or(c.options.Name, strings.Join(nodes, ", "), "witness")
+	return cmp.Or(strings.Join(nodes, ", "), "witness")
 }
 
 // capitalize converts a terminal's column title or an event's kind to sentence case.

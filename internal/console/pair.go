@@ -22,10 +22,8 @@ type pairData struct {
 	ReplicaTable table.Table
 	Connect      string
 	Why          string
-	Do           string // how to restore automatic failover
-	Options      []view.Option
-	Drill        string   // the running drill
-	Blockers     []string // details of the failed preconditions
+	Diagnoses    []diagnosis
+	Drill        string // the running drill
 	Remarks      []view.Remark
 	Fences       []string
 	Titles       []table.Cell
@@ -38,9 +36,8 @@ type pairData struct {
 	Trouble      string // why part of the page is missing
 	Offers       offers
 	Labels       []string
-	Source       view.Copy
-	Standbys     []view.Copy
-	LastHour     lastHour
+	Topology     topology
+	History      charts
 	Recent       []event
 }
 
@@ -102,8 +99,8 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 		d.Replication = table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
 	}
 	d.Safeguards, d.ReplicaTable = append(view.Targets(p), view.Safeguards(p)...), view.Replicas(p)
-	d.Source, d.Standbys = view.Topology(p)
-	d.Labels, d.Record, d.LastHour = p.GetLabels(), c.view.Record(p), c.drawLastHour(p, seen.estimateTime())
+	d.Topology, d.Diagnoses = drawTopology(p, seen), diagnosePair(seen, e)
+	d.Labels, d.Record = p.GetLabels(), c.view.Record(p)
 	if p.GetDrill() != nil {
 		d.Drill = table.Clean(c.view.Drill(p.GetDrill(), p.GetAsOf()))
 	}
@@ -113,8 +110,11 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 	if err != nil && d.Trouble == "" {
 		d.Trouble = errorText(err)
 	}
+	d.History = c.loadCharts(ctx, p, seen, events)
 	d.Epochs, d.Events = c.epochRows(p, events), c.eventRows(events)
-	d.Recent = d.Events[:min(len(d.Events), recentEvents)]
+	d.Recent = c.summarizeEvents(events)
+	slices.Reverse(d.Recent)
+	d.Recent = d.Recent[:min(len(d.Recent), recentEvents)]
 	return page{Template: "pair", Title: p.GetName(), Data: d, events: events}, nil
 }
 
@@ -128,11 +128,7 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 		return e
 	}
 	for _, verdict := range a.GetVerdicts() {
-		q := questionOf(verdict)
-		d.Questions = append(d.Questions, q)
-		if slices.Contains([]string{"FAILOVER", "FORM", "ADOPT"}, verdict.GetAsked()) {
-			d.Blockers = append(d.Blockers, q.Failed...)
-		}
+		d.Questions = append(d.Questions, questionOf(verdict))
 	}
 	if c.options.By != "" {
 		d.Offers = c.offerActions(ctx, a)
@@ -143,17 +139,13 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 
 // addReports adds what only current host reports can tell.
 func (d *pairData) addReports(p *witnessv1.Pair) {
-	d.Writer, d.Replication, d.Do = view.Writer(p), view.Replication(p), view.FailoverRemedy(p)
-	d.Options = view.Options(p)
+	d.Writer, d.Replication = view.Writer(p), view.Replication(p)
 	d.Remarks, d.Fences, d.Databases = view.Remarks(p), view.FenceWarnings(p), view.DatabasesOf(p, view.Choice{})
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], isEmptyRow)
 	}
 	if p.GetFailoverReady() && len(d.Remarks) > 0 && !d.Remarks[0].Critical() {
 		d.Note = "" // the list of warnings repeats it
-	}
-	if view.Attaching(p) || p.GetProcedure().GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER {
-		d.Do, d.Blockers = "", nil // they pass without an operator
 	}
 }
 
@@ -217,7 +209,8 @@ func (c *Console) epochRows(p *witnessv1.Pair, events []*witnessv1.Event) []epoc
 	for _, e := range events {
 		switch e.GetKind() {
 		case "FORMED", "PROMOTED", "REINSTATED", "ADOPTED", "MIRROR_REPLACED":
-			one := epoch{Number: e.GetEpoch(), Host: e.GetHost(), From: c.formatTime(e.GetAt().AsTime()), Cause: e.GetCause()}
+			one := epoch{Number: e.GetEpoch(), Host: e.GetHost(), From: c.formatTime(e.GetAt().AsTime()),
+				Cause: view.Cause(e)}
 			if e.GetKind() == "MIRROR_REPLACED" {
 				one.Host = unchangedPrimary(p, list, events)
 			}
@@ -248,28 +241,4 @@ func unchangedPrimary(p *witnessv1.Pair, before []epoch, events []*witnessv1.Eve
 		return "unknown"
 	}
 	return p.GetPrimary()
-}
-
-// event is one line of the history.
-type event struct {
-	At, Kind, Cause, By, Host string
-	Class                     string
-	Incident                  string // path of the incident page, if any
-}
-
-// eventRows formats events, newest first.
-func (c *Console) eventRows(events []*witnessv1.Event) []event {
-	var list []event
-	for _, e := range new(view.Changes).Merge(events...) {
-		list = append(list, event{
-			At: c.formatInstant(e.GetAt().AsTime()), Kind: e.GetKind(),
-			Cause: table.Clean(view.Cause(e)), By: table.Clean(e.GetBy()),
-			Host: e.GetHost(), Class: cssClass(view.EventStyle(e.GetKind())),
-		})
-		if e.GetKind() == "PROMOTED" && e.GetProcedure() != "" {
-			list[len(list)-1].Incident = incidentPath(e.GetProcedure(), e.GetPairName())
-		}
-	}
-	slices.Reverse(list)
-	return list
 }

@@ -65,7 +65,7 @@ func TestIncidentOfPromotedReplica(t *testing.T) {
 
 func TestOlderPrimaryPage(t *testing.T) {
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{nodetest.Pair("sales", nodetest.OlderPrimary)}, func(b *browser) {
-		b.expectPage("/pairs/sales", "db1 is older than the pair", "clients cannot write",
+		b.expectPage("/pairs/sales", "db1 is older than the pair", ">cannot write<", "may lose commits",
 			"<code>witnessctl pair failover sales --to db1 --force --epoch 7 --accept-loss</code>")
 	})
 }

@@ -2,139 +2,92 @@ package console
 
 import (
 	"context"
-	"maps"
-	"sync"
-	"time"
+	"slices"
 
-	"github.com/witnessd/witnessd/internal/view"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-const (
-	// The charts show bucketCount intervals, and the highest sample of each.
-	bucketInterval = 30 * time.Second
-	bucketCount    = 120
-	// sampleInterval is how often an idle console reads the pairs. With sampleTimeout it leaves no bucket empty.
-	sampleInterval = 20 * time.Second
-	sampleTimeout  = bucketInterval - sampleInterval
-)
-
-// bucket numbers the intervals since 1970, by the leader's clock.
-type bucket int64
-
-func bucketAt(t time.Time) bucket { return bucket(t.UnixMilli() / bucketInterval.Milliseconds()) }
-
-func (b bucket) startTime() time.Time {
-	return time.UnixMilli(int64(b) * bucketInterval.Milliseconds())
+// sampleWindow holds a pair's samples of consecutive intervals. An interval without a sample has nil.
+type sampleWindow struct {
+	first   samples.Bucket
+	samples []*witnessv1.PairSample
 }
 
-// series holds the last hour of one figure in a fixed size. The zero value is empty.
-type series struct {
-	newest bucket
-	known  [bucketCount]bool // oldest first
-	values [bucketCount]float32
-}
-
-// endingAt returns the hour that ends with a bucket. If the clock was set back, later samples are dropped.
-func (s *series) endingAt(b bucket) series {
-	moved := series{newest: b}
-	from, to := min(max(b-s.newest, 0), bucketCount), min(max(s.newest-b, 0), bucketCount)
-	copy(moved.known[to:], s.known[from:])
-	copy(moved.values[to:], s.values[from:])
-	return moved
-}
-
-func (s *series) addSample(b bucket, value float32) {
-	if b != s.newest {
-		*s = s.endingAt(b)
+// loadCharts draws the samples of the connected node, which needs no leader for them.
+func (c *Console) loadCharts(ctx context.Context, p *witnessv1.Pair, seen *snapshot, events []*witnessv1.Event) charts {
+	m, err := c.adminClient().ListSamples(ctx, &witnessv1.ListSamplesRequest{Pair: p.GetId()})
+	if status.Code(err) == codes.Unimplemented {
+		return charts{Missing: "this node runs an older release, which keeps no history; upgrade the witness's nodes"}
+	} else if err != nil {
+		return charts{Missing: errorText(err)}
 	}
-	const last = bucketCount - 1
-	s.known[last], s.values[last] = true, max(s.values[last], value)
-}
-
-// pairSamples holds the charts' data for one pair: 2.5 kB, and 0.6 kB for each replica.
-type pairSamples struct {
-	health              series
-	flushLag, replayLag series            // in the engine's unit
-	commitWait          series            // in nanoseconds
-	replicaLag          map[string]series // by host, in nanoseconds beyond the configured delay
-}
-
-func (s *pairSamples) addPair(b bucket, e *entry) {
-	s.health.addSample(b, float32(e.classifyHealth()))
-	// A failover can begin and end between two samples.
-	if age := b - bucketAt(e.GetCost().GetAt().AsTime()); age >= 0 && age < bucketCount {
-		i := bucketCount - 1 - age
-		s.health.known[i], s.health.values[i] = true, float32(healthDown)
-	}
-	if lag, known := view.FlushLag(e.Pair); known {
-		s.flushLag.addSample(b, float32(lag))
-	}
-	if lag, known := view.ReplayLag(e.Pair); known {
-		s.replayLag.addSample(b, float32(lag))
-	}
-	if wait, known := view.CommitWait(e.Pair); known {
-		s.commitWait.addSample(b, float32(wait))
-	}
-	maps.DeleteFunc(s.replicaLag, func(host string, _ series) bool { return view.FindReplica(e.Pair, host) == nil })
-	for _, c := range e.GetReplicas() {
-		if c.GetHost().GetFresh() && c.GetLag() != nil {
-			lag := s.replicaLag[view.ReplicaHost(c)]
-			lag.addSample(b, float32(c.GetLag().AsDuration()-c.GetReplica().GetDelay().AsDuration()))
-			s.replicaLag[view.ReplicaHost(c)] = lag
+	now := samples.BucketAt(seen.estimateTime())
+	w := sampleWindow{now - samples.Count + 1, make([]*witnessv1.PairSample, samples.Count)}
+	for _, round := range m.GetRounds() {
+		i := samples.BucketAt(round.GetAt().AsTime()) - w.first
+		if i >= 0 && i < samples.Count && len(round.GetPairs()) > 0 {
+			w.samples[i] = round.GetPairs()[0]
 		}
 	}
+	w.samples[samples.Count-1] = nil // the last point is the present, which only current reports tell
+	if seen.isCurrent() {
+		w.samples[samples.Count-1] = samples.Measure(p)
+	}
+	if !w.fitToData() {
+		return charts{Missing: "this node has no samples of the last hour"}
+	}
+	return c.drawCharts(p, w, events)
 }
 
-// recorder keeps the samples of all existing pairs. It is safe for concurrent use.
-type recorder struct {
-	mu    sync.Mutex
-	pairs map[string]*pairSamples // by id
+// fitToData drops the time before the first sample, and reports whether there is one.
+func (w *sampleWindow) fitToData() bool {
+	i := slices.IndexFunc(w.samples, func(s *witnessv1.PairSample) bool { return s != nil })
+	if i >= 0 {
+		w.first, w.samples = w.first+samples.Bucket(i), w.samples[i:]
+	}
+	return i >= 0
 }
 
-// addPairs samples all pairs, given by id, and forgets any others.
-func (r *recorder) addPairs(pairs map[string]*entry, asOf *witnessv1.AsOf) {
-	if asOf.GetStale() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	maps.DeleteFunc(r.pairs, func(id string, _ *pairSamples) bool { return pairs[id] == nil })
-	for id, e := range pairs {
-		if r.pairs[id] == nil {
-			r.pairs[id] = &pairSamples{replicaLag: map[string]series{}}
-		}
-		r.pairs[id].addPair(bucketAt(asOf.GetAt().AsTime()), e)
-	}
-}
+// series holds one figure for each interval of a window.
+type series []float64
 
-// copySamples returns a pair's samples, which are empty if it has none.
-func (r *recorder) copySamples(id string) *pairSamples {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var s pairSamples
-	if kept := r.pairs[id]; kept != nil {
-		s = *kept
-		s.replicaLag = maps.Clone(kept.replicaLag)
-	}
-	return &s
-}
+// noData marks a gap in a series. It is below every value.
+const noData = -1
 
-// sampleIfIdle reads all pairs once, unless they are streamed for a browser. A failure leaves a gap in the charts.
-func (c *Console) sampleIfIdle(ctx context.Context) {
-	if !c.isIdle() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
-	defer cancel()
-	stream, err := c.adminClient().WatchPairs(ctx, &witnessv1.WatchPairsRequest{})
-	pairs := map[string]*entry{}
-	for err == nil {
-		var m *witnessv1.WatchPairsResponse
-		m, err = stream.Recv()
-		if applyUpdate(pairs, nil, m); m.GetComplete() {
-			c.samples.addPairs(pairs, m.GetAsOf())
-			return
+// extractSeries returns one figure of all samples. figure returns nil if a sample lacks it.
+func (w *sampleWindow) extractSeries(figure func(*witnessv1.PairSample) *float32) series {
+	values := slices.Repeat(series{noData}, len(w.samples))
+	for i, s := range w.samples {
+		if s != nil && figure(s) != nil {
+			values[i] = float64(*figure(s))
 		}
 	}
+	return values
+}
+
+// extractStates returns the worst state of each interval. Events add what began and ended between two samples.
+func (w *sampleWindow) extractStates(events []*witnessv1.Event) []health {
+	states := make([]health, len(w.samples))
+	for i, s := range w.samples {
+		if h := health(s.GetHealth()); h > healthUnknown && h <= healthDown { // a later release may add classes
+			states[i] = h
+		}
+	}
+	for _, e := range events {
+		i := int(samples.BucketAt(e.GetAt().AsTime()) - w.first)
+		if i < 0 || i >= len(states) {
+			continue
+		}
+		switch e.GetKind() {
+		case "PROMOTED", "REINSTATED", "OUTAGE":
+			states[i] = healthDown
+		case "EXPOSED":
+			states[i] = max(states[i], healthUnprotected)
+		}
+	}
+	return states
 }

@@ -44,6 +44,15 @@ func (p *snapshot) hasQuorum() bool {
 	return clock.Since(p.statusReceived) <= statusTimeout && view.Voters(p.status).HasQuorum()
 }
 
+// knowsNodes reports whether the status is recent, and from a node that has tried to reach the others.
+func (p *snapshot) knowsNodes() bool {
+	timeout := statusTimeout
+	if p.status.GetLeader() == "" {
+		timeout = statusInterval + leaderlessTimeout
+	}
+	return p.status != nil && !p.alone && clock.Since(p.statusReceived) <= timeout
+}
+
 // isTrusted reports whether anything may be shown in green: the data is current, and the witness has a quorum.
 func (p *snapshot) isTrusted() bool { return p.isCurrent() && p.hasQuorum() }
 
@@ -105,20 +114,16 @@ func (e *entry) sameTags(next *entry) bool {
 }
 
 // Down reports whether the pair lacks a single working primary, including during a change of primary.
-func (e *entry) Down() bool { return e.State.Level <= view.Outage }
+func (e *entry) Down() bool { return e.classifyHealth() == healthDown }
 
 // Unprotected reports whether losing a host may lose data, or cause an outage that needs an operator.
-func (e *entry) Unprotected() bool {
-	return !e.Down() && (e.State.Level == view.Problem || !view.Protected(e.Pair) && e.State.Level != view.Fine)
-}
+func (e *entry) Unprotected() bool { return e.classifyHealth() == healthUnprotected }
 
 // Watched reports whether the pair is healthy but only monitored by the witness.
-func (e *entry) Watched() bool { return e.State.Level == view.Fine && !view.Protected(e.Pair) }
+func (e *entry) Watched() bool { return e.classifyHealth() == healthWatched }
 
 // Warned reports whether the pair would fail over but needs attention.
-func (e *entry) Warned() bool {
-	return !e.Down() && !e.Unprotected() && e.State.Level != view.Fine
-}
+func (e *entry) Warned() bool { return e.classifyHealth() == healthWarned }
 
 // findPair returns the pair with the given name or id, or nil.
 func (p *snapshot) findPair(name string) *entry {

@@ -109,7 +109,7 @@ func TestAdviceForAPausedPair(t *testing.T) {
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{Asked: "FAILOVER",
 			Preconditions: []*witnessv1.Precondition{{Name: "mode is automatic", Detail: "the pair is paused"}}}}})
-		b.expectPage("/pairs/till", "bring db1 back", "--to db2 --dry-run", "<li>the pair is paused</li>")
+		b.expectPage("/pairs/till", "bring db1 back", "--to db2 --dry-run", "automatic failover is off")
 		if page := b.sendRequest(http.MethodGet, "/pairs/till", nil).Body.String(); strings.Contains(page, "pair resume") {
 			t.Errorf("the advice is to resume:\n%s", page)
 		}

@@ -37,11 +37,8 @@ const (
 	maxProbes    = 3
 )
 
-// Run keeps the cache current while the console is in use, and samples the pairs, until ctx is canceled.
+// Run keeps the cache current while the console is in use, until ctx is canceled.
 func (c *Console) Run(ctx context.Context) {
-	var sampling sync.WaitGroup
-	defer sampling.Wait()
-	sampling.Go(func() { repeatEvery(ctx, sampleInterval, c.sampleIfIdle) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -132,7 +129,6 @@ func (c *Console) followPairs(ctx context.Context) {
 			continue
 		}
 		known = maps.Clone(current)
-		c.samples.addPairs(current, m.GetAsOf())
 		all := slices.SortedFunc(maps.Values(current), func(a, b *entry) int {
 			return strings.Compare(a.GetName(), b.GetName())
 		})

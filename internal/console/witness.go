@@ -10,16 +10,16 @@ import (
 )
 
 type witnessData struct {
-	Quorum     table.Cell
-	Version    table.Cell
-	Nodes      table.Table
-	Messages   []table.Cell
-	Backup     table.Cell // by witnessctl snapshot
-	Periodic   table.Cell // the backups that nodes write
-	Disks      []table.Cell
-	Leaderless bool
-	Log        string
-	Expiry     string // of the first node certificate
+	Quorum    table.Cell
+	Version   table.Cell
+	Nodes     table.Table
+	Messages  []table.Cell
+	Backup    table.Cell // by witnessctl snapshot
+	Periodic  table.Cell // the backups that nodes write
+	Disks     []table.Cell
+	Diagnoses []diagnosis
+	Log       string
+	Expiry    string // of the first node certificate
 }
 
 // witnessPage shows the nodes and their warnings.
@@ -36,7 +36,7 @@ func (c *Console) witnessPage(r *http.Request) (page, error) {
 	return page{Template: "witness", Title: "Witness", Data: witnessData{
 		Quorum: quorumCell(p, s, alone), Version: view.Versions(s), Nodes: view.Nodes(s, alone).Clean(),
 		Messages: view.NodeWarnings(s), Disks: view.Disks(s), Backup: c.backupCell(p.backup, s), Log: view.Log(s),
-		Periodic: view.Backup(s), Expiry: c.describeExpiry(s), Leaderless: s.GetLeader() == "",
+		Periodic: view.Backup(s), Expiry: c.describeExpiry(s), Diagnoses: diagnoseWitness(p),
 	}}, nil
 }
 

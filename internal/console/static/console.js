@@ -51,7 +51,7 @@ async function refresh() {
 
 // patchElement updates an element to match another, with as few changes as possible.
 function patchElement(now, next) {
-  if (now.isEqualNode(next)) return;
+  if (now.isEqualNode(next) || now.hasAttribute("data-copied")) return;
   for (const { name } of [...now.attributes]) {
     if (!next.hasAttribute(name) && name !== "open") now.removeAttribute(name);
   }
@@ -93,6 +93,25 @@ zone.addEventListener("change", () => {
   const address = new URL(location.href);
   address.searchParams.set("tz", zone.value);
   location.replace(address);
+});
+
+// Copy a command. Browsers offer no clipboard API over plain HTTP, as on a node's dashboard; the selection works there.
+document.addEventListener("click", async ({ target: button }) => {
+  if (!button.matches(".command button")) return;
+  const code = button.previousElementSibling;
+  let copied = true;
+  try {
+    await navigator.clipboard.writeText(code.textContent);
+  } catch {
+    getSelection().selectAllChildren(code);
+    copied = document.execCommand("copy");
+  }
+  button.dataset.copied = "";
+  button.textContent = copied ? "Copied" : "Press Ctrl+C";
+  setTimeout(() => {
+    delete button.dataset.copied;
+    button.textContent = "Copy";
+  }, 2000);
 });
 
 // Search as the user types.

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"google.golang.org/grpc/credentials/insecure"
@@ -197,7 +198,7 @@ func TestText(t *testing.T) {
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/pairs/till"))
 	p = nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) { p.Pause.Reason = "again " + bad })
 	s.Set(p) // arrives through a live update
-	s.waitUntil(`document.querySelector(".note").textContent.includes("again <img")`)
+	s.waitUntil(`document.querySelector(".diagnosis").textContent.includes("again <img")`)
 	if s.value(`document.querySelectorAll("#main img, #main script").length`) != "0" || s.value("document.title") == "run" {
 		t.Error("user text was interpreted as HTML")
 	}
@@ -234,6 +235,30 @@ func TestKeyboard(t *testing.T) {
 		if unnamed != "0" {
 			t.Errorf("%s: %s links or fields have no name", path, unnamed)
 		}
+	}
+	s.expectNoConsoleErrors()
+}
+
+// TestCopy copies a command, with and without the clipboard API, and pastes it.
+func TestCopy(t *testing.T) {
+	s := openWith(t, (*fixture).loadExample)
+	s.breakHosts()
+	s.run(chromedp.Navigate(s.address + "/enter?key=secret"))
+	for section, prepare := range map[string]string{".diagnosis": "0", "#its-connect": "delete Navigator.prototype.clipboard"} {
+		s.run(chromedp.Navigate(s.address + "/pairs/orders"))
+		command := fmt.Sprintf(`document.querySelector("%s .command code")`, section)
+		s.waitUntil(command)
+		s.value(prepare)
+		s.value(`window.setTimeout = () => {}`) // keeps the confirmation on the button
+		want := s.value(command + ".textContent")
+		s.run(chromedp.Click(chromedp.CSS(section + " .command button")))
+		s.waitUntil(command + `.nextSibling.textContent === "Copied"`)
+		s.run(chromedp.Navigate(s.address+"/pairs"), chromedp.Focus(chromedp.CSS("input[name=q]")))
+		paste := input.DispatchKeyEventParams{Type: "keyDown", Commands: []string{"paste"}}
+		if _, err := chromedp.Call(s.ctx, input.DispatchKeyEvent, paste); err != nil {
+			t.Fatal(err)
+		}
+		s.waitUntil(fmt.Sprintf("document.activeElement.value === %q", want))
 	}
 	s.expectNoConsoleErrors()
 }

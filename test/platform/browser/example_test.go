@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -51,7 +52,7 @@ func inWest(c *witnessv1.Cluster) {
 	}
 }
 
-// loadExample gives the witness a small, healthy fleet. Its stream of pairs first replays an hour with a failover.
+// loadExample gives the witness a small, healthy fleet, and an hour of samples with a failover.
 func (s *fixture) loadExample() {
 	s.Fleet = s.Keeps()
 	for i, name := range []string{"billing", "crm", "orders", "payroll", "stock", "wiki"} {
@@ -67,17 +68,12 @@ func (s *fixture) loadExample() {
 	s.Set(sales, events...)
 	s.Say("GetStatus", exampleStatus())
 	s.SetClusters(nodetest.Cluster("pve", inWest))
-	watch := s.Answering("WatchPairs")
-	s.Do("WatchPairs", func(c nodetest.Call, send func(proto.Message) error) error {
-		for ago := time.Hour; ago > 0; ago -= 30 * time.Second {
-			m := &witnessv1.WatchPairsResponse{Complete: true, AsOf: nodetest.AsOf(), Pairs: []*witnessv1.Pair{salesPair(ago)}}
-			m.AsOf.At = nodetest.Ago(ago)
-			if err := send(m); err != nil {
-				return err
-			}
-		}
-		return watch(c, send)
-	})
+	history := &witnessv1.ListSamplesResponse{}
+	for ago := time.Hour; ago > 0; ago -= samples.Interval {
+		history.Rounds = append(history.Rounds,
+			&witnessv1.SampleRound{At: nodetest.Ago(ago), Pairs: []*witnessv1.PairSample{samples.Measure(salesPair(ago))}})
+	}
+	s.Say("ListSamples", history)
 }
 
 // breakHosts takes a primary, a mirror and a cluster down.

@@ -11,7 +11,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-var updateDocs = flag.Bool("docs", false, "write the manual's screenshots to docs/images")
+// For the manual's screenshots, run witnessctl demo, enter "crash db1", "wait", "lose db1", "sleep 20s", "lose db2" and
+// "start db1", and pass the console's URL.
+var playgroundURL = flag.String("docs", "", "write the manual's screenshots to docs/images, from the console at this `URL`")
 
 const (
 	desktopWidth = 1280
@@ -23,13 +25,11 @@ const (
 // Screenshots are saved in the directory that SCREENSHOTS names, if any.
 func TestPictures(t *testing.T) {
 	s := openWith(t, (*fixture).loadExample)
+	if *playgroundURL != "" {
+		s.saveForDocs(*playgroundURL)
+	}
 	s.run(chromedp.Navigate(s.address + "/enter?key=secret"))
 	s.waitUntil(`document.querySelector("#pair-wiki .good")`)
-	if *updateDocs {
-		s.saveForDocs("overview", "/", "light", "#its-incidents")
-		s.saveForDocs("pair", "/pairs/sales", "light", "#its-hour")
-		s.saveForDocs("incident", incidentPath, "dark", "#its-steps")
-	}
 	s.checkScreens("healthy", "/", "/pairs/sales", "/pairs", "/pairs?by=site", "/hosts", "/hosts/db1", "/witness",
 		"/campaigns", "/campaigns/drain-k3x", "/hosts/db1/drain", "/pairs/sales/switchover", "/pairs/sales/pull-plug")
 
@@ -71,11 +71,17 @@ func (s *fixture) setScreen(scheme string, width int64) {
 	s.run(chromedp.EmulateViewport(width, 900))
 }
 
-func (s *fixture) saveForDocs(name, path, scheme, last string) {
+func (s *fixture) saveForDocs(url string) {
 	s.t.Helper()
-	s.setScreen(scheme, desktopWidth)
-	s.run(chromedp.Navigate(s.address + path))
-	s.saveScreenshot("../../../docs/images/console-"+name+".png", desktopWidth, last)
+	save := func(name, url, scheme, last string) {
+		s.setScreen(scheme, desktopWidth)
+		s.run(chromedp.Navigate(url))
+		s.waitUntil(fmt.Sprintf("document.querySelector(%q)", last))
+		s.saveScreenshot("../../../docs/images/console-"+name+".png", desktopWidth, last)
+	}
+	save("overview", url, "light", "#its-incidents")
+	save("pair", s.value("location.origin")+"/pairs/sales", "light", "#its-hour")
+	save("incident", s.value(`document.querySelector(".epochs a").href`), "dark", "#its-steps")
 }
 
 // saveScreenshot saves the page down to the element that the selector last finds.

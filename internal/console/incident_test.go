@@ -1,0 +1,89 @@
+package console_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/console"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func lostPrimary(copies ...*witnessv1.CopyState) *witnessv1.Pair {
+	p := nodetest.Pair("till", nodetest.Replicas, nodetest.Exposed, nodetest.Silent("db1", time.Minute))
+	p.Hosts[1] = nodetest.Pair("till").GetHosts()[1]
+	p.Hosts[1].Report.Engine.Following, p.Copies = false, copies
+	return p
+}
+
+func TestRemedyComesFirst(t *testing.T) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{lostPrimary()}, func(b *browser) {
+		for _, path := range []string{"/", "/pairs/till", "/hosts/db1"} {
+			first, _, _ := strings.Cut(b.expectPage(path), "</section>")
+			for _, want := range []string{"<dt>Clients", "<dt>Why", "<dt>Next", "</code><button"} {
+				if !strings.Contains(first, want) {
+					t.Errorf("%s: the first section lacks %q:\n%s", path, want, first)
+				}
+			}
+		}
+		b.expectPage("/", `chip dead bad" href="/hosts/db1"`, `chip warn" href="/hosts/db2"`)
+		if page := b.expectPage("/pairs/till", "host up, not replicating", "has quorum"); strings.Count(page, "copy dead") != 1 {
+			t.Errorf("want one dead host:\n%s", page)
+		}
+	})
+}
+
+func TestMostDataIsShownOnlyWhenKnown(t *testing.T) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{lostPrimary()}, func(b *browser) {
+		lost, behind := &witnessv1.CopyState{Host: "db1"}, &witnessv1.CopyState{Host: "db2", Behind: "db3", Lacks: 2048}
+		b.Set(lostPrimary(&witnessv1.CopyState{Host: "db3"}, behind, lost))
+		b.expectPage("/pairs/till", "most data of the reachable copies", "2.0 kB behind db3")
+		for _, copies := range [][]*witnessv1.CopyState{
+			nil, // an older node
+			{{Host: "db2"}, lost},
+			{{Host: "db3", Uncertain: "db4"}, behind, lost},
+			{{Host: "db3", Diverged: "db2"}, behind, lost},
+		} {
+			b.Set(lostPrimary(copies...))
+			b.expectAbsent("/pairs/till", "data best")
+		}
+	})
+}
+
+func TestTimelineTellsWhatHappened(t *testing.T) {
+	p := nodetest.Pair("till")
+	withBrowser(t, console.Options{}, nil, func(b *browser) {
+		for _, e := range [][2]string{
+			{"CHANGE", "CreatePair from 10.0.0.2: OK"}, {"REPLICA_SET", "db3 is a replica"}, {"ANNOUNCED", "db3 announced"},
+			{"REPLICA_SET", "db3 is a replica"}, {"PROMOTED", "db1 promoted: db2 stopped and released epoch 6"},
+		} {
+			b.Set(p, &witnessv1.Event{Pair: p.GetId(), Host: "db1", Kind: e[0], Cause: e[1]})
+		}
+		_, feed, _ := strings.Cut(b.expectPage("/pairs/till", "CreatePair", "db1 became primary"), `class="feed"`)
+		if feed, _, _ = strings.Cut(feed, "</ol>"); strings.Count(feed, "<li") != 2 || strings.Contains(feed, "released") {
+			t.Errorf("want the promotion in plain words, and the replica once:\n%s", feed)
+		}
+	})
+}
+
+func TestNoQuorumNamesDeadNodes(t *testing.T) {
+	withBrowser(t, console.Options{Name: "house"}, nil, func(b *browser) {
+		s := nodetest.Status()
+		s.Leader, s.Ready = "", false
+		for i, n := range s.GetNodes() {
+			n.Leader, n.Reachable = false, i == 0
+		}
+		b.Say("GetStatus", s)
+		b.Say("ListPairs", &witnessv1.ListPairsResponse{
+			AsOf: nodetest.Stale(), Pairs: []*witnessv1.Pair{nodetest.Pair("till", nodetest.Recorded)},
+		})
+		b.Fail("WatchPairs", nodetest.Refusal(codes.Unavailable, "NO_LEADER", "no leader", ""))
+		for _, path := range []string{"/", "/pairs/till"} {
+			b.expectPage(path, "w1</strong> up, no leader", "w2</strong> unreachable", "w3</strong> unreachable",
+				"start witnessd</code>", `id="name">w1, w2, w3<`)
+		}
+	})
+}

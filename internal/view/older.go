@@ -131,7 +131,7 @@ func keeperOptions(p *witnessv1.Pair, keepers []string) (options []Option) {
 	}
 	for _, h := range keepers {
 		options = append(options, Option{describe(primary, h, h+" saves its whole data directory"),
-			pairCommand(p, "reclone", h)})
+			pairCommand(p, "reclone", "--host", h)})
 	}
 	return append(options, Option{describe(keepers[0], primary, howPrimarySaves(p)), forceCommand(p, keepers[0])})
 }

@@ -149,7 +149,7 @@ func (v View) UnfinishedReclones(p *witnessv1.Pair, events []*witnessv1.Event) (
 			note := fmt.Sprintf("note: %s may still have its old data: %s, %s; to repeat it:", host,
 				v.formatTimeAgo(e.GetAt(), p.GetAsOf()), e.GetCause())
 			text += v.renderParagraph(note, "  ", table.Warn) +
-				commandLine("witnessctl pair reclone "+p.GetName()+" "+host) + "\n"
+				commandLine("witnessctl pair reclone "+p.GetName()+" --host "+host) + "\n"
 		}
 	}
 	return text

@@ -22,7 +22,7 @@ func TestOlderThanThePair(t *testing.T) {
 		c.expect("pair explain sales", exitDone, "db1 is older than the pair", "--to db1 --force --epoch 7 --accept-loss")
 
 		c.setPair(nodetest.Pair("sales", nodetest.Exposed, func(p *witnessv1.Pair) { p.Hosts[1].Report.KeepsCommits = true }))
-		c.expect("pair show sales", exitDone, "db1 is older than the pair", "--to db2 --force", "pair reclone sales db2")
+		c.expect("pair show sales", exitDone, "db1 is older than the pair", "--to db2 --force", "pair reclone sales --host db2")
 
 		c.setPair(nodetest.Pair("sales", nodetest.Exposed, olderMirror, func(p *witnessv1.Pair) {
 			p.Right = witnessv1.Right_RIGHT_LEASED
@@ -75,7 +75,7 @@ func TestNeitherDivergedCopyIsRecommended(t *testing.T) {
 			if plan.GetBlocked() != nil {
 				code = exitRefused
 			}
-			c.expect(command, code, "pair reclone sales db2", "--to db2 --force")
+			c.expect(command, code, "pair reclone sales --host db2", "--to db2 --force")
 			text := strings.Join(strings.Fields(c.allOutput()), " ")
 			for part, want := range map[string]bool{
 				"best": false, "better": false,

@@ -63,7 +63,7 @@ func TestEndedRecloneStaysVisible(t *testing.T) {
 		c.expectCount("old data", 0)
 		p.Last = &witnessv1.Outcome{Done: true} // a failover
 		c.setPair(p)
-		c.expect("pair show sales", exitDone, "db2 may still have its old data", "pair reclone sales db2")
+		c.expect("pair show sales", exitDone, "db2 may still have its old data", "pair reclone sales --host db2")
 		record("PROCEDURE_DONE")
 		c.expect("pair show sales", exitDone)
 		c.expectCount("old data", 0)

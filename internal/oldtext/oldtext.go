@@ -70,18 +70,18 @@ func Plain(text string) string {
 
 // HostError rewords an agent's error, which begins with the operation that failed. Older agents name it twice.
 func HostError(text string) string {
-	if rest, ok := strings.CutPrefix(strings.TrimPrefix(text, "follow: "), "follow "); ok {
-		return "cannot replicate from " + rest
-	}
 	operation, rest, _ := strings.Cut(text, ": ")
-	cause, repeated := strings.CutPrefix(rest, operation+": ")
-	switch {
-	case operation == "release commits":
-		return "cannot turn synchronous replication off: " + cause
-	case operation == "hold commits":
-		return "cannot turn synchronous replication on: " + cause
-	case repeated:
-		return rest
+	if strings.HasPrefix(rest, operation+":") || strings.HasPrefix(rest, operation+" ") {
+		text = "cannot " + rest
+	}
+	for _, words := range [][2]string{
+		{"follow ", "replicate from "},
+		{"release commits:", "turn synchronous replication off:"},
+		{"hold commits:", "turn synchronous replication on:"},
+	} {
+		if cause, ok := strings.CutPrefix(strings.TrimPrefix(text, "cannot "), words[0]); ok {
+			return "cannot " + words[1] + cause
+		}
 	}
 	return text
 }

@@ -108,3 +108,17 @@ func TestEventsAvoidProtocolWords(t *testing.T) {
 		t.Errorf("a user's reason became %q", got)
 	}
 }
+
+func TestHostErrorsArePlain(t *testing.T) {
+	for reported, want := range map[string]string{
+		"cannot follow db1: refused":        "db2: cannot replicate from db1: refused",
+		"promote: promote: timeout":         "db2: cannot promote: timeout",
+		"cannot release commits: disk full": "db2: cannot turn synchronous replication off: disk full",
+	} {
+		p := nodetest.Pair("sales")
+		p.Hosts[1].Report.Complaint = reported
+		if got := view.Diagnose(p, nil).Why; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

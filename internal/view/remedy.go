@@ -193,7 +193,11 @@ func stoppedPrimarySteps(p *witnessv1.Pair) (steps []NextStep) {
 func lostPrimarySteps(p *witnessv1.Pair) []NextStep {
 	primary, mirror := p.GetPrimary(), p.GetMirror()
 	m := findHost(p, mirror)
-	steps := []NextStep{bringBackStep(p, primary, ": writes then resume, and nothing is lost")}
+	effect := ": writes then resume, and nothing is lost"
+	if p.GetPolicy().GetStrict() { // its commits also need a mirror
+		effect = ", which loses nothing"
+	}
+	steps := []NextStep{bringBackStep(p, primary, effect)}
 	switch {
 	case hostReachingPrimary(p) != "":
 		return []NextStep{agentStep(p, primary, "doctor", fmt.Sprintf(

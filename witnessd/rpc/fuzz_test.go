@@ -113,11 +113,12 @@ func changeSeeds() map[string][]proto.Message {
 		"AdminService.ExplainDrill": {
 			&witnessv1.ExplainDrillRequest{Pair: "sales", Degree: 2}, &witnessv1.ExplainDrillRequest{Pair: "id-gone", Degree: 9},
 		},
-		"EnrollService.CreateToken": {&witnessv1.CreateTokenRequest{Host: "a"}, &witnessv1.CreateTokenRequest{Host: long}},
-		"EnrollService.ListTokens":  {&witnessv1.ListTokensRequest{}},
-		"EnrollService.RevokeToken": {&witnessv1.RevokeTokenRequest{Id: "x"}, &witnessv1.RevokeTokenRequest{Id: long}},
-		"EnrollService.Enroll":      {&witnessv1.EnrollRequest{Token: long, Host: "a", Request: long}},
-		"EnrollService.Renew":       {&witnessv1.RenewRequest{Request: long}},
+		"EnrollService.CreateToken":  {&witnessv1.CreateTokenRequest{Host: "a"}, &witnessv1.CreateTokenRequest{Host: long}},
+		"EnrollService.ListOwnPairs": {&witnessv1.ListOwnPairsRequest{}},
+		"EnrollService.ListTokens":   {&witnessv1.ListTokensRequest{}},
+		"EnrollService.RevokeToken":  {&witnessv1.RevokeTokenRequest{Id: "x"}, &witnessv1.RevokeTokenRequest{Id: long}},
+		"EnrollService.Enroll":       {&witnessv1.EnrollRequest{Token: long, Host: "a", Request: long}},
+		"EnrollService.Renew":        {&witnessv1.RenewRequest{Request: long}},
 		"AdminService.SetLabels": {
 			&witnessv1.SetLabelsRequest{Pair: "sales", Labels: []string{"team=payroll"}},
 			&witnessv1.SetLabelsRequest{Pair: "sales", Labels: []string{long}}, &witnessv1.SetLabelsRequest{},

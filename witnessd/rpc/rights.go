@@ -141,6 +141,9 @@ func witnessRights() map[string]right {
 		witnessv1.EnrollService_RevokeToken_FullMethodName: adminRight(scopeWitness),
 		witnessv1.EnrollService_ListTokens_FullMethodName:  viewerRight(scopeWitness),
 
+		// A host sees only its own pairs.
+		witnessv1.EnrollService_ListOwnPairs_FullMethodName: {kind: identity.Host},
+
 		// Reflection, for third-party tools.
 		grpc_reflection_v1.ServerReflection_ServerReflectionInfo_FullMethodName:      viewerRight(scopeNone),
 		grpc_reflection_v1alpha.ServerReflection_ServerReflectionInfo_FullMethodName: viewerRight(scopeNone),

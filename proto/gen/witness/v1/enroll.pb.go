@@ -610,6 +610,162 @@ func (x *RenewResponse) GetSerial() string {
 	return ""
 }
 
+// ListOwnPairsRequest asks about the host that the client certificate names.
+type ListOwnPairsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListOwnPairsRequest) Reset() {
+	*x = ListOwnPairsRequest{}
+	mi := &file_witness_v1_enroll_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListOwnPairsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListOwnPairsRequest) ProtoMessage() {}
+
+func (x *ListOwnPairsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_enroll_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListOwnPairsRequest.ProtoReflect.Descriptor instead.
+func (*ListOwnPairsRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_enroll_proto_rawDescGZIP(), []int{11}
+}
+
+// ListOwnPairsResponse has the host's pairs, except those that are forming or await their hosts after a restore.
+type ListOwnPairsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most one for each instance.
+	Pairs         []*OwnPair `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListOwnPairsResponse) Reset() {
+	*x = ListOwnPairsResponse{}
+	mi := &file_witness_v1_enroll_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListOwnPairsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListOwnPairsResponse) ProtoMessage() {}
+
+func (x *ListOwnPairsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_enroll_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListOwnPairsResponse.ProtoReflect.Descriptor instead.
+func (*ListOwnPairsResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_enroll_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ListOwnPairsResponse) GetPairs() []*OwnPair {
+	if x != nil {
+		return x.Pairs
+	}
+	return nil
+}
+
+// OwnPair is a pair of the calling host. A host that is neither its primary nor its mirror is a replica.
+type OwnPair struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The calling host's instance.
+	Instance string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
+	// The primary's host.
+	Primary string `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"`
+	// The mirror's host.
+	Mirror        string `protobuf:"bytes,4,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnPair) Reset() {
+	*x = OwnPair{}
+	mi := &file_witness_v1_enroll_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnPair) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnPair) ProtoMessage() {}
+
+func (x *OwnPair) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_enroll_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnPair.ProtoReflect.Descriptor instead.
+func (*OwnPair) Descriptor() ([]byte, []int) {
+	return file_witness_v1_enroll_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *OwnPair) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *OwnPair) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *OwnPair) GetPrimary() string {
+	if x != nil {
+		return x.Primary
+	}
+	return ""
+}
+
+func (x *OwnPair) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
 var File_witness_v1_enroll_proto protoreflect.FileDescriptor
 
 const file_witness_v1_enroll_proto_rawDesc = "" +
@@ -646,14 +802,23 @@ const file_witness_v1_enroll_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\tR\arequest\"I\n" +
 	"\rRenewResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12\x16\n" +
-	"\x06serial\x18\x02 \x01(\tR\x06serial2\xfb\x02\n" +
+	"\x06serial\x18\x02 \x01(\tR\x06serial\"\x15\n" +
+	"\x13ListOwnPairsRequest\"A\n" +
+	"\x14ListOwnPairsResponse\x12)\n" +
+	"\x05pairs\x18\x01 \x03(\v2\x13.witness.v1.OwnPairR\x05pairs\"k\n" +
+	"\aOwnPair\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\binstance\x18\x02 \x01(\tR\binstance\x12\x18\n" +
+	"\aprimary\x18\x03 \x01(\tR\aprimary\x12\x16\n" +
+	"\x06mirror\x18\x04 \x01(\tR\x06mirror2\xce\x03\n" +
 	"\rEnrollService\x12N\n" +
 	"\vCreateToken\x12\x1e.witness.v1.CreateTokenRequest\x1a\x1f.witness.v1.CreateTokenResponse\x12K\n" +
 	"\n" +
 	"ListTokens\x12\x1d.witness.v1.ListTokensRequest\x1a\x1e.witness.v1.ListTokensResponse\x12N\n" +
 	"\vRevokeToken\x12\x1e.witness.v1.RevokeTokenRequest\x1a\x1f.witness.v1.RevokeTokenResponse\x12?\n" +
 	"\x06Enroll\x12\x19.witness.v1.EnrollRequest\x1a\x1a.witness.v1.EnrollResponse\x12<\n" +
-	"\x05Renew\x12\x18.witness.v1.RenewRequest\x1a\x19.witness.v1.RenewResponseB\xa3\x01\n" +
+	"\x05Renew\x12\x18.witness.v1.RenewRequest\x1a\x19.witness.v1.RenewResponse\x12Q\n" +
+	"\fListOwnPairs\x12\x1f.witness.v1.ListOwnPairsRequest\x1a .witness.v1.ListOwnPairsResponseB\xa3\x01\n" +
 	"\x0ecom.witness.v1B\vEnrollProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +
 	"Witness\\V1\xe2\x02\x16Witness\\V1\\GPBMetadata\xea\x02\vWitness::V1b\x06proto3"
@@ -670,7 +835,7 @@ func file_witness_v1_enroll_proto_rawDescGZIP() []byte {
 	return file_witness_v1_enroll_proto_rawDescData
 }
 
-var file_witness_v1_enroll_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_witness_v1_enroll_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_witness_v1_enroll_proto_goTypes = []any{
 	(*CreateTokenRequest)(nil),    // 0: witness.v1.CreateTokenRequest
 	(*CreateTokenResponse)(nil),   // 1: witness.v1.CreateTokenResponse
@@ -683,29 +848,35 @@ var file_witness_v1_enroll_proto_goTypes = []any{
 	(*EnrollResponse)(nil),        // 8: witness.v1.EnrollResponse
 	(*RenewRequest)(nil),          // 9: witness.v1.RenewRequest
 	(*RenewResponse)(nil),         // 10: witness.v1.RenewResponse
-	(*durationpb.Duration)(nil),   // 11: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*ListOwnPairsRequest)(nil),   // 11: witness.v1.ListOwnPairsRequest
+	(*ListOwnPairsResponse)(nil),  // 12: witness.v1.ListOwnPairsResponse
+	(*OwnPair)(nil),               // 13: witness.v1.OwnPair
+	(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_witness_v1_enroll_proto_depIdxs = []int32{
-	11, // 0: witness.v1.CreateTokenRequest.valid:type_name -> google.protobuf.Duration
+	14, // 0: witness.v1.CreateTokenRequest.valid:type_name -> google.protobuf.Duration
 	2,  // 1: witness.v1.CreateTokenResponse.kept:type_name -> witness.v1.Token
-	12, // 2: witness.v1.Token.expires:type_name -> google.protobuf.Timestamp
+	15, // 2: witness.v1.Token.expires:type_name -> google.protobuf.Timestamp
 	2,  // 3: witness.v1.ListTokensResponse.tokens:type_name -> witness.v1.Token
-	0,  // 4: witness.v1.EnrollService.CreateToken:input_type -> witness.v1.CreateTokenRequest
-	3,  // 5: witness.v1.EnrollService.ListTokens:input_type -> witness.v1.ListTokensRequest
-	5,  // 6: witness.v1.EnrollService.RevokeToken:input_type -> witness.v1.RevokeTokenRequest
-	7,  // 7: witness.v1.EnrollService.Enroll:input_type -> witness.v1.EnrollRequest
-	9,  // 8: witness.v1.EnrollService.Renew:input_type -> witness.v1.RenewRequest
-	1,  // 9: witness.v1.EnrollService.CreateToken:output_type -> witness.v1.CreateTokenResponse
-	4,  // 10: witness.v1.EnrollService.ListTokens:output_type -> witness.v1.ListTokensResponse
-	6,  // 11: witness.v1.EnrollService.RevokeToken:output_type -> witness.v1.RevokeTokenResponse
-	8,  // 12: witness.v1.EnrollService.Enroll:output_type -> witness.v1.EnrollResponse
-	10, // 13: witness.v1.EnrollService.Renew:output_type -> witness.v1.RenewResponse
-	9,  // [9:14] is the sub-list for method output_type
-	4,  // [4:9] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	13, // 4: witness.v1.ListOwnPairsResponse.pairs:type_name -> witness.v1.OwnPair
+	0,  // 5: witness.v1.EnrollService.CreateToken:input_type -> witness.v1.CreateTokenRequest
+	3,  // 6: witness.v1.EnrollService.ListTokens:input_type -> witness.v1.ListTokensRequest
+	5,  // 7: witness.v1.EnrollService.RevokeToken:input_type -> witness.v1.RevokeTokenRequest
+	7,  // 8: witness.v1.EnrollService.Enroll:input_type -> witness.v1.EnrollRequest
+	9,  // 9: witness.v1.EnrollService.Renew:input_type -> witness.v1.RenewRequest
+	11, // 10: witness.v1.EnrollService.ListOwnPairs:input_type -> witness.v1.ListOwnPairsRequest
+	1,  // 11: witness.v1.EnrollService.CreateToken:output_type -> witness.v1.CreateTokenResponse
+	4,  // 12: witness.v1.EnrollService.ListTokens:output_type -> witness.v1.ListTokensResponse
+	6,  // 13: witness.v1.EnrollService.RevokeToken:output_type -> witness.v1.RevokeTokenResponse
+	8,  // 14: witness.v1.EnrollService.Enroll:output_type -> witness.v1.EnrollResponse
+	10, // 15: witness.v1.EnrollService.Renew:output_type -> witness.v1.RenewResponse
+	12, // 16: witness.v1.EnrollService.ListOwnPairs:output_type -> witness.v1.ListOwnPairsResponse
+	11, // [11:17] is the sub-list for method output_type
+	5,  // [5:11] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_enroll_proto_init() }
@@ -719,7 +890,7 @@ func file_witness_v1_enroll_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_enroll_proto_rawDesc), len(file_witness_v1_enroll_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

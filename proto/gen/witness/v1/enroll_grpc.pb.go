@@ -19,11 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	EnrollService_CreateToken_FullMethodName = "/witness.v1.EnrollService/CreateToken"
-	EnrollService_ListTokens_FullMethodName  = "/witness.v1.EnrollService/ListTokens"
-	EnrollService_RevokeToken_FullMethodName = "/witness.v1.EnrollService/RevokeToken"
-	EnrollService_Enroll_FullMethodName      = "/witness.v1.EnrollService/Enroll"
-	EnrollService_Renew_FullMethodName       = "/witness.v1.EnrollService/Renew"
+	EnrollService_CreateToken_FullMethodName  = "/witness.v1.EnrollService/CreateToken"
+	EnrollService_ListTokens_FullMethodName   = "/witness.v1.EnrollService/ListTokens"
+	EnrollService_RevokeToken_FullMethodName  = "/witness.v1.EnrollService/RevokeToken"
+	EnrollService_Enroll_FullMethodName       = "/witness.v1.EnrollService/Enroll"
+	EnrollService_Renew_FullMethodName        = "/witness.v1.EnrollService/Renew"
+	EnrollService_ListOwnPairs_FullMethodName = "/witness.v1.EnrollService/ListOwnPairs"
 )
 
 // EnrollServiceClient is the client API for EnrollService service.
@@ -42,6 +43,8 @@ type EnrollServiceClient interface {
 	Enroll(ctx context.Context, in *EnrollRequest, opts ...grpc.CallOption) (*EnrollResponse, error)
 	// Renew issues a new certificate to the calling host.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
+	// ListOwnPairs returns the pairs of the calling host, for the setup of a reinstalled host. It needs no CA key.
+	ListOwnPairs(ctx context.Context, in *ListOwnPairsRequest, opts ...grpc.CallOption) (*ListOwnPairsResponse, error)
 }
 
 type enrollServiceClient struct {
@@ -102,6 +105,16 @@ func (c *enrollServiceClient) Renew(ctx context.Context, in *RenewRequest, opts 
 	return out, nil
 }
 
+func (c *enrollServiceClient) ListOwnPairs(ctx context.Context, in *ListOwnPairsRequest, opts ...grpc.CallOption) (*ListOwnPairsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListOwnPairsResponse)
+	err := c.cc.Invoke(ctx, EnrollService_ListOwnPairs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // EnrollServiceServer is the server API for EnrollService service.
 // All implementations must embed UnimplementedEnrollServiceServer
 // for forward compatibility.
@@ -118,6 +131,8 @@ type EnrollServiceServer interface {
 	Enroll(context.Context, *EnrollRequest) (*EnrollResponse, error)
 	// Renew issues a new certificate to the calling host.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
+	// ListOwnPairs returns the pairs of the calling host, for the setup of a reinstalled host. It needs no CA key.
+	ListOwnPairs(context.Context, *ListOwnPairsRequest) (*ListOwnPairsResponse, error)
 	mustEmbedUnimplementedEnrollServiceServer()
 }
 
@@ -142,6 +157,9 @@ func (UnimplementedEnrollServiceServer) Enroll(context.Context, *EnrollRequest) 
 }
 func (UnimplementedEnrollServiceServer) Renew(context.Context, *RenewRequest) (*RenewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Renew not implemented")
+}
+func (UnimplementedEnrollServiceServer) ListOwnPairs(context.Context, *ListOwnPairsRequest) (*ListOwnPairsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListOwnPairs not implemented")
 }
 func (UnimplementedEnrollServiceServer) mustEmbedUnimplementedEnrollServiceServer() {}
 func (UnimplementedEnrollServiceServer) testEmbeddedByValue()                       {}
@@ -254,6 +272,24 @@ func _EnrollService_Renew_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _EnrollService_ListOwnPairs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListOwnPairsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(EnrollServiceServer).ListOwnPairs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: EnrollService_ListOwnPairs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(EnrollServiceServer).ListOwnPairs(ctx, req.(*ListOwnPairsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // EnrollService_ServiceDesc is the grpc.ServiceDesc for EnrollService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -280,6 +316,10 @@ var EnrollService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Renew",
 			Handler:    _EnrollService_Renew_Handler,
+		},
+		{
+			MethodName: "ListOwnPairs",
+			Handler:    _EnrollService_ListOwnPairs_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -1,0 +1,27 @@
+package admin
+
+import (
+	"context"
+
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
+)
+
+// ListOwnPairs returns the roles of the calling host, which has forgotten them if it was reinstalled.
+func (s *Service) ListOwnPairs(
+	ctx context.Context, _ *witnessv1.ListOwnPairsRequest,
+) (*witnessv1.ListOwnPairsResponse, error) {
+	if err := s.Group.Read(ctx); err != nil {
+		return nil, s.ToStatus(err, "")
+	}
+	host, m := pair.HostID(backend.CallerOf(ctx).Identity.Name), &witnessv1.ListOwnPairsResponse{}
+	for r := range s.Ledger.All() {
+		if member, ok := r.Host(host); ok && r.Stage == pair.StageReady {
+			m.Pairs = append(m.Pairs, &witnessv1.OwnPair{
+				Name: r.Name, Instance: member.Instance, Primary: string(r.Primary), Mirror: string(r.Mirror),
+			})
+		}
+	}
+	return m, nil
+}

@@ -23,7 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
-// Observe returns the instance's state without changing it.
+// Observe returns the instance's state without changing its role or data.
 func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 	return e.polls.Look(ctx, e.observeOnce)
 }
@@ -187,6 +187,9 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	if !at.Configured || e.unpaired.Load() {
 		return nil
 	}
+	if err := e.protectRelayLog(ctx, at, applied); err != nil {
+		warn(state, checkFailed(warning.SettingsUnknown, "the purging of the relay log", err))
+	}
 	// Sequence numbers continue across terms. The primary's server ID identifies the term.
 	term := uint64(at.PrimaryID)
 	state.Position.Offset = max(state.Position.Offset, at.Received.ToEngine().Offset)
@@ -194,7 +197,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
 	was := e.inst.ReadMeta()
 	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && was.Role == instance.WasMirror &&
-		e.hasDurability(was)
+		e.hasDurability(was) && !e.keptRelay.resetDue.Load()
 	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}

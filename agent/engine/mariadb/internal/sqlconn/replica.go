@@ -36,6 +36,7 @@ type ReplicaStatus struct {
 	Delay        time.Duration // MASTER_DELAY
 	ReadTo       string        // file and offset in the primary's log
 	PendingBytes int64         // received and not applied; an upper bound
+	RelayBytes   int64         // size of all relay log files
 	Filters      []string      // those that CHANGE MASTER has set
 }
 
@@ -81,14 +82,11 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 		Filters: NonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids",
 			"replicate_ignore_domain_ids"),
 	}
-	number := func(column string) int64 {
-		n, _ := strconv.ParseInt(found[column], 10, 64) // The values are always numeric.
-		return n
-	}
-	r.Delay = time.Duration(number("sql_delay")) * time.Second
-	r.ApplyCode, r.PendingBytes = int(number("last_sql_errno")), number("relay_log_space")-number("relay_log_pos")
+	r.RelayBytes = found.number("relay_log_space")
+	r.Delay = time.Duration(found.number("sql_delay")) * time.Second
+	r.ApplyCode, r.PendingBytes = int(found.number("last_sql_errno")), r.RelayBytes-found.number("relay_log_pos")
 	if found["master_log_file"] == found["relay_master_log_file"] {
-		r.PendingBytes = min(r.PendingBytes, number("read_master_log_pos")-number("exec_master_log_pos"))
+		r.PendingBytes = min(r.PendingBytes, found.number("read_master_log_pos")-found.number("exec_master_log_pos"))
 	}
 	if r.Received, err = binlog.ParsePosition(found["gtid_io_pos"]); err != nil {
 		return ReplicaStatus{}, fmt.Errorf("query the replication status: %w", err)

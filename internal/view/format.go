@@ -203,7 +203,7 @@ func formatSize(p *witnessv1.Pair, n uint64) string {
 // formatDistance formats the distance between two replication positions in an engine's unit.
 func formatDistance(engine string, n uint64) string {
 	switch {
-	case engine == enginePostgres:
+	case engine == enginePostgres, engine == engineDemo:
 		return formatBytes(n)
 	case engine != engineMariaDB:
 		return fmt.Sprintf("%d entries", n)
@@ -229,6 +229,7 @@ func formatBytes(n uint64) string {
 const (
 	enginePostgres = "postgres"
 	engineMariaDB  = "mariadb"
+	engineDemo     = "demo"
 )
 
 // formatPosition formats a timeline and replication position in the engine's notation.

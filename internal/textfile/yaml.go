@@ -66,7 +66,8 @@ func decodeYAML(raw []byte, into any, limit shape, lines Lines) error {
 	if err != nil {
 		return err
 	}
-	err = decoder{aliases: aliases, root: reflect.TypeOf(into), lines: lines}.decode(body, reflect.ValueOf(into).Elem(), "")
+	d := decoder{aliases: aliases, root: reflect.TypeOf(into), lines: lines}
+	err = d.decode(body, reflect.ValueOf(into).Elem(), "")
 	if at, ok := errors.AsType[positionError](err); ok {
 		if bad := text.explainError(at.line, false); bad != nil {
 			return bad

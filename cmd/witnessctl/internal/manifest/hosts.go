@@ -52,7 +52,7 @@ func (p *planner) checkRoles() {
 		}
 	}
 	if want := p.Pair.InitialPrimary; p.live.GetStage() == witnessv1.Stage_STAGE_FORMING && want != "" && want != primary {
-		p.refusef("initial_primary", "it is forming with %s as primary; if that is wrong, first run witnessctl pair remove %s",
+		p.refusef("initial_primary", "it is forming with %s as primary; if that is wrong, run witnessctl pair remove %s",
 			primary, p.Name)
 	}
 }

@@ -140,6 +140,7 @@ func Parse(files []File) (pairs []*Pair, problems Problems) {
 func (p *Pair) check(problems *Problems) {
 	problems.addError(p.source, "name", identity.CheckName("the pair's name", p.Name))
 	p.checkHosts(problems)
+	p.checkBlankSections(problems)
 	checkPolicyKeys(p.Policy, p.source, problems)
 	p.checkSettings(problems)
 	for _, key := range slices.Sorted(maps.Keys(p.Labels)) {
@@ -153,6 +154,20 @@ func (p *Pair) check(problems *Problems) {
 	if n := len(p.listLabels()); n > maxLabels {
 		problems.addf(p.source, "labels", "%d labels exceed the limit of %d", n, maxLabels)
 	}
+}
+
+// checkBlankSections refuses a section whose last entry was deleted. Treating it as omitted would keep that entry.
+func (p *Pair) checkBlankSections(problems *Problems) {
+	check := func(key, empty string, isNil bool) {
+		if isNil && p.source.lines[p.source.path+"."+key] != 0 {
+			problems.addf(p.source, key, "%s has no value: write %s for none, or delete the line to leave it as it is",
+				key, empty)
+		}
+	}
+	check("replicas", "[]", p.Replicas == nil)
+	check("labels", "{}", p.Labels == nil)
+	check("settings", "{}", p.Settings == nil)
+	check("pg_hba", "[]", p.Rules == nil)
 }
 
 func (p *Pair) checkHosts(problems *Problems) {

@@ -54,7 +54,7 @@ func TestDiff(t *testing.T) {
 	for keys, want := range map[string]string{
 		"":                     "",
 		"initial_primary: db2": "",
-		"labels:\n  settings:\n  replicas:\n  policy: {strict: }":                                         "",
+		"policy: {strict: }":   "",
 		"policy: {rto: 300s, spare_after: 5m, strict: Yes, drill_window: false, drill_degree: pull-plug}": "",
 		"replicas: [{host: rep1}, {host: db3=main}]":                                                      "",
 		"labels: {team: [b, a]}": "",
@@ -103,6 +103,7 @@ func TestProblems(t *testing.T) {
 		{sales + "settings: {a: " + strings.Repeat("x", maxSharedBytes) + "}", "exceed the limit"},
 		{sales + "pg_hba:\n  - a\n  - a", "f:6: this rule is given twice"},
 		{sales + "labels: {team: a b}", "f:4: the value of label"},
+		{sales + "pg_hba:", "f:4: pg_hba has no value"},
 		{sales + "replicas: []", "--prune"},
 		{sales + "replicas: [{host: db1}]", "named twice"},
 		{sales + "replicas:\n  - host: db3\n  - {host: rep1, spare: true}", "f:6: sales: a delayed replica"},

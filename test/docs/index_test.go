@@ -47,6 +47,7 @@ func buildIndex(t *testing.T) *index {
 	x.addKeys("", reflect.TypeFor[witnessd.Config]())
 	x.addKeys("", reflect.TypeFor[config.Config]())
 	x.addKeys("", reflect.TypeFor[ctlcommand.Settings]())
+	x.keys[""]["defaults"], x.keys[""]["pairs"] = true, true // of witnessctl apply; test/e2e/apply runs that example
 	tree := os.DirFS("../..")
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {

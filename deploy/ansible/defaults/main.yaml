@@ -23,3 +23,21 @@ witnessd_setup_options: []
 
 # How long to wait for a new pair to be armed, or a replica to catch up. Allow time for a full copy of the database.
 witnessd_wait: 1h
+
+# The variables below are left as they are on the machine or the witness while they are null.
+
+# Per machine: location labels such as {site: north}, and http.listen of the node and of the agent.
+witnessd_place: null
+witnessd_node_http_listen: null
+witnessd_agent_http_listen: null
+
+# Per database host: the list of its pair's virtual IP addresses, and their interface.
+witnessd_vip: null
+witnessd_vip_interface: null
+
+# Per pair, on its group or one of its hosts: the sections of the same names for witnessctl apply.
+witnessd_policy: null
+witnessd_labels: null
+witnessd_settings: null
+witnessd_ignore_settings: null
+witnessd_pg_hba: null

@@ -13,14 +13,20 @@
   ansible.builtin.include_tasks: node.yaml
   when: inventory_hostname in groups[witnessd_nodes]
 
-# Mirrors and replicas are set up second, because each one tests its login on the primary.
-- name: Prepare the database hosts
-  ansible.builtin.include_tasks: database.yaml
-  loop: [false, true]
-  loop_control:
-    loop_var: witnessd_second
-  when: inventory_hostname in groups[witnessd_databases] and (witnessd_mirror or witnessd_replica) == witnessd_second
+- name: Manage the database hosts
+  when: inventory_hostname in groups[witnessd_databases]
+  block:
+    - name: Find each host's role
+      ansible.builtin.include_tasks: role.yaml
 
-- name: Form the pairs
-  ansible.builtin.include_tasks: pair.yaml
-  when: inventory_hostname in groups[witnessd_databases] and (witnessd_mirror or witnessd_replica)
+    - name: Prepare the primaries
+      ansible.builtin.include_tasks: database.yaml
+      when: witnessd_role == 'primary'
+
+    # They come second, because each one tests its login on the primary.
+    - name: Prepare the mirrors and replicas
+      ansible.builtin.include_tasks: database.yaml
+      when: witnessd_role != 'primary'
+
+    - name: Apply the pairs
+      ansible.builtin.include_tasks: pair.yaml

@@ -10,13 +10,13 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/test/fleet"
 )
 
 // setup creates the targets and a playbook. Its ssh runs a command with targets/NAME laid over /etc. In the role's
 // copy, the tasks that are not covered only leave a file.
-const setup = `mkdir roles; cp -r "$SRC/deploy/ansible" roles/witnessd
+const setup = `mkdir bin roles; cp -r "$SRC/deploy/ansible" roles/witnessd
 echo '[{raw: "touch /etc/packages"}]' >roles/witnessd/tasks/packages.yaml
-echo '[]' >roles/witnessd/tasks/database.yaml
 cat >bin/ssh <<'END'
 #!/bin/sh
 shift $(($# - 2)); [ -d "$HOME/targets/$1" ] || exit 255
@@ -24,7 +24,7 @@ exec unshare -m sh -ec 'mount -t overlay -o "lowerdir=/etc,upperdir=$HOME/target
   exec sh -c "$2"' - "$@"
 END
 printf '#!/bin/sh\necho LoadState=loaded; echo ActiveState=active\n' >bin/systemctl; chmod +x bin/*
-for m in w1 w2 w3 db1; do
+for m in w1 w2 w3 db1 db2 db3; do
   mkdir -p targets/$m work/$m
   { cat /etc/passwd; echo witnessd:x:4711:4711::/:; } >targets/$m/passwd
   { cat /etc/group; echo witnessd:x:4711:; } >targets/$m/group
@@ -38,7 +38,9 @@ const (
 	listFiles = "find targets .config *-ca -type f | sort | xargs sha256sum"
 )
 
-func TestRoleKeepsForeignCertificates(t *testing.T) {
+// newControlNode returns a function that runs a script in a directory with the playbook and the targets.
+func newControlNode(t *testing.T) func(script string) string {
+	t.Helper()
 	need.Root(t, "mount namespaces")
 	need.Program(t, "ansible-playbook")
 	dir := t.TempDir()
@@ -58,11 +60,15 @@ func TestRoleKeepsForeignCertificates(t *testing.T) {
 		}
 		return string(out)
 	}
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir+"/bin/", src+"/cmd/witnessctl")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
 	run(setup)
+	return run
+}
+
+func TestRoleKeepsForeignCertificates(t *testing.T) {
+	run := newControlNode(t)
+	check(t, fleet.Build(t.Context(), strings.TrimSpace(run("echo ~/bin")), "./cmd/witnessctl"))
+	run("for f in role database pair; do echo [] >roles/witnessd/tasks/$f.yaml; done; echo witnessd_role: primary >vars")
+	const play = "WITNESS_ENDPOINTS=127.0.0.1:0 " + play + "-e @vars " // No witness runs.
 	run(play + "; cmp witness-ca/ca.crt targets/w3/witnessd/tls/ca.crt")
 	run("rm -r targets/*/packages targets/w1/witnessd/*; witnessctl certs init --witness house --dir other-ca")
 

@@ -61,9 +61,14 @@ export XDG_CONFIG_HOME=%s WITNESSCTL_CONFIG=%s
 exec %s "$@"
 `
 
-// agentScript refuses the other commands, because those such as setup change the real machine.
+// agentScript refuses the other commands, because those such as setup change the real machine. The last --config
+// overrides the user's; the first applies if a flag without its value consumes the last.
 const agentScript = `#!/bin/sh
-case $1 in status | break-glass) exec %s "$@" --config %s ;; esac
+case $1 in status | break-glass)
+	verb=$1
+	shift
+	exec %[1]s "$verb" --config %[2]s "$@" --config %[2]s
+esac
 echo 'a playground host runs only witness-agent status and witness-agent break-glass' >&2
 exit 2
 `

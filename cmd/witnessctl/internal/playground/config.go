@@ -51,7 +51,7 @@ func (p *playground) configure() error {
 	admin := p.path("admin")
 	return cmp.Or(err,
 		writeIdentity(ca, admin, identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "you"}),
-		writeConfig(admin, object{"endpoints": p.endpoints(), "tls": admin}),
+		writeConfig(admin, object{"endpoints": p.endpoints(), "tls": admin, "timeout": p.scale(requestTimeout).String()}),
 		writeScript(p.path(ctlProgram), ctlScript, admin, p.path("admin", configFile), p.program(ctlProgram)))
 }
 

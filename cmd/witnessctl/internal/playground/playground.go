@@ -28,8 +28,9 @@ import (
 
 // Timeouts, before --slack.
 const (
-	readyTimeout  = 2 * time.Minute
-	verifyTimeout = 6 * time.Second // longer than the failover after a lost host
+	readyTimeout   = 2 * time.Minute
+	requestTimeout = 10 * time.Second
+	verifyTimeout  = 6 * time.Second // longer than the failover after a lost host
 )
 
 // playground is a running witnessctl demo.
@@ -216,7 +217,7 @@ func (p *playground) createPair(ctx context.Context, w *writer) error {
 		if err := p.runQuietly(ctx, "replica", "add", w.pair, "--host", h.name); err != nil {
 			return err
 		}
-		if err := p.awaitPair(ctx, w, "--armed", "--replica="+h.name); err != nil {
+		if err := p.awaitPair(ctx, w, "--armed", "--host", h.name); err != nil {
 			return err
 		}
 	}
@@ -224,7 +225,7 @@ func (p *playground) createPair(ctx context.Context, w *writer) error {
 }
 
 func (p *playground) awaitPair(ctx context.Context, w *writer, conditions ...string) error {
-	return p.runQuietly(ctx, append([]string{"pair", "wait", w.pair, "--for", p.scale(readyTimeout).String()},
+	return p.runQuietly(ctx, append([]string{"pair", "wait", w.pair, "--wait=" + p.scale(readyTimeout).String()},
 		conditions...)...)
 }
 

@@ -191,7 +191,8 @@ func (p *playground) boot(m *machine) error {
 			return
 		}
 		text, _ := os.ReadFile(m.path("log"))
-		p.quit(fmt.Errorf("%s exited during the start: %s", m.name, lastLines(text)))
+		p.quit(fmt.Errorf("%s exited during the start (%v): %s", m.name, cmd.ProcessState,
+			cmp.Or(lastLines(text), "its log is empty; check the free space in "+filepath.Dir(p.dir))))
 	})
 	return nil
 }

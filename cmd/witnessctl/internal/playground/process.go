@@ -96,22 +96,22 @@ func (w *workspace) remove() error {
 
 // reserveAddress returns a free TCP address. It stays free while its server is down: the port is below the ephemeral
 // range, and other playgrounds skip it because this one holds the UDP port of the same number.
-func (w *workspace) reserveAddress() (netip.AddrPort, error) {
+func (w *workspace) reserveAddress() (address netip.AddrPort, err error) {
 	const first, count = 30000, 2768
 	for i := range count {
 		// The PID keeps a new playground away from the ports of one that is just being cleaned up.
 		port := first + (os.Getpid()*64+i)%count
-		address := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))
-		claim, err := net.ListenPacket("udp", address.String())
-		if err != nil {
+		address = netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))
+		var claim, probe io.Closer
+		if claim, err = net.ListenPacket("udp", address.String()); err != nil {
 			continue
 		}
 		w.ports = append(w.ports, claim)
-		if l, err := net.Listen("tcp", address.String()); err == nil {
-			return address, l.Close()
+		if probe, err = net.Listen("tcp", address.String()); err == nil {
+			return address, probe.Close()
 		}
 	}
-	return netip.AddrPort{}, fmt.Errorf("no port from %d to %d is free on 127.0.0.1", first, first+count-1)
+	return netip.AddrPort{}, fmt.Errorf("find a free port from %d to %d: %w", first, first+count-1, err)
 }
 
 // command returns a supervised command for start or run, detached from the user's terminal and environment.

@@ -1,4 +1,4 @@
-// With the race detector, the sixty processes of these tests would starve all other tests.
+// With the race detector, the thirty processes of a playground would starve all other tests.
 
 //go:build !race
 
@@ -108,20 +108,10 @@ func (d *demo) expectExit(code int) {
 	}
 }
 
-func (d *demo) signal(s os.Signal) {
-	d.t.Helper()
-	if err := d.Process.Signal(s); err != nil {
-		d.t.Fatal(err)
-	}
-}
-
-// TestDemo kills one of two playgrounds, and runs a script in the other. The tour checks the failovers.
+// TestDemo runs a script. The tour checks the failovers.
 func TestDemo(t *testing.T) {
-	killed, d := startDemo(t), startDemo(t)
-	killed.signal(os.Kill)
-	killed.expectExit(-1)
-
-	d.send("pair list --timeout 2m", "lose db3", "crash db3", "start db3", "lose db9", "on db1 version")
+	d := startDemo(t)
+	d.send("pair list", "lose db3", "crash db3", "start db3", "lose db9", "on db1 version")
 	_ = d.in.Close()
 	for _, pattern := range []string{
 		"3 pairs", "Lost db3", "db3 is down", "Started db3", `no machine "db9"`, "runs only",

@@ -4,12 +4,31 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"os/signal"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
 )
+
+func (d *demo) signal(s os.Signal) {
+	d.t.Helper()
+	if err := d.Process.Signal(s); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// TestDemoKilled kills one of two playgrounds, which must not affect the other.
+func TestDemoKilled(t *testing.T) {
+	killed, d := startDemo(t), startDemo(t)
+	killed.signal(os.Kill)
+	killed.expectExit(-1)
+	d.send("quit")
+	d.expect(`^sales +writing to .*, 0 lost`)
+	d.expectExit(exitDone)
+}
 
 func TestDemoEndings(t *testing.T) {
 	// Handling a signal resets it to its default in child processes, even if the tests run under nohup.
@@ -32,8 +51,20 @@ func TestDemoEndings(t *testing.T) {
 // TestDemoLostRows promotes a mirror that has missed commits.
 func TestDemoLostRows(t *testing.T) {
 	d := startDemo(t)
-	d.send("lose db5", "writer", "lose db4", "start db5", "sleep 5s",
-		"pair failover orders --force --epoch 1 --accept-loss --host-off db4", "quit")
+	d.send("lose db5", "writer", "lose db4", "start db5")
+	d.expect("Started db5")
+	// The witness refuses until db5 has reported and db4 is overdue.
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		out, err := exec.CommandContext(t.Context(), "/bin/sh", d.dir+"/witnessctl", "pair", "failover", "orders",
+			"--force", "--epoch=1", "--accept-loss", "--host-off=db4").CombinedOutput()
+		if err == nil {
+			break
+		}
+		if time.Since(began) > demoTimeout/2 {
+			t.Fatalf("force the failover: %v: %s", err, out)
+		}
+	}
+	d.send("quit")
 	d.expect(`^orders +writing to db5; .*, [1-9]\d* lost`)
 	d.expectExit(exitDone)
 }

@@ -95,6 +95,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	if p.Mute || i.state.File.Duplicate {
 		return nil // R11: the witness withheld the pair's state, or this host is a clone
 	}
+	i.answered = max(i.answered, sent)
 	i.shared.setDesired(p.Pair, p.Shared)
 	i.drill.applyOrder(ctx, p, sent, a.clock())
 	a.programs.applyOrder(p.Run)

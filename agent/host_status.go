@@ -32,11 +32,13 @@ func (a *Agent) reportHostStatus() hoststatus.Report {
 func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.Instance {
 	published := a.buildStatus(i, now)
 	st, e := published.Status, published.Status.Engine
+	isRecent := func(sent hold.Instant) bool {
+		return sent != 0 && now.Sub(sent) <= i.state.File.Longest+a.heartbeat.reportInterval
+	}
 	s := hoststatus.Instance{
 		Name: i.name, Pair: st.Name, Running: e.Running, Watched: e.Watched, Progress: e.Step,
 		Responsive: e.Began != 0 && now.Sub(e.Began) <= maxObservationAge, Error: cmp.Or(st.Complaint, e.Refused),
-		WitnessReachable: a.heartbeat.answered != 0 &&
-			now.Sub(a.heartbeat.answered) <= i.state.File.Longest+a.heartbeat.reportInterval,
+		WitnessReachable: isRecent(a.heartbeat.answered),
 	}
 	for _, w := range e.Warnings {
 		if w.NotReady || w.Severity == hold.SeverityCritical {
@@ -53,8 +55,11 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 		s.Role, s.Partner, s.Replicating = hoststatus.Primary, st.Peer.Host, e.MirrorAttached
 	case st.Replica:
 		s.Role = hoststatus.Replica
-	case !e.Promotable:
-		s.Blocker = "this copy cannot be promoted: " + e.NotPromotable
+	case !report.Engine.Promotable:
+		s.Blocker = "this copy cannot be promoted: " + report.Engine.NotPromotable
+	}
+	if s.WitnessReachable && !isRecent(i.answered) {
+		s.Blocker = "there is no automatic failover: the witness responds, but does not confirm this pair, as after a restore"
 	}
 	s.PartnerReachable, s.Armed, s.HandingOver = report.HearsPartner, st.Right == hold.RightLeased, st.HandingOver
 	s.MayWrite = st.ServesFor != 0

@@ -18,9 +18,14 @@ func TestHostStatus(t *testing.T) {
 	withReplica(t, func(t *testing.T, w *world, a, b, c copyHost) {
 		for role, h := range map[hoststatus.Role]copyHost{"primary": a, "mirror": b, "replica": c} {
 			if s := status(h); s.Role != role || !s.WitnessReachable || !s.PartnerReachable || !s.Responsive ||
-				s.Writable != (role == hoststatus.Primary) || s.BreakGlassAllowed {
+				s.Writable != (role == hoststatus.Primary) || s.BreakGlassAllowed || s.Blocker != "" {
 				t.Errorf("a healthy %s: %+v", role, s)
 			}
+		}
+		w.set(func() { w.pairs = nil })
+		time.Sleep(10 * time.Second)
+		if s := status(a); !s.WitnessReachable || s.Blocker == "" {
+			t.Errorf("with a witness that has lost the pair: %+v", s)
 		}
 		w.setSilent(true)
 		time.Sleep(10 * time.Second)

@@ -62,8 +62,9 @@ type instance struct {
 	begun     hold.Epoch // the latest epoch seen by resumePoolers
 	managed   bool       // a pair is known for this instance
 	lastSeen  hold.Observation
-	systemID  string   // last one seen, for the announcement
-	others    []string // further pair ids that name this instance (R16)
+	answered  hold.Instant // when the latest heartbeat was sent whose answer had the record of its pair
+	systemID  string       // last one seen, for the announcement
+	others    []string     // further pair ids that name this instance (R16)
 
 	cameUp    atomic.Int64   // hold.Instant of the last successful promote or follow; 0: none
 	ops       chan operation // the next operation; only the loop sends

@@ -186,7 +186,7 @@ func (h host) findCauseWithoutWitness(s hoststatus.Instance) (string, []view.Nex
 	if s.BreakGlassAllowed {
 		steps = append(steps, h.breakGlassStep(s))
 	}
-	return why, steps
+	return joinCauses(why, s.Error), steps // the error may be that this copy is outdated
 }
 
 func joinCauses(first, second string) string { return strings.TrimSuffix(first+"; "+second, "; ") }

@@ -51,6 +51,13 @@ func TestEveryState(t *testing.T) {
 	}
 }
 
+func TestBreakGlassShowsTheError(t *testing.T) {
+	s := hoststatus.Instance{Role: hoststatus.Primary, BreakGlassAllowed: true, Error: "this copy is outdated"}
+	if why := (host{}).diagnoseInstance(s).Why; !strings.Contains(why, s.Error) {
+		t.Errorf("got %q, want %q in it", why, s.Error)
+	}
+}
+
 func TestAgentWithoutReport(t *testing.T) {
 	t.Chdir(t.TempDir()) // keeps the socket's path short
 	t.Setenv("COLUMNS", "0")

@@ -32,7 +32,10 @@ PostgreSQL: a setting overrides postgresql.conf, as with ALTER SYSTEM; --unset r
 rule is appended to pg_hba.conf, after each host's own rules. The command warns if another setting or rule
 overrides yours. Settings that run programs, load code, name files or are managed by the agent are refused:
 set them on each host. There are two exceptions: shared_preload_libraries, if every library is installed and in
-allowed_libraries on both hosts, and archive_mode, if both have an archive_command.`,
+allowed_libraries on both hosts, and archive_mode, if both have an archive_command.
+
+Values and rules appear in clear text in "pair show", events and logs, and stay in the events after --unset.
+Put passwords and keys in each host's own configuration instead.`,
 		Example: `  witnessctl pair configure sales --set work_mem=64MB --set max_connections=300
   witnessctl pair configure sales --allow 'host app app 10.0.0.0/8 scram-sha-256'
   witnessctl pair configure sales --unset work_mem`,

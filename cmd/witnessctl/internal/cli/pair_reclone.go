@@ -39,6 +39,8 @@ The clone goes on if this command is interrupted. To abort it, run witnessctl pa
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if q.GetHost() != "" {
 			args = append(args, q.GetHost())
+		} else if cmd.Flags().Changed("host") { // NAME would be taken for the host
+			return usage.Errorf("--host needs a host")
 		}
 		p, err := r.findPairOfHost(ctx, args)
 		if err != nil {

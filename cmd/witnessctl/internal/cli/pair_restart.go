@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/internal/cmdline"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -37,6 +38,10 @@ part, and waits for it regardless of --wait. --interrupt restarts no replica.`,
 		Args:    exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		// An unset variable in a script must not restart the primary. Only the released --replica may be empty.
+		if q.GetReplica() == "" && cmd.Flags().Changed("host") && !cmd.Flags().Changed("replica") {
+			return usage.Errorf("--host needs a host")
+		}
 		a, err := r.getPair(ctx, args[0], false)
 		if err != nil {
 			return err

@@ -112,6 +112,8 @@ func TestCreateWaits(t *testing.T) {
 		"--wait":         {exitDone, 7 * time.Second, []string{"sales created", "sales: armed, "}},
 		"--wait -o json": {exitDone, 7 * time.Second, []string{`"failover_ready": true`}},
 		"--wait=3s":      {exitRefused, 3 * time.Second, []string{"sales created", "not armed within 3.0s"}},
+		"--wait=0":       {exitUsage, 0, []string{"must be positive"}},
+		"--wait=1":       {exitUsage, 0, []string{"have a unit"}},
 		"--wait=-1s":     {exitUsage, 0, []string{"must be positive"}},
 	} {
 		t.Run(line, func(t *testing.T) {

@@ -14,6 +14,8 @@ const (
 	// maxDiagnoses is how many pairs status describes in full.
 	maxDiagnoses = 3
 	lossPrefix   = "MAY LOSE COMMITS: "
+
+	diagnosisIndent = "           "
 )
 
 // Remedy returns the steps as one line, for an error message.
@@ -40,16 +42,34 @@ func (s NextStep) introduction() string {
 	return text + " (run " + s.Where() + "):"
 }
 
+// HostDiagnosis renders a diagnosis for a database host, where witnessctl may have no certificate. It describes a
+// healthy host too.
+func (v View) HostDiagnosis(title string, d Diagnosis, notes []string) string {
+	d.Steps = slices.Clone(d.Steps)
+	for i := range d.Steps {
+		d.Steps[i].Host = cmp.Or(d.Steps[i].Host, "any admin machine")
+	}
+	rows := []string{"\n", strings.TrimSuffix(v.renderDiagnosis(d), "\n")}
+	if d.Healthy() {
+		rows = []string{", healthy\n", v.renderDiagnosisRow("clients", d.Clients, table.Plain)}
+	}
+	for _, note := range notes {
+		rows = append(rows, v.renderDiagnosisRow("note", note, table.Plain))
+	}
+	return table.Clean(title) + strings.Join(rows, "")
+}
+
+func (v View) renderDiagnosisRow(label, text string, style table.Style) string {
+	return v.Screen.Paint(fmt.Sprintf("  %-9s", label), table.Strong) + v.renderParagraph(text, diagnosisIndent, style)
+}
+
 // renderDiagnosis puts each command on a line of its own and never wraps it, so that it can be copied.
 func (v View) renderDiagnosis(d Diagnosis) string {
 	if d.Healthy() {
 		return ""
 	}
-	const indent = "           "
 	var b strings.Builder
-	row := func(label, text string, style table.Style) {
-		b.WriteString(v.Screen.Paint(fmt.Sprintf("  %-9s", label), table.Strong) + v.renderParagraph(text, indent, style))
-	}
+	row := func(label, text string, style table.Style) { b.WriteString(v.renderDiagnosisRow(label, text, style)) }
 	row("clients", d.Clients, State{Level: d.Level}.Style())
 	row("why", d.Why, table.Plain)
 	for i, s := range d.Steps {
@@ -59,7 +79,7 @@ func (v View) renderDiagnosis(d Diagnosis) string {
 		}
 		row(label, s.introduction(), table.Plain)
 		if s.Command != "" {
-			b.WriteString(indent + "  " + v.Screen.Paint(table.Clean(s.Command), table.Strong) + "\n")
+			b.WriteString(diagnosisIndent + "  " + v.Screen.Paint(table.Clean(s.Command), table.Strong) + "\n")
 		}
 	}
 	return b.String() + "\n"

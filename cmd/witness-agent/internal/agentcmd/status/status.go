@@ -140,28 +140,6 @@ func printSections(w io.Writer, sections []section) (unhealthy error) {
 	return unhealthy
 }
 
-// render uses the labels of witnessctl, but says where every command runs, and describes a healthy host too.
 func (s section) render(width int) string {
-	const indent = "           "
-	row := func(label, text string) string {
-		return fmt.Sprintf("  %-9s%s\n", label, table.Wrap(table.Clean(text), width, indent))
-	}
-	var b strings.Builder
-	if s.Healthy() {
-		b.WriteString(table.Clean(s.title) + ", healthy\n" + row("clients", s.Clients))
-	} else {
-		b.WriteString(table.Clean(s.title) + "\n" + row("clients", s.Clients) + row("why", s.Why))
-	}
-	label := "next"
-	for _, step := range s.Steps {
-		if step.Loses {
-			step.Text = "MAY LOSE COMMITS: " + step.Text
-		}
-		b.WriteString(row(label, step.Text+" (run "+step.Where()+"):") + indent + "  " + table.Clean(step.Command) + "\n")
-		label = "or"
-	}
-	for _, note := range s.notes {
-		b.WriteString(row("note", note))
-	}
-	return b.String()
+	return view.View{Screen: table.Screen{Width: width}}.HostDiagnosis(s.title, s.Diagnosis, s.notes)
 }

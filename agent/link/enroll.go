@@ -38,6 +38,19 @@ func Renew(
 	return certificate, tryEach(ctx, endpoints, dial, who.Dialer(identity.Only(identity.Node)), call)
 }
 
+// ListOwnPairs asks each node in turn for the pairs of the host who.
+func ListOwnPairs(
+	ctx context.Context, endpoints []string, who *identity.Keeper,
+) (pairs []*witnessv1.OwnPair, err error) {
+	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
+		m, err := c.ListOwnPairs(ctx, &witnessv1.ListOwnPairsRequest{})
+		pairs = m.GetPairs()
+		return err
+	}
+	err = tryEach(ctx, endpoints, nil, who.Dialer(identity.Only(identity.Node)), call)
+	return pairs, err
+}
+
 // Refused is the machine-readable reason for a refusal.
 type Refused string
 

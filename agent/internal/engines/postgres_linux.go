@@ -15,7 +15,7 @@ func postgresSetup(c *postgres.Config) *Setup {
 			"os_user": c.OSUser, "replication_passfile": c.ReplicationPassfile, "superuser": c.Superuser,
 			"bin_dir": c.BinDir, "listen_addresses": c.ListenAddresses, "socket_dirs": c.SocketDirs,
 		},
-		Settings: c.Settings,
+		Settings: c.Settings, PairedMarker: "witness",
 		Inspect: func(ctx context.Context) (Spec, error) {
 			inspected, err := postgres.Inspect(ctx, *c)
 			return postgresSpec(&inspected), err

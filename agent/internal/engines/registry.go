@@ -119,6 +119,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 				"data_dir": c.DataDir, "config_file": c.ConfigFile, "socket": c.Socket, "os_user": c.OSUser,
 				"listen_addresses": c.ListenAddresses,
 			},
+			PairedMarker: "witness-agent.json",
 			Vacate: func(ctx context.Context, _ string, force, dry bool) ([]engine.Fix, error) {
 				return mariadb.Vacate(ctx, *c, force, dry)
 			},

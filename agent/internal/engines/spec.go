@@ -79,6 +79,8 @@ type Setup struct {
 	Values map[string]string
 	// Settings are the database's settings to fill into the section's key "settings".
 	Settings map[string]string
+	// PairedMarker is the entry of the data directory that shows that an agent has managed the data.
+	PairedMarker string
 	// Vacate clears the data directory for a clone of partner (host:port). With force, it may move user data away.
 	// A dry run refuses what a real one would, and returns the planned changes.
 	Vacate func(ctx context.Context, partner string, force, dry bool) ([]engine.Fix, error)

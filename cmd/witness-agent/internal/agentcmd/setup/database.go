@@ -46,6 +46,14 @@ func (s *setup) runDatabase(ctx context.Context) error {
 	if err := s.enroll(ctx, c); err != nil {
 		return err
 	}
+	if err := s.recoverRole(ctx, c, partner); err != nil {
+		return err
+	}
+	if s.rejoins != "" {
+		if planned, err = s.vacateMirror(ctx, c, partner, true); err != nil {
+			return err
+		}
+	}
 	if s.dryRun {
 		return s.printPlan(ctx, c, partner, planned)
 	}
@@ -304,6 +312,8 @@ func (s *setup) printOutcome(host string, found []doctor.Finding) error {
 	}
 	s.printLine("this host is ready")
 	switch {
+	case s.rejoins != "":
+		s.printLine("next, once the agent runs: witnessctl pair show %s", s.rejoins)
 	case s.replica:
 		s.printLine("next, once the agent runs: witnessctl replica add PAIR --host %s --wait, with --spare if it "+
 			"may replace the mirror", host)

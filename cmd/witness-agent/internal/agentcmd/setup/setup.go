@@ -34,7 +34,8 @@ type setup struct {
 	witness                                          []string
 	mirror, replica, setAside, start, verbose        bool
 	dryRun                                           bool
-	wrote                                            bool // this run created the configuration
+	wrote                                            bool   // this run created the configuration
+	rejoins                                          string // the pair to which this reinstalled host returns
 
 	sql sqlServerFlags
 
@@ -80,6 +81,9 @@ database is moved only with --set-aside.
 --replica does the same for a further copy of an existing pair, whose primary is the --partner. Then add the
 host with "witnessctl replica add". SQL Server has no replicas.
 
+A reinstalled host of an existing pair needs neither flag, because setup asks the witness for its role
+(docs/guides/replace-host.md).
+
 If this machine already has a witness node, the host's certificate goes to /etc/witnessd/agent-tls.
 
 A running PostgreSQL standby keeps its data. Setup changes nothing while Patroni, repmgr or pg_auto_failover
@@ -119,7 +123,7 @@ certificate and paired database.`,
 	flags.BoolVar(&s.mirror, "mirror", false, "make this host the mirror of its partner")
 	flags.BoolVar(&s.replica, "replica", false, "prepare this host as a replica or spare of its partner's pair")
 	flags.BoolVar(&s.setAside, "set-aside", false,
-		"with --mirror or --replica: move the cluster away even if it has user data")
+		"on a mirror or replica: move the cluster away even if it has user data")
 	flags.BoolVar(&s.start, "start", true, "enable and start the agent when the host is ready")
 	flags.BoolVar(&s.dryRun, "dry-run", false, "print what would be done, and change nothing")
 	flags.BoolVar(&s.verbose, "verbose", false, "print the statement or file of each change")

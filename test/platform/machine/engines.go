@@ -23,12 +23,14 @@ type engine struct {
 	mirror   string // flags that the documentation adds to setup --mirror
 	connect  func(ctx context.Context, host string, owner bool) (workload.Session, error)
 	setupGap time.Duration // how long creating the pair may stop writes; 0: as the row says
+	batch    string        // SQL: a table of 20,000 rows
 	ping     string        // command: succeeds if the local server is up
 }
 
 var engines = map[string]engine{
 	"postgres": {
 		name: "postgres", unit: "postgresql@", connect: connectPostgres, ping: "pg_isready -q",
+		batch: "generate_series(1, 20000)",
 		site: `pg_createcluster "$(ls /usr/lib/postgresql)" main && systemctl start postgresql
 cd /etc/postgresql/*/main
 echo "listen_addresses = '*'" >conf.d/site.conf
@@ -47,6 +49,7 @@ end`,
 	>/etc/mysql/mariadb.conf.d/90-site.cnf
 systemctl disable --now mariadb.socket && systemctl restart mariadb`,
 		primary: `mariadb -e "create database app; create user app identified by 'app'; grant all on app.* to app"`,
+		batch:   "seq_1_to_20000",
 		mirror:  " --set-aside",
 	},
 }

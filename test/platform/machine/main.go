@@ -1,9 +1,9 @@
 //go:build linux
 
-// Command machine tests the packages of `make release`. It installs them with apt on five Debian machines with
-// systemd (three nodes, two database hosts) while clients commit, following the quick start as an ordinary user on
-// a sixth. It then runs scenarios, called rows, such as restarts, upgrades and reboots. It judges each row's history
-// and write downtime. It needs root, Linux and the image of make tools FOR=nightly.
+// Command machine tests the packages of `make release`. It installs them with apt on three Debian machines with
+// systemd while clients commit, following the quick start as an ordinary user on another. It then runs scenarios,
+// called rows, such as power losses, upgrades and reboots; one moves the nodes to machines of their own. It judges each
+// row's history and write downtime. It needs root, Linux and the image of make tools FOR=nightly.
 //
 // The machines are systemd-nspawn containers on overlays of one image. They run in this program's namespaces, so
 // they die with it. Files and control groups are removed on exit, or by the next run after a kill.
@@ -32,7 +32,7 @@ func run(ctx context.Context) (report.Verdict, error) {
 	suite := flag.String("suite", "bookworm", "Debian's `release` on the machines: bookworm (12) or trixie (13)")
 	packages := flag.String("packages", "bin/release", "`directory` with the packages")
 	only := flag.String("rows", "", "run only `these`, as in upgrade,mirror; shutdown: the reboots and the drain; "+
-		"none: only start the machines")
+		"three: the faults of three machines; none: only start the machines")
 	database := flag.String("engine", "postgres", "the `database`: postgres or mariadb")
 	shell := flag.Bool("shell", false, "then open a shell with SSH access to the machines")
 	runs := flag.Int("runs", 1, "run each row that keeps the pair this many `times`")

@@ -29,8 +29,17 @@ const (
 	startAgain = 6 * time.Second         // the same host serves again when its server has started
 )
 
+// moveRow separates the rows for three machines from those for dedicated nodes.
+const moveRow = "move"
+
 var rows = slices.Concat(
-	[]row{{name: "setup", gap: time.Second, quiet: true, first: true, do: setUp}}, shutdownRows, otherRows)
+	[]row{
+		{name: "setup", gap: time.Second, quiet: true, first: true, do: setUp},
+		{name: "adopted", gap: handedOver, once: true, do: rebootAdopted}, // before any row that restarts a server
+	},
+	threeMachineRows(),
+	[]row{{name: moveRow, gap: unnoticed, quiet: true, once: true, do: moveNodes}},
+	shutdownRows, otherRows)
 
 var otherRows = []row{
 	{name: "units", gap: unnoticed, quiet: true, do: checkUnits},
@@ -50,36 +59,35 @@ var otherRows = []row{
 	{name: "rpm", gap: unnoticed, quiet: true, last: true, do: checkRPM},
 }
 
-// selectRows returns the named rows and the setup row.
+// selectRows returns the named rows, and those that install their layout.
 func selectRows(only, database string) ([]row, error) {
 	rows := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.engine != "" && r.engine != database })
+	all, names := namesOf(rows), strings.Split(only, ",")
 	switch only {
 	case "":
 		return rows, nil
 	case "none":
 		return nil, nil
 	case shutdownGroup:
-		return rows[:1+len(shutdownRows)], nil
+		names = append(namesOf(shutdownRows), "adopted")
+	case threeGroup:
+		names = append(namesOf(threeMachineRows()), moveRow)
 	}
-	names := strings.Split(only, ",")
-	var chosen []row
+	for _, name := range names {
+		if at := slices.Index(all, name); at < 0 {
+			return nil, fmt.Errorf("unknown row %s: use one of %s", name, strings.Join(all, ", "))
+		} else if at > slices.Index(all, moveRow) {
+			names = append(names, moveRow)
+		}
+	}
+	return slices.DeleteFunc(rows, func(r row) bool { return !r.first && !slices.Contains(names, r.name) }), nil
+}
+
+func namesOf(rows []row) (names []string) {
 	for _, r := range rows {
-		at := slices.Index(names, r.name)
-		if at >= 0 {
-			names = slices.Delete(names, at, at+1)
-		}
-		if at >= 0 || r.first {
-			chosen = append(chosen, r)
-		}
+		names = append(names, r.name)
 	}
-	if len(names) > 0 {
-		var all []string
-		for _, r := range rows {
-			all = append(all, r.name)
-		}
-		return nil, fmt.Errorf("unknown row %s: use one of %s", strings.Join(names, ", "), strings.Join(all, ", "))
-	}
-	return chosen, nil
+	return names
 }
 
 // repeatRows repeats each repeatable row.
@@ -212,14 +220,18 @@ func upgradePackages(ctx context.Context, l *testbed) error {
 
 func rebootNodes(ctx context.Context, l *testbed) error {
 	for _, name := range nodes {
-		if err := l.hosts[name].reboot(ctx); err != nil {
-			return err
-		}
-		if err := l.caughtUp(ctx); err != nil {
+		if err := l.rebootNode(ctx, l.hosts[name]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (l *testbed) rebootNode(ctx context.Context, h *host) error {
+	if err := h.reboot(ctx); err != nil {
+		return err
+	}
+	return l.caughtUp(ctx)
 }
 
 // startByHand stops the primary's agent, so that its database is fenced. Starting the server manually must not

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os/exec"
 	"strings"
 
@@ -25,9 +26,7 @@ func (l *testbed) createUser(ctx context.Context) error {
 		return err
 	}
 	for name := range l.hosts {
-		if _, err := l.runScript(ctx, "tar -c dba | ssh root@"+name+` 'set -e
-			useradd --create-home --shell /bin/bash dba; tar -x -C /home; chown -R dba: /home/dba
-			echo "dba ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/dba'`); err != nil {
+		if err := l.createAccount(ctx, name); err != nil {
 			return err
 		}
 	}
@@ -35,35 +34,55 @@ func (l *testbed) createUser(ctx context.Context) error {
 	return err
 }
 
+func (l *testbed) createAccount(ctx context.Context, machine string) error {
+	_, err := l.runScript(ctx, "tar -c dba | ssh root@"+machine+` 'set -e
+		useradd --create-home --shell /bin/bash dba; tar -x -C /home; chown -R dba: /home/dba
+		echo "dba ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/dba'`)
+	return err
+}
+
 // repeatInit checks that a second witness init keeps an edited configuration, and that no copy of the keys is left.
-const repeatInit = `echo '# edited' | ssh witness2 sudo tee -a /etc/witnessd/witnessd.yaml
-	witnessctl witness init witness1 witness2 witness3 --copy --sudo
-	ssh witness2 'sudo grep -x "# edited" /etc/witnessd/witnessd.yaml && ! ls -d /tmp/*/witnessd'`
+const repeatInit = `echo '# edited' | ssh db2 sudo tee -a /etc/witnessd/witnessd.yaml
+	witnessctl witness init db1 db2 witness1 --copy --sudo
+	ssh db2 'sudo grep -x "# edited" /etc/witnessd/witnessd.yaml && ! ls -d /tmp/*/witnessd'`
 
 // setUp runs the commands of the quick start as an ordinary user, with clients writing throughout.
 func setUp(ctx context.Context, l *testbed) error {
-	page, err := manual.Read("docs/getting-started/quick-start.md")
+	if err := l.createUser(ctx); err != nil {
+		return err
+	}
+	if err := l.followManual(ctx, "docs/getting-started/quick-start.md", "db1",
+		"2. Start the witness", "3. Prepare the database hosts", "If sudo asks for a password", "4. Create the pair",
+	); err != nil {
+		return err
+	}
+	return errors.Join(l.runAsUser(ctx, repeatInit), l.hosts[databases[0]].checkOwners(ctx, "tls", "agent-tls"))
+}
+
+// followManual runs the commands below some headings of a page. A setup whose partner is primary gets the flags that
+// the engine's guide adds for a mirror.
+func (l *testbed) followManual(ctx context.Context, path, primary string, headings ...string) error {
+	page, err := manual.Read(path)
 	if err != nil {
 		return err
 	}
-	blocks := []string{"set -eo pipefail"}
-	for _, heading := range []string{
-		"2. Start the witness", "3. Prepare the database hosts", "If sudo asks for a password", "4. Create the pair",
-	} {
+	var blocks []string
+	for _, heading := range headings {
 		block, err := page.Block(heading, "")
 		if err != nil {
 			return err
 		}
-		blocks = append(blocks, strings.ReplaceAll(block, "db1 --mirror", "db1 --mirror"+l.engine.mirror))
+		blocks = append(blocks, strings.ReplaceAll(block, "--partner "+primary, "--partner "+primary+l.engine.mirror))
 	}
-	script := strings.Join(append(blocks, repeatInit), "\n")
-	if err := l.createUser(ctx); err != nil {
-		return err
-	}
-	if _, err := runCommand(exec.CommandContext(ctx, "ssh", "dba@"+laptop, script)); err != nil {
+	return l.runAsUser(ctx, strings.Join(blocks, "\n"))
+}
+
+// runAsUser runs a script as dba on the laptop.
+func (l *testbed) runAsUser(ctx context.Context, script string) error {
+	if _, err := runCommand(exec.CommandContext(ctx, "ssh", "dba@"+laptop, "set -eo pipefail\n"+script)); err != nil {
 		return err
 	}
 	// The other rows run witnessctl in this program's namespaces, with dba's certificate.
-	_, err = l.runScript(ctx, "scp -qrp dba@"+laptop+`:.config . && sed -i "s|/home/dba|$HOME|" .config/witnessctl.yaml`)
+	_, err := l.runScript(ctx, "scp -qrp dba@"+laptop+`:.config . && sed -i "s|/home/dba|$HOME|" .config/witnessctl.yaml`)
 	return err
 }

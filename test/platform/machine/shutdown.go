@@ -21,12 +21,10 @@ const (
 	released   = 200 * time.Millisecond
 )
 
-// shutdownGroup names shutdownRows on the command line.
+// shutdownGroup names shutdownRows and "adopted" on the command line.
 const shutdownGroup = "shutdown"
 
-// shutdownRows come before any row that restarts a server: "adopted" needs the one that Debian's unit has started.
 var shutdownRows = []row{
-	{name: "adopted", gap: handedOver, once: true, do: rebootAdopted},
 	{name: "primary", gap: handedOver, do: rebootPrimary},
 	{name: "mirror", gap: released, quiet: true, do: rebootMirror},
 	{name: "drained", gap: released, quiet: true, do: switchOffDrained},
@@ -51,16 +49,20 @@ func rebootAdopted(ctx context.Context, l *testbed) error {
 }
 
 func rebootPrimary(ctx context.Context, l *testbed) error {
-	primary, mirror, err := l.currentHosts(ctx)
+	primary, _, err := l.currentHosts(ctx)
 	if err != nil {
 		return err
 	}
+	return l.rebootWithSwitchover(ctx, primary)
+}
+
+func (l *testbed) rebootWithSwitchover(ctx context.Context, primary *host) error {
 	if err := l.rebootCleanly(ctx, primary); err != nil {
 		return err
 	}
 	now, err := l.readState(ctx)
-	return cmp.Or(err, poll.Want(now.Cost.Kind == "PROCEDURE_KIND_SWITCHOVER" && now.Cost.To == mirror.name,
-		"the last change of primary is %+v, want a switchover to %s", now.Cost, mirror.name))
+	return cmp.Or(err, poll.Want(now.Cost.Kind == "PROCEDURE_KIND_SWITCHOVER" && now.Cost.To != primary.name,
+		"the last change of primary is %+v, want a switchover from %s", now.Cost, primary.name))
 }
 
 func rebootMirror(ctx context.Context, l *testbed) error {

@@ -26,13 +26,15 @@ import (
 
 // A testbed is the machines and the administrator's workstation, which is this process's mount namespace.
 type testbed struct {
-	dir      string
-	packages string // the release that is installed
-	engine   engine
-	hosts    map[string]*host
-	next     check.History // how the next row's history begins
-	ordinary *host         // whose database is in no pair any more
-	spare    *host         // its former mirror
+	dir        string
+	packages   string // the release that is installed
+	engine     engine
+	hosts      map[string]*host
+	key, names string         // every machine's authorized_keys and /etc/hosts
+	clients    *workload.Loop // of the current row
+	next       check.History  // how the next row's history begins
+	ordinary   *host          // whose database is in no pair any more
+	spare      *host          // its former mirror
 }
 
 var (
@@ -63,16 +65,12 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbe
 		l.hosts[name] = h
 		fmt.Fprintln(&names, h.address, name)
 	}
-	key, err := l.setUpWorkstation(ctx, names.String())
-	if err != nil {
+	l.names = names.String()
+	if l.key, err = l.setUpWorkstation(ctx, l.names); err != nil {
 		return nil, fmt.Errorf("set up the workstation: %w", err)
 	}
-	common, err := os.Readlink(filepath.Join(dir, "common"))
-	if err != nil {
-		return nil, err
-	}
 	for _, name := range all {
-		if err := errors.Join(l.hosts[name].createDisk(common, key, names.String()), l.hosts[name].start()); err != nil {
+		if err := l.installSystem(l.hosts[name]); err != nil {
 			return nil, fmt.Errorf("start %s: %w", name, err)
 		}
 	}
@@ -82,8 +80,7 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbe
 		}
 	}
 	for _, name := range databases {
-		// MariaDB can hang if it is stopped while it is still starting.
-		if _, err := l.hosts[name].run(ctx, "systemctl is-system-running --wait\n"+e.site); err != nil {
+		if err := l.createDatabase(ctx, l.hosts[name]); err != nil {
 			return nil, err
 		}
 	}
@@ -95,6 +92,21 @@ func newLaboratory(ctx context.Context, dir, packages string, e engine) (*testbe
 	return l, clients.AsOwner(ctx, databases[0], clients.Install)
 }
 
+// installSystem gives a machine a new disk, and starts it.
+func (l *testbed) installSystem(h *host) error {
+	common, err := os.Readlink(filepath.Join(l.dir, "common"))
+	if err != nil {
+		return err
+	}
+	return errors.Join(h.createDisk(common, l.key, l.names), h.start())
+}
+
+func (l *testbed) createDatabase(ctx context.Context, h *host) error {
+	// MariaDB can hang if it is stopped while it is still starting.
+	_, err := h.run(ctx, "systemctl is-system-running --wait\n"+l.engine.site)
+	return err
+}
+
 func (l *testbed) newClients() *workload.Loop {
 	return &workload.Loop{
 		Dialect: workload.For(l.engine.name), Connect: l.engine.connect, First: l.next.First,
@@ -104,8 +116,10 @@ func (l *testbed) newClients() *workload.Loop {
 
 // caughtUp waits until every node follows again.
 func (l *testbed) caughtUp(ctx context.Context) error {
-	_, err := l.runScript(ctx, "until witnessctl status | grep -q '^3 of 3 voting nodes are up'; do sleep 0.1; done")
-	return err
+	return poll.Until(ctx, 3*time.Minute, func() error {
+		_, err := l.runScript(ctx, "witnessctl status | grep '^3 of 3 voting nodes are up'")
+		return err
+	})
 }
 
 func mount(source, target, kind, options string) error {
@@ -214,7 +228,7 @@ func (l *testbed) run(ctx context.Context, rows []row, slack float64) (records [
 			h.Add(check.Progress, "%v", err)
 		}
 		record.Result, record.Took = check.Judge(&h), time.Since(record.At)
-		fmt.Printf("%-10s %s\n", r.name, report.Summarize([]report.Record{record}, nil))
+		fmt.Printf("%-21s %s\n", r.name, report.Summarize([]report.Record{record}, nil))
 		if records = append(records, record); err != nil && r.first {
 			break
 		}
@@ -256,6 +270,7 @@ func (l *testbed) runRow(
 		}
 	}
 	clients := l.newClients()
+	l.clients = clients
 	for range sessions {
 		clients.Start(ctx, databases...)
 	}

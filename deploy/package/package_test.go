@@ -26,7 +26,7 @@ var contents = map[string]string{
 -rw-r--r-- root root /usr/share/bash-completion/completions/witnessctl
 -rw-r--r-- root root /usr/share/doc/witnessctl/CHANGELOG.md
 -rw-r--r-- root root /usr/share/doc/witnessctl/copyright
-Lrwxrwxrwx   /usr/share/doc/witnessctl/docs
+L--------- root root /usr/share/doc/witnessctl/docs
 -rw-r--r-- root root /usr/share/fish/vendor_completions.d/witnessctl.fish
 -rw-r--r-- root root /usr/share/man/man1/witnessctl.1
 MANUAL

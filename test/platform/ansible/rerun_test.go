@@ -99,7 +99,6 @@ func TestRoleOnLaterDays(t *testing.T) {
 	expect("! "+play+"--limit db1", "is still the primary")
 	lab.Host("db1").Kill()
 	run("timeout 180 sh -c 'until witnessctl pair show sales -o json | grep -q ^.....primary.:..db2; do sleep 1; done'")
-	check(t, lab.Host("db1").Wipe())
 	check(t, lab.Host("db1").Start())
 	run("witnessctl pair set sales --rto 2m; sed -i 's/keep: 24/keep: 99/' targets/w3/witnessd/witnessd.yaml")
 	expect(play+"; cat calls", "db2 db1\n", "db1 db2 --mirror token\n", "db3 db2 --replica\n")

@@ -38,7 +38,7 @@ cat >bin/witness-agent <<'END'
 echo $3 $7 $8 $(cat) >>"$HOME/calls"
 [ ! -e /etc/witnessd/witness-agent.yaml ] || exit 0
 install -D /dev/null /etc/witnessd/agent-tls/tls.crt
-cp "$SRC/deploy/config/witness-agent.yaml" /etc/witnessd/
+sed '/"db1:5432"/{s/db1/0.0.0.0/;n;s/""/db1:5432/}' "$SRC/deploy/config/witness-agent.yaml" >/etc/witnessd/witness-agent.yaml
 END
 echo '[ $1 != try-restart ] || { echo $2 >>"$HOME/restarts"; ! grep -q taken:1 /etc/witnessd/$2.yaml; }' >>bin/systemctl
 chmod +x bin/witness-agent bin/witnessctl`

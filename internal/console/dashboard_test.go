@@ -34,10 +34,11 @@ func TestCharts(t *testing.T) {
 	e := p.GetHosts()[0].GetReport().GetEngine()
 	e.MirrorFlushed, e.CommitWait = e.GetPosition()-2048, durationpb.New(1500*time.Microsecond)
 	history := &witnessv1.ListSamplesResponse{}
-	for ago := 15 * time.Minute; ago > 0; ago -= samples.Interval {
+	for ago := 15 * time.Minute; ago > 0; ago -= time.Minute {
 		if ago > 10*time.Minute || ago <= 5*time.Minute {
 			history.Rounds = append(history.Rounds,
-				&witnessv1.SampleRound{At: nodetest.Ago(ago), Pairs: []*witnessv1.PairSample{samples.Measure(p)}})
+				&witnessv1.SampleRound{At: nodetest.Ago(ago), Period: durationpb.New(time.Minute),
+					Pairs: []*witnessv1.PairSample{samples.Measure(p)}})
 		}
 	}
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{p, nodetest.Pair("old")}, func(b *browser) {

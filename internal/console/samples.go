@@ -28,8 +28,9 @@ func (c *Console) loadCharts(ctx context.Context, p *witnessv1.Pair, seen *snaps
 	now := samples.BucketAt(seen.estimateTime())
 	w := sampleWindow{now - samples.Count + 1, make([]*witnessv1.PairSample, samples.Count)}
 	for _, round := range m.GetRounds() {
-		i := samples.BucketAt(round.GetAt().AsTime()) - w.first
-		if i >= 0 && i < samples.Count && len(round.GetPairs()) > 0 {
+		from := int(samples.BucketAt(round.GetAt().AsTime()) - w.first)
+		to := from + max(1, int(round.GetPeriod().AsDuration()/samples.Interval))
+		for i := max(from, 0); i < min(to, samples.Count) && len(round.GetPairs()) > 0; i++ {
 			w.samples[i] = round.GetPairs()[0]
 		}
 	}

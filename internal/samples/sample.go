@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// Interval is the time between two samples of a pair.
+	// Interval is the shortest time between two samples of a pair.
 	Interval = 10 * time.Second
-	// Count is how many samples of a pair are kept.
+	// Count is how many intervals are kept.
 	Count = 360
 )
 

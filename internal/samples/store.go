@@ -4,16 +4,19 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-// Store keeps the last Count rounds. The zero value is empty. It is safe for concurrent use.
+// Store keeps the rounds of the last Count intervals. The zero value is empty. It is safe for concurrent use.
 type Store struct {
 	mu      sync.Mutex
 	buckets [Count]Bucket       // the round in each slot of the rings; 0: none
+	periods [Count]Bucket       // how many intervals each round stands for
 	pairs   map[string]*history // by id
 }
 
@@ -44,6 +47,17 @@ func (r *ring) get(slot Bucket) *float32 {
 	return new(r[slot])
 }
 
+// pairsPerInterval bounds the leader's work, whatever the size of the fleet: more pairs are sampled less often.
+const pairsPerInterval = 2000
+
+// IsDue reports whether the next round is due.
+func (s *Store) IsDue(now Bucket) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	newest := slices.Max(s.buckets[:])
+	return now < newest || now >= newest+s.periods[newest%Count]
+}
+
 // Add stores the next round, and forgets the pairs that are not in it.
 func (s *Store) Add(round *witnessv1.SampleRound) {
 	b := BucketAt(round.GetAt().AsTime())
@@ -52,7 +66,7 @@ func (s *Store) Add(round *witnessv1.SampleRound) {
 	if s.pairs == nil {
 		s.pairs = map[string]*history{}
 	}
-	s.buckets[b%Count] = b
+	s.buckets[b%Count], s.periods[b%Count] = b, Bucket(1+(len(round.GetPairs())-1)/pairsPerInterval)
 	for _, sample := range round.GetPairs() {
 		if s.pairs[sample.GetPair()] == nil {
 			s.pairs[sample.GetPair()] = &history{replicaLag: map[string]*ring{}}
@@ -133,7 +147,8 @@ func (s *Store) List(after Bucket, pairs []string) (rounds []*witnessv1.SampleRo
 		if s.buckets[slot] != b {
 			continue
 		}
-		round := &witnessv1.SampleRound{At: timestamppb.New(b.Start())}
+		period := time.Duration(s.periods[slot]) * Interval
+		round := &witnessv1.SampleRound{At: timestamppb.New(b.Start()), Period: durationpb.New(period)}
 		for _, id := range pairs {
 			if h := s.pairs[id]; h != nil && h.health[slot] != 0 {
 				round.Pairs = append(round.Pairs, h.sampleAt(id, slot))

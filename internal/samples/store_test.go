@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
@@ -14,7 +15,7 @@ import (
 )
 
 func newRound(b Bucket, pairs ...*witnessv1.Pair) *witnessv1.SampleRound {
-	round := &witnessv1.SampleRound{At: timestamppb.New(b.Start())}
+	round := &witnessv1.SampleRound{At: timestamppb.New(b.Start()), Period: durationpb.New(Interval)}
 	for _, p := range pairs {
 		round.Pairs = append(round.Pairs, Measure(p))
 	}
@@ -64,15 +65,18 @@ func TestStoreForgets(t *testing.T) {
 	expectBuckets(t, &s, 1001, 1003, 1004)
 }
 
-func TestListIsPaged(t *testing.T) {
+func TestLargeFleet(t *testing.T) {
 	var s Store
-	for b := range Bucket(6) {
-		round := newRound(b + 1)
-		for i := range pageSamples / 4 {
+	for b := Bucket(1); b <= 18; b++ {
+		if !s.IsDue(b) {
+			continue
+		}
+		round := newRound(b)
+		for i := range 5000 {
 			round.Pairs = append(round.Pairs, &witnessv1.PairSample{Pair: fmt.Sprint(i), Health: 1})
 		}
 		s.Add(round)
 	}
-	expectBuckets(t, &s, 0, 1, 2, 3, 4)
-	expectBuckets(t, &s, 4, 5, 6)
+	expectBuckets(t, &s, 0, 1, 4, 7, 10) // one page
+	expectBuckets(t, &s, 10, 13, 16)
 }

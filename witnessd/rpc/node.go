@@ -76,7 +76,7 @@ func (s *Server) SharedPlaces(ctx context.Context) []*witnessv1.SharedPlace {
 	return s.admin.SharedPlaces(ctx)
 }
 
-// TakeSamples samples all pairs for ListSamples, at most once in an interval. It fails if this node is not the leader.
+// TakeSamples samples all pairs for ListSamples, if a round is due. It fails if this node is not the leader.
 func (s *Server) TakeSamples(ctx context.Context) error { return s.admin.TakeSamples(ctx) }
 
 // CopySamples fetches the next samples that this node lacks from the leader.

@@ -45,7 +45,7 @@ func BenchmarkTakeSamples(b *testing.B) {
 	o.Leading, o.Wall = func() (Term, <-chan struct{}) { return term, nil }, func() int64 { return now }
 	s := New(o)
 	for b.Loop() {
-		now += samples.Interval.Milliseconds()
+		now += samples.Count * samples.Interval.Milliseconds()
 		if err := s.TakeSamples(b.Context()); err != nil {
 			b.Fatal(err)
 		}

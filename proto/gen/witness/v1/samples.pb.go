@@ -9,6 +9,7 @@ package witnessv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -87,13 +88,15 @@ func (PairHealth) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_samples_proto_rawDescGZIP(), []int{0}
 }
 
-// SampleRound holds the samples that the leader took in one interval of 10 s.
+// SampleRound holds the samples that the leader took at one time.
 type SampleRound struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The start of the interval, by the leader's wall clock.
+	// When, by the leader's wall clock, rounded down to 10 s.
 	At *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
 	// One sample for each pair, in no particular order.
-	Pairs         []*PairSample `protobuf:"bytes,2,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	Pairs []*PairSample `protobuf:"bytes,2,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	// When the next round is due: after 10 s for each 2,000 pairs, or part thereof. A longer distance is a gap.
+	Period        *durationpb.Duration `protobuf:"bytes,3,opt,name=period,proto3" json:"period,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +141,13 @@ func (x *SampleRound) GetAt() *timestamppb.Timestamp {
 func (x *SampleRound) GetPairs() []*PairSample {
 	if x != nil {
 		return x.Pairs
+	}
+	return nil
+}
+
+func (x *SampleRound) GetPeriod() *durationpb.Duration {
+	if x != nil {
+		return x.Period
 	}
 	return nil
 }
@@ -238,10 +248,11 @@ var File_witness_v1_samples_proto protoreflect.FileDescriptor
 const file_witness_v1_samples_proto_rawDesc = "" +
 	"\n" +
 	"\x18witness/v1/samples.proto\x12\n" +
-	"witness.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"g\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9a\x01\n" +
 	"\vSampleRound\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12,\n" +
-	"\x05pairs\x18\x02 \x03(\v2\x16.witness.v1.PairSampleR\x05pairs\"\xa5\x03\n" +
+	"\x05pairs\x18\x02 \x03(\v2\x16.witness.v1.PairSampleR\x05pairs\x121\n" +
+	"\x06period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06period\"\xa5\x03\n" +
 	"\n" +
 	"PairSample\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12.\n" +
@@ -290,17 +301,19 @@ var file_witness_v1_samples_proto_goTypes = []any{
 	(*PairSample)(nil),            // 2: witness.v1.PairSample
 	nil,                           // 3: witness.v1.PairSample.ReplicaLagSecondsEntry
 	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
 }
 var file_witness_v1_samples_proto_depIdxs = []int32{
 	4, // 0: witness.v1.SampleRound.at:type_name -> google.protobuf.Timestamp
 	2, // 1: witness.v1.SampleRound.pairs:type_name -> witness.v1.PairSample
-	0, // 2: witness.v1.PairSample.health:type_name -> witness.v1.PairHealth
-	3, // 3: witness.v1.PairSample.replica_lag_seconds:type_name -> witness.v1.PairSample.ReplicaLagSecondsEntry
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 2: witness.v1.SampleRound.period:type_name -> google.protobuf.Duration
+	0, // 3: witness.v1.PairSample.health:type_name -> witness.v1.PairHealth
+	3, // 4: witness.v1.PairSample.replica_lag_seconds:type_name -> witness.v1.PairSample.ReplicaLagSecondsEntry
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_samples_proto_init() }

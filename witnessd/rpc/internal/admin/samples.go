@@ -37,10 +37,10 @@ func (s *Service) ListSamples(
 	return &witnessv1.ListSamplesResponse{AsOf: s.asOf(true), Rounds: rounds}, nil
 }
 
-// TakeSamples samples all pairs, unless the current interval has its round. It fails if this node is not the leader.
+// TakeSamples samples all pairs, if a round is due. It fails if this node is not the leader.
 func (s *Service) TakeSamples(ctx context.Context) error {
 	now := samples.BucketAt(time.UnixMilli(s.Wall()))
-	if s.samples.DropAfter(now); s.samples.Newest() == now {
+	if s.samples.DropAfter(now); !s.samples.IsDue(now) {
 		return nil
 	}
 	all, err := s.readPairs(ctx, "")
@@ -60,10 +60,10 @@ func (s *Service) TakeSamples(ctx context.Context) error {
 	return nil
 }
 
-// CopySamples fetches the next rounds from the leader, unless the current interval has its round.
+// CopySamples fetches the next rounds from the leader, if a round is due.
 func (s *Service) CopySamples(ctx context.Context) error {
 	newest, leader := s.samples.Newest(), s.Group.Leader()
-	if leader == "" || leader == s.NodeID || newest == samples.BucketAt(time.UnixMilli(s.Wall())) {
+	if leader == "" || leader == s.NodeID || !s.samples.IsDue(samples.BucketAt(time.UnixMilli(s.Wall()))) {
 		return nil
 	}
 	conn, err := s.Peers.WaitReady(ctx, leader)

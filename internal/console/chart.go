@@ -65,7 +65,7 @@ type unit struct {
 func distanceUnit(p *witnessv1.Pair) unit {
 	return unit{
 		format:  func(v float64) string { return view.Distance(p, uint64(v)) },
-		roundUp: func(v float64) float64 { return math.Exp2(math.Ceil(math.Log2(max(v, 2)))) },
+		roundUp: func(v float64) float64 { return math.Exp2(math.Ceil(math.Log2(max(v, 4)))) },
 	}
 }
 

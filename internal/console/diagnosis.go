@@ -26,13 +26,10 @@ func (d diagnosis) Style() table.Style {
 // maxDiagnoses limits the panels for pairs on a page that lists many.
 const maxDiagnoses = 2
 
-// diagnoseAll returns the panels of the witness and of the first pairs that are down or unprotected, the worst first.
+// diagnoseAll returns the panels of the witness and of the first pairs, the worst first.
 func diagnoseAll(seen *snapshot, worstFirst []*entry) (list []diagnosis) {
-	for _, e := range worstFirst {
-		if len(list) == maxDiagnoses || !seen.isCurrent() {
-			break
-		}
-		if e.Down() || e.Unprotected() {
+	if seen.isCurrent() {
+		for _, e := range worstFirst[:min(len(worstFirst), maxDiagnoses)] {
 			for _, d := range diagnosePair(seen, e) {
 				d.Title, d.Path = e.GetName(), "/pairs/"+e.GetName()
 				list = append(list, d)
@@ -50,6 +47,8 @@ func diagnoseAll(seen *snapshot, worstFirst []*entry) (list []diagnosis) {
 // diagnosePair returns a pair's panel, if it needs one. Old reports justify no advice, so the witness's replaces it.
 func diagnosePair(seen *snapshot, e *entry) []diagnosis {
 	switch {
+	case !seen.isCurrent() && seen.hasQuorum():
+		return nil
 	case !seen.isCurrent():
 		return diagnoseWitness(seen)
 	case view.Attaching(e.Pair): // it passes without an operator
@@ -62,10 +61,13 @@ func diagnosePair(seen *snapshot, e *entry) []diagnosis {
 
 // diagnoseWitness returns the witness's panel, if it needs one and the state of the nodes is known.
 func diagnoseWitness(seen *snapshot) []diagnosis {
-	if noAnswer := seen.statusPolled && seen.status == nil && !seen.isCurrent(); !noAnswer && !seen.knowsNodes() {
-		return nil
+	switch {
+	case seen.knowsNodes():
+		return newPanel("witness", view.DiagnoseWitness(seen.status))
+	case seen.statusPolled && !seen.hasRecentStatus() && !seen.isCurrent():
+		return newPanel("witness", view.DiagnoseWitness(nil))
 	}
-	return newPanel("witness", view.DiagnoseWitness(seen.status))
+	return nil
 }
 
 func newPanel(id string, d view.Diagnosis) []diagnosis {

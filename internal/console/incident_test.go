@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -84,6 +85,15 @@ func TestNoQuorumNamesDeadNodes(t *testing.T) {
 		for _, path := range []string{"/", "/pairs/till"} {
 			b.expectPage(path, "w1</strong> up, no leader", "w2</strong> unreachable", "w3</strong> unreachable",
 				"start witnessd</code>", `id="name">w1, w2, w3<`)
+		}
+		b.Kill("w1:7401")
+		b.Kill("w2:7401")
+		time.Sleep(time.Minute)
+		for _, path := range []string{"/", "/pairs/till", "/witness"} {
+			page := b.sendRequest(http.MethodGet, path, nil).Body.String()
+			if !strings.Contains(page, "start witnessd</code>") || strings.Contains(page, "up, no leader") {
+				t.Errorf("%s: want a next step, and no living node:\n%s", path, page)
+			}
 		}
 	})
 }

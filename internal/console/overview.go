@@ -149,7 +149,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	}
 	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts),
 		plural(len(hosts), "host is unreachable", "hosts are unreachable")
-	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.Down() || e.Unprotected() }))
+	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.classifyHealth() >= healthWarned }))
 	d.Headline, d.Survives = headlineCell(p, d), survivalCell(p, d)
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }
@@ -176,7 +176,9 @@ func headlineCell(p *snapshot, d overviewData) table.Cell {
 		c = table.Cell{Text: "No pair is down, but a node of the witness is", Style: table.Warn}
 	case d.All == 0 && d.Clusters.All == 0:
 		c.Text = "There are no pairs"
-	case d.Unprotected.All > 0 || d.Clusters.Unprotected > 0 || d.Silent != "":
+	case d.Silent != "":
+		c = table.Cell{Text: "No outage", Style: table.Warn}
+	case d.Unprotected.All > 0 || d.Clusters.Unprotected > 0:
 		c.Style = table.Warn
 	}
 	if d.Silent != "" {

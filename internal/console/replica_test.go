@@ -13,7 +13,7 @@ import (
 func TestReplicaPages(t *testing.T) {
 	p := nodetest.Pair("sales", nodetest.Replicas, nodetest.SiteArmed, nodetest.Silent("db4", time.Minute))
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{p, failedOverPair()}, func(b *browser) {
-		b.expectPage("/", "Nothing is down, 1 host is unreachable", "replica db4: has not reported", `<span class="good">yes`)
+		b.expectPage("/", "No outage, 1 host is unreachable", "replica db4: has not reported", `<span class="good">yes`)
 		b.expectPage("/pairs/sales", `href="/hosts/db3"`, "site standby", "48.0 kB", "db5 would replace a lost mirror",
 			"db3 would take over", "host=db1,db2,db3,db4,db5 ")
 		for _, query := range []string{"rep1", "host%3Ddb3", "replica%3Ddb3"} {

@@ -45,12 +45,14 @@ func (p *snapshot) hasQuorum() bool {
 }
 
 // knowsNodes reports whether the status is recent, and from a node that has tried to reach the others.
-func (p *snapshot) knowsNodes() bool {
+func (p *snapshot) knowsNodes() bool { return p.hasRecentStatus() && !p.alone }
+
+func (p *snapshot) hasRecentStatus() bool {
 	timeout := statusTimeout
 	if p.status.GetLeader() == "" {
 		timeout = statusInterval + leaderlessTimeout
 	}
-	return p.status != nil && !p.alone && clock.Since(p.statusReceived) <= timeout
+	return p.status != nil && clock.Since(p.statusReceived) <= timeout
 }
 
 // isTrusted reports whether anything may be shown in green: the data is current, and the witness has a quorum.

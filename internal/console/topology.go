@@ -19,7 +19,6 @@ type topology struct {
 // copyBox is a host in that picture. Only an unreachable host is drawn in red.
 type copyBox struct {
 	view.Copy
-	Frame       table.Style
 	Unreachable bool
 	Data        string // how its data compares; empty: unknown, or of no interest
 	Best        bool
@@ -34,13 +33,13 @@ type nodeChip struct {
 
 func drawTopology(p *witnessv1.Pair, seen *snapshot) topology {
 	newBox := func(c view.Copy) copyBox {
-		box := copyBox{Copy: c, Frame: c.State.Style}
+		box := copyBox{Copy: c}
 		if p.GetAsOf().GetStale() {
-			box.Frame, box.State.Style = table.Faint, table.Faint
+			box.State.Style = table.Faint
 			return box
 		}
-		if box.Unreachable = !isReachable(p, c.Host); !box.Unreachable && box.Frame == table.Bad {
-			box.Frame, box.State.Text = table.Warn, "host up, "+c.State.Text
+		if box.Unreachable = !isReachable(p, c.Host); !box.Unreachable && c.State.Style == table.Bad {
+			box.State.Style, box.State.Text = table.Warn, "host up, "+c.State.Text
 		}
 		box.Data, box.Best = compareData(p, c.Host)
 		return box

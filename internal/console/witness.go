@@ -18,6 +18,7 @@ type witnessData struct {
 	Periodic  table.Cell // the backups that nodes write
 	Disks     []table.Cell
 	Diagnoses []diagnosis
+	Trouble   string // why there is no status
 	Log       string
 	Expiry    string // of the first node certificate
 }
@@ -26,10 +27,11 @@ type witnessData struct {
 func (c *Console) witnessPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
 	s, alone := p.status, p.alone
-	if s == nil {
+	if !p.hasRecentStatus() {
 		var err error
 		if s, err = c.fetchStatus(r.Context(), true, requestTimeout); err != nil {
-			return page{}, err
+			d := witnessData{Diagnoses: diagnoseWitness(p), Trouble: errorText(err)}
+			return page{Template: "witness", Title: "Witness", Status: http.StatusBadGateway, Data: d}, nil
 		}
 		alone = true // a local view is available at once, even without a leader
 	}

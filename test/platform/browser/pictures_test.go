@@ -11,8 +11,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// For the manual's screenshots, run witnessctl demo, enter "crash db1", "wait", "lose db1", "sleep 20s", "lose db2" and
-// "start db1", and pass the console's URL.
+// For the manual's screenshots, run witnessctl demo --engine postgres, enter "crash db1", "wait", "lose db1",
+// "sleep 20s", "lose db2" and "start db1", and pass the console's URL.
 var playgroundURL = flag.String("docs", "", "write the manual's screenshots to docs/images, from the console at this `URL`")
 
 const (

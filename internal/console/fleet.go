@@ -21,7 +21,7 @@ type tile struct {
 func countFleet(p *snapshot, clusters clusterOverview) (tiles []tile) {
 	counts := map[health]int{}
 	for _, e := range p.pairs {
-		counts[e.classifyHealth()]++
+		counts[e.health]++
 	}
 	add := func(h health, name, about string) {
 		t := tile{name, formatCount(counts[h]), about, pairsPath("is=" + h.String()), h.Style()}

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"github.com/witnessd/witnessd/internal/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -19,8 +18,6 @@ const (
 	healthUnprotected = health(witnessv1.PairHealth_PAIR_HEALTH_UNPROTECTED)
 	healthDown        = health(witnessv1.PairHealth_PAIR_HEALTH_DOWN)
 )
-
-func (e *entry) classifyHealth() health { return health(samples.Classify(e.Pair, e.State.Level)) }
 
 func classifyCluster(c view.Cluster) health {
 	switch {

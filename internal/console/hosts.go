@@ -75,7 +75,7 @@ func compareBools(a, b bool) int {
 func (m *hostSummary) addPair(e *entry) {
 	m.entries = append(m.entries, e)
 	m.Add(e.Pair)
-	m.health = max(m.health, e.classifyHealth())
+	m.health = max(m.health, e.health)
 	if e.Down() {
 		m.Down++
 	}

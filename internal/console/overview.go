@@ -129,7 +129,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	}
 	others := p.pairs
 	if p.isCurrent() {
-		others = p.filterPairs(func(e *entry) bool { return e.classifyHealth() < healthWarned })
+		others = p.filterPairs(func(e *entry) bool { return e.health < healthWarned })
 	} else {
 		d.Down, d.Unprotected, d.Warned = shortList{}, shortList{}, shortList{}
 	}
@@ -149,7 +149,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	}
 	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts),
 		plural(len(hosts), "host is unreachable", "hosts are unreachable")
-	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.classifyHealth() >= healthWarned }))
+	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.health >= healthWarned }))
 	d.Headline, d.Survives = headlineCell(p, d), survivalCell(p, d)
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }

@@ -66,7 +66,7 @@ func (e *entry) matchesWord(word string) bool {
 	case "state=primary-silent": // the name in release 0.2.0, which bookmarks may contain
 		word = "state=primary-unreachable"
 	case "is=healthy", "is=watched":
-		return word == "is="+e.classifyHealth().String()
+		return word == "is="+e.health.String()
 	case "is=warned":
 		return e.Warned()
 	}

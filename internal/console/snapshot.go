@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -67,6 +68,7 @@ func (p *snapshot) estimateTime() time.Time {
 type entry struct {
 	*witnessv1.Pair
 	State   view.State
+	health  health
 	Since   time.Time // when the state began; zero: not known
 	AtLeast bool      // Since is only when the console first saw the state
 	rank    int       // see view.Rank
@@ -80,6 +82,7 @@ func newEntry(p *witnessv1.Pair, before *entry) *entry {
 		e.State = view.State{Word: "arming", Level: view.Attention,
 			Note: p.GetMirror() + " is rejoining as the mirror; the pair then arms automatically"}
 	}
+	e.health = health(samples.Classify(p, e.State.Level))
 	same := before != nil && before.State.Word == e.State.Word
 	switch {
 	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has no older reports
@@ -116,16 +119,16 @@ func (e *entry) sameTags(next *entry) bool {
 }
 
 // Down reports whether the pair lacks a single working primary, including during a change of primary.
-func (e *entry) Down() bool { return e.classifyHealth() == healthDown }
+func (e *entry) Down() bool { return e.health == healthDown }
 
 // Unprotected reports whether losing a host may lose data, or cause an outage that needs an operator.
-func (e *entry) Unprotected() bool { return e.classifyHealth() == healthUnprotected }
+func (e *entry) Unprotected() bool { return e.health == healthUnprotected }
 
 // Watched reports whether the pair is healthy but only monitored by the witness.
-func (e *entry) Watched() bool { return e.classifyHealth() == healthWatched }
+func (e *entry) Watched() bool { return e.health == healthWatched }
 
 // Warned reports whether the pair would fail over but needs attention.
-func (e *entry) Warned() bool { return e.classifyHealth() == healthWarned }
+func (e *entry) Warned() bool { return e.health == healthWarned }
 
 // findPair returns the pair with the given name or id, or nil.
 func (p *snapshot) findPair(name string) *entry {

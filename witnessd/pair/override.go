@@ -64,7 +64,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 }
 
 // isPrimaryInUse reports whether a primary overrules a break glass. One that runs without its mirror does so even while
-// it completes no commit, as with a full disk, because no other copy has its latest commits.
+// it completes no commit, as with a slow disk, because no other copy has its latest commits.
 func isPrimaryInUse(v HostView) bool {
 	rep := v.Current()
 	return v.Serves() || rep.Epoch == v.epoch && rep.Sole && !rep.Engine.Stopped && !rep.LacksMark

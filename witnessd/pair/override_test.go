@@ -13,6 +13,7 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 	}{
 		"has the only copy of its commits": {func(*pair.Report) {}, "a"},
 		"commits wait for the mirror":      {func(r *pair.Report) { r.Sole = false }, "b"},
+		"older than the pair":              {func(r *pair.Report) { r.LacksMark = true }, "b"},
 		"stopped":                          {func(r *pair.Report) { r.Engine.Stopped = true }, "b"},
 	} {
 		t.Run(name, func(t *testing.T) {

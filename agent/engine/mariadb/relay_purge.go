@@ -20,6 +20,10 @@ import (
 //
 // A mirror at such a risk therefore applies serially. The mode cannot change while the applier runs, so a risk that
 // appears later stops the purging instead, until the relay log is large enough to justify restarting replication.
+//
+// Two cases remain: a purge that precedes the health check, and DDL whose GTID event ends a file, which needs no second
+// domain. ReadRelay reports them if a later GTID reveals the gap. A log that begins in the middle of a transaction
+// proves nothing, because the purge of an applied transaction leaves the same.
 
 const (
 	// minRelayFileSize is the size, in bytes, below which a health check may come too late to stop a purge.

@@ -31,12 +31,12 @@ func TestOvertakenTransaction(t *testing.T) {
 		},
 		"small files on a running mirror": func(_, b *host) {
 			b.mustExec(useSmallFiles)
-			b.mustObserve()
+			b.awaitPurgingOff()
 		},
 		"rotations that the agent does not see": func(a, b *host) {
 			a.mustExec(useOtherDomain, "insert into shop.t values (2, 'other domain')")
 			awaitSameRows(a.t, a, b)
-			b.mustObserve()
+			b.awaitPurgingOff()
 			b.mustExec(useSmallFiles)
 		},
 	} {
@@ -54,6 +54,14 @@ func TestOvertakenTransaction(t *testing.T) {
 			}
 		})
 	}
+}
+
+// awaitPurgingOff polls the mirror until it keeps its relay log. On a busy machine, a poll may give up before that.
+func (h *host) awaitPurgingOff() {
+	h.t.Helper()
+	h.awaitState("it stops purging", func(engine.State) bool {
+		return h.queryValue("select @@global.relay_log_purge") == "0"
+	})
 }
 
 // blockOtherDomain commits a transaction of 1 MB whose last row is locked on the mirror b, and then more in domain 0.

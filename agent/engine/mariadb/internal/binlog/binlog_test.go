@@ -100,6 +100,26 @@ func TestPurgedDomain(t *testing.T) {
 	}
 }
 
+// TestPurgedStart checks that a log may begin with the query of DDL whose GTID is purged, but only if that is applied.
+func TestPurgedStart(t *testing.T) {
+	query := make([]byte, eventHeader)
+	query[4], query[9] = eventQuery, eventHeader
+	tail := filepath.Join(t.TempDir(), "log")
+	if err := os.WriteFile(tail, append([]byte(magic), query...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, next := range map[string]string{
+		"transaction": writeLog(t, nil, GTID{0, 1, 11}),
+		"binlog file": writeLog(t, []GTID{{0, 1, 10}}),
+	} {
+		for applied, lost := range map[uint64]bool{9: true, 10: false} {
+			if _, err := ReadRelay([]string{tail, next}, Position{0: {0, 1, applied}}); (err != nil) != lost {
+				t.Errorf("a %s follows, and %d is applied: %v", name, applied, err)
+			}
+		}
+	}
+}
+
 func TestMissingSkipsSharedFiles(t *testing.T) {
 	files := []string{writeLog(t, nil, GTID{0, 1, 1}), writeLog(t, []GTID{{0, 1, 1}}, GTID{0, 1, 2}, GTID{0, 2, 3})}
 	m, err := FindMissing(files, History{{0, 1}: 2})

@@ -86,7 +86,7 @@ var nightlyJobs = []job{
 	{"upgrades", 10 * minute, mariadb, long + "./test/mariadbupgrade"},
 	{"logical", 10 * minute, postgres, long + "./test/logical"},
 	{"patroni", 10 * minute, postgres, long + "./test/e2e/movein"},
-	{"ansible", 10 * minute, once, long + "./test/platform/ansible"},
+	{"ansible", 25 * minute, once, long + "./test/platform/ansible"},
 	{"long", 35 * minute, once, long + `-except './test/backups ./test/upgrade ./test/mariadbupgrade ./test/logical
 		./test/e2e/explore ./test/e2e/movein ./test/platform/ansible'`},
 

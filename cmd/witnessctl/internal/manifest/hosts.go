@@ -40,6 +40,9 @@ func (p *planner) checkRoles() {
 			return
 		case m != nil && h.hasInstance && h.instance != m.GetInstance():
 			p.refusef(h.key, "its instance on %s is %s, not %s; correct the file", h.name, m.GetInstance(), h.instance)
+		case h.replica == nil && view.FindReplica(p.live, h.name).GetReplica().GetDelay().AsDuration() > 0:
+			p.refusef(h.key, "%s is a delayed replica, so it cannot take over; list it under replicas, and %s and %s "+
+				"under hosts", h.name, primary, mirror)
 		case h.replica == nil && !isMember:
 			p.notef("%s is a replica at present; the primary is %s and the mirror %s", h.name, primary, mirror)
 		case h.replica != nil && isMember && h.replica.Delay != nil && *h.replica.Delay > 0:

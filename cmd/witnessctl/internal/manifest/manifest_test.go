@@ -106,6 +106,7 @@ func TestProblems(t *testing.T) {
 		{sales + "pg_hba:", "f:4: pg_hba has no value"},
 		{sales + "replicas: []", "--prune"},
 		{sales + "replicas: [{host: db1}]", "named twice"},
+		{"pairs:\n- name: sales\n  hosts: [db1, rep1]", "f:3: sales: rep1 is a delayed replica"},
 		{sales + "replicas:\n  - host: db3\n  - {host: rep1, spare: true}", "f:6: sales: a delayed replica"},
 		{"pairs: [{name: sales, hosts: [db1, db9]}]", "pair replace-mirror sales --host db9"},
 		{"pairs: [{name: sales, hosts: [db1, db2=hr]}]", "is main, not hr"},

@@ -1,4 +1,9 @@
 ---
+# hostvars lacks the variables of a play and the parameters of a role.
+- name: Tell the other hosts whether this one starts as the mirror
+  ansible.builtin.set_fact:
+    witnessd_mirror: "{{ witnessd_mirror | bool }}"
+
 # Only the witness's own answer shows that a pair does not exist. Any other failure stops the host.
 - name: Ask the witness for the pair
   ansible.builtin.command:

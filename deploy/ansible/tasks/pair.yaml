@@ -20,7 +20,7 @@
 
 - name: Wait for a new or reinstalled standby
   ansible.builtin.command:
-    argv: "{{ ['witnessctl', 'pair', 'wait', witnessd_pair, '--replica', inventory_hostname, '--wait=' ~ witnessd_wait]
+    argv: "{{ ['witnessctl', 'pair', 'wait', witnessd_pair, '--host', inventory_hostname, '--wait=' ~ witnessd_wait]
       + (['--armed'] if witnessd_role == 'mirror' and witnessd_live.mode == 'MODE_AUTOMATIC' else []) }}"
   delegate_to: localhost
   become: false

@@ -17,10 +17,11 @@ db1
 db2
 w3
 [databases]
-db2 witnessd_pair=sales witnessd_mirror=true
+db2 witnessd_pair=sales
 db3 witnessd_pair=sales witnessd_replica=true witnessd_spare=true
 db1 witnessd_pair=sales
 END
+sed -i 's/roles:/vars: {witnessd_mirror: "{{ inventory_hostname == second }}", second: db2}, &/' site.yaml
 mkdir host_vars; echo 'witnessd_policy: {profile: patient, drill_window: off}' >host_vars/db1.yaml
 ln -s "$LAB_BIN/witnessd" bin/
 cat >bin/witnessctl <<'END'
@@ -104,7 +105,7 @@ func TestRoleOnLaterDays(t *testing.T) {
 	expect(play+"; cat calls", "db2 db1\n", "db1 db2 --mirror token\n", "db3 db2 --replica\n")
 
 	t.Log("the spare becomes the mirror, and a colleague without the CA adds variables")
-	run("witnessctl pair wait sales --replica db3; witnessctl pair replace-mirror sales --host db3")
+	run("witnessctl pair wait sales --host db3 --armed; witnessctl pair replace-mirror sales --host db3")
 	run("rm -r calls witness-ca; " + variables)
 	expect(play+"; test ! -e witness-ca; cat calls", "db2 db3\n", "db3 db2 --mirror\n", "db1 db2 --replica\n")
 	expect("witnessctl export; sort restarts | uniq -c", "rto: 2m", "team: sales", "3 witnessd", "3 witness-agent")
@@ -117,6 +118,12 @@ func TestRoleOnLaterDays(t *testing.T) {
 	t.Log("an agent does not start with a new value")
 	expect("! "+play+"--limit db3 -e witnessd_agent_http_listen=taken:1", "keeps its previous configuration")
 	expect("cat targets/db3/witnessd/witness-agent.yaml", `listen: ":7413"`)
+
+	t.Log("a run was killed between writing a configuration and the restart")
+	const config = "targets/db3/witnessd/witness-agent.yaml"
+	run("rm restarts; sed -i.before-restart s/:7413/:7414/ " + config)
+	run(play + "--limit db3 -e witnessd_agent_http_listen=:7414")
+	expect("test ! -e "+config+".before-restart; cat restarts", "witness-agent")
 }
 
 func TestSetKeys(t *testing.T) {

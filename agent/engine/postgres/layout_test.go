@@ -152,3 +152,15 @@ func TestUpdatedBinary(t *testing.T) {
 	runTool(t, "sh", "-c", `cp "$0" "$0.new" && mv "$0.new" "$0"`, library)
 	a.awaitWarning("restart_pending", library)
 }
+
+// TestMissingPreload checks that a library that only the next start would miss blocks a restart.
+func TestMissingPreload(t *testing.T) {
+	startLongTest(t)
+	a, b := newPair(t)
+	for _, h := range []*host{a, b} {
+		h.appendConfig("shared_preload_libraries = 'auto_explain, $libdir/pg_trgm, auth_delay.so, none_such'\n")
+		if w := h.awaitWarning("restart_impossible", "none_such"); !w.BlocksRestart {
+			t.Errorf("%s may be restarted despite %+v", h.name, w)
+		}
+	}
+}

@@ -169,6 +169,7 @@ const pausedByHand = "replay was paused by hand; run select pg_wal_replay_resume
 func (e *Engine) pauseWarning(backlog bool) engine.Warning {
 	return warning.ReplayPaused.If(backlog).Fill(engine.Warning{
 		Text:        "replay was paused by hand",
+		Remedy:      "unless the pause protects rows that were deleted by mistake, resume replay as root",
 		Command:     e.inst.Location("", "").Psql("select pg_wal_replay_resume()"),
 		CommandHost: e.inst.HostName(),
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
@@ -55,6 +56,19 @@ func (e *Engine) restartWarnings(
 		return nil, unanswered
 	}
 	return newRestartWarning(cause.Error()), nil
+}
+
+// preloadWarnings reports a missing library, which PostgreSQL's own check of the configuration does not notice.
+func (e *Engine) preloadWarnings(
+	ctx context.Context, _ *postmaster.Run, ask sqlconn.QueryFunc,
+) ([]engine.Warning, error) {
+	name, err := settings.MissingPreload(e.inst, func(sql string, args ...string) ([]sqlconn.Row, error) {
+		return ask(ctx, sql, args...)
+	})
+	if name == "" {
+		return nil, err
+	}
+	return newRestartWarning(fmt.Sprintf("%s names %q, which is not installed", settings.PreloadSetting, name)), nil
 }
 
 func (e *Engine) checkDataDirMode() error {

@@ -51,6 +51,7 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("WAL archiving", e.checker.ArchiveWarning),
 		e.checkedSource("backup_slots", e.copyBackupSlots),
 		e.checkedSource("whether the server could restart", e.restartWarnings),
+		e.checkedSource("preloaded libraries", e.preloadWarnings),
 		e.checkedSource("whether a rewind or clone would work", e.rejoinWarnings),
 		e.watchLogSettings,
 		e.watchArchive,

@@ -170,6 +170,10 @@ func (x *examiner) checkStopped(ctx context.Context) {
 		return
 	}
 	x.Good("server", "not running; it was %s (system %s)", c.State, c.SystemID)
+	if _, err := x.readSetting(ctx, "port"); err != nil { // Every other setting would fail with the same error.
+		x.Bad("settings", "correct the configuration", "%s", firstLine(err))
+		return
+	}
 	x.checkNeeds(ctx)
 }
 

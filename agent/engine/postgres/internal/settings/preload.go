@@ -4,13 +4,18 @@ package settings
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // loadTimeout bounds one attempt to load the libraries.
@@ -54,4 +59,38 @@ func LoadablePreload(ctx context.Context, in *instance.Instance, args []string) 
 		loadable = append(loadable, name)
 	}
 	return []pgconf.Setting{{Name: PreloadSetting, Value: strings.Join(loadable, ",")}}
+}
+
+// MissingPreload returns a library that the next start needs but would not find, or "". Only the host's own libraries
+// count, because [LoadablePreload] omits the pair's. PostgreSQL cannot try to load them beside a running server.
+func MissingPreload(in *instance.Instance, ask sqlconn.BoundQueryFunc) (string, error) {
+	own, err := (&Applier{Inst: in}).ownPreload(ask)
+	if err != nil || own == "" {
+		return "", err
+	}
+	rows, err := ask(`select (select setting from pg_config where name = 'PKGLIBDIR'),
+		coalesce((select setting from pg_file_settings where lower(name) = 'dynamic_library_path'
+			order by seqno desc limit 1), current_setting('dynamic_library_path'))`)
+	if err != nil {
+		return "", err
+	}
+	mayExist := func(path string) bool {
+		if path = strings.Replace(path, "$libdir", rows[0].Text(0), 1); !filepath.IsAbs(path) {
+			path = in.Path(path)
+		}
+		_, err := os.Stat(path)
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	for _, name := range parseLibraries(own) {
+		paths := []string{name, name + ".so"}
+		if !strings.Contains(name, "/") {
+			for dir := range strings.SplitSeq(rows[0].Text(1), ":") {
+				paths = append(paths, dir+"/"+name, dir+"/"+name+".so")
+			}
+		}
+		if !slices.ContainsFunc(paths, mayExist) {
+			return name, nil
+		}
+	}
+	return "", nil
 }

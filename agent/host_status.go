@@ -43,6 +43,8 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 	for _, w := range e.Warnings {
 		if w.NotReady || w.Severity == hold.SeverityCritical {
 			s.Blocker = cmp.Or(s.Blocker, w.Text)
+		} else if w.BlocksRestart || s.Warning == "" && w.Severity != hold.SeverityNotice {
+			s.Warning = w.Text
 		}
 	}
 	if !st.Managed {

@@ -52,6 +52,7 @@ type Instance struct {
 	Error    string // of the last operation or login
 	Progress string // of a running operation
 	Blocker  string // why a failover would not work
+	Warning  string // the most urgent warning that is neither a blocker nor a notice
 
 	BreakGlassAllowed, BreakGlassActive bool
 	HostsOff                            []string // the hosts that must be off for break glass

@@ -76,6 +76,7 @@ func HostError(text string) string {
 	}
 	for _, words := range [][2]string{
 		{"follow ", "replicate from "},
+		{"promote: step start_server: start the server:", "start the database:"},
 		{"release commits:", "turn synchronous replication off:"},
 		{"hold commits:", "turn synchronous replication on:"},
 	} {

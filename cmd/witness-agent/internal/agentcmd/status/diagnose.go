@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/hoststatus"
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/internal/view"
 )
@@ -35,6 +36,10 @@ func (h host) systemStep(text, unix, windows string) view.NextStep {
 
 func (h host) doctorStep() view.NextStep {
 	return h.agentStep("check this host and its connections", "doctor")
+}
+
+func (h host) fixStep() view.NextStep {
+	return h.agentStep("fix the error on "+h.name+"; to check the fix", "doctor")
 }
 
 func witnessStep() view.NextStep {
@@ -118,6 +123,8 @@ func (h host) describeClients(s hoststatus.Instance) string {
 		return "cannot write on " + h.name
 	case !s.Responsive:
 		return "unknown; their queries may hang on " + h.name
+	case !s.Armed:
+		return "can write on " + h.name + ", but new commits may exist only there"
 	}
 	return "can write on " + h.name
 }
@@ -126,7 +133,7 @@ func (h host) describeClients(s hoststatus.Instance) string {
 func describeDatabase(s hoststatus.Instance) string {
 	switch {
 	case s.Error != "":
-		return s.Error
+		return oldtext.HostError(s.Error)
 	case s.Progress != "":
 		return "the agent is working on the database: " + s.Progress
 	case !s.Responsive:
@@ -137,14 +144,25 @@ func describeDatabase(s hoststatus.Instance) string {
 	return ""
 }
 
+// failsLocally reports whether a primary is down with an error of its own. A standby's error may only result from the
+// loss of its primary.
+func failsLocally(s hoststatus.Instance) bool {
+	return s.Role == hoststatus.Primary && !s.Running && s.Error != ""
+}
+
 // findCause returns the first problem of a host that reaches the witness, or "".
 func (h host) findCause(s hoststatus.Instance) (string, []view.NextStep) {
 	explain := explainStep(s)
 	switch database := describeDatabase(s); {
 	case s.HandingOver:
 		return "a switchover or restart is in progress", []view.NextStep{h.agentStep("wait, and look again", "status")}
+	case !s.PartnerReachable && failsLocally(s):
+		return database + "; also, the agent of " + s.Partner + " is unreachable",
+			[]view.NextStep{h.fixStep(), h.partnerStep(s), explain}
 	case !s.PartnerReachable:
 		return joinCauses("the agent of "+s.Partner+" is unreachable", database), []view.NextStep{h.partnerStep(s), explain}
+	case s.Error != "" && !s.Running:
+		return database, []view.NextStep{h.fixStep(), explain}
 	case database != "":
 		return database, []view.NextStep{explain, h.doctorStep()}
 	case s.Role == hoststatus.Primary && !s.Replicating:
@@ -158,6 +176,8 @@ func (h host) findCause(s hoststatus.Instance) (string, []view.NextStep) {
 	case !s.Armed && s.Role != hoststatus.Replica:
 		return "there is no automatic failover: the pair is paused, or its mirror is not synchronous yet",
 			[]view.NextStep{explain}
+	case s.Warning != "":
+		return s.Warning, []view.NextStep{explain, h.doctorStep()}
 	}
 	return "", nil
 }
@@ -169,6 +189,8 @@ func (h host) findCauseWithoutWitness(s hoststatus.Instance) (string, []view.Nex
 	case s.BreakGlassActive:
 		return joinCauses("break glass is in force; keep "+strings.Join(s.HostsOff, " and ")+" powered off until "+
 			"witnessctl events shows BREAK_GLASS", describeDatabase(s)), steps
+	case s.MayWrite && failsLocally(s):
+		return describeDatabase(s) + "; also, " + lost, []view.NextStep{h.fixStep(), witnessStep()}
 	case s.PartnerReachable:
 		return joinCauses(lost+", so there is no failover, and the loss of either host can stop writes",
 			describeDatabase(s)), append(steps, h.doctorStep())
@@ -193,7 +215,7 @@ func joinCauses(first, second string) string { return strings.TrimSuffix(first+"
 
 func (h host) diagnoseUnpaired(s hoststatus.Instance) view.Diagnosis {
 	d := view.Diagnosis{Level: view.Attention, Clients: "not affected by the agent, which does not control this database"}
-	problem := cmp.Or(describeDatabase(s), s.Blocker)
+	problem := cmp.Or(describeDatabase(s), s.Blocker, s.Warning)
 	switch {
 	case s.Pair == "":
 		d.Why = joinCauses("the agent knows of no pair for it, so there is no failover", problem)

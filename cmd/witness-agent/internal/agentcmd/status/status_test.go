@@ -58,6 +58,24 @@ func TestBreakGlassShowsTheError(t *testing.T) {
 	}
 }
 
+func TestOwnErrorComesFirst(t *testing.T) {
+	for _, witness := range []bool{true, false} {
+		s := hoststatus.Instance{Role: hoststatus.Primary, Partner: "db2", MayWrite: true, WitnessReachable: witness,
+			Error: "a typo"}
+		if d := (host{name: "db1"}).diagnoseInstance(s); !strings.HasPrefix(d.Why, s.Error) || d.Steps[0].Host != "db1" {
+			t.Errorf("%+v: got %+v", s, d)
+		}
+	}
+}
+
+func TestWarningIsNotHealthy(t *testing.T) {
+	s := hoststatus.Instance{Role: hoststatus.Mirror, WitnessReachable: true, PartnerReachable: true, Responsive: true,
+		Running: true, Replicating: true, Armed: true, Warning: "replay was paused by hand"}
+	if d := (host{}).diagnoseInstance(s); d.Healthy() || d.Why != s.Warning {
+		t.Errorf("got %+v", d)
+	}
+}
+
 func TestAgentWithoutReport(t *testing.T) {
 	t.Chdir(t.TempDir()) // keeps the socket's path short
 	t.Setenv("COLUMNS", "0")

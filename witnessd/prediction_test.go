@@ -34,7 +34,7 @@ func TestPredictions(t *testing.T) {
 			}
 		}
 		expect(ask("node=n1"), "", "n1", witnessv1.Fate_FATE_SERVES, "")
-		expect(ask("host=b"), "b", "", witnessv1.Fate_FATE_SERVES, "a serves alone")
+		expect(ask("host=b"), "b", "", witnessv1.Fate_FATE_SERVES, "a runs without a mirror")
 		m := ask("host=a")
 		expect(m, "a", "", witnessv1.Fate_FATE_MOVES, "")
 		if p := m.GetPairs()[0]; p.GetHost() != "b" || p.GetOutage().AsDuration() != 3500*time.Millisecond {

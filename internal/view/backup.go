@@ -33,8 +33,8 @@ func Backup(s *witnessv1.GetStatusResponse) table.Cell {
 	}
 	b := newest.GetBackup()
 	age := max(0, s.GetAt().AsTime().Sub(b.GetLast().AsTime())).Truncate(time.Second)
-	c := table.Cell{Text: table.Clean(fmt.Sprintf("last backup %s ago, on %s in %s", Duration(age), newest.GetId(),
-		b.GetDir()))}
+	c := table.Cell{Text: table.Clean(fmt.Sprintf("last witness backup %s ago, on %s in %s",
+		Duration(age), newest.GetId(), b.GetDir()))}
 	if interval := b.GetInterval().AsDuration(); age > 2*interval+backupGrace {
 		c.Text, c.Style = c.Text+"; OVERDUE, one is due every "+Duration(interval), table.Warn
 	}

@@ -122,3 +122,16 @@ func TestHostErrorsArePlain(t *testing.T) {
 		}
 	}
 }
+
+func TestNoRestartIsAdvisedThatWouldFail(t *testing.T) {
+	const severity = witnessv1.Severity_SEVERITY_WARNING
+	p := nodetest.Pair("sales")
+	p.Hosts[1].Report.Engine.Warning = "two warnings"
+	p.Hosts[1].Report.Engine.Warnings = []*witnessv1.Warning{
+		{Host: "db2", Severity: severity, Code: "restart_pending", Text: "changed", Command: "witnessctl pair restart"},
+		{Host: "db2", Severity: severity, Code: "restart_impossible", Text: "no library", BlocksRestart: true},
+	}
+	if d := view.Diagnose(p, nil); !strings.Contains(d.Why, "no library") || strings.Contains(d.Remedy(), "restart") {
+		t.Errorf("got %+v", d)
+	}
+}

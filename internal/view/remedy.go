@@ -274,7 +274,11 @@ func leadingWarning(p *witnessv1.Pair) *witnessv1.Warning {
 	if i := slices.IndexFunc(list, (*witnessv1.Warning).GetNotReady); i >= 0 {
 		return list[i]
 	}
-	if list = sortBySeverity(slices.Concat(p.GetCondition().GetWarnings(), list)); len(list) > 0 {
+	list = slices.Concat(p.GetCondition().GetWarnings(), list)
+	if i := slices.IndexFunc(list, (*witnessv1.Warning).GetBlocksRestart); i >= 0 {
+		list = slices.Insert(list, 0, list[i]) // the remedy of another warning may be a restart
+	}
+	if list = sortBySeverity(list); len(list) > 0 {
 		return list[0]
 	}
 	return nil

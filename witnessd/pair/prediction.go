@@ -182,11 +182,11 @@ func predictService(r Record, w Watch, now Instant, l Lost) Prediction {
 	case !l.Witness && !l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateServes}
 	case r.Right == RightSole:
-		return on("%s serves alone and needs no lease", r.Primary)
+		return on("%s runs without a mirror and needs no lease", r.Primary)
 	case !l.Witness && p.Engine.NotReady != "":
 		return unknownFate(ReasonCheckFailed, fmt.Sprintf("%s: %s", r.Primary, p.Engine.NotReady))
 	case !l.Witness:
-		return on("commits wait for %v, then %s serves alone", r.Policy.MirrorTimeout, r.Primary)
+		return on("commits wait for %v, then %s runs without a mirror", r.Policy.MirrorTimeout, r.Primary)
 	case mirror:
 		return on("%s grants the leases; nothing fails over until the witness is back", r.Mirror)
 	}

@@ -38,7 +38,7 @@ func TestPredict(t *testing.T) {
 		{"the primary of a mirror that has much to apply", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.ServeIn = time.Minute })
 		}, lost("a"), pair.FateMoves, "", "", 60500 * ms},
-		{"the mirror", as, lost("b"), pair.FateServes, "", "commits wait for 2s, then a serves alone", 0},
+		{"the mirror", as, lost("b"), pair.FateServes, "", "commits wait for 2s, then a runs without a mirror", 0},
 		{"both hosts", as, lost("a", "b"), pair.FateDown, pair.ReasonHostsLost, "both", 0},
 		{"the witness", as, witness, pair.FateServes, "", "b grants the leases", 0},
 		{"the witness and the primary", as, primaryWitness, pair.FateDown, pair.ReasonWitnessLost, "too few nodes", 0},
@@ -46,11 +46,11 @@ func TestPredict(t *testing.T) {
 		{"the witness, while the hosts do not reach each other", func(l *leader) {
 			l.sendReport("a", func(r *pair.Report) { r.HearsPartner = false })
 		}, witness, pair.FateDown, pair.ReasonWitnessLost, "loses both", 0},
-		{"the witness and the mirror of an exposed primary", sole, mirrorWitness, pair.FateServes, "", "alone", 0},
+		{"the witness and the mirror of an exposed primary", sole, mirrorWitness, pair.FateServes, "", "a mirror", 0},
 		{"an exposed primary", sole, lost("a"), pair.FateDown, pair.ReasonExposed, "may lack", 0},
 		{"the witness and an exposed primary", sole, primaryWitness, pair.FateDown, pair.ReasonExposed, "may lack", 0},
 		{"a paused primary", paused, lost("a"), pair.FateDown, pair.ReasonNotAutomatic, "paused", 0},
-		{"the mirror of a paused primary", paused, lost("b"), pair.FateServes, "", "alone", 0},
+		{"the mirror of a paused primary", paused, lost("b"), pair.FateServes, "", "a mirror", 0},
 		{"the primary of a mirror that cannot be promoted", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
 		}, lost("a"), pair.FateDown, pair.ReasonNotPromotable, "it is a clone", 0},

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os/exec"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/test/internal/manual"
 )
@@ -79,6 +80,8 @@ func (l *testbed) followManual(ctx context.Context, path, primary string, headin
 
 // runAsUser runs a script as dba on the laptop.
 func (l *testbed) runAsUser(ctx context.Context, script string) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute) // The manual's loops have no limit.
+	defer cancel()
 	if _, err := runCommand(exec.CommandContext(ctx, "ssh", "dba@"+laptop, "set -eo pipefail\n"+script)); err != nil {
 		return err
 	}

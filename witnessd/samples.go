@@ -6,6 +6,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/samples"
+	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
 const (
@@ -18,12 +19,17 @@ const (
 // keepSamples maintains the history for the console's charts until ctx ends. The leader takes the samples and the
 // followers copy them, so that the history survives the loss of the leader's machine, when it is needed most.
 func (n *Node) keepSamples(ctx context.Context) {
-	lastFollowed := clock.Now()
+	var lastTerm rpc.Term
+	termSeenAt := clock.Now()
 	for clock.Sleep(ctx, sampleCheckInterval) == nil {
+		term, _ := n.currentTerm()
+		if term != lastTerm {
+			lastTerm, termSeenAt = term, clock.Now()
+		}
 		update := n.rpc.TakeSamples
-		if term, _ := n.currentTerm(); term == nil {
-			update, lastFollowed = n.rpc.CopySamples, clock.Now()
-		} else if clock.Since(lastFollowed) < firstSampleDelay+n.rpc.ReportInterval() {
+		if term == nil {
+			update = n.rpc.CopySamples
+		} else if clock.Since(termSeenAt) < firstSampleDelay+n.rpc.ReportInterval() {
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, samples.Interval/2)

@@ -51,6 +51,10 @@ func TestMostDataIsShownOnlyWhenKnown(t *testing.T) {
 			b.Set(lostPrimary(copies...))
 			b.expectAbsent("/pairs/till", "data best")
 		}
+		p := lostPrimary(&witnessv1.CopyState{Host: "db2"}, &witnessv1.CopyState{Host: "db3"}, lost)
+		p.Hosts[1].Report.Engine.SystemId, p.Replicas[0].Host.Report.Engine.SystemId = "new", "old"
+		b.Set(p)
+		b.expectAbsent("/pairs/till", "data best")
 	})
 }
 

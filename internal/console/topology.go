@@ -85,7 +85,7 @@ func compareData(p *witnessv1.Pair, host string) (text string, best bool) {
 		return "behind " + c.GetBehind(), false
 	case c.GetDiverged() != "":
 		return "diverged from " + c.GetDiverged(), false
-	case c.GetUncertain() != "", c.GetReceiving():
+	case c.GetUncertain() != "", c.GetReceiving(), hasUnrelatedCopies(p):
 		return "", false
 	case len(reachable) == 1:
 		return "the only reachable copy", false
@@ -94,6 +94,18 @@ func compareData(p *witnessv1.Pair, host string) (text string, best bool) {
 	default:
 		return "most data", true
 	}
+}
+
+// hasUnrelatedCopies reports whether the reachable hosts hold different databases, as after one was initialized anew.
+// The witness does not compare those, so even an empty database is behind no other.
+func hasUnrelatedCopies(p *witnessv1.Pair) bool {
+	ids := map[string]bool{}
+	for _, h := range view.AllHosts(p) {
+		if id := h.GetReport().GetEngine().GetSystemId(); id != "" && h.GetFresh() {
+			ids[id] = true
+		}
+	}
+	return len(ids) > 1
 }
 
 func drawNode(seen *snapshot, n *witnessv1.NodeStatus) nodeChip {

@@ -64,8 +64,12 @@ func (e *Engine) replayRelay(ctx context.Context) error {
 	if err := e.advanceToBinlog(ctx, l); err != nil {
 		return err
 	}
+	rewound, err := e.rewindUnexecuted(ctx, l)
+	if err != nil {
+		return err
+	}
 	applied, err := e.adminConn.AppliedPosition(ctx)
-	if err == nil && !before.Covers(applied) {
+	if err == nil && (rewound || !before.Covers(applied)) {
 		l, err = e.readRelay(ctx)
 	}
 	if err != nil || len(l.Pending) == 0 {
@@ -81,10 +85,29 @@ func (e *Engine) replayRelay(ctx context.Context) error {
 		if err := e.applyRun(ctx, l.Files, run); err != nil {
 			return err
 		}
+		if rewound, err := e.rewindUnexecuted(ctx, l); err != nil {
+			return err
+		} else if rewound {
+			return errors.New("the applier stopped before it had executed its last statement")
+		}
 	}
 	e.log.InfoContext(ctx, "applied the relay log", slog.Int("transactions", len(l.Pending)),
 		slog.String("last", l.Pending[len(l.Pending)-1].String()), slog.Duration("took", clock.Since(began)))
 	return nil
+}
+
+// rewindUnexecuted takes back the GTID of a statement that the applier has recorded but not executed, and reports
+// whether there was one. Replication must be stopped.
+func (e *Engine) rewindUnexecuted(ctx context.Context, relay binlog.Relay) (bool, error) {
+	logged, applied, err := e.adminConn.GTIDState(ctx)
+	if err != nil {
+		return false, err
+	}
+	executed := relay.Executed(applied, logged.End())
+	if executed.Covers(applied) || e.inst.ReadMeta().Filtered != "" { // The binlog omits what a filter has skipped.
+		return false, nil
+	}
+	return true, e.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", executed.String())
 }
 
 // applyRun has the server apply consecutive transactions of its relay log.

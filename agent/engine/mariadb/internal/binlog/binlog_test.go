@@ -100,14 +100,32 @@ func TestPurgedDomain(t *testing.T) {
 	}
 }
 
-// TestPurgedStart checks that a log may begin with the query of DDL whose GTID is purged, but only if that is applied.
-func TestPurgedStart(t *testing.T) {
-	query := make([]byte, eventHeader)
-	query[4], query[9] = eventQuery, eventHeader
-	tail := filepath.Join(t.TempDir(), "log")
-	if err := os.WriteFile(tail, append([]byte(magic), query...), 0o600); err != nil {
+// writeEvent writes a log with one short event of server 1.
+func writeEvent(t *testing.T, kind byte, body []byte) string {
+	t.Helper()
+	head := [eventHeader]byte{4: kind, 5: 1, 9: byte(eventHeader + len(body))}
+	name := filepath.Join(t.TempDir(), "log")
+	if err := os.WriteFile(name, slices.Concat([]byte(magic), head[:], body), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return name
+}
+
+// TestSplitStatement checks that DDL which spans files counts as unexecuted only if the binlog ends just before it.
+func TestSplitStatement(t *testing.T) {
+	files := []string{writeEvent(t, eventGTID, []byte{0: 10, 12: flagStandalone}), writeEvent(t, eventQuery, nil)}
+	for _, c := range []struct{ applied, logged, want uint64 }{{10, 9, 9}, {10, 10, 10}, {10, 3, 10}, {11, 10, 11}} {
+		applied := Position{0: {0, 1, c.applied}}
+		l, err := ReadRelay(files, applied)
+		if got := l.Executed(applied, Position{0: {0, 1, c.logged}}); err != nil || got[0].Sequence != c.want {
+			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+}
+
+// TestPurgedStart checks that a log may begin with the query of DDL whose GTID is purged, but only if that is applied.
+func TestPurgedStart(t *testing.T) {
+	tail := writeEvent(t, eventQuery, nil)
 	for name, next := range map[string]string{
 		"transaction": writeLog(t, nil, GTID{0, 1, 11}),
 		"binlog file": writeLog(t, []GTID{{0, 1, 10}}),

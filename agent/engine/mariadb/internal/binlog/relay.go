@@ -15,6 +15,20 @@ type Relay struct {
 	// Runs are the pending transactions, split wherever something lies between two of them that must not be applied:
 	// an applied transaction of another domain, or a fragment.
 	Runs [][]Transaction
+
+	split []GTID // of the standalone statements that span files
+}
+
+// Executed returns applied without the statements that only seem to be applied. If the log rotates between the GTID
+// event of DDL and its query, a serial applier records the GTID first. logged, the end of the binlog, then precedes it.
+func (l Relay) Executed(applied, logged Position) Position {
+	executed := maps.Clone(applied)
+	for _, g := range l.split {
+		if last, found := logged[g.Domain]; found && applied[g.Domain] == g && last.Sequence+1 == g.Sequence {
+			executed[g.Domain] = last
+		}
+	}
+	return executed
 }
 
 // Has reports whether g is pending.
@@ -47,6 +61,9 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 	}, func(t Transaction) {
 		reached.Advance(t.GTID)
 		l.History.add(t.GTID)
+		if t.standalone && t.Start.File != t.End.File {
+			l.split = append(l.split, t.GTID)
+		}
 		last, first := applied[t.Domain], !seen[t.Domain]
 		seen[t.Domain] = true
 		if t.Sequence <= last.Sequence {

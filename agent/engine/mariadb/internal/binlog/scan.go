@@ -74,6 +74,8 @@ type Transaction struct {
 	Schema     string // of the first table whose rows it changes
 	// atomic is true if an applier commits it together with its GTID in gtid_slave_pos.
 	atomic bool
+	// standalone is true if it is one statement without BEGIN, such as DDL.
+	standalone bool
 	// afterFragment is true if an incomplete transaction precedes it.
 	afterFragment bool
 }
@@ -156,6 +158,7 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 			s.open.Schema = parseSchema(body)
 		case s.open != nil && s.isLastEvent(kind, body):
 			s.open.End, s.open.atomic = at, kind == eventXID && s.flags&flagTransactional != 0
+			s.open.standalone = s.flags&flagStandalone != 0
 			s.each(*s.open)
 			s.open, s.fragment = nil, false
 		}

@@ -40,6 +40,10 @@ type dataState struct {
 	awaitedAt Instant
 	missing   bool // the last such observation lacked it
 
+	// crashed is set on a standby that has not replicated since its server crashed. Recovery can drop commits that the
+	// server had confirmed, as with MariaDB's relay log, and the marks lag.
+	crashed bool
+
 	attempted lineage.Mark // the mark of the latest OpPromote
 	refused   lineage.Mark // a mark that keeps this host from being the primary
 	timeline  uint64       // the timeline that this host has announced for its next promotion; 0: none

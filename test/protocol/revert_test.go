@@ -276,6 +276,23 @@ func TestRevertedMirror(t *testing.T) {
 				t.Errorf("%d writes were lost; cost %+v", len(w.forgiven), w.record.Cost)
 			}
 		}},
+		{"its server crashes as the primary is lost: the loss is not called zero", func(t *testing.T, w *world) {
+			w.run(time.Second)
+			w.hosts["a"].powerOff()
+			w.hosts["b"].crash()
+			if w.run(20 * time.Second); !w.record.Cost.Served || !w.record.Cost.LossMore {
+				t.Errorf("cost %+v", w.record.Cost)
+			}
+		}},
+		{"it has replicated since its crash: nothing is lost", func(t *testing.T, w *world) {
+			w.run(time.Second)
+			w.hosts["b"].crash()
+			w.run(20 * time.Second)
+			w.hosts["a"].powerOff()
+			if w.run(20 * time.Second); !w.record.Cost.Served || w.record.Cost.LossMore {
+				t.Errorf("cost %+v", w.record.Cost)
+			}
+		}},
 		{"it is not promoted until the loss is accepted", func(t *testing.T, w *world) {
 			revert(t, w, 1)
 			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})

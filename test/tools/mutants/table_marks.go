@@ -26,6 +26,8 @@ func markMutants() []mutant {
 			oneEdit(markFile, "if b.Forced || w.lastKnown", "if w.lastKnown"), mirror},
 		{"rebooted-mirror-lost-nothing", "R27", "The mirror has the mark, so it has everything.",
 			oneEdit(markFile, "case m.OnlyMarksChecked &&", "case false &&"), mirror},
+		{"crashed-mirror-lost-nothing", "R27", "A server recovers everything that it has confirmed.",
+			oneEdit("agent/hold/report.go", " || s.data.crashed)", ")"), mirror},
 		{"resumed-primary-ignores-mark", "R27", "A primary has everything of its own branch.",
 			oneEdit(dataFile, "if d.missing && primary &&", "if false && primary &&"),
 			[]command{singleTest(holdSuite, "TestMarkBeyondOpenPrimary")}},

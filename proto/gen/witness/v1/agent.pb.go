@@ -1014,7 +1014,8 @@ type PairReport struct {
 	LacksMark bool `protobuf:"varint,71,opt,name=lacks_mark,json=lacksMark,proto3" json:"lacks_mark,omitempty"`
 	// Standby: it has acknowledged commits that the primary lacks, and does not rejoin until an operator decides.
 	KeepsCommits bool `protobuf:"varint,72,opt,name=keeps_commits,json=keepsCommits,proto3" json:"keeps_commits,omitempty"`
-	// Standby: it has not replicated since its agent started, so only the marks show whether its disks went back.
+	// Standby: it has not replicated since its agent started or its server crashed, so only the marks show whether its
+	// data went back.
 	OnlyMarksChecked bool `protobuf:"varint,73,opt,name=only_marks_checked,json=onlyMarksChecked,proto3" json:"only_marks_checked,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

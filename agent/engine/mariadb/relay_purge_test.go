@@ -4,6 +4,8 @@ package mariadb
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -54,6 +56,38 @@ func TestOvertakenTransaction(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSplitDDL checks that DDL survives the crash of both servers although its GTID event ends a relay log file, which
+// makes a serial applier record the GTID first.
+func TestSplitDDL(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) { c.Settings["slave_parallel_mode"] = "none" })
+	awaitSameRows(t, a, b)
+	b.mustExec(useSmallFiles, "flush local relay logs")
+	pad := func(bytes int) (fileSize int) {
+		a.mustExec("create database /*" + strings.Repeat("x", bytes) + "*/ if not exists shop")
+		files, err := filepath.Glob(b.cfg.DataDir + "/witness-relay.0*")
+		check(t, err)
+		info, err := os.Stat(files[len(files)-1])
+		check(t, err)
+		return int(info.Size())
+	}
+	first, second := pad(0), pad(0)
+	pad(4080 - second - (second - first))
+	b.awaitState("the padding is applied", func(engine.State) bool {
+		return b.queryValue("select @@gtid_slave_pos") == a.queryValue("select @@gtid_binlog_pos")
+	})
+	check(t, b.openClient("").ExecAll(t.Context(), "begin", "select * from shop.t"))
+	a.mustExec("alter table shop.t add z int")
+	b.awaitState("the applier is blocked", func(engine.State) bool {
+		return b.queryValue(`select count(*) from information_schema.processlist
+			where state = 'Waiting for table metadata lock' and info like 'alter%'`) != "0"
+	})
+	a.crash()
+	b.crash()
+	b.becomePrimary(a)
+	b.mustExec("select z from shop.t")
 }
 
 // awaitPurgingOff polls the mirror until it keeps its relay log. On a busy machine, a poll may give up before that.

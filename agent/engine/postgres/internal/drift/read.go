@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -335,10 +336,11 @@ func ownAddresses(ctx context.Context, advertise string) []string {
 	found, _ := sqlconn.AddressesOf(ctx, advertise) // Without DNS, only the name is known.
 	found = slices.DeleteFunc(found, func(ip net.IP) bool { return ip.String() == "127.0.1.1" })
 	if len(found) == 0 {
-		interfaces, _ := net.InterfaceAddrs()
-		for _, a := range interfaces {
-			if network, ok := a.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
-				found = append(found, network.IP)
+		assigned, _ := netlink.AddrList(nil, netlink.FAMILY_ALL)
+		for _, a := range assigned {
+			// A virtual IP is marked as deprecated, and no replication connection comes from it.
+			if a.IP.IsGlobalUnicast() && a.Flags&unix.IFA_F_DEPRECATED == 0 {
+				found = append(found, a.IP)
 			}
 		}
 	}

@@ -54,7 +54,7 @@ func (v View) Copies(p *witnessv1.Pair) string {
 }
 
 func copyContent(p *witnessv1.Pair, c *witnessv1.CopyState) table.Cell {
-	text, style := "has everything that any reachable copy is known to have", table.Plain
+	text, style := "no other reachable copy is known to have more", table.Plain
 	switch h := findHost(p, c.GetHost()); {
 	case !h.GetFresh():
 		text, style = "unknown: "+overdueText(h, c.GetHost()), table.Warn

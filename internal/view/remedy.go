@@ -203,7 +203,9 @@ func lostPrimarySteps(p *witnessv1.Pair) []NextStep {
 		return []NextStep{agentStep(p, primary, "doctor", fmt.Sprintf(
 			"repair the connection from %s to the witness, and force nothing: %s still reaches it", primary,
 			hostReachingPrimary(p)))}
-	case failsOver(p), checkFailed(p):
+	case checkFailed(p):
+		return slices.Insert(steps, 0, waitStep(p, "wait: "+mirror+" tries to take over, despite a failed check"))
+	case failsOver(p):
 		return slices.Insert(steps, 0, waitStep(p, "wait: "+mirror+" takes over automatically"))
 	case !m.GetFresh() && p.GetSiteFailoverReady():
 		return append(steps, waitStep(p, fmt.Sprintf(

@@ -10,7 +10,8 @@ import (
 // waitingSteps lists the ways to end the wait of a strict pair's commits.
 func waitingSteps(p *witnessv1.Pair) []NextStep {
 	steps := append(exchangeSteps(p), NextStep{Command: pairCommand(p, "set", "--strict=false"),
-		Text: "commit without a synchronous standby, so that new commits may exist only on " + p.GetPrimary()})
+		Text: "commit without a synchronous standby, so that new commits may exist only on " + p.GetPrimary() +
+			" (set --strict again later)"})
 	if findHost(p, p.GetMirror()).GetFresh() && IsCloneBlocked(p) {
 		return steps
 	}

@@ -833,7 +833,7 @@ type Cost struct {
 	Loss *durationpb.Duration `protobuf:"bytes,8,opt,name=loss,proto3" json:"loss,omitempty"`
 	// loss may be understated, because the primary's reports were incomplete.
 	LossMore bool `protobuf:"varint,9,opt,name=loss_more,json=lossMore,proto3" json:"loss_more,omitempty"`
-	// Amount of the old primary's log that was lost (PostgreSQL: bytes of WAL, demo: entries); zero: none, or unknown.
+	// Amount of the old primary's log that was lost (PostgreSQL: bytes of WAL, demo: bytes); zero: none, or unknown.
 	Log           uint64 `protobuf:"varint,10,opt,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -116,10 +116,11 @@ func (v View) renderDiagnoses(s *witnessv1.GetStatusResponse, pairs []*witnessv1
 		}
 	}
 	slices.SortStableFunc(list, func(a, b finding) int { return cmp.Compare(a.Level, b.Level) })
-	var text string
+	var b strings.Builder
 	for _, f := range list[:min(len(list), maxDiagnoses)] {
-		text += v.renderLead(f.pair, f.Diagnosis)
+		b.WriteString(v.renderLead(f.pair, f.Diagnosis))
 	}
+	text := b.String()
 	if more := len(list) - maxDiagnoses; more > 0 {
 		text += fmt.Sprintf("and %d more: see witnessctl pair list\n\n", more)
 	}

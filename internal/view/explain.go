@@ -24,18 +24,18 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 	if Awaited(p) {
 		b.WriteString("\n" + v.Arrivals(p))
 	}
-	text := strings.TrimRight(b.String(), "\n") + "\n"
+	parts := []string{strings.TrimRight(b.String(), "\n") + "\n"}
 	for _, q := range failedFirst(e.GetVerdicts(), func(q *witnessv1.Verdict) bool { return q.GetOk() || q.GetReady() }) {
 		question := q.GetQuestion()
 		if q.GetAsked() == "FAILOVER" && PrimaryUnreachable(p) {
 			question = "may " + p.GetMirror() + " take over automatically?"
 		}
-		text += "\n" + v.renderQuestion(question, q)
+		parts = append(parts, v.renderQuestion(question, q))
 	}
 	if len(e.GetVerdicts()) == 0 {
-		text += "\nthe witness makes no decisions for a pair that is " + StateOf(p).Word + "\n"
+		parts = append(parts, "the witness makes no decisions for a pair that is "+StateOf(p).Word+"\n")
 	}
-	return text
+	return strings.Join(parts, "\n")
 }
 
 // failedFirst returns a copy of list in which the items that pass come last.

@@ -20,7 +20,7 @@ func (r *runner) witnessCommand() *cobra.Command {
 		r.witnessInit())
 }
 
-const witnessInitHelp = `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
+const initHelp = `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
 /etc on that node. The output lists the commands to run. --copy runs them, with scp and ssh; without it nothing
 is sent over the network. With --sudo they log in as you, or as the User in ~/.ssh/config, and call sudo, which
 may ask for your password. Otherwise they log in as root.
@@ -51,7 +51,7 @@ func (r *runner) witnessInit() *cobra.Command {
 	copies, inspected := false, false
 	cmd := &cobra.Command{
 		Use: "init NODE NODE NODE", Short: "generate the configuration and certificates of a new witness",
-		Long: witnessInitHelp,
+		Long: initHelp,
 		Example: `  witnessctl witness init db1 db2 witness1 --copy --sudo
   witnessctl witness init witness2 --join --copy --sudo
   witnessctl witness init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --witness garden`,

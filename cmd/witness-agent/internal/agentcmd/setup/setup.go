@@ -53,15 +53,7 @@ type setup struct {
 // how to do that.
 type StartFunc func(ctx context.Context, out io.Writer, path string, start bool) error
 
-// Command returns the setup command. defaultConfig is the default of --config.
-func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
-	s := setup{
-		find: config.Discover, defaultConfig: defaultConfig, defaultCert: config.Default().TLS.Cert, startAgent: startAgent,
-	}
-	cmd := &cobra.Command{
-		Use:   "setup",
-		Short: "prepare this host for a pair: configuration, certificate and database",
-		Long: `Prepare this host and its PostgreSQL, MariaDB or SQL Server instance for a pair. The command
+const help = `Prepare this host and its PostgreSQL, MariaDB or SQL Server instance for a pair. The command
 
   - finds the server and writes the agent's annotated configuration;
   - gets this host's certificate with a token ("witnessctl token create") from standard input;
@@ -95,7 +87,17 @@ prints the T-SQL to create them and the commands for the other hosts. --mirror o
 and touches no data.
 
 On a terminal, setup prompts for missing values. It is safe to repeat: it keeps an existing configuration,
-certificate and paired database.`,
+certificate and paired database.`
+
+// Command returns the setup command. defaultConfig is the default of --config.
+func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
+	s := setup{
+		find: config.Discover, defaultConfig: defaultConfig, defaultCert: config.Default().TLS.Cert, startAgent: startAgent,
+	}
+	cmd := &cobra.Command{
+		Use:   "setup",
+		Short: "prepare this host for a pair: configuration, certificate and database",
+		Long:  help,
 		Example: `  witnessctl token create --host db1 | ssh db1 sudo witness-agent setup --witness w1,w2,w3 --partner db2
   witnessctl token create --host db2 | ssh db2 sudo witness-agent setup --witness w1,w2,w3 --partner db1 --mirror
   witnessctl token create --host db3 | ssh db3 sudo witness-agent setup --witness w1,w2,w3 --partner db1 --replica

@@ -527,12 +527,14 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 	defer c.Close()
 	var all sync.WaitGroup
 	done := make(chan struct{})
+	defer all.Wait()
+	defer close(done)
 	all.Go(func() {
 		for {
 			select {
 			case <-done:
 				return
-			default:
+			case <-time.After(100 * time.Microsecond): // A busy loop would take a core from the kernel's update.
 				if w.client.canReach(w.host.addrPort(closed.Port)) {
 					t.Error("the closed port was open for a moment")
 				}
@@ -544,8 +546,6 @@ func TestKernelReplacesAnotherLayout(t *testing.T) {
 	o.Services = []StartService{{Service: w.newService("main"), Right: Right{Until: until}}, {Service: closed}}
 	w.openKernel(o)
 	untilCut(t, c, until)
-	close(done)
-	all.Wait()
 }
 
 // A restart takes over the previous run's elements unchanged, regardless of its own state. Instances that it does

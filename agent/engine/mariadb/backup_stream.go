@@ -72,28 +72,20 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 	})
 	defer timeout.Stop()
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
-	for {
-		conn, err := listener.Accept()
-		if err != nil {
-			return fmt.Errorf("wait for the backup stream: %w", errors.Join(context.Cause(ctx), err))
-		}
-		secure := tls.Server(conn, config)
-		header, err := backup.ReadHeader(ctx, secure, wanted.Secret)
-		if err != nil { // Probably a database client.
-			_ = conn.Close()
-			continue
-		}
-		timeout.Stop()
-		defer secure.Close()
-		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-		if err := f.inst.CheckRoom(ctx, f.layout.SpaceNeeds(header.MinSize, header.Parts)); err != nil {
-			return err
-		}
-		if err := f.extractBackup(ctx, secure, header.Size, dir); err != nil || !header.Sequences {
-			return err
-		}
-		return f.receiveSequences(secure, dir)
+	conn, header, err := backup.Accept(ctx, listener, config, wanted.Secret)
+	if err != nil {
+		return fmt.Errorf("wait for the backup stream: %w", err)
 	}
+	timeout.Stop()
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })()
+	if err := f.inst.CheckRoom(ctx, f.layout.SpaceNeeds(header.MinSize, header.Parts)); err != nil {
+		return err
+	}
+	if err := f.extractBackup(ctx, conn, header.Size, dir); err != nil || !header.Sequences {
+		return err
+	}
+	return f.receiveSequences(conn, dir)
 }
 
 // backupAddress returns where to wait for the backup. A server with several addresses may advertise any of them.

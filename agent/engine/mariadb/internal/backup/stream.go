@@ -81,7 +81,7 @@ const MaxFrameSize = 1 << 20
 
 // ReadHeader completes the TLS handshake, reads the header and verifies its secret.
 func ReadHeader(ctx context.Context, conn *tls.Conn, secret string) (Header, error) {
-	const headerTimeout = 2 * time.Second
+	const headerTimeout = 15 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })

@@ -149,7 +149,9 @@ func (l *testbed) setUpWorkstation(ctx context.Context, names string) (string, e
 		return "", err
 	}
 	_, err = l.runScript(ctx, strings.Join([]string{
-		"ip link set lo up", "ip link add " + bridge + " type bridge", "ip addr add " + network + "1/24 dev " + bridge,
+		// Without a fixed MAC address the bridge takes a port's, and unplugging that machine stalls clients for 5 s.
+		"ip link add " + bridge + " address 02:00:00:00:00:01 type bridge",
+		"ip link set lo up", "ip addr add " + network + "1/24 dev " + bridge,
 		"ip link set " + bridge + " up", "ssh-keygen -q -t ed25519 -N '' -f " + ssh + "/key",
 	}, " && "))
 	if err != nil {

@@ -268,6 +268,7 @@ func TestOldBreakGlassAndStuckPrimary(t *testing.T) {
 		a.boot()
 		w.run(20 * time.Second)
 		a.editReport = func(r *pair.Report) { r.Serving = false }
+		w.run(2 * time.Second)
 		b.boot()
 		w.run(10 * time.Second)
 		if w.record.Primary != "a" {

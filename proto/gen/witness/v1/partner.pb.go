@@ -668,6 +668,171 @@ func (x *PasswordResponse) GetPassword() []byte {
 	return nil
 }
 
+// WatchClientsRequest covers all pairs that the two hosts share.
+type WatchClientsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchClientsRequest) Reset() {
+	*x = WatchClientsRequest{}
+	mi := &file_witness_v1_partner_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchClientsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchClientsRequest) ProtoMessage() {}
+
+func (x *WatchClientsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchClientsRequest.ProtoReflect.Descriptor instead.
+func (*WatchClientsRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{7}
+}
+
+// WatchClientsResponse replaces the list of one pair's connections.
+type WatchClientsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// At most 8,192 connections in all.
+	Clients       []*ClientConnections `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchClientsResponse) Reset() {
+	*x = WatchClientsResponse{}
+	mi := &file_witness_v1_partner_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchClientsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchClientsResponse) ProtoMessage() {}
+
+func (x *WatchClientsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchClientsResponse.ProtoReflect.Descriptor instead.
+func (*WatchClientsResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *WatchClientsResponse) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *WatchClientsResponse) GetClients() []*ClientConnections {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// ClientConnections are the TCP connections from one address to one port of a virtual address.
+type ClientConnections struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The virtual address, in 4 or 16 bytes.
+	ServerAddress []byte `protobuf:"bytes,1,opt,name=server_address,json=serverAddress,proto3" json:"server_address,omitempty"`
+	// The port of the database or of the built-in TCP proxy.
+	ServerPort uint32 `protobuf:"varint,2,opt,name=server_port,json=serverPort,proto3" json:"server_port,omitempty"`
+	// The client's address, in 4 or 16 bytes.
+	ClientAddress []byte `protobuf:"bytes,3,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
+	// One for each connection.
+	ClientPorts   []uint32 `protobuf:"varint,4,rep,packed,name=client_ports,json=clientPorts,proto3" json:"client_ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientConnections) Reset() {
+	*x = ClientConnections{}
+	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientConnections) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientConnections) ProtoMessage() {}
+
+func (x *ClientConnections) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
+func (*ClientConnections) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ClientConnections) GetServerAddress() []byte {
+	if x != nil {
+		return x.ServerAddress
+	}
+	return nil
+}
+
+func (x *ClientConnections) GetServerPort() uint32 {
+	if x != nil {
+		return x.ServerPort
+	}
+	return 0
+}
+
+func (x *ClientConnections) GetClientAddress() []byte {
+	if x != nil {
+		return x.ClientAddress
+	}
+	return nil
+}
+
+func (x *ClientConnections) GetClientPorts() []uint32 {
+	if x != nil {
+		return x.ClientPorts
+	}
+	return nil
+}
+
 var File_witness_v1_partner_proto protoreflect.FileDescriptor
 
 const file_witness_v1_partner_proto_rawDesc = "" +
@@ -726,11 +891,22 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x0fPasswordRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\".\n" +
 	"\x10PasswordResponse\x12\x1a\n" +
-	"\bpassword\x18\x01 \x01(\fR\bpassword2\xdd\x01\n" +
+	"\bpassword\x18\x01 \x01(\fR\bpassword\"\x15\n" +
+	"\x13WatchClientsRequest\"c\n" +
+	"\x14WatchClientsResponse\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x127\n" +
+	"\aclients\x18\x02 \x03(\v2\x1d.witness.v1.ClientConnectionsR\aclients\"\xa5\x01\n" +
+	"\x11ClientConnections\x12%\n" +
+	"\x0eserver_address\x18\x01 \x01(\fR\rserverAddress\x12\x1f\n" +
+	"\vserver_port\x18\x02 \x01(\rR\n" +
+	"serverPort\x12%\n" +
+	"\x0eclient_address\x18\x03 \x01(\fR\rclientAddress\x12!\n" +
+	"\fclient_ports\x18\x04 \x03(\rR\vclientPorts2\xb2\x02\n" +
 	"\x0ePartnerService\x12=\n" +
 	"\x04Link\x12\x17.witness.v1.LinkRequest\x1a\x18.witness.v1.LinkResponse(\x010\x01\x12E\n" +
 	"\bDescribe\x12\x1b.witness.v1.DescribeRequest\x1a\x1c.witness.v1.DescribeResponse\x12E\n" +
-	"\bPassword\x12\x1b.witness.v1.PasswordRequest\x1a\x1c.witness.v1.PasswordResponseB\xa4\x01\n" +
+	"\bPassword\x12\x1b.witness.v1.PasswordRequest\x1a\x1c.witness.v1.PasswordResponse\x12S\n" +
+	"\fWatchClients\x12\x1f.witness.v1.WatchClientsRequest\x1a .witness.v1.WatchClientsResponse0\x01B\xa4\x01\n" +
 	"\x0ecom.witness.v1B\fPartnerProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +
 	"Witness\\V1\xe2\x02\x16Witness\\V1\\GPBMetadata\xea\x02\vWitness::V1b\x06proto3"
@@ -747,40 +923,46 @@ func file_witness_v1_partner_proto_rawDescGZIP() []byte {
 	return file_witness_v1_partner_proto_rawDescData
 }
 
-var file_witness_v1_partner_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_witness_v1_partner_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_witness_v1_partner_proto_goTypes = []any{
-	(*LinkRequest)(nil),         // 0: witness.v1.LinkRequest
-	(*LinkResponse)(nil),        // 1: witness.v1.LinkResponse
-	(*PartnerSays)(nil),         // 2: witness.v1.PartnerSays
-	(*DescribeRequest)(nil),     // 3: witness.v1.DescribeRequest
-	(*DescribeResponse)(nil),    // 4: witness.v1.DescribeResponse
-	(*PasswordRequest)(nil),     // 5: witness.v1.PasswordRequest
-	(*PasswordResponse)(nil),    // 6: witness.v1.PasswordResponse
-	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
-	(*EngineState)(nil),         // 8: witness.v1.EngineState
-	(*DataMarks)(nil),           // 9: witness.v1.DataMarks
+	(*LinkRequest)(nil),          // 0: witness.v1.LinkRequest
+	(*LinkResponse)(nil),         // 1: witness.v1.LinkResponse
+	(*PartnerSays)(nil),          // 2: witness.v1.PartnerSays
+	(*DescribeRequest)(nil),      // 3: witness.v1.DescribeRequest
+	(*DescribeResponse)(nil),     // 4: witness.v1.DescribeResponse
+	(*PasswordRequest)(nil),      // 5: witness.v1.PasswordRequest
+	(*PasswordResponse)(nil),     // 6: witness.v1.PasswordResponse
+	(*WatchClientsRequest)(nil),  // 7: witness.v1.WatchClientsRequest
+	(*WatchClientsResponse)(nil), // 8: witness.v1.WatchClientsResponse
+	(*ClientConnections)(nil),    // 9: witness.v1.ClientConnections
+	(*durationpb.Duration)(nil),  // 10: google.protobuf.Duration
+	(*EngineState)(nil),          // 11: witness.v1.EngineState
+	(*DataMarks)(nil),            // 12: witness.v1.DataMarks
 }
 var file_witness_v1_partner_proto_depIdxs = []int32{
 	2,  // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
 	2,  // 1: witness.v1.LinkResponse.pairs:type_name -> witness.v1.PartnerSays
-	7,  // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
-	7,  // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
-	8,  // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
-	7,  // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
-	7,  // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
-	7,  // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
-	9,  // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
-	0,  // 9: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
-	3,  // 10: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
-	5,  // 11: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
-	1,  // 12: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4,  // 13: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6,  // 14: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
+	10, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
+	11, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
+	10, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
+	10, // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
+	10, // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
+	12, // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
+	9,  // 9: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
+	0,  // 10: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
+	3,  // 11: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
+	5,  // 12: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
+	7,  // 13: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
+	1,  // 14: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4,  // 15: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6,  // 16: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	8,  // 17: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_partner_proto_init() }
@@ -795,7 +977,7 @@ func file_witness_v1_partner_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_partner_proto_rawDesc), len(file_witness_v1_partner_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,9 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PartnerService_Link_FullMethodName     = "/witness.v1.PartnerService/Link"
-	PartnerService_Describe_FullMethodName = "/witness.v1.PartnerService/Describe"
-	PartnerService_Password_FullMethodName = "/witness.v1.PartnerService/Password"
+	PartnerService_Link_FullMethodName         = "/witness.v1.PartnerService/Link"
+	PartnerService_Describe_FullMethodName     = "/witness.v1.PartnerService/Describe"
+	PartnerService_Password_FullMethodName     = "/witness.v1.PartnerService/Password"
+	PartnerService_WatchClients_FullMethodName = "/witness.v1.PartnerService/WatchClients"
 )
 
 // PartnerServiceClient is the client API for PartnerService service.
@@ -38,6 +39,9 @@ type PartnerServiceClient interface {
 	// Password returns the replication password for this host's database, so that operators need not copy it. Only the
 	// pair's other host may call it, and it must be authenticated. Agents of earlier releases do not implement it.
 	Password(ctx context.Context, in *PasswordRequest, opts ...grpc.CallOption) (*PasswordResponse, error)
+	// WatchClients reports the TCP connections to the virtual addresses that this host has for pairs with the caller, and
+	// again when they change. The caller ends them if it takes over. Agents of earlier releases do not implement it.
+	WatchClients(ctx context.Context, in *WatchClientsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClientsResponse], error)
 }
 
 type partnerServiceClient struct {
@@ -81,6 +85,25 @@ func (c *partnerServiceClient) Password(ctx context.Context, in *PasswordRequest
 	return out, nil
 }
 
+func (c *partnerServiceClient) WatchClients(ctx context.Context, in *WatchClientsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClientsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &PartnerService_ServiceDesc.Streams[1], PartnerService_WatchClients_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchClientsRequest, WatchClientsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PartnerService_WatchClientsClient = grpc.ServerStreamingClient[WatchClientsResponse]
+
 // PartnerServiceServer is the server API for PartnerService service.
 // All implementations must embed UnimplementedPartnerServiceServer
 // for forward compatibility.
@@ -95,6 +118,9 @@ type PartnerServiceServer interface {
 	// Password returns the replication password for this host's database, so that operators need not copy it. Only the
 	// pair's other host may call it, and it must be authenticated. Agents of earlier releases do not implement it.
 	Password(context.Context, *PasswordRequest) (*PasswordResponse, error)
+	// WatchClients reports the TCP connections to the virtual addresses that this host has for pairs with the caller, and
+	// again when they change. The caller ends them if it takes over. Agents of earlier releases do not implement it.
+	WatchClients(*WatchClientsRequest, grpc.ServerStreamingServer[WatchClientsResponse]) error
 	mustEmbedUnimplementedPartnerServiceServer()
 }
 
@@ -113,6 +139,9 @@ func (UnimplementedPartnerServiceServer) Describe(context.Context, *DescribeRequ
 }
 func (UnimplementedPartnerServiceServer) Password(context.Context, *PasswordRequest) (*PasswordResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Password not implemented")
+}
+func (UnimplementedPartnerServiceServer) WatchClients(*WatchClientsRequest, grpc.ServerStreamingServer[WatchClientsResponse]) error {
+	return status.Error(codes.Unimplemented, "method WatchClients not implemented")
 }
 func (UnimplementedPartnerServiceServer) mustEmbedUnimplementedPartnerServiceServer() {}
 func (UnimplementedPartnerServiceServer) testEmbeddedByValue()                        {}
@@ -178,6 +207,17 @@ func _PartnerService_Password_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PartnerService_WatchClients_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchClientsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PartnerServiceServer).WatchClients(m, &grpc.GenericServerStream[WatchClientsRequest, WatchClientsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PartnerService_WatchClientsServer = grpc.ServerStreamingServer[WatchClientsResponse]
+
 // PartnerService_ServiceDesc is the grpc.ServiceDesc for PartnerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +240,11 @@ var PartnerService_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _PartnerService_Link_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "WatchClients",
+			Handler:       _PartnerService_WatchClients_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "witness/v1/partner.proto",

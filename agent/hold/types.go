@@ -285,6 +285,7 @@ type PartnerMessage struct {
 	MirrorOptional     bool          // primary: commits are released because the mirror's host is drained or shutting down
 	Engine             Observation
 	GateAddress        string   // for the partner's TCP proxy; not used here
+	PausesPoolers      bool     // the sender may have paused PgBouncer; not used here
 	Serving            bool     // for the partner's TCP proxy; not used here
 	Addresses          []string // the host's virtual IP addresses; not used here
 

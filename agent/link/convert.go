@@ -93,7 +93,16 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Delays:                    encodeDelays(p.Delays),
+		GateAddress:               wire.LimitText(p.GateAddress),
+		SessionsCut:               encodeSessionsCut(p.SessionsCut),
 	}
+}
+
+func encodeSessionsCut(c SessionsCut) *witnessv1.SessionsCut {
+	if c.Epoch == 0 {
+		return nil
+	}
+	return &witnessv1.SessionsCut{Epoch: uint64(c.Epoch), Sessions: c.Sessions, Busy: c.Busy}
 }
 
 func programState(s ProgramState) *witnessv1.ProgramState {

@@ -73,6 +73,15 @@ type PairReport struct {
 	CanReclone, CanUpgrade bool // the engine has these capabilities
 
 	Delays timing.Delays // for display only
+
+	GateAddress string // where clients reach the gate; empty if there is none
+	SessionsCut SessionsCut
+}
+
+// SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.
+type SessionsCut struct {
+	Epoch          hold.Epoch
+	Sessions, Busy uint32
 }
 
 // ProgramOrder asks for a program by its name in this host's configuration. It is run once for each campaign.

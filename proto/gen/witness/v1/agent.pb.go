@@ -1017,8 +1017,12 @@ type PairReport struct {
 	// Standby: it has not replicated since its agent started or its server crashed, so only the marks show whether its
 	// data went back.
 	OnlyMarksChecked bool `protobuf:"varint,73,opt,name=only_marks_checked,json=onlyMarksChecked,proto3" json:"only_marks_checked,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Where clients reach the instance's built-in TCP proxy; empty: it has none, or the agent is older.
+	GateAddress string `protobuf:"bytes,80,opt,name=gate_address,json=gateAddress,proto3" json:"gate_address,omitempty"`
+	// What this agent's last handover cut; absent: there was none, or the sessions could not be counted.
+	SessionsCut   *SessionsCut `protobuf:"bytes,81,opt,name=sessions_cut,json=sessionsCut,proto3,oneof" json:"sessions_cut,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PairReport) Reset() {
@@ -1492,6 +1496,84 @@ func (x *PairReport) GetOnlyMarksChecked() bool {
 	return false
 }
 
+func (x *PairReport) GetGateAddress() string {
+	if x != nil {
+		return x.GateAddress
+	}
+	return ""
+}
+
+func (x *PairReport) GetSessionsCut() *SessionsCut {
+	if x != nil {
+		return x.SessionsCut
+	}
+	return nil
+}
+
+// SessionsCut counts the client sessions that were open just before a primary stopped for a handover.
+type SessionsCut struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The epoch that the primary gave up.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// All sessions, idle ones included.
+	Sessions uint32 `protobuf:"varint,2,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	// Those that were running a statement or had a transaction open.
+	Busy          uint32 `protobuf:"varint,3,opt,name=busy,proto3" json:"busy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionsCut) Reset() {
+	*x = SessionsCut{}
+	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionsCut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionsCut) ProtoMessage() {}
+
+func (x *SessionsCut) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionsCut.ProtoReflect.Descriptor instead.
+func (*SessionsCut) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SessionsCut) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SessionsCut) GetSessions() uint32 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *SessionsCut) GetBusy() uint32 {
+	if x != nil {
+		return x.Busy
+	}
+	return 0
+}
+
 // The worst delays that an agent has measured in the last ten minutes, rounded up. No decision depends on them.
 type Delays struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1509,7 +1591,7 @@ type Delays struct {
 
 func (x *Delays) Reset() {
 	*x = Delays{}
-	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1603,7 @@ func (x *Delays) String() string {
 func (*Delays) ProtoMessage() {}
 
 func (x *Delays) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[9]
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1616,7 @@ func (x *Delays) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delays.ProtoReflect.Descriptor instead.
 func (*Delays) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Delays) GetWitnessMs() uint32 {
@@ -1578,7 +1660,7 @@ type ProgramOrder struct {
 
 func (x *ProgramOrder) Reset() {
 	*x = ProgramOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1672,7 @@ func (x *ProgramOrder) String() string {
 func (*ProgramOrder) ProtoMessage() {}
 
 func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1685,7 @@ func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramOrder.ProtoReflect.Descriptor instead.
 func (*ProgramOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProgramOrder) GetCampaign() string {
@@ -1637,7 +1719,7 @@ type ProgramState struct {
 
 func (x *ProgramState) Reset() {
 	*x = ProgramState{}
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1731,7 @@ func (x *ProgramState) String() string {
 func (*ProgramState) ProtoMessage() {}
 
 func (x *ProgramState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1744,7 @@ func (x *ProgramState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramState.ProtoReflect.Descriptor instead.
 func (*ProgramState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ProgramState) GetOrder() *ProgramOrder {
@@ -1708,7 +1790,7 @@ type VirtualAddress struct {
 
 func (x *VirtualAddress) Reset() {
 	*x = VirtualAddress{}
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1802,7 @@ func (x *VirtualAddress) String() string {
 func (*VirtualAddress) ProtoMessage() {}
 
 func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1815,7 @@ func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualAddress.ProtoReflect.Descriptor instead.
 func (*VirtualAddress) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VirtualAddress) GetAddress() string {
@@ -1781,7 +1863,7 @@ type HookResult struct {
 
 func (x *HookResult) Reset() {
 	*x = HookResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1875,7 @@ func (x *HookResult) String() string {
 func (*HookResult) ProtoMessage() {}
 
 func (x *HookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1888,7 @@ func (x *HookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HookResult.ProtoReflect.Descriptor instead.
 func (*HookResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HookResult) GetSequence() uint64 {
@@ -1892,7 +1974,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +1986,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +1999,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Answer) GetSequence() uint64 {
@@ -2072,7 +2154,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2166,7 @@ func (x *PairAnswer) String() string {
 func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2179,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PairAnswer) GetPair() string {
@@ -2339,7 +2421,7 @@ type ReplicaLag struct {
 
 func (x *ReplicaLag) Reset() {
 	*x = ReplicaLag{}
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2433,7 @@ func (x *ReplicaLag) String() string {
 func (*ReplicaLag) ProtoMessage() {}
 
 func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2446,7 @@ func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaLag.ProtoReflect.Descriptor instead.
 func (*ReplicaLag) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReplicaLag) GetReplayed() *durationpb.Duration {
@@ -2403,7 +2485,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2497,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2510,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskOrder) GetKind() TaskKind {
@@ -2465,7 +2547,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2477,7 +2559,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2490,7 +2572,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskResult) GetOrder() *TaskOrder {
@@ -2564,7 +2646,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xd8\x13\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xcd\x14\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2639,7 +2721,14 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"lacks_mark\x18G \x01(\bR\tlacksMark\x12#\n" +
 	"\rkeeps_commits\x18H \x01(\bR\fkeepsCommits\x12,\n" +
-	"\x12only_marks_checked\x18I \x01(\bR\x10onlyMarksChecked\"\x82\x01\n" +
+	"\x12only_marks_checked\x18I \x01(\bR\x10onlyMarksChecked\x12!\n" +
+	"\fgate_address\x18P \x01(\tR\vgateAddress\x12?\n" +
+	"\fsessions_cut\x18Q \x01(\v2\x17.witness.v1.SessionsCutH\x00R\vsessionsCut\x88\x01\x01B\x0f\n" +
+	"\r_sessions_cut\"S\n" +
+	"\vSessionsCut\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\bsessions\x18\x02 \x01(\rR\bsessions\x12\x12\n" +
+	"\x04busy\x18\x03 \x01(\rR\x04busy\"\x82\x01\n" +
 	"\x06Delays\x12\x1d\n" +
 	"\n" +
 	"witness_ms\x18\x01 \x01(\rR\twitnessMs\x12\x1d\n" +
@@ -2772,7 +2861,7 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
 	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
@@ -2786,96 +2875,98 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*Heartbeat)(nil),           // 9: witness.v1.Heartbeat
 	(*Pulse)(nil),               // 10: witness.v1.Pulse
 	(*PairReport)(nil),          // 11: witness.v1.PairReport
-	(*Delays)(nil),              // 12: witness.v1.Delays
-	(*ProgramOrder)(nil),        // 13: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 14: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 15: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 16: witness.v1.HookResult
-	(*Answer)(nil),              // 17: witness.v1.Answer
-	(*PairAnswer)(nil),          // 18: witness.v1.PairAnswer
-	(*ReplicaLag)(nil),          // 19: witness.v1.ReplicaLag
-	(*TaskOrder)(nil),           // 20: witness.v1.TaskOrder
-	(*TaskResult)(nil),          // 21: witness.v1.TaskResult
-	(*durationpb.Duration)(nil), // 22: google.protobuf.Duration
-	(*ClusterReport)(nil),       // 23: witness.v1.ClusterReport
-	(*Member)(nil),              // 24: witness.v1.Member
-	(*EngineState)(nil),         // 25: witness.v1.EngineState
-	(*SharedState)(nil),         // 26: witness.v1.SharedState
-	(*DrillState)(nil),          // 27: witness.v1.DrillState
-	(*Replica)(nil),             // 28: witness.v1.Replica
-	(*DataMarks)(nil),           // 29: witness.v1.DataMarks
-	(*ClusterAnswer)(nil),       // 30: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 31: witness.v1.Stage
-	(Right)(0),                  // 32: witness.v1.Right
-	(Mode)(0),                   // 33: witness.v1.Mode
-	(*Policy)(nil),              // 34: witness.v1.Policy
-	(*Procedure)(nil),           // 35: witness.v1.Procedure
-	(*Shared)(nil),              // 36: witness.v1.Shared
-	(*DrillOrder)(nil),          // 37: witness.v1.DrillOrder
+	(*SessionsCut)(nil),         // 12: witness.v1.SessionsCut
+	(*Delays)(nil),              // 13: witness.v1.Delays
+	(*ProgramOrder)(nil),        // 14: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 15: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 16: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 17: witness.v1.HookResult
+	(*Answer)(nil),              // 18: witness.v1.Answer
+	(*PairAnswer)(nil),          // 19: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 20: witness.v1.ReplicaLag
+	(*TaskOrder)(nil),           // 21: witness.v1.TaskOrder
+	(*TaskResult)(nil),          // 22: witness.v1.TaskResult
+	(*durationpb.Duration)(nil), // 23: google.protobuf.Duration
+	(*ClusterReport)(nil),       // 24: witness.v1.ClusterReport
+	(*Member)(nil),              // 25: witness.v1.Member
+	(*EngineState)(nil),         // 26: witness.v1.EngineState
+	(*SharedState)(nil),         // 27: witness.v1.SharedState
+	(*DrillState)(nil),          // 28: witness.v1.DrillState
+	(*Replica)(nil),             // 29: witness.v1.Replica
+	(*DataMarks)(nil),           // 30: witness.v1.DataMarks
+	(*ClusterAnswer)(nil),       // 31: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 32: witness.v1.Stage
+	(Right)(0),                  // 33: witness.v1.Right
+	(Mode)(0),                   // 34: witness.v1.Mode
+	(*Policy)(nil),              // 35: witness.v1.Policy
+	(*Procedure)(nil),           // 36: witness.v1.Procedure
+	(*Shared)(nil),              // 37: witness.v1.Shared
+	(*DrillOrder)(nil),          // 38: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
 	9,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
 	6,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	17, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	18, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
 	8,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
 	7,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	22, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	23, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
 	11, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
 	10, // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	22, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	23, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
-	24, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	22, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	23, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	24, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	25, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	23, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	22, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	22, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	25, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	16, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	26, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	15, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	27, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	14, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	22, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	28, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	19, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	23, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	23, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	26, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	17, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	27, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	16, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	28, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	15, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	23, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	29, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	20, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
 	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	22, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	21, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
-	12, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
-	29, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
-	13, // 30: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	22, // 31: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	18, // 32: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	22, // 33: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	30, // 34: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	31, // 35: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	32, // 36: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	33, // 37: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	34, // 38: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	22, // 39: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	35, // 40: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	24, // 41: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	22, // 42: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	36, // 43: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	37, // 44: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	13, // 45: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	22, // 46: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	28, // 47: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	20, // 48: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	29, // 49: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
-	22, // 50: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	22, // 51: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	22, // 52: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 53: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	20, // 54: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 55: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 56: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	56, // [56:57] is the sub-list for method output_type
-	55, // [55:56] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	23, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	22, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
+	13, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
+	30, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
+	12, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
+	14, // 31: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	23, // 32: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	19, // 33: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	23, // 34: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	31, // 35: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	32, // 36: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	33, // 37: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	34, // 38: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	35, // 39: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	23, // 40: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	36, // 41: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	25, // 42: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	23, // 43: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	37, // 44: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	38, // 45: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	14, // 46: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	23, // 47: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	29, // 48: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	21, // 49: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	30, // 50: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	23, // 51: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	23, // 52: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	23, // 53: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 54: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	21, // 55: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 56: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 57: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	57, // [57:58] is the sub-list for method output_type
+	56, // [56:57] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -2896,13 +2987,14 @@ func file_witness_v1_agent_proto_init() {
 		(*SessionResponse_Nudge)(nil),
 	}
 	file_witness_v1_agent_proto_msgTypes[3].OneofWrappers = []any{}
+	file_witness_v1_agent_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -236,8 +236,10 @@ type PartnerSays struct {
 	Marks *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
 	// Response: the witness has not answered the sender recently, and so could not promote it.
 	WitnessUnreachable bool `protobuf:"varint,71,opt,name=witness_unreachable,json=witnessUnreachable,proto3" json:"witness_unreachable,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The sender may have paused PgBouncer, or is about to. If the sender is lost, the receiver resumes it.
+	PausesPoolers bool `protobuf:"varint,80,opt,name=pauses_poolers,json=pausesPoolers,proto3" json:"pauses_poolers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartnerSays) Reset() {
@@ -462,6 +464,13 @@ func (x *PartnerSays) GetMarks() *DataMarks {
 func (x *PartnerSays) GetWitnessUnreachable() bool {
 	if x != nil {
 		return x.WitnessUnreachable
+	}
+	return false
+}
+
+func (x *PartnerSays) GetPausesPoolers() bool {
+	if x != nil {
+		return x.PausesPoolers
 	}
 	return false
 }
@@ -849,7 +858,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
 	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
-	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xaf\b\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xd6\b\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -881,7 +890,8 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\n" +
 	"engine_age\x180 \x01(\v2\x19.google.protobuf.DurationR\tengineAge\x12+\n" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12/\n" +
-	"\x13witness_unreachable\x18G \x01(\bR\x12witnessUnreachable\";\n" +
+	"\x13witness_unreachable\x18G \x01(\bR\x12witnessUnreachable\x12%\n" +
+	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +

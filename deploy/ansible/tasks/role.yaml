@@ -27,7 +27,7 @@
 - name: Refuse to guess which host has the data
   ansible.builtin.fail:
     msg: The new pair {{ witnessd_pair }} needs one host with witnessd_mirror, and one with neither that nor
-      witnessd_replica, which has the data.
+      witnessd_replica, which has the data. Set witnessd_pair and witnessd_replica in the inventory, not in the play.
   when: not witnessd_live and (witnessd_first_primaries | length != 1 or witnessd_first_mirrors | length != 1)
 
 - name: Refuse to replace a member

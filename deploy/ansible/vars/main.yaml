@@ -12,12 +12,16 @@ witnessd_has_ca: "{{ (witnessd_authority ~ '/ca.crt') is file }}"
 witnessd_hosts: "{{ groups[witnessd_databases] | map('extract', hostvars)
   | selectattr('witnessd_pair', 'defined') | selectattr('witnessd_pair', 'equalto', witnessd_pair)
   | map(attribute='inventory_hostname') | list }}"
-witnessd_first_mirrors: "{{ witnessd_hosts
+witnessd_declared_mirrors: "{{ witnessd_hosts
   | zip(witnessd_hosts | map('extract', hostvars, 'witnessd_mirror') | map('default', false) | map('bool'))
   | selectattr(1) | map('first') | list }}"
 witnessd_first_replicas: "{{ witnessd_hosts
   | zip(witnessd_hosts | map('extract', hostvars, 'witnessd_replica') | map('default', false) | map('bool'))
   | selectattr(1) | map('first') | list }}"
+# A play's variables are unknown for the hosts of later batches. Such a host is taken for the mirror if no other is;
+# its own batch checks that before the pair is created.
+witnessd_first_mirrors: "{{ witnessd_declared_mirrors or witnessd_hosts | difference(witnessd_first_replicas)
+  | map('extract', hostvars) | rejectattr('witnessd_mirror', 'defined') | map(attribute='inventory_hostname') | list }}"
 witnessd_first_primaries: "{{ witnessd_hosts | difference(witnessd_first_mirrors + witnessd_first_replicas) }}"
 
 # The present roles. The inventory counts only until the witness has the pair.

@@ -91,9 +91,9 @@ func TestRoleOnLaterDays(t *testing.T) {
 	}
 	const play = play + "-e witnessd_wait=3m "
 	run(threeMachines + "; echo [] >roles/witnessd/tasks/packages.yaml")
-	expect(play+"; head -1 calls", "db1 db2 token\n")
-	expect("cat calls; witnessctl export", "db2 db1 --mirror token", "db3 db1 --replica token", "profile: patient",
-		"host: db3=db, spare: true")
+	run(play + `-e '{"batch": [1, 9]}'`) // db1 is set up before its mirror is known.
+	expect("cat calls; witnessctl export", "db1 db2 token\n", "db2 db1 --mirror token", "db3 db1 --replica token",
+		"profile: patient", "host: db3=db, spare: true")
 
 	t.Log("db1 is reinstalled, first while it is the primary")
 	run("rm -r calls targets/db1/witnessd/*")
@@ -102,7 +102,8 @@ func TestRoleOnLaterDays(t *testing.T) {
 	run("timeout 180 sh -c 'until witnessctl pair show sales -o json | grep -q ^.....primary.:..db2; do sleep 1; done'")
 	check(t, lab.Host("db1").Start())
 	run("witnessctl pair set sales --rto 2m; sed -i 's/keep: 24/keep: 99/' targets/w3/witnessd/witnessd.yaml")
-	expect(play+"; cat calls", "db2 db1\n", "db1 db2 --mirror token\n", "db3 db2 --replica\n")
+	expect(play+"; head -1 calls", "db2 db1\n")
+	expect("cat calls", "db1 db2 --mirror token\n", "db3 db2 --replica\n")
 
 	t.Log("the spare becomes the mirror, and a colleague without the CA adds variables")
 	run("witnessctl pair wait sales --host db3 --armed; witnessctl pair replace-mirror sales --host db3")

@@ -30,6 +30,7 @@ for m in w1 w2 w3 db1 db2 db3; do
   { cat /etc/group; echo witnessd:x:4711:; } >targets/$m/group
   [ ! -e /etc/witnessd ] || mknod targets/$m/witnessd c 0 0 # A whiteout hides this machine's own.
 done
+printf '[defaults]\ninternal_poll_interval=0.02\n' >ansible.cfg # The default of 1 ms wastes CPU.
 printf '[witness]\nw1\nw2\nw3\n[databases]\ndb1\n' >inventory
 echo '[{hosts: all, gather_facts: false, serial: "{{ batch | default(9) }}", roles: [witnessd]}]' >site.yaml`
 

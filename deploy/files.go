@@ -22,6 +22,8 @@ var (
 	NodeUnit string
 	//go:embed systemd/witness-agent.service
 	AgentUnit string
+	//go:embed haproxy/haproxy.cfg
+	HAProxyConfig string
 	//go:embed ansible/files/inspect.sh
 	InspectScript string
 

@@ -14,6 +14,7 @@ type SessionLister interface {
 
 // ClientSession is one client's connection to the database.
 type ClientSession struct {
+	ID string // the process or connection ID
 	// Name identifies the session to an operator. It has no statement text, which may contain private data.
 	Name string
 	// Busy is true while a statement runs or a transaction is open, and Age is for how long that has been so.

@@ -1,0 +1,47 @@
+package clientconfig
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// HAProxy adapts example, the text of deploy/haproxy/haproxy.cfg, to a pair.
+func HAProxy(p Pair, example string) (string, error) {
+	if _, _, err := p.resolveRoute(ViaHosts); err != nil {
+		return "", err
+	}
+	for _, h := range p.Hosts {
+		if h.HTTP == (Address{}) {
+			return "", fmt.Errorf(`health checks cannot reach the agent of %q; set its http.listen to ":7413"`, h.Name)
+		}
+		if err := cmp.Or(checkName("host", h.Name), checkName("instance", h.Instance), checkAddresses(h.HTTP)); err != nil {
+			return "", err
+		}
+	}
+	// A section has one path for all servers, so it can name the instance only if all hosts call it the same.
+	if name := p.Hosts[0].Instance; !slices.ContainsFunc(p.Hosts, func(h Host) bool { return h.Instance != name }) {
+		example = strings.ReplaceAll(example, "httpchk OPTIONS /", "httpchk OPTIONS /"+name+"/")
+	}
+	var b strings.Builder
+	for line := range strings.Lines(example) {
+		switch {
+		case !strings.HasPrefix(strings.TrimSpace(line), "server "):
+			b.WriteString(line)
+		case strings.Contains(line, "db1"): // the pattern for all hosts
+			for _, h := range p.Hosts {
+				b.WriteString(h.fillServerLine(line))
+			}
+		}
+	}
+	return b.String(), nil
+}
+
+func (h Host) fillServerLine(line string) string {
+	check := fmt.Sprintf("port %d", h.HTTP.Port)
+	if h.HTTP.Host != h.Database.Host {
+		check = "addr " + h.HTTP.Host + " " + check
+	}
+	return strings.NewReplacer("db1:5432", h.Database.String(), "db1", h.Name, "port 7413", check).Replace(line)
+}

@@ -299,6 +299,7 @@ type PartnerMessage struct {
 	AskSiteLease string        // request: the host that is asked for a site lease (rule R23)
 	SiteLease    time.Duration // response: granted for Epoch
 	EngineAge    time.Duration // age of Engine when the message was sent; not used here
+	Resuming     bool          // a restarted primary does not know yet whether it serves; not used here
 
 	Marks lineage.Marks
 }

@@ -93,6 +93,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Delays:                    encodeDelays(p.Delays),
+		GateSessions:              p.GateSessions,
 		GateAddress:               wire.LimitText(p.GateAddress),
 		SessionsCut:               encodeSessionsCut(p.SessionsCut),
 	}

@@ -72,7 +72,8 @@ type PairReport struct {
 
 	CanReclone, CanUpgrade bool // the engine has these capabilities
 
-	Delays timing.Delays // for display only
+	Delays       timing.Delays // for display only
+	GateSessions uint32        // open client connections at the gate; for display only
 
 	GateAddress string // where clients reach the gate; empty if there is none
 	SessionsCut SessionsCut

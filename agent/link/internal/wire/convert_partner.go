@@ -44,6 +44,7 @@ func EncodePartnerPairs(list []hold.PartnerMessage) []*witnessv1.PartnerSays {
 			AskSiteLease:       ToUTF8(s.AskSiteLease),
 			SiteLease:          EncodeDuration(s.SiteLease),
 			EngineAge:          EncodeDuration(s.EngineAge),
+			Resuming:           s.Resuming,
 			Marks:              lineagepb.FromMarks(s.Marks),
 		}
 	}
@@ -83,6 +84,7 @@ func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.PartnerMessage {
 			AskSiteLease:       m.GetAskSiteLease(),
 			SiteLease:          m.GetSiteLease().AsDuration(),
 			EngineAge:          m.GetEngineAge().AsDuration(),
+			Resuming:           m.GetResuming(),
 			Marks:              lineagepb.ToMarks(m.GetMarks()),
 		}
 	}

@@ -1008,6 +1008,8 @@ type PairReport struct {
 	CanUpgrade bool `protobuf:"varint,62,opt,name=can_upgrade,json=canUpgrade,proto3" json:"can_upgrade,omitempty"`
 	// What delays this host's lease renewals; absent: the agent is older.
 	Delays *Delays `protobuf:"bytes,63,opt,name=delays,proto3" json:"delays,omitempty"`
+	// Client connections that are open at the instance's built-in TCP proxy. Agents of earlier releases report none.
+	GateSessions uint32 `protobuf:"varint,67,opt,name=gate_sessions,json=gateSessions,proto3" json:"gate_sessions,omitempty"`
 	// The latest marks that the host knows.
 	Marks *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
 	// The copy is proved to lack an acknowledged commit, and is not replicating.
@@ -1466,6 +1468,13 @@ func (x *PairReport) GetDelays() *Delays {
 		return x.Delays
 	}
 	return nil
+}
+
+func (x *PairReport) GetGateSessions() uint32 {
+	if x != nil {
+		return x.GateSessions
+	}
+	return 0
 }
 
 func (x *PairReport) GetMarks() *DataMarks {
@@ -2646,7 +2655,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xcd\x14\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xf2\x14\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2716,7 +2725,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"canReclone\x12\x1f\n" +
 	"\vcan_upgrade\x18> \x01(\bR\n" +
 	"canUpgrade\x12*\n" +
-	"\x06delays\x18? \x01(\v2\x12.witness.v1.DelaysR\x06delays\x12+\n" +
+	"\x06delays\x18? \x01(\v2\x12.witness.v1.DelaysR\x06delays\x12#\n" +
+	"\rgate_sessions\x18C \x01(\rR\fgateSessions\x12+\n" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12\x1d\n" +
 	"\n" +
 	"lacks_mark\x18G \x01(\bR\tlacksMark\x12#\n" +

@@ -232,6 +232,9 @@ type PartnerSays struct {
 	SiteLease *durationpb.Duration `protobuf:"bytes,47,opt,name=site_lease,json=siteLease,proto3" json:"site_lease,omitempty"`
 	// How old the state in engine was when the message was sent.
 	EngineAge *durationpb.Duration `protobuf:"bytes,48,opt,name=engine_age,json=engineAge,proto3" json:"engine_age,omitempty"`
+	// The sender is a restarted agent that has the write lease, but is still checking its database. The receiver keeps
+	// routing clients by the previous values of serving and engine.
+	Resuming bool `protobuf:"varint,57,opt,name=resuming,proto3" json:"resuming,omitempty"`
 	// The latest marks that the sender knows.
 	Marks *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
 	// Response: the witness has not answered the sender recently, and so could not promote it.
@@ -452,6 +455,13 @@ func (x *PartnerSays) GetEngineAge() *durationpb.Duration {
 		return x.EngineAge
 	}
 	return nil
+}
+
+func (x *PartnerSays) GetResuming() bool {
+	if x != nil {
+		return x.Resuming
+	}
+	return false
 }
 
 func (x *PartnerSays) GetMarks() *DataMarks {
@@ -858,7 +868,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
 	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
-	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xd6\b\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xf2\b\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -888,7 +898,8 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\n" +
 	"site_lease\x18/ \x01(\v2\x19.google.protobuf.DurationR\tsiteLease\x128\n" +
 	"\n" +
-	"engine_age\x180 \x01(\v2\x19.google.protobuf.DurationR\tengineAge\x12+\n" +
+	"engine_age\x180 \x01(\v2\x19.google.protobuf.DurationR\tengineAge\x12\x1a\n" +
+	"\bresuming\x189 \x01(\bR\bresuming\x12+\n" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12/\n" +
 	"\x13witness_unreachable\x18G \x01(\bR\x12witnessUnreachable\x12%\n" +
 	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\";\n" +

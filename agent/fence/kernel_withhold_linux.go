@@ -1,16 +1,13 @@
 package fence
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/mdlayher/netlink"
-	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/internal/sockdiag"
 )
 
 const (
@@ -67,59 +64,29 @@ func (w *writer) writeWithholdRules(out *nftables.Chain, s Service) {
 	}
 }
 
-// The layout of inet_diag_msg and of the inet_diag_sockid in it; see sock_diag(7).
-const (
-	diagSize, diagIDAt, diagSendQueueAt = 72, 4, 60
-	idSize, idSourceAt, idDestAt        = 48, 4, 20
-	// sendingStates are the TCP states in which a socket can have data to send.
-	sendingStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_FIN_WAIT1 | 1<<unix.BPF_TCP_CLOSE_WAIT |
-		1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING
-)
-
 func (r *netRules) destroySockets(s Service) error {
-	conn, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, &netlink.Config{NetNS: r.netns})
+	kernel, err := sockdiag.Open(r.netns)
 	if err != nil {
-		return fmt.Errorf("open a netlink socket: %w", err)
+		return err
 	}
-	defer conn.Close()
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		filter := append(portBytes(s.Port), make([]byte, idSize-2)...)
-		sockets, err := conn.Execute(diagRequest(unix.SOCK_DIAG_BY_FAMILY, netlink.Dump, family, filter))
-		if err != nil {
-			return fmt.Errorf("list the sockets: %w", err)
+	defer kernel.Close()
+	sockets, err := kernel.List(s.Port)
+	if err != nil {
+		return err
+	}
+	for _, socket := range sockets {
+		if !hasDataForClient(s, socket) {
+			continue
 		}
-		for _, m := range sockets {
-			if !hasDataForClient(s, m.Data) {
-				continue
-			}
-			_, err := conn.Execute(diagRequest(unix.SOCK_DESTROY, netlink.Acknowledge, family, m.Data[diagIDAt:][:idSize]))
-			if err != nil && !isNotFound(err) && !errors.Is(err, unix.ESTALE) {
-				return fmt.Errorf("destroy a socket, which needs CONFIG_INET_DIAG_DESTROY: %w", err)
-			}
+		if err := kernel.Destroy(socket); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// diagRequest encodes an inet_diag_req_v2.
-func diagRequest(kind netlink.HeaderType, flags netlink.HeaderFlags, family byte, id []byte) netlink.Message {
-	data := binary.NativeEndian.AppendUint32([]byte{family, unix.IPPROTO_TCP, 0, 0}, sendingStates)
-	return netlink.Message{Header: netlink.Header{Type: kind, Flags: netlink.Request | flags}, Data: append(data, id...)}
-}
-
-// hasDataForClient reports whether an inet_diag_msg describes a socket of the service with data that a client has not
-// acknowledged.
-func hasDataForClient(s Service, diag []byte) bool {
-	if len(diag) < diagSize || binary.NativeEndian.Uint32(diag[diagSendQueueAt:]) == 0 {
-		return false
-	}
-	id := diag[diagIDAt:]
-	address := func(at int) netip.Addr {
-		if diag[0] == unix.AF_INET {
-			return netip.AddrFrom4([4]byte(id[at:]))
-		}
-		return netip.AddrFrom16([16]byte(id[at:])).Unmap()
-	}
-	return binary.BigEndian.Uint16(id) == s.Port && !slices.Contains(s.Partners, address(idDestAt)) &&
-		(len(s.Addresses) == 0 || slices.Contains(s.Addresses, address(idSourceAt)))
+// hasDataForClient reports whether a socket on the service's port has data that a client has not acknowledged.
+func hasDataForClient(s Service, socket sockdiag.Socket) bool {
+	return socket.SendQueue > 0 && !slices.Contains(s.Partners, socket.Remote.Addr()) &&
+		(len(s.Addresses) == 0 || slices.Contains(s.Addresses, socket.Local.Addr()))
 }

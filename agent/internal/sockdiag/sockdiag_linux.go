@@ -1,0 +1,98 @@
+package sockdiag
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// The layout of inet_diag_msg and of the inet_diag_sockid in it.
+const (
+	diagSize, diagIDAt, diagSendQueueAt        = 72, 4, 60
+	idSize, idDestPortAt, idSourceAt, idDestAt = 48, 2, 4, 20
+	// sendingStates are the TCP states in which a socket can have data to send.
+	sendingStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_FIN_WAIT1 | 1<<unix.BPF_TCP_CLOSE_WAIT |
+		1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING
+)
+
+// Socket is one end of a TCP connection. An IPv4 connection has IPv4 addresses, even on an IPv6 socket.
+type Socket struct {
+	Local, Remote netip.AddrPort
+	SendQueue     uint32 // bytes that the peer has not acknowledged
+
+	family byte
+	id     [idSize]byte
+}
+
+// Conn is a connection to the kernel.
+type Conn struct{ netlink *netlink.Conn }
+
+// Open connects in the network namespace with that descriptor; 0: the caller's.
+func Open(netns int) (Conn, error) {
+	conn, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, &netlink.Config{NetNS: netns})
+	if err != nil {
+		return Conn{}, fmt.Errorf("open a netlink socket: %w", err)
+	}
+	return Conn{conn}, nil
+}
+
+// Close closes the connection.
+func (c Conn) Close() error { return c.netlink.Close() }
+
+// List returns the sockets with that local port whose peer may still be waiting for data. It needs no privilege.
+func (c Conn) List(port uint16) ([]Socket, error) {
+	var sockets []Socket
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		filter := Socket{family: family}
+		binary.BigEndian.PutUint16(filter.id[:], port)
+		messages, err := c.netlink.Execute(filter.encodeRequest(unix.SOCK_DIAG_BY_FAMILY, netlink.Dump))
+		if err != nil {
+			return nil, fmt.Errorf("list the sockets: %w", err)
+		}
+		for _, m := range messages {
+			if len(m.Data) < diagSize {
+				continue
+			}
+			if s := decodeSocket(m.Data); s.Local.Port() == port {
+				sockets = append(sockets, s)
+			}
+		}
+	}
+	return sockets, nil
+}
+
+// Destroy aborts a listed socket, unless it is already gone. It needs CAP_NET_ADMIN.
+func (c Conn) Destroy(s Socket) error {
+	_, err := c.netlink.Execute(s.encodeRequest(unix.SOCK_DESTROY, netlink.Acknowledge))
+	if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) {
+		return fmt.Errorf("destroy a socket, which needs CONFIG_INET_DIAG_DESTROY: %w", err)
+	}
+	return nil
+}
+
+// encodeRequest returns an inet_diag_req_v2.
+func (s Socket) encodeRequest(kind netlink.HeaderType, flags netlink.HeaderFlags) netlink.Message {
+	data := binary.NativeEndian.AppendUint32([]byte{s.family, unix.IPPROTO_TCP, 0, 0}, sendingStates)
+	return netlink.Message{
+		Header: netlink.Header{Type: kind, Flags: netlink.Request | flags}, Data: append(data, s.id[:]...),
+	}
+}
+
+func decodeSocket(diag []byte) Socket {
+	s := Socket{
+		family: diag[0], id: [idSize]byte(diag[diagIDAt:]), SendQueue: binary.NativeEndian.Uint32(diag[diagSendQueueAt:]),
+	}
+	endpoint := func(addressAt, portAt int) netip.AddrPort {
+		address := netip.AddrFrom16([16]byte(s.id[addressAt:])).Unmap()
+		if s.family == unix.AF_INET {
+			address = netip.AddrFrom4([4]byte(s.id[addressAt:]))
+		}
+		return netip.AddrPortFrom(address, binary.BigEndian.Uint16(s.id[portAt:]))
+	}
+	s.Local, s.Remote = endpoint(idSourceAt, 0), endpoint(idDestAt, idDestPortAt)
+	return s
+}

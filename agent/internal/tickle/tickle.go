@@ -1,0 +1,121 @@
+// Package tickle ends the TCP connections that clients had to a virtual IP address on a lost host.
+//
+// A client that waits for a result sends nothing, and so never learns that its server is gone. The address's new owner
+// cannot reset the connection, because it does not know the sequence numbers. It sends an ACK with wrong numbers
+// instead, a "tickle ACK". The client must answer with the right ones (RFC 9293), and the kernel answers that with a
+// valid reset. Samba's CTDB and Pacemaker's portblock use the same method.
+//
+// A tickle does no harm to a connection that exists at both ends, so an outdated list is safe. Delivery is not
+// guaranteed: a firewall that tracks sequence numbers drops tickles.
+package tickle
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// MaxConnections limits the list of one pair.
+const MaxConnections = 8192
+
+const (
+	// burstSize tickles are sent every burstInterval, so that their answers overflow no queue.
+	burstSize     = 64
+	burstInterval = time.Millisecond
+	// writeTimeout bounds the wait for a full socket buffer.
+	writeTimeout = 50 * time.Millisecond
+)
+
+// Connection is a client's TCP connection.
+type Connection struct{ Server, Client netip.AddrPort }
+
+// Service is where the clients of a pair connect: each of the ports on each of the virtual addresses.
+type Service struct {
+	Addresses []netip.Addr
+	Ports     []uint16
+}
+
+// Select returns the connections from other machines to the service, sorted, and at most MaxConnections.
+func (s Service) Select(all []Connection) []Connection {
+	var own []Connection
+	for _, c := range all {
+		server, client := c.Server.Addr(), c.Client.Addr()
+		if slices.Contains(s.Addresses, server) && slices.Contains(s.Ports, c.Server.Port()) &&
+			client.IsGlobalUnicast() && client.Is4() == server.Is4() && client != server {
+			own = append(own, c)
+		}
+	}
+	slices.SortFunc(own, func(a, b Connection) int {
+		return cmp.Or(a.Server.Compare(b.Server), a.Client.Compare(b.Client))
+	})
+	return own[:min(len(own), MaxConnections)]
+}
+
+// GroupByClient splits a sorted list into the connections from one address to one server.
+func GroupByClient(list []Connection) (groups [][]Connection) {
+	for len(list) > 0 {
+		n := 1
+		for n < len(list) && list[n].Server == list[0].Server && list[n].Client.Addr() == list[0].Client.Addr() {
+			n++
+		}
+		groups, list = append(groups, list[:n]), list[n:]
+	}
+	return groups
+}
+
+// Send sends one tickle for each connection of a sorted list, and returns the first error. It needs CAP_NET_RAW, and
+// this host must have the server's address.
+func Send(ctx context.Context, list []Connection) (err error) {
+	for burst := range slices.Chunk(list, burstSize) {
+		for _, group := range GroupByClient(burst) {
+			err = cmp.Or(err, sendGroup(group))
+		}
+		if err := clock.Sleep(ctx, burstInterval); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// sendGroup uses a socket of its own, because packets for an unreachable client occupy its buffer for seconds.
+func sendGroup(group []Connection) error {
+	conn, err := net.ListenIP("ip:tcp", &net.IPAddr{IP: group[0].Server.Addr().AsSlice()})
+	if err != nil {
+		return fmt.Errorf("open a raw socket, which needs CAP_NET_RAW: %w", err)
+	}
+	defer conn.Close()
+	for _, c := range group {
+		if err := conn.SetWriteDeadline(clock.Now().Add(writeTimeout)); err != nil {
+			return err
+		}
+		if _, err := conn.WriteToIP(encodeACK(c), &net.IPAddr{IP: c.Client.Addr().AsSlice()}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// encodeACK returns a TCP header whose sequence and acknowledgment numbers are zero.
+func encodeACK(c Connection) []byte {
+	const size, protocolTCP, flagACK, window = 20, 6, 0x10, 1024
+	header := make([]byte, size)
+	binary.BigEndian.PutUint16(header, c.Server.Port())
+	binary.BigEndian.PutUint16(header[2:], c.Client.Port())
+	header[12], header[13] = size/4<<4, flagACK
+	binary.BigEndian.PutUint16(header[14:], window)
+
+	sum := uint32(protocolTCP + size) // with the addresses, the pseudo-header of both IP versions
+	for word := range slices.Chunk(slices.Concat(c.Server.Addr().AsSlice(), c.Client.Addr().AsSlice(), header), 2) {
+		sum += uint32(binary.BigEndian.Uint16(word))
+		sum = sum&0xffff + sum>>16
+	}
+	binary.BigEndian.PutUint16(header[16:], ^uint16(sum))
+	return header
+}

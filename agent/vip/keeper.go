@@ -29,6 +29,10 @@ type Options struct {
 	Found hold.Renew
 	// Free means that the instance is not in a pair. Existing addresses stay, as after [Keeper.LetGo].
 	Free bool
+	// Postponed is the initial state of [Keeper.Postpone].
+	Postponed bool
+	// OnAnnounced is called when the neighbors were first told that an address is here. It must not block. May be nil.
+	OnAnnounced func(netip.Addr)
 
 	network network // replaced in tests
 }
@@ -73,6 +77,7 @@ type Keeper struct {
 	mu        sync.Mutex
 	right     hold.Renew
 	free      bool // add no address, and keep existing ones
+	postponed bool // add no address yet
 	requested uint64
 	done      uint64          // the latest request applied by the kernel
 	passDone  chan struct{}   // closed at the end of a pass
@@ -129,7 +134,7 @@ func Open(ctx context.Context, o Options) *Keeper {
 	}
 	k := &Keeper{
 		ctx: context.WithoutCancel(ctx), o: o, right: o.Found, free: o.Free, passDone: make(chan struct{}),
-		pair: map[string]bool{}, wake: make(chan struct{}, 1), quit: make(chan struct{}),
+		pair: map[string]bool{}, wake: make(chan struct{}, 1), quit: make(chan struct{}), postponed: o.Postponed,
 	}
 	if o.Free {
 		k.right = hold.Renew{Endless: true}
@@ -189,6 +194,22 @@ func (k *Keeper) LetGo() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.requestLocked(hold.Renew{Endless: true}, true)
+}
+
+// Postpone sets whether missing addresses must wait in spite of a lease. Present ones stay. It does not block.
+func (k *Keeper) Postpone(on bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.postponed = on
+	k.requestLocked(k.right, k.free)
+}
+
+// Await waits until all earlier calls have taken effect. After 50 ms it returns an error.
+func (k *Keeper) Await() error {
+	k.mu.Lock()
+	number := k.requested
+	k.mu.Unlock()
+	return k.awaitApplied(number)
 }
 
 // requestLocked submits the desired state to the goroutine. The caller holds mu.
@@ -371,6 +392,7 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 	// Read the lease only now, because the probe took time.
 	k.mu.Lock()
 	right, now := k.right, k.o.Clock()
+	k.endless = k.endless || right.Endless // Bounded must know before the kernel does.
 	k.mu.Unlock()
 	life := lifetime(right, now)
 	if life == 0 {
@@ -400,9 +422,9 @@ func (k *Keeper) reconcileAddress(h *addressState) error {
 // mayTake reports whether a missing address may be added.
 func (k *Keeper) mayTake(h *addressState, p binding) (bool, error) {
 	k.mu.Lock()
-	free, ours := k.free, k.pair[h.shown.Address]
+	wanted, ours := !k.free && !k.postponed, k.pair[h.shown.Address]
 	k.mu.Unlock()
-	if free {
+	if !wanted {
 		h.held, h.endless, h.next, h.shown.Interface = false, false, hold.Never, ""
 		return false, nil
 	}
@@ -430,7 +452,9 @@ func (k *Keeper) announceAddress(h *addressState, p binding, now hold.Instant) e
 		if err := k.o.network.announceAddress(p); err != nil {
 			return fmt.Errorf("announce it on %s: %w", p.link.Name, err)
 		}
-		h.announcements++
+		if h.announcements++; h.announcements == 1 && k.o.OnAnnounced != nil {
+			k.o.OnAnnounced(h.address.Addr())
+		}
 		h.nextAnnouncement = now.Add(announceAfter(h.announcements))
 	}
 	h.next = min(h.next, h.nextAnnouncement)

@@ -365,3 +365,22 @@ func TestTakenAway(t *testing.T) {
 		}
 	})
 }
+
+// A postponed address is not added, but one that is present stays. Its arrival is reported once.
+func TestPostpone(t *testing.T) {
+	arrivals := make(chan netip.Addr, 100)
+	o := Options{Postponed: true, OnAnnounced: func(a netip.Addr) { arrivals <- a }}
+	withKeeper(t, &fakeNetwork{}, o, func(t *testing.T, b fixture) {
+		if b.renewFor(5 * time.Second); b.hasAddress() || len(arrivals) > 0 {
+			t.Error("added before the promotion had finished")
+		}
+		b.HeldByPartner([]string{address})
+		if b.Postpone(false); !b.hasAddress() {
+			t.Error("not added before the next renewal")
+		}
+		b.Postpone(true)
+		if b.renewFor(5 * time.Second); !b.hasAddress() || len(arrivals) != 1 {
+			t.Errorf("present: %t after %d arrivals, want true after 1", b.hasAddress(), len(arrivals))
+		}
+	})
+}

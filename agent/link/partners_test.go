@@ -46,14 +46,14 @@ type host struct {
 func newHost(t *testing.T, n *network, name string) *host { return newHostAs(t, n, name, nil) }
 
 // newHostAs returns a host with an identity; a nil Keeper disables authentication.
-func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper) *host {
+func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clients ...partner.ClientTracker) *host {
 	t.Helper()
 	h := &host{name: name, address: name + ".example:7412"}
 	h.reply = func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {
 		return says, nil
 	}
 	h.Partners = partner.NewPartners(partner.Options{
-		Host: name, Start: "start of " + name, Dial: n.dial, Identity: who,
+		Host: name, Start: "start of " + name, Dial: n.dial, Identity: who, Clients: clients,
 		OnAnswer: func(partner string, sequence uint64, says []hold.PartnerMessage) {
 			h.answers.add(fmt.Sprintf("%s %d %d", partner, sequence, len(says)))
 		},

@@ -237,6 +237,8 @@ var elsewhere = map[string]string{
 	"PartnerService.Link":     "FuzzLink in agent/link",
 	"PartnerService.Describe": "FuzzCalls in agent/link",
 	"PartnerService.Password": "FuzzCalls in agent/link",
+
+	"PartnerService.WatchClients": "FuzzClients in agent/link",
 }
 
 // TestEveryMethodIsFuzzed fails when a method is added to the schema and to no target.

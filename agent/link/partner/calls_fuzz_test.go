@@ -1,12 +1,14 @@
 package partner
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/agent/internal/tickle"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -39,6 +41,35 @@ func FuzzCalls(f *testing.F) {
 		case codes.Unauthenticated, codes.InvalidArgument, codes.ResourceExhausted:
 		default:
 			t.Fatalf("%v: the request for the password is answered with %v", m, err)
+		}
+	})
+}
+
+// FuzzClients decodes arbitrary responses of WatchClients, whose request is empty. The list is valid and bounded, and
+// survives another encoding.
+func FuzzClients(f *testing.F) {
+	address := []byte{192, 0, 2, 1}
+	for _, m := range []*witnessv1.ClientConnections{
+		{ServerAddress: address, ServerPort: 5432, ClientAddress: address, ClientPorts: []uint32{1, 2, 1 << 16}},
+		{ServerAddress: address, ClientAddress: address[1:], ClientPorts: []uint32{1}},
+		{ServerAddress: address, ClientAddress: make([]byte, 16), ClientPorts: make([]uint32, tickle.MaxConnections+1)},
+	} {
+		body, err := proto.Marshal(&witnessv1.WatchClientsResponse{Clients: []*witnessv1.ClientConnections{m}})
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(body)
+	}
+	f.Fuzz(func(t *testing.T, body []byte) {
+		m := &witnessv1.WatchClientsResponse{}
+		if proto.Unmarshal(body, m) != nil {
+			return
+		}
+		list := decodeClients(m.GetClients())
+		invalid := func(c tickle.Connection) bool { return !c.Server.IsValid() || !c.Client.IsValid() }
+		if len(list) > tickle.MaxConnections || slices.ContainsFunc(list, invalid) ||
+			!slices.Equal(decodeClients(encodeClients(list)), list) {
+			t.Fatalf("%v is decoded as %v", m, list)
 		}
 	})
 }

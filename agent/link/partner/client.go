@@ -83,10 +83,10 @@ func (c *partnerClient) runStream(
 	defer pending.stop()
 
 	out := wire.NewOutbox[*witnessv1.LinkRequest]()
-	var sender sync.WaitGroup
-	defer sender.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer fail(nil)
-	sender.Go(func() {
+	running.Go(func() {
 		wire.SendLoop(ctx, stream, out, func(m *witnessv1.LinkRequest) *witnessv1.LinkRequest {
 			pending.recordSent(m.GetSequence())
 			return m
@@ -110,6 +110,9 @@ func (c *partnerClient) runStream(
 		if c.settled == nil { // only the first response proves that the link is up
 			c.settled = time.After(wire.MinStableTime)
 			c.reportState(wire.SessionState{Up: true})
+			if len(c.partners.options.Clients) > 0 {
+				running.Go(func() { c.watchClients(ctx) })
+			}
 		}
 		if highest := message.GetHighestSequence(); highest > 0 {
 			c.partners.options.OnHighest(c.host, highest)

@@ -3,6 +3,7 @@ package partner
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -63,6 +64,8 @@ func (p *Partners) wrapListener(l net.Listener) (net.Listener, credentials.Trans
 type inboundPeer struct {
 	name   string // in the certificate
 	proved bool
+
+	watches atomic.Int32 // open calls of WatchClients
 
 	// Guarded by Partners.mu.
 	links int

@@ -25,6 +25,8 @@ type Options struct {
 	Logger *slog.Logger // nil: none
 	// Identity authenticates this host as client and server; nil disables authentication.
 	Identity *identity.Keeper
+	// Clients has an entry for each instance with a virtual address.
+	Clients []ClientTracker
 
 	// OnAnswer delivers a partner's response to the request with that sequence.
 	OnAnswer func(partner string, sequence uint64, says []hold.PartnerMessage)

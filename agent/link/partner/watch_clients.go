@@ -1,0 +1,145 @@
+package partner
+
+import (
+	"context"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/clock"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+const (
+	// listInterval is how often a primary lists its clients. The partner may not know a younger connection.
+	listInterval = 250 * time.Millisecond
+	// listDelayFactor extends that interval to a multiple of the time that listing takes, up to maxListInterval. The
+	// kernel scans all of the host's sockets.
+	listDelayFactor = 200
+	maxListInterval = 2 * time.Second
+	// resendInterval is how often an unchanged list is sent again, for a partner that learned of the pair late.
+	resendInterval  = 10 * time.Second
+	watchRetryDelay = time.Second
+	// maxWatchesPerPartner allows for dead streams that keepalive has not yet closed.
+	maxWatchesPerPartner = 4
+)
+
+// ClientTracker lists and records the connections to one pair's virtual addresses. host is empty if unauthenticated.
+type ClientTracker interface {
+	ListFor(host string) (pair string, list []tickle.Connection, ok bool)
+	Record(host, pair string, list []tickle.Connection)
+}
+
+type clientsStream = grpc.ServerStreamingClient[witnessv1.WatchClientsResponse]
+
+// watchClients receives the partner's lists until ctx is canceled. It uses a TCP connection of its own, so that no
+// lease waits behind a list.
+func (c *partnerClient) watchClients(ctx context.Context) {
+	o := &c.partners.options
+	open := func(ctx context.Context, conn grpc.ClientConnInterface) (clientsStream, error) {
+		return witnessv1.NewPartnerServiceClient(conn).WatchClients(ctx, &witnessv1.WatchClientsRequest{})
+	}
+	receive := func(_ context.Context, stream clientsStream, opened func(), _ context.CancelCauseFunc) error {
+		opened()
+		for {
+			m, err := stream.Recv()
+			if err != nil {
+				return err
+			}
+			list := decodeClients(m.GetClients())
+			for _, tracker := range o.Clients {
+				tracker.Record(c.host, m.GetPair(), list)
+			}
+		}
+	}
+	for {
+		who := o.Identity.Dialer(identity.Named(identity.Host, c.host))
+		err := wire.RunConnection(ctx, c.address, o.Dial, who, wire.WithPartners(), open, receive)
+		if status.Code(err) == codes.Unimplemented || clock.Sleep(ctx, watchRetryDelay) != nil {
+			return // An older agent is asked again on the next link, which follows its upgrade.
+		}
+		o.Logger.DebugContext(ctx, "could not watch the partner's clients; retrying", "host", c.host, "error", err)
+	}
+}
+
+// WatchClients serves partners only.
+func (a *partnerServer) WatchClients(
+	_ *witnessv1.WatchClientsRequest, stream grpc.ServerStreamingServer[witnessv1.WatchClientsResponse],
+) error {
+	who, err := a.partners.admitLink(stream.Context())
+	if err != nil {
+		return err
+	}
+	a.partners.releaseLink(who) // A watch must not take the place of a link.
+	limit := int32(maxWatchesPerPartner)
+	if !who.proved {
+		limit = wire.MaxLinks
+	}
+	defer who.watches.Add(-1)
+	if who.watches.Add(1) > limit {
+		return status.Errorf(codes.ResourceExhausted, "connection limit reached: %d watches are open", limit)
+	}
+	sent, resent := map[string][]tickle.Connection{}, clock.Now()
+	for previous := time.Duration(0); ; {
+		began := clock.Now()
+		if began.Sub(resent) >= resendInterval {
+			clear(sent)
+			resent = began
+		}
+		for _, tracker := range a.partners.options.Clients {
+			pair, list, ok := tracker.ListFor(who.name)
+			if last, known := sent[pair]; !ok || known && slices.Equal(last, list) {
+				continue
+			}
+			sent[pair] = list
+			if err := stream.Send(&witnessv1.WatchClientsResponse{Pair: pair, Clients: encodeClients(list)}); err != nil {
+				return err
+			}
+		}
+		took := clock.Now().Sub(began)
+		delay := listDelayFactor * min(took, previous) // One slow turn may only have waited for the CPU.
+		previous = took
+		if err := clock.Sleep(stream.Context(), min(max(delay, listInterval), maxListInterval)); err != nil {
+			return status.FromContextError(err).Err()
+		}
+	}
+}
+
+func encodeClients(list []tickle.Connection) (clients []*witnessv1.ClientConnections) {
+	for _, group := range tickle.GroupByClient(list) {
+		m := &witnessv1.ClientConnections{
+			ServerAddress: group[0].Server.Addr().AsSlice(), ServerPort: uint32(group[0].Server.Port()),
+			ClientAddress: group[0].Client.Addr().AsSlice(),
+		}
+		for _, c := range group {
+			m.ClientPorts = append(m.ClientPorts, uint32(c.Client.Port()))
+		}
+		clients = append(clients, m)
+	}
+	return clients
+}
+
+// decodeClients drops malformed connections, and those beyond the limit.
+func decodeClients(clients []*witnessv1.ClientConnections) (list []tickle.Connection) {
+	decode := func(address []byte, port uint32) (netip.AddrPort, bool) {
+		ip, ok := netip.AddrFromSlice(address)
+		return netip.AddrPortFrom(ip.Unmap(), uint16(port)), ok && port <= math.MaxUint16
+	}
+	for _, m := range clients {
+		server, valid := decode(m.GetServerAddress(), m.GetServerPort())
+		for _, port := range m.GetClientPorts() {
+			if client, ok := decode(m.GetClientAddress(), port); ok && valid && len(list) < tickle.MaxConnections {
+				list = append(list, tickle.Connection{Server: server, Client: client})
+			}
+		}
+	}
+	return list
+}

@@ -310,6 +310,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		OnAsk:     a.postPartnerRequest, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
 		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.describeInstance,
 		OnPassword: compare.replicationPassword, OnOpen: func(partner string) { a.post(linkOpened{partner}) },
+		Clients: listClientTrackers(a.instances),
 	})
 	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
 	a.background.Go(func() { a.exitOnError(ctx, "witness sessions", a.witness.Run(ctx)) })

@@ -124,7 +124,7 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
 	}
 	i.setManaged(known)
-	i.vip.openAddresses(ctx, c.VIP, &i.state, i.managed)
+	i.vip.openAddresses(ctx, c, &i.state, i.managed)
 	i.fence = fence.New(ctx, a.clock, a.newAlarm(), fenceTimeout, i.stopNow, func(why string, err error) {
 		if err != nil {
 			i.log.ErrorContext(ctx, "could not fence the database", "error", err)
@@ -178,7 +178,7 @@ func (a *Agent) initComponents(i *instance) {
 	i.units = newPackageUnits(i.engine, i.log)
 	i.topology = newTopology(a.config.Host, i.engine)
 	i.router = gateRouter{dns: a.names}
-	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm}
+	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm, changed: reportNow}
 	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.currentKernel()}
 	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
 	i.disk = &stateDisk{
@@ -206,7 +206,7 @@ func (i *instance) close() {
 	}
 	i.ended.Wait()
 	i.fence.Close()
-	i.vip.Close()
+	i.vip.closeAddresses()
 	i.pools.Close()
 	if err := i.engine.Close(); err != nil {
 		i.log.Warn("could not close the engine", "error", err)

@@ -374,6 +374,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		if !i.managed {
 			st = hold.Status{}
 		}
+		i.vip.followRole(st)
 		i.router.updateRoute(routeInput{
 			local: i.acceptsClients(st), partner: i.peer.acceptsClients(i.pairFile()), servesFor: st.ServesFor,
 			partnerLink: i.state.File.Peer.LinkAddress, partnerGate: i.peer.gate, others: i.topology.listGateSources(),
@@ -392,7 +393,9 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 			a.heartbeat.sendPartners = true // clients wait at the partner's gate
 		}
 		i.upgrade.applyOrder(ctx, i.state.Task(), st.Primary)
-		i.resumePoolers(ctx, st)
+		if !i.vip.adding.Load() { // A pooler that connects too early repeats its SYN only after a second.
+			i.resumePoolers(ctx, st)
+		}
 		a.reviewBarredHosts(ctx, i, st, now)
 	}
 }

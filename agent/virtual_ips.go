@@ -3,9 +3,14 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"net/netip"
+	"sync"
+	"sync/atomic"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -17,22 +22,83 @@ type virtualIPs struct {
 	log      *slog.Logger
 	clock    func() hold.Instant
 	newAlarm func() clock.Alarm[hold.Instant]
+	changed  func() // wakes the loop
+
+	clients *tickle.Tracker // nil without addresses
+	serving bool            // owned by the loop
+	adding  atomic.Bool     // the database has just begun to serve, and the addresses are not announced yet
+	stop    context.CancelFunc
+	running sync.WaitGroup
 }
 
 // openAddresses takes over the addresses as the previous agent process left them. The addresses of an unmanaged
 // instance are not touched.
-func (v *virtualIPs) openAddresses(ctx context.Context, c config.VIP, state *hold.State, managed bool) {
+func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, state *hold.State, managed bool) {
+	ctx, v.stop = context.WithCancel(ctx)
 	o := vip.Options{
-		Addresses: c.Prefixes(), Interface: c.Interface, Clock: v.clock, Logger: v.log,
-		Free: !managed || state.File.Epoch == 0,
+		Addresses: c.VIP.Prefixes(), Interface: c.VIP.Interface, Clock: v.clock, Logger: v.log,
+		Free: !managed || state.File.Epoch == 0, Postponed: true,
 	}
 	if len(o.Addresses) > 0 {
 		o.Alarm = v.newAlarm()
+		v.clients = &tickle.Tracker{Service: virtualService(c), Logger: v.log}
+		o.OnAnnounced = func(address netip.Addr) { v.running.Go(func() { v.clients.TakeOver(ctx, address) }) }
 	}
 	if until, endless, ok := state.ServeUntil(v.clock()); ok {
 		o.Found = hold.Renew{Epoch: state.File.Epoch, Until: until, Endless: endless}
 	}
 	v.Keeper = vip.Open(ctx, o)
+}
+
+// virtualService returns an instance's virtual addresses, with the ports of its database and its gate.
+func virtualService(c config.Instance) (s tickle.Service) {
+	for _, p := range c.VIP.Prefixes() {
+		s.Addresses = append(s.Addresses, p.Addr())
+	}
+	for _, listen := range []string{c.Listen(), c.Gate.Listen} {
+		if _, port := splitHostPort(listen); port != 0 {
+			s.Ports = append(s.Ports, port)
+		}
+	}
+	return s
+}
+
+// listClientTrackers returns the trackers of the instances that have virtual addresses.
+func listClientTrackers(instances []*instance) (trackers []partner.ClientTracker) {
+	for _, i := range instances {
+		if i.vip.clients != nil {
+			trackers = append(trackers, i.vip.clients)
+		}
+	}
+	return trackers
+}
+
+// followRole adds the addresses only once the database serves. The lease comes before the promotion, and pools that
+// reconnected in between would reach a read-only server. Only the loop may call it.
+func (v *virtualIPs) followRole(st hold.Status) {
+	if v.clients == nil {
+		return
+	}
+	v.clients.SetRole(tickle.Role{Pair: st.Pair, Partner: st.Peer.Host, Serving: st.Serving})
+	if st.Serving == v.serving {
+		return
+	}
+	v.serving = st.Serving
+	if v.Postpone(!st.Serving); st.Serving {
+		v.adding.Store(true)
+		v.running.Go(func() {
+			_ = v.Await() // The keeper reports its failures.
+			v.adding.Store(false)
+			v.changed()
+		})
+	}
+}
+
+// closeAddresses leaves the addresses in place for the next agent process.
+func (v *virtualIPs) closeAddresses() {
+	v.Close()
+	v.stop()
+	v.running.Wait()
 }
 
 // dropAddresses removes the addresses from this host.

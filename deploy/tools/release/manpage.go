@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -39,7 +40,11 @@ func describeCommand(ctx context.Context, b *strings.Builder, program string, wo
 		b.WriteString(escapeRoff(line))
 	}
 	b.WriteString(".fi\n")
-	for _, sub := range parseSubcommands(string(help)) {
+	subcommands, err := listSubcommands(ctx, program, words)
+	if err != nil {
+		return err
+	}
+	for _, sub := range subcommands {
 		if err := describeCommand(ctx, b, program, append(words[:len(words):len(words)], sub)); err != nil {
 			return err
 		}
@@ -47,25 +52,16 @@ func describeCommand(ctx context.Context, b *strings.Builder, program string, wo
 	return nil
 }
 
-// parseSubcommands returns the subcommand names in cobra's help output, under whatever headings they are grouped.
-func parseSubcommands(help string) []string {
-	_, usage, _ := strings.Cut(help, "\nUsage:\n")
+// listSubcommands uses cobra's protocol for shell completion, which does not depend on the layout of the help text.
+func listSubcommands(ctx context.Context, program string, words []string) ([]string, error) {
+	out, err := captureOutput(ctx, program, slices.Concat([]string{"__complete", "help"}, words, []string{""})...)
 	var found []string
-	inList := false
-	for line := range strings.Lines(usage) {
-		name, indented := strings.CutPrefix(line, "  ")
-		if !indented {
-			heading, isHeading := strings.CutSuffix(line, ":\n")
-			inList = isHeading && heading != "Examples" && heading != "Aliases" && !strings.HasSuffix(heading, "Flags")
-		}
-		if !inList || !indented || strings.HasPrefix(name, " ") { // The last continues a description.
-			continue
-		}
-		if name = strings.Fields(name)[0]; name != "help" && name != "completion" {
+	for line := range strings.Lines(string(out)) {
+		if name, _, ok := strings.Cut(line, "\t"); ok && name != "help" && name != "completion" {
 			found = append(found, name)
 		}
 	}
-	return found
+	return found, err
 }
 
 // escapeRoff escapes roff markup in text.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,35 +22,20 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-func TestSubcommands(t *testing.T) {
-	const help = `About it.
-
-Everyday commands:
-  pair list   list them
-
-Usage:
-  ctl [command]
-
-Examples:
-  ctl pair
-
-Available Commands:
-  completion  Generate a script
-  help        Help about any command
-  pair        show pairs,
-              and change them
-
-Run the witness:
-  node-add    add a node
-
-Flags:
-  -h, --help   help
-`
-	if got := parseSubcommands(help); !slices.Equal(got, []string{"pair", "node-add"}) {
-		t.Errorf("found %q", got)
+// TestManPage uses the real program, whose help has grouped commands and lists that are not commands.
+func TestManPage(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "witnessctl")
+	if _, err := captureOutput(t.Context(), "go", "build", "-C", "../../..", "-o", program, "./cmd/witnessctl"); err != nil {
+		t.Fatal(err)
 	}
-	if got := parseSubcommands("Run it.\n\nFlags:\n  -h, --help   help\n"); len(got) != 0 {
-		t.Errorf("found %q where there are none", got)
+	page, err := renderManPage(t.Context(), program, version{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for command, want := range map[string]int{"pair": 1, "pair show": 1, "version": 1, "help": 0, "0": 0} {
+		if got := strings.Count(string(page), `.SH "witnessctl `+command+`"`); got != want {
+			t.Errorf("%d sections for %q, want %d", got, command, want)
+		}
 	}
 }
 

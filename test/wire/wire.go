@@ -44,7 +44,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits, OnlyMarksChecked: r.OnlyMarksChecked,
 		Engine: pair.Engine{
 			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
-			Following: r.Engine.Following, Promotable: r.Engine.Promotable,
+			Following: r.Engine.Following, Promotable: r.Engine.Promotable, Primary: r.Engine.Role == hold.RolePrimary,
 			NotPromotable: r.Engine.NotPromotable, LossBound: r.Engine.LossBound, NeedsRelease: r.Engine.NeedsRelease,
 			MaxReplicas: r.Engine.MaxReplicas, History: r.Engine.History.Newest(), Stopped: !r.Engine.Running,
 		},

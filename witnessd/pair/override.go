@@ -64,10 +64,11 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 }
 
 // isPrimaryInUse reports whether a primary overrules a break glass. One that runs without its mirror does so even while
-// it completes no commit, as with a slow disk, because no other copy has its latest commits.
+// it completes no commit, as with a slow disk, because no other copy has its latest commits. A server that is still
+// starting does not: it may never open, and its data has yet to be checked against the marks, which an adoption voids.
 func isPrimaryInUse(v HostView) bool {
 	rep := v.Current()
-	return v.Serves() || rep.Epoch == v.epoch && rep.Sole && !rep.Engine.Stopped && !rep.LacksMark
+	return v.Serves() || rep.Epoch == v.epoch && rep.Sole && rep.Engine.Primary && !rep.LacksMark
 }
 
 // withoutReplicas drops the replicas' reports, whose break-glass epoch would suspend a failover (rule R15).

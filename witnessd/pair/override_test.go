@@ -14,11 +14,11 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 		"has the only copy of its commits": {func(*pair.Report) {}, "a"},
 		"commits wait for the mirror":      {func(r *pair.Report) { r.Sole = false }, "b"},
 		"older than the pair":              {func(r *pair.Report) { r.LacksMark = true }, "b"},
-		"stopped":                          {func(r *pair.Report) { r.Engine.Stopped = true }, "b"},
+		"stopped or starting":              {func(r *pair.Report) { r.Engine.Primary = false }, "b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := formedLeader(t)
-			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole = false, true }, test.change)
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Engine.Primary = false, true, true }, test.change)
 			l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
 			l.wantEpoch(test.want, 1001)
 		})

@@ -41,6 +41,7 @@ type Engine struct {
 	Timeline, Position uint64
 	History            *lineage.History // nil: unknown, or the agent or engine reports none
 	Stopped            bool             // the server is not running
+	Primary            bool             // the server runs as a primary, whatever the record says
 	Following          bool             // mirror: is replicating now
 	Promotable         bool
 	NotPromotable      string // the reason if Promotable is false
@@ -161,7 +162,8 @@ type Report struct {
 	LacksMark bool
 	// KeepsCommits is set on a standby that does not rejoin, because the primary lacks such a commit (rule R28).
 	KeepsCommits bool
-	// OnlyMarksChecked is set on a standby that has not replicated since its agent started or its server crashed.
+	// OnlyMarksChecked is set on a standby that has not replicated since its agent started or its server stopped.
+	// It outlasts a promotion.
 	OnlyMarksChecked bool
 	Marks            lineage.Marks
 

@@ -219,7 +219,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		NotPromotable: m.GetNotPromotable(), LossBound: max(0, m.GetLossBound().AsDuration()),
 		NeedsRelease: m.GetNeedsRelease(), ServeIn: max(0, m.GetServeIn().AsDuration()), Watched: m.GetWatched(),
 		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
-		LacksMore: m.GetLacksMore(), Warning: firstWarning(m, needsFix),
+		LacksMore: m.GetLacksMore(), Warning: firstWarning(m, needsFix), Primary: m.GetRole() == "primary",
 		MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: m.GetReplicaLimit(), Stopped: !m.GetRunning(),
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),

@@ -24,6 +24,8 @@ import (
 type RecoverOptions struct {
 	// Alone makes this node the only one of a new witness.
 	Alone bool
+	// Addresses refuses to make a new witness if no address has changed.
+	Addresses bool
 	// Backup is a new file for a backup of the node's data. Nothing else is done.
 	Backup string
 	// Generation is that of [Restore].
@@ -94,6 +96,9 @@ func Recover(ctx context.Context, c Config, o RecoverOptions) (Recovered, error)
 		r.result.Action, err = RecoveryBackup, r.writeBackup()
 	case !o.Alone && (changed || r.hasChangedAddressesBefore()):
 		r.result.Action, r.result.Members, err = RecoveryAddresses, members, r.setAddresses(members)
+	case o.Addresses:
+		err = errors.New("the configuration has the same Raft addresses as the stored data, so nothing was changed: " +
+			"update nodes, listen and advertise in it, and repeat")
 	case len(members) == 1 && !changed && o.Generation == 0:
 		r.result.Action, err = RecoveryNotNeeded, c.CheckRecovery()
 	default:

@@ -187,6 +187,26 @@ func TestRecoverAfterAllAddressesChanged(t *testing.T) {
 	}
 }
 
+func TestRecoverWithAnUneditedConfiguration(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		d := newOnDisk(t)
+		d.stopAll()
+		c, second := d.configOf("n1"), d.configOf("n2")
+		_, err := d.recover(c, witnessd.RecoverOptions{Addresses: true})
+		if err == nil || !strings.Contains(err.Error(), "same Raft addresses") {
+			t.Fatalf("with Addresses: %v", err)
+		}
+		c.DataDir = d.mustRecover(c, witnessd.RecoveryAlone).Kept // the former files undo the recovery
+		d.ids = []string{"n1", "n2"}
+		d.run("n1", c)
+		d.run("n2", second)
+		if p := d.getPair(d.waitLeader()); p.GetRevision()>>40 != 0 {
+			t.Errorf("not the former witness: %v", p)
+		}
+	})
+}
+
 // Two nodes were each recovered as the only member while both were stopped.
 func TestRecoveredTwiceLeavesOneWitness(t *testing.T) {
 	for name, c := range map[string]struct {

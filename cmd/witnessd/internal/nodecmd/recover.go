@@ -19,7 +19,8 @@ interrupted. It has three modes:
 
 Addresses have changed: update "nodes", "listen" and "advertise" in every node's configuration, run this command on
 EVERY node, and start them. The witness keeps its identity and loses nothing. This mode applies if a member's configured
-Raft address differs from the stored one, and on every later run without --alone.
+Raft address differs from the stored one, and on every later run without --alone. Add --addresses, so that a
+configuration that you forgot to update is refused instead of selecting the next mode.
 
 A majority of the nodes is permanently lost: run this command on ONE surviving node and start it. It becomes the only
 node of a new witness; add others with "witnessctl node add". This mode applies with --alone, or if no address was ever
@@ -43,6 +44,8 @@ func recoverCommand() *cobra.Command {
 			switch {
 			case cmd.Flags().Changed("backup") && (options.Backup == "" || options.Alone):
 				return &configError{errors.New("--backup needs a file name and cannot be combined with --alone")}
+			case options.Addresses && (options.Alone || options.Backup != ""):
+				return &configError{errors.New("--addresses cannot be combined with --alone or --backup")}
 			case options.Generation != 0 && !options.Alone:
 				return &configError{errors.New("--generation needs --alone")}
 			}
@@ -65,6 +68,7 @@ func recoverCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
+	cmd.Flags().BoolVar(&options.Addresses, "addresses", false, "only change addresses; never create a new witness")
 	cmd.Flags().BoolVar(&options.Alone, "alone", false, "make this node the only one, even if addresses have changed")
 	cmd.Flags().StringVar(&options.Backup, "backup", "", "write a backup to this new `file` and change nothing")
 	cmd.Flags().Uint64Var(&options.Generation, "generation", 0, "with --alone, the generation `number` as in "+
@@ -74,10 +78,14 @@ func recoverCommand() *cobra.Command {
 }
 
 const afterAddresses = `next:
-  1. Run witnessd recover on every other node, with the same addresses under "nodes".
+  1. Run witnessd recover --addresses on every other node, with the same addresses under "nodes".
   2. Start the nodes; witnessctl status shows their leader.
   3. Put the new addresses into witness.endpoints of each agent, and restart it.
 If the other nodes are permanently lost, run witnessd recover --alone instead.
+`
+
+const impliedAlone = `warning: no Raft address in the configuration has changed, so the other nodes were taken as lost.
+  If you meant to change addresses, do NOT start this node: see "Undo a recovery" in docs/guides/recovery.md.
 `
 
 const afterAlone = `next:
@@ -113,6 +121,9 @@ func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.R
 	}
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "its former data is kept in %s\n", r.Kept)
+	}
+	if r.Action == witnessd.RecoveryAlone && !o.Alone {
+		b.WriteString(impliedAlone)
 	}
 	return b.String() + fmt.Sprintf(afterAlone, c.Node) + describeClusters(r.Clusters)
 }

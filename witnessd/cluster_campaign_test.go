@@ -115,3 +115,43 @@ func TestDrainOfAClusterPlace(t *testing.T) {
 		w.expectClusterRisk(orderDrain("room=1"), "both nodes would be lost")
 	})
 }
+
+func TestDrainOfSeveralPlaces(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w, _ := newMirrorWorld(t)
+		_, y := w.formCluster(w.startAgent("x", "n1"), w.startAgent("y", "n1"))
+		y.editReports(func(r *witnessv1.ClusterReport) { r.Place = []string{"room=1"} })
+		order := orderDrain("host=b")
+		order.Where = append(order.Where, "room=1")
+		w.expectClusterRisk(order, "both nodes would be lost")
+	})
+}
+
+// TestPlaceOfAnUnreportedClusterNode: a new leader does not know that x is in room 1.
+func TestPlaceOfAnUnreportedClusterNode(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w, _ := newMirrorWorld(t)
+		x, y := w.formCluster(w.startAgent("x", "n1"), w.startAgent("y", "n1"))
+		restartWithout := func(n *clusterNode) {
+			n.agent.leave()
+			w.stop("n1")
+			w.run("n1", w.nodeConfig("n1"))
+			w.waitLeader()
+			time.Sleep(10 * time.Second)
+		}
+		restartWithout(x)
+		for lost, unknown := range map[string]bool{"room=1": false, "node=n1": false, "room=1 node=n1": true} {
+			m, err := w.adminClient("n1").ListPredictions(t.Context(),
+				&witnessv1.ListPredictionsRequest{Lost: strings.Fields(lost)})
+			if err != nil || (m.GetClusters()[0].GetFate() == witnessv1.Fate_FATE_UNKNOWN) != unknown {
+				t.Errorf("without %s: %v, %v", lost, m.GetClusters(), err)
+			}
+		}
+		w.expectClusterRisk(orderDrain("room=1"), "")
+		restartWithout(y)
+		w.expectClusterRisk(orderDrain("room=1"), "x has not reported")
+		w.expectClusterRisk(orderDrain("host=b"), "")
+	})
+}

@@ -20,8 +20,8 @@ const campaignInterval, campaignStepDelay = pair.Instant(100 * time.Millisecond)
 // ledger.
 type campaigns struct {
 	watches map[string]campaign.Watch
-	// proposed holds the campaigns with a proposal in flight.
-	proposed  map[string]bool
+	// proposed holds the campaigns with a proposal in flight, each with the host whose script it starts, if any.
+	proposed  map[string]pair.HostID
 	nextCheck pair.Instant // pair.Never if no campaign is running
 }
 
@@ -40,7 +40,7 @@ func (t *Term) advanceCampaigns() {
 		}
 		t.campaigns.nextCheck = min(t.campaigns.nextCheck,
 			t.now+campaignInterval+campaignStepDelay*pair.Instant(len(c.Steps)))
-		if t.campaigns.proposed[c.ID] {
+		if _, pending := t.campaigns.proposed[c.ID]; pending {
 			continue
 		}
 		if _, seen := t.campaigns.watches[c.ID]; !seen && c.Kind == campaign.Drain && t.CheckNodes != nil {
@@ -71,6 +71,9 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 		}
 	case campaign.Move:
 		t.proposeCampaignEntry(c, ledger.EncodeStepCampaign(c.ID, a.Step))
+		if a.Step.Pair == "" && a.Step.State == campaign.Begun {
+			t.campaigns.proposed[c.ID] = a.Step.Host
+		}
 	case campaign.Finish:
 		a.Outcome.Ended = t.Wall()
 		if c.Kind == campaign.Drain && t.Ledger.SupportsMarks() {
@@ -83,13 +86,14 @@ func (t *Term) runCampaignAction(c campaign.Campaign, act campaign.Action) {
 }
 
 func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
-	t.campaigns.proposed[c.ID] = true
+	t.campaigns.proposed[c.ID] = ""
 	t.submitEntry(proposalOutcome{campaign: c.ID}, entry)
 }
 
 // observeCampaign collects the current state of the pairs, clusters and hosts that a campaign affects.
 func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	v := t.observeFleet(nil)
+	v.Drain = t.findDrainOrScript
 	s := campaign.FleetView{Now: v.Now, Wall: v.Wall, Programs: map[pair.HostID]campaign.Program{}}
 	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
 	seen, clusters := map[pair.ID]bool{}, map[*clusterState]bool{}
@@ -97,6 +101,9 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 		if ps != nil && !seen[ps.record.ID] {
 			seen[ps.record.ID] = true
 			s.Pairs = append(s.Pairs, v.ForCampaign(ps.observe()))
+			if other, _ := v.Drain(ps.record.Primary); other.Kind == campaign.Run {
+				s.Scripted = append(s.Scripted, ps.record.Primary)
+			}
 		}
 	}
 	of := func(id pair.HostID) {
@@ -118,7 +125,7 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 		}
 	}
 	if c.Kind == campaign.Drain {
-		for _, host := range c.Hosts {
+		for _, host := range slices.Concat(c.Hosts, t.listNewcomers(c)) {
 			of(host)
 		}
 		if t.Nodes != nil {
@@ -128,15 +135,35 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	if !c.Kind.SelectsPairs() {
 		s.Drained = v.DrainedMachines(s.Nodes, t.describeHost)
 	}
-	s.Clusters = t.observeClusters(c, clusters)
+	s.Clusters = t.observeClusters(v, c, clusters)
 	return s
 }
 
-// observeClusters returns the clusters of a campaign's hosts and of the location that it drains, sorted by name.
-func (t *Term) observeClusters(c campaign.Campaign, ofHosts map[*clusterState]bool) (all []campaign.Cluster) {
+// listNewcomers returns the hosts in a drain's location that were not known to be there when it was planned.
+func (t *Term) listNewcomers(c campaign.Campaign) (hosts []pair.HostID) {
+	if c.Place == "" {
+		return nil
+	}
+	for id := range t.hosts {
+		if c.DrainsPlace(t.describeHost(id).Place) {
+			if _, listed := slices.BinarySearch(c.Hosts, id); !listed {
+				hosts = append(hosts, id)
+			}
+		}
+	}
+	slices.Sort(hosts)
+	return hosts
+}
+
+// observeClusters returns the clusters of a campaign's hosts, and those that may be in the location that it drains,
+// sorted by name.
+func (t *Term) observeClusters(
+	v fleet.View, c campaign.Campaign, ofHosts map[*clusterState]bool,
+) (all []campaign.Cluster) {
+	mayBeThere := func(h ClusterHost) bool { return c.DrainsPlace(h.Place) || !h.Reported && c.Selectors() != nil }
 	for _, cs := range t.clusters.byID {
-		if ofHosts[cs] || c.DrainsPlace(cs.hosts[0].Place) || c.DrainsPlace(cs.hosts[1].Place) {
-			all = append(all, t.snapshotCluster(cs).ForCampaign(t.Ledger))
+		if ofHosts[cs] || slices.ContainsFunc(cs.hosts[:], mayBeThere) {
+			all = append(all, t.snapshotCluster(cs).observe(v))
 		}
 	}
 	slices.SortFunc(all, func(a, b campaign.Cluster) int { return cmp.Compare(a.Record.Name, b.Record.Name) })
@@ -145,11 +172,16 @@ func (t *Term) observeClusters(c campaign.Campaign, ofHosts map[*clusterState]bo
 
 // ForCampaign returns the cluster as a campaign's safety check needs it.
 func (c ClusterSnapshot) ForCampaign(l *ledger.Ledger) campaign.Cluster {
+	return c.observe(fleet.View{Campaigns: l.Campaigns(), Drain: l.Drain})
+}
+
+func (c ClusterSnapshot) observe(v fleet.View) campaign.Cluster {
 	x := campaign.Cluster{Record: c.Record, Watch: c.Watch, Now: c.Now}
-	v := fleet.View{Campaigns: l.Campaigns(), Drain: l.Drain}
 	for _, m := range c.Members() {
-		drained := v.CheckMachineNotDrained(m) != nil
-		x.Hosts = append(x.Hosts, campaign.ClusterHost{Member: m, Drained: drained, NotReady: c.ExplainNotReady(m.Host)})
+		x.Hosts = append(x.Hosts, campaign.ClusterHost{
+			Member: m, Drained: v.CheckMachineNotDrained(m) != nil, NotReady: c.ExplainNotReady(m.Host),
+			PlaceUnknown: c.IsPlaceUnknown(m.Host),
+		})
 	}
 	return x
 }

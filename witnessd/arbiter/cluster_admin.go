@@ -32,6 +32,12 @@ func (c ClusterSnapshot) Members() (members []pair.Member) {
 	return members
 }
 
+// IsPlaceUnknown reports whether the host is a node of a formed cluster that has not reported to this leader.
+func (c ClusterSnapshot) IsPlaceUnknown(host pair.HostID) bool {
+	i := c.Record.Index(host)
+	return i >= 0 && c.Record.Epoch > 0 && !c.Hosts[i].Reported
+}
+
 // ExplainNotReady returns why no prediction may rely on a node, whatever its vote, or "".
 func (c ClusterSnapshot) ExplainNotReady(host pair.HostID) string {
 	if i := c.Record.Index(host); i >= 0 {

@@ -24,6 +24,7 @@ type ClusterHost struct {
 	Shown    any    // of the report in the watch
 	NotReady string // likewise
 	Invalid  string // why a later report could not be used
+	Reported bool   // false: Address and Place are unknown
 }
 
 // ClusterAnswer is the part of an Answer for a host that is a node of a cluster.
@@ -65,7 +66,9 @@ func (t *Term) applyClusterReport(cs *clusterState, b *receivedHeartbeat) (urgen
 		return false
 	}
 	if cs.watch.HandleReport(cs.record, reportForCluster(b)) {
-		*host = ClusterHost{Address: agent.Address, Place: report.Place, Shown: report.Shown, NotReady: report.NotReady}
+		*host = ClusterHost{
+			Address: agent.Address, Place: report.Place, Shown: report.Shown, NotReady: report.NotReady, Reported: true,
+		}
 	}
 	return t.decideCluster(cs, agent.Host) || report.Vote != vote.Yes
 }

@@ -13,9 +13,38 @@ import (
 // observeFleet returns the state beyond single pairs, for a caller with these labels.
 func (t *Term) observeFleet(limits []string) fleet.View {
 	return fleet.View{
-		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.Ledger.Drain,
+		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.findDrain,
 		Drilled: t.yieldDrilled, Boot: t.hashBoot, Access: fleet.NewAccess(limits, t.Ledger.HasLabels),
 	}
+}
+
+// findDrain is the ledger's Drain, but a script counts from the moment at which its start is proposed. Until that is
+// recorded, another campaign or an operator could otherwise begin to rely on the host.
+func (t *Term) findDrain(host pair.HostID) (campaign.Campaign, bool) {
+	for id, scripted := range t.campaigns.proposed {
+		if scripted == host && host != "" {
+			return t.findCampaign(id)
+		}
+	}
+	return t.Ledger.Drain(host)
+}
+
+// findDrainOrScript is findDrain for campaigns and windows, which also wait for the script of a stopped campaign.
+func (t *Term) findDrainOrScript(host pair.HostID) (campaign.Campaign, bool) {
+	c, drained := t.findDrain(host)
+	if h := t.hosts[host]; !drained && h != nil && h.program.Campaign != "" && !h.program.Ended {
+		return t.findCampaign(h.program.Campaign)
+	}
+	return c, drained
+}
+
+func (t *Term) findCampaign(id string) (campaign.Campaign, bool) {
+	for _, c := range t.Ledger.Campaigns() {
+		if c.ID == id {
+			return c, true
+		}
+	}
+	return campaign.Campaign{}, false
 }
 
 func (t *Term) yieldDrilled(yield func(pair.Record) bool) {
@@ -101,7 +130,7 @@ func (t *Term) listDuePairs() (due []*campaign.Pair) {
 
 func (t *Term) startDue(due []*campaign.Pair, nodeProblem *pair.Refusal) {
 	v := t.observeFleet(nil)
-	v.NodeProblem = nodeProblem
+	v.NodeProblem, v.Drain = nodeProblem, t.findDrainOrScript
 	next, acts, obstacles := fleet.Due(v, t.schedule, due)
 	t.schedule = next
 	for _, act := range acts {

@@ -136,3 +136,44 @@ func TestScheduleSkipsAPause(t *testing.T) {
 		})
 	}
 }
+
+func (c *leader) startRun(host pair.HostID) {
+	c.mustCommit(ledger.EncodeStartCampaign(campaign.Campaign{
+		ID: "run-" + string(host), Kind: campaign.Run, Program: "patch", AtOnce: 1,
+		Steps: []campaign.Step{{Host: host, State: campaign.Waiting}},
+	}))
+}
+
+// TestTwoRunsTakeTurns: both find their host safe in the same round, before either start is recorded.
+func TestTwoRunsTakeTurns(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, _, a, b := newWholeCluster(t)
+		c.startRun("a")
+		c.startRun("b")
+		time.Sleep(250 * time.Millisecond)
+		reportVotes(time.Second, a, b)
+		if running := campaign.Drained(c.ledger.Campaigns()); len(running) != 1 {
+			t.Errorf("the script runs on %d of the cluster's nodes", len(running))
+		}
+	})
+}
+
+// TestRunAwaitsAStoppedRunsScript: stopping a campaign does not end its script.
+func TestRunAwaitsAStoppedRunsScript(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, _, a, b, _ := newPairWithSpare(t)
+		c.startRun("b")
+		reportFor(time.Second, a, b)
+		b.program = campaign.Program{Campaign: "run-b"}
+		reportFor(time.Second, a, b)
+		c.mustCommit(ledger.EncodeEndCampaign("run-b", campaign.Outcome{Reason: pair.ReasonAborted}, nil))
+		c.startRun("a")
+		for _, ended := range []bool{false, true} {
+			b.program.Ended = ended
+			reportFor(time.Second, a, b)
+			if moves := len(c.ledger.Campaigns()[1].Steps) > 1; moves != ended {
+				t.Errorf("the script on b has ended: %t; the primary moves there: %t", ended, moves)
+			}
+		}
+	})
+}

@@ -101,7 +101,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
 		hosts: make(map[pair.HostID]*host), claims: make(map[instanceKey]string),
 		queue:     workqueue.New[*session, *pairState](options.ChangesAtOnce),
 		creating:  make(map[string]*adminCall),
-		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]bool)},
+		campaigns: campaigns{watches: make(map[string]campaign.Watch), proposed: make(map[string]pair.HostID)},
 		markLog:   markLog{urgent: make(map[pair.ID]*pairState)},
 		clusters:  clusters{byID: make(map[pair.ID]*clusterState), byName: make(map[string]*clusterState)},
 	}

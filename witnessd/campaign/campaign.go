@@ -98,7 +98,7 @@ type Campaign struct {
 	ID      string
 	Kind    Kind
 	Hosts   []pair.HostID // for Drain and Undrain
-	Place   string        // the KEY=VALUE location that selected Hosts, if any; for Switchover, the pair's name
+	Place   string        // the location that selected Hosts, if any (see Selectors); for Switchover, the pair's name
 	Program string        // for Run: the script's name in the agents' configurations
 	To      string        // for Switchover, SiteSwitch and SiteFailover: the selector of the target hosts
 	SiteOff string        // for SiteFailover: the KEY=VALUE site that the operator has confirmed to be off

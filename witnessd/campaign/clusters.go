@@ -3,6 +3,7 @@ package campaign
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -21,16 +22,26 @@ type ClusterHost struct {
 	pair.Member
 	Drained  bool   // also while a campaign's program runs on it
 	NotReady string // why the node cannot be relied on, whatever its vote; empty if it can
+	// PlaceUnknown is set until the node has reported to this leader.
+	PlaceUnknown bool
+}
+
+// Selectors returns the selectors of a drain that names a location. Place holds them, separated by commas.
+func (c Campaign) Selectors() []string {
+	if c.Kind != Drain || c.Place == "" {
+		return nil
+	}
+	return strings.Split(c.Place, ",")
 }
 
 // DrainsPlace reports whether the campaign drains a location that includes this place. Hosts lists only those of its
 // machines that have a pair.
 func (c Campaign) DrainsPlace(p pair.Place) bool {
-	return c.Kind == Drain && c.Place != "" && p.In(c.Place)
+	return slices.ContainsFunc(c.Selectors(), p.In)
 }
 
-// listClusterRisks is [Risks] for the clusters that have a node on one of the hosts or in the drained location. The
-// steps have no pair.
+// listClusterRisks is [Risks] for the clusters that have a node on one of the hosts or in the drained location. A
+// node whose place is unknown may be there. The steps have no pair.
 func (c Campaign) listClusterRisks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) {
 	lost := pair.Lost{Hosts: make(map[pair.HostID]bool, len(hosts))}
 	for _, host := range hosts {
@@ -39,7 +50,7 @@ func (c Campaign) listClusterRisks(hosts []pair.HostID, s FleetView, since pair.
 	members := listLostMembers(lost, s)
 	for _, x := range s.Clusters {
 		for _, h := range x.Hosts {
-			if lost.Hosts[h.Host] || c.DrainsPlace(h.Place) {
+			if lost.Hosts[h.Host] || c.DrainsPlace(h.Place) || h.PlaceUnknown && c.Selectors() != nil {
 				lost.Hosts[h.Host], members = true, append(members, h.Member)
 			}
 		}
@@ -51,6 +62,10 @@ func (c Campaign) listClusterRisks(hosts []pair.HostID, s FleetView, since pair.
 			continue
 		}
 		if why, safe := x.checkQuorum(lost, since); !safe {
+			j := slices.IndexFunc(x.Hosts, func(h ClusterHost) bool { return h.PlaceUnknown })
+			if j >= 0 && c.Selectors() != nil {
+				why = fmt.Sprintf("%s has not reported its place; start its agent, or drain hosts by name", x.Hosts[j].Host)
+			}
 			risks = append(risks, Step{Host: x.Hosts[i].Host, State: Left, Reason: ReasonNotSafe,
 				Detail: fmt.Sprintf("cluster %s may lose quorum (%.*s)", x.Record.Name, maxReasonBytes, why)})
 		}

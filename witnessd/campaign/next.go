@@ -50,9 +50,10 @@ type FleetView struct {
 	Programs map[pair.HostID]Program // only for reachable agents
 	Nodes    []pair.Node             // of the witness; only a drain needs them
 	// Drained are the hosts that drains have emptied. They may be switched off at any time, and their nodes with them.
-	Drained []pair.Member
-	Now     pair.Instant
-	Wall    int64 // Unix milliseconds; only a scheduled campaign needs it
+	Drained  []pair.Member
+	Scripted []pair.HostID // hosts on which a script runs, which may stop their databases but not their nodes
+	Now      pair.Instant
+	Wall     int64 // Unix milliseconds; only a scheduled campaign needs it
 }
 
 // Watch is the leader's volatile state for a campaign.
@@ -204,7 +205,7 @@ func (c Campaign) proceedIfSafe(host pair.HostID, w Watch, s FleetView) (Watch, 
 	}
 	switch {
 	case c.Kind == Drain:
-		if risks = listRisks(c.Hosts...); len(risks) == 0 && !c.KeepSynchronous {
+		if risks = listRisks(c.listDrainedHosts(s)...); len(risks) == 0 && !c.KeepSynchronous {
 			risks = c.waitingCommits(s)
 		}
 	case host != "":

@@ -29,7 +29,7 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		risks = append(risks, Step{Host: hosts[0], State: Left, Reason: pair.ReasonWitnessLost, Detail: quorumText(nodes)})
 	}
 	withDrained := lost
-	withDrained.Hosts = toSet(hosts)
+	withDrained.Hosts = toSet(slices.Concat(hosts, s.Scripted))
 	for _, m := range s.Drained {
 		withDrained.Hosts[m.Host] = true
 	}
@@ -54,6 +54,19 @@ func Risks(hosts []pair.HostID, s FleetView, since pair.Instant) (risks []Step) 
 		}
 	}
 	return risks
+}
+
+// listDrainedHosts returns a drain's hosts, and those that have appeared in its location since it was planned.
+func (c Campaign) listDrainedHosts(s FleetView) []pair.HostID {
+	hosts := slices.Clone(c.Hosts)
+	for i := range s.Pairs {
+		for _, m := range s.Pairs[i].Record.Hosts() {
+			if _, listed := slices.BinarySearch(c.Hosts, m.Host); !listed && c.DrainsPlace(m.Place) {
+				hosts = append(hosts, m.Host)
+			}
+		}
+	}
+	return hosts
 }
 
 // listLostMembers returns the drained hosts, and the lost hosts of all pairs.

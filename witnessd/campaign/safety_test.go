@@ -102,5 +102,19 @@ func TestMirrorOfADrainedPrimaryIsNotSafe(t *testing.T) {
 		if got := campaign.Risks([]pair.HostID{"b"}, s, 0); len(got) != want {
 			t.Errorf("with %s drained: got %v, want %d risks", host, got, want)
 		}
+		s.Drained, s.Scripted = nil, []pair.HostID{host}
+		if got := campaign.Risks([]pair.HostID{"b"}, s, 0); len(got) != want {
+			t.Errorf("with a script on %s: got %v, want %d risks", host, got, want)
+		}
+	}
+}
+
+// TestHostJoinsADrainedPlace: the drain does not list a host that has announced its place after the start.
+func TestHostJoinsADrainedPlace(t *testing.T) {
+	f := newFleet(t, 1, campaign.Drain)
+	f.c.Hosts, f.c.Place, f.c.Steps = []pair.HostID{"z"}, "rack=1", nil
+	f.pairs[0].Record.Members[0].Place = "rack=1"
+	if _, acts := campaign.Next(f.c, f.w, campaign.FleetView{Pairs: f.pairs, Now: f.now}); len(acts) > 0 {
+		t.Errorf("with a primary in the rack: %+v", acts)
 	}
 }

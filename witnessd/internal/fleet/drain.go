@@ -3,7 +3,6 @@ package fleet
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -19,6 +18,9 @@ func (v View) CheckNotDrained(hosts ...pair.HostID) *pair.Refusal {
 		case drained && c.ID == "": // the campaign of a dry run
 			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "drain one host of a pair at a time",
 				Detail: fmt.Sprintf("%s would be drained too", host)}
+		case drained && c.Kind == campaign.Run:
+			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "wait for the script to finish",
+				Detail: fmt.Sprintf("%s is drained while script %s runs there (%s)", host, c.Program, c.Why())}
 		case drained:
 			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "witnessctl host undrain " + string(host),
 				Detail: fmt.Sprintf("%s is drained (%s)", host, c.Why())}
@@ -91,17 +93,31 @@ func (v View) EncodeBoots(hosts ...pair.HostID) string {
 // CheckMachineNotDrained is CheckNotDrained for a host that may have no pair, so that the drain of its place does not
 // list it. Such a drain lasts as long as that of any host in its list.
 func (v View) CheckMachineNotDrained(m pair.Member) *pair.Refusal {
-	for _, c := range v.Campaigns {
-		lasts := func(host pair.HostID) bool {
-			latest, _ := v.Drain(host)
-			return latest.ID == c.ID
-		}
-		if c.DrainsPlace(m.Place) && slices.ContainsFunc(c.Hosts, lasts) && !slices.Contains(c.Hosts, m.Host) {
+	for i, c := range v.Campaigns {
+		if c.DrainsPlace(m.Place) && !slices.Contains(c.Hosts, m.Host) && len(v.listStillDrained(i)) > 0 {
 			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "end that drain first; see witnessctl host list",
 				Detail: fmt.Sprintf("%s is in %s, which is drained (%s)", m.Host, c.Place, c.Why())}
 		}
 	}
 	return v.CheckNotDrained(m.Host)
+}
+
+// listStillDrained returns the hosts that campaign i has drained and no later one has undrained. View.Drain cannot
+// tell, because a later drain or a script hides the campaign there.
+func (v *View) listStillDrained(i int) []pair.HostID {
+	if v.Campaigns[i].Kind != campaign.Drain {
+		return nil
+	}
+	hosts := slices.Clone(v.Campaigns[i].Hosts)
+	for _, c := range v.Campaigns[i+1:] {
+		if c.Kind == campaign.Undrain {
+			hosts = slices.DeleteFunc(hosts, func(host pair.HostID) bool {
+				_, undrained := slices.BinarySearch(c.Hosts, host)
+				return undrained
+			})
+		}
+	}
+	return hosts
 }
 
 // AdmitCluster is [Admit] for a cluster. While one node is drained, the other needs the witness's vote.
@@ -124,21 +140,21 @@ func AdmitCluster(v View, x campaign.Cluster, req cluster.Request) *pair.Refusal
 // DrainedMachines returns the drained hosts, and the machines of the nodes that may be in drained places. describe
 // returns a host's addresses, if they are known.
 func (v View) DrainedMachines(nodes []pair.Node, describe func(pair.HostID) pair.Member) (all []pair.Member) {
-	drained, seen := campaign.Drained(v.Campaigns), map[string]bool{}
-	for _, host := range slices.Sorted(maps.Keys(drained)) {
-		c := drained[host]
-		if c.Kind != campaign.Drain { // a campaign's program must not restart its host
-			continue
+	var machines []pair.HostID
+	for i, c := range v.Campaigns {
+		hosts := v.listStillDrained(i)
+		machines = append(machines, hosts...)
+		for _, n := range nodes {
+			if len(hosts) > 0 && (c.DrainsPlace(n.Place) || c.Place != "" && n.Up && n.PlaceUnknown) {
+				machines = append(machines, pair.HostID(n.ID))
+			}
 		}
+	}
+	slices.Sort(machines)
+	for _, host := range slices.Compact(machines) {
 		m := describe(host)
 		m.Host = host
 		all = append(all, m)
-		for _, n := range nodes {
-			if !seen[c.Place] && (c.DrainsPlace(n.Place) || c.Place != "" && n.Up && n.PlaceUnknown) {
-				all = append(all, pair.Member{Host: pair.HostID(n.ID)})
-			}
-		}
-		seen[c.Place] = true
 	}
 	return all
 }

@@ -5,6 +5,7 @@ package planner
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/campaign"
@@ -162,6 +163,9 @@ func resolveOrder(req Request, all []arbiter.PairSnapshot) (campaign.Order, *pai
 	}
 	hosts, bad := selectHosts(req.Where, all)
 	o.Hosts = hosts
+	if o.Kind == campaign.Drain && slices.ContainsFunc(req.Where, isPlace) {
+		o.Place = strings.Join(slices.Compact(slices.Sorted(slices.Values(req.Where))), ",")
+	}
 	return o, bad
 }
 

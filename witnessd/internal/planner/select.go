@@ -81,28 +81,47 @@ func SelectMachines(
 	return found, nil
 }
 
+func isPlace(selector string) bool {
+	return !strings.HasPrefix(selector, HostPrefix) && !strings.HasPrefix(selector, NodePrefix)
+}
+
 // SelectLost is SelectMachines for a prediction, where the only selector may also be campaign=ID: the machines of that
 // drain, which can be too many to name.
 func SelectLost(
 	v fleet.View, selectors []string, all []arbiter.PairSnapshot, clusterHosts []pair.Member, nodes map[string][]string,
 ) (map[string]bool, *pair.Refusal) {
-	for _, c := range v.Campaigns {
-		if c.Kind != campaign.Drain || !slices.Equal(selectors, []string{"campaign=" + c.ID}) || !v.Access.CoversCampaign(c) {
-			continue
-		}
-		found := map[string]bool{}
-		if c.Place != "" {
-			inPlace, bad := SelectMachines([]string{c.Place}, all, clusterHosts, nodes)
-			if found = inPlace; bad != nil {
-				return nil, bad
-			}
-		}
-		for _, host := range c.Hosts {
-			found[HostPrefix+string(host)] = true
-		}
-		return found, nil
+	c, isDrain := findDrain(v, selectors)
+	if !isDrain {
+		return SelectMachines(selectors, all, clusterHosts, nodes)
 	}
-	return SelectMachines(selectors, all, clusterHosts, nodes)
+	found := map[string]bool{}
+	if c.Place != "" {
+		inPlace, bad := SelectMachines(c.Selectors(), all, clusterHosts, nodes)
+		if found = inPlace; bad != nil {
+			return nil, bad
+		}
+	}
+	for _, host := range c.Hosts {
+		found[HostPrefix+string(host)] = true
+	}
+	return found, nil
+}
+
+// SelectsPlace reports whether the selectors of [SelectLost] may also cover a machine whose place is unknown.
+func SelectsPlace(v fleet.View, selectors []string) bool {
+	if c, isDrain := findDrain(v, selectors); isDrain {
+		selectors = c.Selectors()
+	}
+	return slices.ContainsFunc(selectors, isPlace)
+}
+
+func findDrain(v fleet.View, selectors []string) (campaign.Campaign, bool) {
+	for _, c := range v.Campaigns {
+		if c.Kind == campaign.Drain && slices.Equal(selectors, []string{"campaign=" + c.ID}) && v.Access.CoversCampaign(c) {
+			return c, true
+		}
+	}
+	return campaign.Campaign{}, false
 }
 
 // Selector selects the pairs whose names match a pattern.

@@ -22,6 +22,25 @@ func predictCluster(c arbiter.ClusterSnapshot, lost pair.Lost) *witnessv1.Predic
 	return convert.FromClusterPrediction(c, c.Watch.Predict(c.Record, c.Now, lost))
 }
 
+// predictSelectedLoss is predictCluster for a loss that selectors describe. If they name a place, the fate is unknown
+// where it depends on whether a node that has not reported is there.
+func predictSelectedLoss(c arbiter.ClusterSnapshot, lost pair.Lost, byPlace bool) *witnessv1.Prediction {
+	worst, unplaced := lost, pair.HostID("")
+	worst.Hosts = map[pair.HostID]bool{}
+	for _, m := range c.Members() {
+		worst.Hosts[m.Host] = lost.Hosts[m.Host]
+		if byPlace && c.IsPlaceUnknown(m.Host) {
+			worst.Hosts[m.Host], unplaced = true, m.Host
+		}
+	}
+	p := predictCluster(c, lost)
+	if p.GetFate() <= max(witnessv1.Fate_FATE_UNKNOWN, predictCluster(c, worst).GetFate()) { // worse fates sort first
+		return p
+	}
+	return convert.FromClusterPrediction(c, pair.Prediction{Fate: pair.FateUnknown, Reason: pair.ReasonHostSilent,
+		Detail: fmt.Sprintf("%s has not reported its place, and may be lost too", unplaced)})
+}
+
 // predictClusterLosses predicts the loss of each host, with the witness nodes that it runs, and then of the witness.
 func predictClusterLosses(c arbiter.ClusterSnapshot, nodes []pair.Node) (losses []*witnessv1.ClusterLoss) {
 	for _, m := range c.Members() {

@@ -31,12 +31,17 @@ func (s *Service) ListPredictions(
 		return nil, err
 	}
 	clusterHosts := clusterMembers(clusters)
-	nodes := s.queryNodes(ctx)
+	nodes, view := s.toNodes(s.queryNodes(ctx)), s.observeFleet(ctx)
+	byPlace := planner.SelectsPlace(view, req.GetLost())
 	nodePlaces := make(map[string][]string, len(nodes))
+	var named []string
 	for _, n := range nodes {
-		nodePlaces[n.GetId()] = n.GetPlace()
+		nodePlaces[n.ID] = n.Place.Texts()
+		if byPlace && n.Up && n.PlaceUnknown { // it votes, and may be there
+			named = append(named, n.ID)
+		}
 	}
-	hosts, bad := planner.SelectLost(s.observeFleet(ctx), req.GetLost(), all, clusterHosts, nodePlaces)
+	hosts, bad := planner.SelectLost(view, req.GetLost(), all, clusterHosts, nodePlaces)
 	if bad != nil {
 		return nil, s.Refuse(bad, "")
 	}
@@ -47,7 +52,6 @@ func (s *Service) ListPredictions(
 	defer done()
 	m := &witnessv1.ListPredictionsResponse{AsOf: s.asOf(false)}
 	l := pair.Lost{Hosts: map[pair.HostID]bool{}}
-	var named []string
 	for _, name := range slices.Sorted(maps.Keys(hosts)) {
 		if host, ok := strings.CutPrefix(name, planner.HostPrefix); ok {
 			m.Hosts = append(m.Hosts, host)
@@ -60,7 +64,7 @@ func (s *Service) ListPredictions(
 	for _, live := range all {
 		members = append(members, l.Members(live.Record)...)
 	}
-	loss := pair.LoseNodes(s.toNodes(nodes), named, members)
+	loss := pair.LoseNodes(nodes, named, members)
 	m.Nodes, m.VotersLeft, m.VotersNeeded = loss.Nodes, uint32(loss.Left), uint32(loss.Needed)
 	l.Leader, l.Witness = loss.Leader, loss.QuorumLost()
 	for _, live := range all {
@@ -75,7 +79,7 @@ func (s *Service) ListPredictions(
 		m.Pairs = append(m.Pairs, p)
 	}
 	for _, c := range clusters {
-		m.Clusters = append(m.Clusters, predictCluster(c, l))
+		m.Clusters = append(m.Clusters, predictSelectedLoss(c, l, byPlace))
 	}
 	byFate := func(x, y *witnessv1.Prediction) int { return cmp.Compare(x.GetFate(), y.GetFate()) }
 	slices.SortStableFunc(m.GetPairs(), byFate)

@@ -68,8 +68,8 @@ Replicas restart before all that, one at a time. A replica that does not restart
 	return cmd
 }
 
-// A node accepts 64 KiB in a user's request, and at most maxSelectors hosts by name.
-const maxListBytes, maxSelectors = 63 << 10, 1000
+// A node accepts 64 KiB in a user's request.
+const maxListBytes = 63 << 10
 
 // restartPairs lets the witness select the pairs. A node of an earlier release sees an order without pairs and refuses
 // it; only then are the patterns expanded here. That also turns a pattern without a match into a usage error.
@@ -203,14 +203,21 @@ func (r *runner) fleetWait() *cobra.Command {
 		if c.GetKind() != witnessv1.CampaignKind_CAMPAIGN_KIND_DRAIN || c.GetOutcome() == nil {
 			return err
 		}
-		where := placeSelectors(c.GetHosts())
-		if len(where) > maxSelectors || proto.Size(&witnessv1.ListPredictionsRequest{Lost: where}) > maxListBytes {
-			where = []string{"campaign=" + c.GetId()}
-		}
-		return r.checkReboot(ctx, c, where, err)
+		return r.checkReboot(ctx, c, r.selectDrained(ctx, c), err)
 	})
 	cmdline.DefineWait(cmd.Flags(), nil, 0, waitUsage)
 	return cmd
+}
+
+// selectDrained returns the selectors of a drain's machines. Its hosts omit the witness and cluster nodes in a drained
+// place, so they are used only if the leader is too old to select by campaign.
+func (r *runner) selectDrained(ctx context.Context, c *witnessv1.Campaign) []string {
+	q := &witnessv1.ListPredictionsRequest{Lost: []string{"campaign=" + c.GetId()}}
+	_, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPredictions, q)
+	if client.ReasonOf(err) == witnessv1.Reason_REASON_BAD_REQUEST {
+		return placeSelectors(c.GetHosts())
+	}
+	return q.GetLost()
 }
 
 func (r *runner) fleetStop() *cobra.Command {

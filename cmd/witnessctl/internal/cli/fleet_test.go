@@ -63,6 +63,16 @@ func TestHostDrain(t *testing.T) {
 		c.Say("ListPredictions", lost)
 		c.expect("host drain db7", exitNotDone, "do NOT reboot db7", "paira may stop serving (db8 is silent)")
 		c.expect("fleet wait drain-k3x", exitNotDone, "do NOT reboot db7")
+		if q := c.lastRequest("ListPredictions").(*witnessv1.ListPredictionsRequest); q.GetLost()[0] != "campaign=drain-k3x" {
+			t.Errorf("%v omits the nodes in a drained place", q)
+		}
+		c.Do("ListPredictions", func(call nodetest.Call, send func(proto.Message) error) error { // an earlier release
+			if call.Request.(*witnessv1.ListPredictionsRequest).GetLost()[0] != "host=db7" {
+				return nodetest.Refusal(codes.InvalidArgument, "BAD_REQUEST", "no paired host or node matches", "")
+			}
+			return send(lost)
+		})
+		c.expect("fleet wait drain-k3x", exitNotDone, "do NOT reboot db7")
 
 		// What counts is where primaries are now, and not what the campaign did.
 		moved.Primary, moved.Mirror = "db7", "db8"

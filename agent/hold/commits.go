@@ -51,7 +51,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	if e.Following {
 		s.followSeen = e.Began
 	}
-	s.data.crashed = s.data.crashed && !e.Following && e.Role != RolePrimary
+	s.trackContinuity(&former, &e)
 	if e.Role != RolePrimary {
 		s.proof, s.mirrorCaughtUpAt = syncProof{notUntil: s.proof.notUntil}, now
 		return

@@ -40,9 +40,7 @@ type dataState struct {
 	awaitedAt Instant
 	missing   bool // the last such observation lacked it
 
-	// crashed is set on a standby that has not replicated since its server crashed. Recovery can drop commits that the
-	// server had confirmed, as with MariaDB's relay log, and the marks lag.
-	crashed bool
+	continuity continuity
 
 	attempted lineage.Mark // the mark of the latest OpPromote
 	refused   lineage.Mark // a mark that keeps this host from being the primary
@@ -63,7 +61,7 @@ func (s *State) mergeMarks(m lineage.Marks, sender Epoch, o *out) {
 	if d.marks = d.marks.Merge(m); d.marks.Since > f.Since {
 		valid := lineage.Marks{Since: d.marks.Since}.Merge(lineage.Marks{Acknowledged: f.Former}).Acknowledged
 		*f = DataFile{Since: d.marks.Since, Former: valid, LossAccepted: d.marks.Since > 1 && s.File.Primary != s.Self}
-		*d = dataState{marks: d.marks, timeline: d.timeline}
+		*d = dataState{marks: d.marks, timeline: d.timeline, continuity: d.continuity}
 		if f.LossAccepted { // even the same primary may have other data now, so this copy must be compared again
 			s.File.Followed = min(s.File.Followed, Epoch(f.Since-1))
 		}
@@ -91,6 +89,9 @@ func (s *State) leaveEpochData(epoch Epoch, primary string) {
 	f.Data.Keeps = f.Data.Keeps && primary != s.Self
 	if !f.Data.Keeps && (primary != f.Primary || f.Hosts != nil && epoch > f.Epoch+1) {
 		f.Data.Received, f.Data.Joined = lineage.Mark{}, false
+	}
+	if own := s.data.own; primary != s.Self && !own.IsZero() && own.Epoch == uint64(f.Epoch) {
+		s.data.continuity = continuityPrimary // it has served, so its data was the pair's
 	}
 	s.data.timeline = 0
 }

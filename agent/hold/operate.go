@@ -225,7 +225,6 @@ func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 		e.Soon = false
 	}
 	if s.File.Primary != s.Self {
-		s.data.crashed = s.data.crashed || !e.Stopped && !s.data.marks.Acknowledged.IsZero()
 		s.backOffAfterCrash(e, OpFollow, now)
 		return
 	}

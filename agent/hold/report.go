@@ -62,8 +62,8 @@ type Report struct {
 	Marks        lineage.Marks
 	LacksMark    bool // this copy is proved to lack an acknowledged commit, and is not replicating
 	KeepsCommits bool // standby: it does not rejoin, because the primary lacks acknowledged commits that it has
-	// OnlyMarksChecked is set on a standby that has not replicated since its agent started or its server crashed. Its
-	// data may have gone back by less than the lag of the marks.
+	// OnlyMarksChecked is set on a standby that has not replicated since its agent started or its server stopped, and
+	// outlasts a promotion. Its data may have gone back by less than the lag of the marks.
 	OnlyMarksChecked bool
 }
 
@@ -87,9 +87,8 @@ func (s State) Report(now Instant) Report {
 		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
-		OnlyMarksChecked: (s.followSeen == 0 && s.data.own.IsZero() || s.data.crashed) && s.File.Primary != s.Self &&
-			!s.data.marks.Acknowledged.IsZero(),
-		SiteRequest: s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
+		OnlyMarksChecked: s.onlyMarksChecked(),
+		SiteRequest:      s.site.request, SiteStandby: s.File.Site.Standby, SitePromise: max(0, s.site.promise.Sub(now)),
 	}
 	if endless {
 		r.ServesFor = -1

@@ -229,7 +229,7 @@ func fromSettings(m *logv1.PairCommand, body pair.Body) {
 		}}
 	case pair.EndProcedure:
 		m.Body = &logv1.PairCommand_EndProcedure{EndProcedure: &logv1.EndProcedure{
-			Id: b.ID, Done: b.Done, Reason: string(b.Reason), Detail: b.Detail,
+			Id: b.ID, Done: b.Done, Reason: string(b.Reason), Detail: b.Detail, LossUnknown: b.LossUnknown,
 		}}
 	case pair.StartDrill:
 		m.Body = &logv1.PairCommand_StartDrill{StartDrill: &logv1.StartDrill{Drill: fromDrill(&b.Drill)}}
@@ -323,7 +323,7 @@ func (d *decoder) decodeSettings(m *logv1.PairCommand) pair.Body {
 		}
 	case *logv1.PairCommand_EndProcedure:
 		return pair.EndProcedure{
-			ID: b.EndProcedure.GetId(), Done: b.EndProcedure.GetDone(),
+			ID: b.EndProcedure.GetId(), Done: b.EndProcedure.GetDone(), LossUnknown: b.EndProcedure.GetLossUnknown(),
 			Reason: pair.Reason(b.EndProcedure.GetReason()), Detail: b.EndProcedure.GetDetail(),
 		}
 	case *logv1.PairCommand_StartDrill:

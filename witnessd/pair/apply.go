@@ -357,7 +357,7 @@ func (r *Record) endProcedure(b EndProcedure, at int64) (Fact, *Refusal) {
 			r.RecloneWithdrawn = r.Revision + 1 // the revision of this command
 		}
 	} else if r.Cost.isOpenFor(b.ID) {
-		r.Cost = r.Cost.completedAt(at)
+		r.Cost = r.Cost.completedAt(at, b.LossUnknown)
 		b.Detail += "; " + r.costText()
 	}
 	f := r.newFact(kind, p.Target, "%s %s: %s", p.formatTitle(), word, orNone(b.Detail))

@@ -95,6 +95,8 @@ type EndProcedure struct {
 	Done   bool
 	Reason Reason
 	Detail string
+	// LossUnknown withdraws the estimate that the procedure's promotion loses nothing.
+	LossUnknown bool
 }
 
 // ReplaceMirror replaces the mirror's host and starts a new epoch. The right must be sole (rule R16).

@@ -65,9 +65,9 @@ func (c *Cost) isOpenFor(procedure string) bool {
 
 // completedAt returns the final cost once the new primary serves. The time since the decision is measured by wall
 // clock, because the leader may have changed.
-func (c *Cost) completedAt(at int64) *Cost {
+func (c *Cost) completedAt(at int64, lossUnknown bool) *Cost {
 	done := *c
-	done.Served = true
+	done.Served, done.LossMore = true, c.LossMore || lossUnknown
 	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond
 	return &done
 }
@@ -78,8 +78,18 @@ func lateService(r Record, w Watch) (Body, bool) {
 	if r.Cost == nil || r.Cost.Served || !w.lastKnown(r, r.Primary).hasServed(r.Epoch) {
 		return nil, false
 	}
-	return EndProcedure{ID: r.Cost.Procedure, Done: true, Detail: fmt.Sprintf("%s serves epoch %d after all", r.Primary,
-		r.Epoch)}, true
+	return w.endPromotion(&r, r.Cost.Procedure, fmt.Sprintf("%s serves epoch %d after all", r.Primary, r.Epoch)), true
+}
+
+// endPromotion returns the command for a new primary that serves. The loss was estimated at the decision, and the host
+// may have restarted since, before it had applied what it had confirmed (rule R27).
+func (w *Watch) endPromotion(r *Record, procedure, detail string) EndProcedure {
+	b := EndProcedure{ID: procedure, Done: true, Detail: detail}
+	// Without marks, a node may be too old to decode the field.
+	if c := r.Cost; r.Marks.Since > 0 && c.isOpenFor(procedure) && c.Loss == 0 && !c.LossMore {
+		b.LossUnknown = w.lastKnown(*r, r.Primary).Report.OnlyMarksChecked
+	}
+	return b
 }
 
 func (r *Record) servesLate(b EndProcedure) bool {
@@ -87,7 +97,7 @@ func (r *Record) servesLate(b EndProcedure) bool {
 }
 
 func (r *Record) serveLate(b EndProcedure, at int64) Fact {
-	r.Cost = r.Cost.completedAt(at)
+	r.Cost = r.Cost.completedAt(at, b.LossUnknown)
 	f := r.newFact(FactProcedureDone, r.Primary, "%v to %s: %s; %s", r.Cost.Kind, r.Cost.To, b.Detail, r.costText())
 	f.Procedure = b.ID
 	return f

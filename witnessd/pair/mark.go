@@ -140,7 +140,8 @@ func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
 		return olderMirror
 	case w.epochReleased(*r) && w.ReleasedEverything && m.HearsPartner:
 		return certain
-	case m.OnlyMarksChecked && !(m.HearsPartner && p.Report.Serving), // a primary that has booted has no mark either
+	case m.OnlyMarksChecked && m.EpochPrimary != r.Mirror &&
+		!(m.HearsPartner && p.Report.Serving), // a primary that has booted has no mark either
 		m.Engine.History != nil && m.Engine.Stopped && !p.Heard:
 		return staleMark
 	}

@@ -215,7 +215,8 @@ func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Actio
 	s := w.lastKnown(r, r.Primary)
 	switch {
 	case s.hasServed(r.Epoch):
-		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch))
+		detail := fmt.Sprintf("%s serves epoch %d", r.Primary, r.Epoch)
+		return propose(r, w, w.endPromotion(&r, r.Procedure.ID, detail), 0, nil)
 	case w.epochReleased(r):
 		return proposeEnd(r, w, false, ReasonReleased, fmt.Sprintf("%s stepped down from epoch %d before it accepted writes",
 			r.Primary, r.Epoch))

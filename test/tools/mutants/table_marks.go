@@ -4,6 +4,7 @@ package main
 func markMutants() []mutant {
 	const dataFile, markFile = "agent/hold/data.go", "witnessd/pair/mark.go"
 	primary, mirror := []command{scenario("TestRevertedPrimary")}, []command{scenario("TestRevertedMirror")}
+	restarted := []command{scenario("TestRestartDuringPromotion")}
 	timelines := []command{scenario("TestTimelinesAreUnique")}
 	return []mutant{
 		{"promoted-without-mark", "R27", "The witness has chosen this host, so its data is the right one.",
@@ -27,7 +28,9 @@ func markMutants() []mutant {
 		{"rebooted-mirror-lost-nothing", "R27", "The mirror has the mark, so it has everything.",
 			oneEdit(markFile, "case m.OnlyMarksChecked &&", "case false &&"), mirror},
 		{"crashed-mirror-lost-nothing", "R27", "A server recovers everything that it has confirmed.",
-			oneEdit("agent/hold/report.go", " || s.data.crashed)", ")"), mirror},
+			oneEdit("agent/hold/continuity.go", "*c = continuityUnknown", ""), restarted},
+		{"loss-final-at-decision", "R27", "The mirror had everything when the witness promoted it.",
+			oneEdit("witnessd/pair/cost.go", "c.LossMore || lossUnknown", "c.LossMore"), restarted},
 		{"resumed-primary-ignores-mark", "R27", "A primary has everything of its own branch.",
 			oneEdit(dataFile, "if d.missing && primary &&", "if false && primary &&"),
 			[]command{singleTest(holdSuite, "TestMarkBeyondOpenPrimary")}},

@@ -2438,7 +2438,9 @@ type EndProcedure struct {
 	// Stable, machine-readable failure reason.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Human-readable result.
-	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The new primary restarted during its promotion, so it is not proved that nothing was lost. Since level 9.
+	LossUnknown   bool `protobuf:"varint,5,opt,name=loss_unknown,json=lossUnknown,proto3" json:"loss_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2499,6 +2501,13 @@ func (x *EndProcedure) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+func (x *EndProcedure) GetLossUnknown() bool {
+	if x != nil {
+		return x.LossUnknown
+	}
+	return false
 }
 
 // ReplaceMirror replaces the mirror with another host (rule R16).
@@ -7503,12 +7512,13 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04step\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureStepR\x04step\x12\x1d\n" +
 	"\n" +
 	"timeout_ns\x18\x03 \x01(\x03R\ttimeoutNs\x12\x14\n" +
-	"\x05cause\x18\x04 \x01(\tR\x05cause\"b\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\"\x85\x01\n" +
 	"\fEndProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"N\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\x12!\n" +
+	"\floss_unknown\x18\x05 \x01(\bR\vlossUnknown\"N\n" +
 	"\rReplaceMirror\x12-\n" +
 	"\x06member\x18\x01 \x01(\v2\x15.witnesslog.v1.MemberR\x06member\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\"\x1e\n" +

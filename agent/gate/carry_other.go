@@ -2,7 +2,11 @@
 
 package gate
 
-import "net"
+import (
+	"errors"
+	"net"
+	"os"
+)
 
 // newCarriers returns only the portable carrier, because splice and epoll are specific to Linux.
 func newCarriers(g *Gate) ([]carrier, error) { return []carrier{newCopyCarrier(g)}, nil }
@@ -15,3 +19,13 @@ func awaitDisconnect(net.Conn) bool { return false }
 
 // tunePartner is a no-op, because its socket option is specific to Linux.
 func tunePartner(net.Conn) {}
+
+// Sessions are suspended only on Linux.
+
+func (*Gate) passSessions() error { return nil }
+
+func (*Gate) resumeSessionLocked(session) {}
+
+func (session) reset() {}
+
+func unpackState(*os.File) (savedState, error) { return savedState{}, errors.ErrUnsupported }

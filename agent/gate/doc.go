@@ -10,6 +10,9 @@
 // Gates cannot loop: a connection to the partner's gate starts with a PROXY protocol header with the client's
 // address, and is forwarded only to that gate's local database.
 //
+// On Linux a gate that stops can pass its sessions to the next process (Options.KeepSessions). No byte is lost or
+// repeated, and none moves until that process resumes them under a route with the same destination.
+//
 // On Linux a few threads with one epoll set each move the data: small messages through a per-thread buffer,
 // streams by splice. An idle connection costs two descriptors and a few hundred bytes. Other systems and non-TCP
 // connections use two goroutines.

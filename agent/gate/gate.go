@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,9 @@ type Options struct {
 	// Threads is the number of forwarding threads on Linux; 0: half of GOMAXPROCS, at most four. GOMAXPROCS should
 	// be twice the number of CPUs: see maxThreads.
 	Threads int
+	// KeepSessions, if set, is called on Linux when Serve ends. The file holds the established sessions for
+	// InheritSessions, and is closed after the call. When its last copy is closed, the sessions in it are reset.
+	KeepSessions func(*os.File) error
 }
 
 // maxThreads caps the default thread count. An agent may have several gates, and one thread forwards 50,000 small
@@ -60,11 +64,12 @@ type Gate struct {
 	limit limiter
 	m     *metrics
 
-	mu       sync.Mutex // never held across a blocking call
-	route    Route
-	active   *activeRoute  // the route for new connections; nil: they wait
-	changed  chan struct{} // closed when the active route changes
-	carriers []carrier     // while Serve runs
+	mu        sync.Mutex // never held across a blocking call
+	route     Route
+	active    *activeRoute  // the route for new connections; nil: they wait
+	changed   chan struct{} // closed when the active route changes
+	carriers  []carrier     // while Serve runs
+	suspended []session     // inherited and not yet resumed, or about to be passed on
 
 	wake        chan struct{}   // notifies watchExpiry that the lease may expire earlier
 	next        atomic.Uint64   // round-robin counter for carriers
@@ -94,8 +99,9 @@ func New(o Options) *Gate {
 	return g
 }
 
-// Serve accepts clients until ctx is done, then resets all connections and returns nil. If it stops for another
-// reason, it returns an error. It closes the listener. A gate serves one listener at a time.
+// Serve accepts clients until ctx is done, then resets all connections or passes them to Options.KeepSessions, and
+// returns nil. If it stops for another reason, it returns an error. It closes the listener. A gate serves one listener
+// at a time.
 func (g *Gate) Serve(ctx context.Context, l net.Listener) error {
 	defer l.Close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -114,15 +120,33 @@ func (g *Gate) Serve(ctx context.Context, l net.Listener) error {
 		<-ctx.Done()
 		_ = l.Close()
 	})
-	err = g.acceptLoop(ctx, l)
+	admitting, stopAdmitting := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopAdmitting()
+	err = g.acceptLoop(ctx, l, func(c net.Conn) { g.startAdmission(admitting, c) })
 	cancel()
 	own.Wait()
-	g.admits.Wait()
+	g.finishAdmissions(stopAdmitting)
 	g.stopCarriers()
+	if err := g.passSessions(); err != nil {
+		g.o.Logger.WarnContext(ctx, "the gate could not keep its sessions for the next agent; they are reset", "error", err)
+	}
 	if err != nil {
 		return fmt.Errorf("gate of %s: accept clients: %w", g.o.Instance, err)
 	}
 	return nil
+}
+
+// admissionTimeout is how long a stopping gate goes on connecting the clients that it has accepted. The time is taken
+// from the lease within which the agent must restart.
+const admissionTimeout = 100 * time.Millisecond
+
+// finishAdmissions waits until every accepted client is connected or refused.
+func (g *Gate) finishAdmissions(cancel func()) {
+	if g.o.KeepSessions == nil {
+		cancel()
+	}
+	defer time.AfterFunc(admissionTimeout, cancel).Stop()
+	g.admits.Wait()
 }
 
 func (g *Gate) startCarriers() error {
@@ -140,7 +164,7 @@ func (g *Gate) startCarriers() error {
 	return nil
 }
 
-// stopCarriers resets all connections and stops the carriers.
+// stopCarriers resets or suspends all connections and stops the carriers.
 func (g *Gate) stopCarriers() {
 	g.mu.Lock()
 	carriers := g.carriers
@@ -156,14 +180,14 @@ const (
 )
 
 // acceptLoop runs until ctx ends. It fails if the listener is closed externally.
-func (g *Gate) acceptLoop(ctx context.Context, l net.Listener) error {
+func (g *Gate) acceptLoop(ctx context.Context, l net.Listener, admit func(net.Conn)) error {
 	pause := minAcceptDelay
 	for {
 		c, err := l.Accept()
 		switch {
 		case err == nil:
 			pause = minAcceptDelay
-			g.startAdmission(ctx, c)
+			admit(c)
 			continue
 		case ctx.Err() != nil:
 			return nil //nolint:nilerr // a requested shutdown

@@ -200,6 +200,7 @@ func (l *loop) runCommands() bool {
 	rest := l.commands
 	l.commands = nil
 	l.mu.Unlock()
+	l.suspendRelays()
 	l.cutAll(func(*loopRelay) bool { return true })
 	for _, o := range rest {
 		if o.relay != nil {

@@ -21,7 +21,7 @@ type carrier interface {
 	resumeRelays()
 	// byteCounts returns the bytes forwarded to servers and to clients.
 	byteCounts() (toServers, toClients uint64)
-	// stop resets all relays and waits until they are closed.
+	// stop resets or suspends all relays, and waits until that is done.
 	stop()
 }
 

@@ -73,8 +73,8 @@ func TestAgent(t *testing.T) {
 	u.assertValues(t, "RuntimeDirectoryMode", "0700")
 	u.assertValues(t, "KillMode", "process")
 	u.assertValues(t, "Before", "corosync.service corosync-qdevice.service")
-	u.assertValues(t, "FileDescriptorStoreMax", "8")
-	u.assertValues(t, "Environment", "WITNESS_AGENT_AT_END=1", "FDSTORE=8")
+	u.assertValues(t, "FileDescriptorStoreMax", "256")
+	u.assertValues(t, "Environment", "WITNESS_AGENT_AT_END=1", "FDSTORE=256")
 	dropped := strings.Fields(strings.ReplaceAll(strings.Join(u["CapabilityBoundingSet"], " "), "~", " "))
 	for _, needed := range []string{
 		"CAP_NET_ADMIN", "CAP_SETUID", "CAP_SETGID", "CAP_CHOWN", "CAP_FOWNER", "CAP_DAC_OVERRIDE", "CAP_DAC_READ_SEARCH",

@@ -10,9 +10,10 @@ import (
 var ErrNoStore = errors.New("the agent was started without systemd's file descriptor store")
 
 // Store is the unit's file descriptor store, which keeps files open while the agent restarts. systemd empties it when
-// the unit is stopped. It is not safe for concurrent use. The zero value keeps nothing.
+// the unit is stopped. Only Put and Remove are safe for concurrent use. The zero value keeps nothing.
 type Store struct {
 	socket    string // systemd's notification socket; empty: there is no store
+	capacity  int    // in descriptors
 	inherited map[string]*os.File
 }
 

@@ -13,7 +13,7 @@ import (
 // which would inherit them, and before NOTIFY_SOCKET is removed from the environment.
 func OpenStore() *Store {
 	s := &Store{inherited: map[string]*os.File{}}
-	if capacity, _ := strconv.Atoi(os.Getenv("FDSTORE")); capacity > 0 {
+	if s.capacity, _ = strconv.Atoi(os.Getenv("FDSTORE")); s.capacity > 0 {
 		s.socket = os.Getenv("NOTIFY_SOCKET")
 		_ = os.Unsetenv("FDSTORE") // cannot fail on Linux
 	}
@@ -42,3 +42,6 @@ func (s *Store) notify(message string, fds ...int) error {
 	}
 	return nil
 }
+
+// shutDownSocket frees a listener's port at once, although systemd may not have closed its copy yet.
+func shutDownSocket(file *os.File) { _ = unix.Shutdown(int(file.Fd()), unix.SHUT_RDWR) }

@@ -80,7 +80,7 @@ func (v *webConn) idleTime(at time.Time) time.Duration {
 }
 
 func (v *webConns) onStateChange(raw net.Conn, state http.ConnState) {
-	if state != http.StateClosed {
+	if state != http.StateClosed && state != http.StateHijacked {
 		return
 	}
 	v.mu.Lock()

@@ -7,10 +7,11 @@ import (
 
 // The limits that the example documents, and a margin for busy machines.
 const (
-	roleSeen  = 600 * time.Millisecond  // of a host that answers
-	agentLost = 1600 * time.Millisecond // of one that does not
-	upSeen    = 250 * time.Millisecond  // of a new primary
-	busy      = 700 * time.Millisecond
+	roleSeen   = 600 * time.Millisecond  // of a host that answers
+	agentLost  = 3750 * time.Millisecond // of one that hangs
+	checksFail = 2500 * time.Millisecond // of a closed port, or a mirror that is unfit for reads
+	upSeen     = 250 * time.Millisecond  // of a new primary
+	busy       = 700 * time.Millisecond
 )
 
 func (p *pair) checkDuration(what string, took, promised time.Duration) {
@@ -39,7 +40,7 @@ func TestSwitchover(t *testing.T) {
 	p.db2.setStatus(primary)
 	p.checkDuration("new writers reach the new primary", p.waitRouted(p.writes, "db2"), upSeen)
 	second := p.mustConnect(p.writes, "db2")
-	p.checkDuration("the reader is disconnected", p.waitClosed(reader), 1500*time.Millisecond)
+	p.checkDuration("the reader is disconnected", p.waitClosed(reader), checksFail)
 	p.waitRouted(p.reads, "db2") // there is no mirror
 	lone := p.mustConnect(p.reads, "db2")
 	p.db1.setStatus(mirror)
@@ -49,8 +50,7 @@ func TestSwitchover(t *testing.T) {
 	}
 }
 
-// TestAgentThatDoesNotAnswer checks that the host's sessions are closed within a lease, and that it gets no new
-// ones.
+// TestAgentThatDoesNotAnswer checks that the host's sessions are closed, and that it gets no new ones.
 func TestAgentThatDoesNotAnswer(t *testing.T) {
 	p := newPair(t)
 	writer := p.mustConnect(p.writes, "db1")
@@ -71,24 +71,27 @@ func TestAgentThatIsGone(t *testing.T) {
 	if err := p.db1.http.Close(); err != nil {
 		t.Fatal(err)
 	}
-	p.checkDuration("the writer is disconnected", p.waitClosed(writer), roleSeen)
+	p.checkDuration("the writer is disconnected", p.waitClosed(writer), checksFail)
 }
 
-// TestOneFailedHealthCheck checks that one failed health check disconnects no client.
-func TestOneFailedHealthCheck(t *testing.T) {
+// TestAgentsRestart checks that two unanswered health checks disconnect and refuse no client.
+func TestAgentsRestart(t *testing.T) {
 	p := newPair(t)
-	writer := p.mustConnect(p.writes, "db1")
-	p.db1.oddAnswers(1)
-	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if !writer.isAlive() {
-			t.Fatal("the writer was disconnected")
+	writer, reader := p.mustConnect(p.writes, "db1"), p.mustConnect(p.reads, "db2")
+	workUntilChecked := func() {
+		for end := time.Now().Add(time.Minute); !p.db1.isChecked() || !p.db2.isChecked(); time.Sleep(50 * time.Millisecond) {
+			if !writer.isAlive() || !reader.isAlive() || time.Now().After(end) {
+				t.Fatal("a client was disconnected, or HAProxy sends no health checks")
+			}
+			p.mustConnect(p.writes, "db1")
+			p.mustConnect(p.reads, "db2")
 		}
 	}
-	p.db1.mu.Lock()
-	defer p.db1.mu.Unlock()
-	if p.db1.odd != 0 {
-		t.Error("HAProxy sent no health check")
-	}
+	// HAProxy tolerates no failure before a server's first successful check.
+	workUntilChecked()
+	p.db1.missChecks(2)
+	p.db2.missChecks(2)
+	workUntilChecked()
 }
 
 // TestLag: readers go to the primary while the mirror is too far behind, and come back.
@@ -96,7 +99,7 @@ func TestLag(t *testing.T) {
 	p := newPair(t)
 	reader := p.mustConnect(p.reads, "db2")
 	p.db2.setStatus(lagging)
-	p.checkDuration("the reader is disconnected", p.waitClosed(reader), 1500*time.Millisecond)
+	p.checkDuration("the reader is disconnected", p.waitClosed(reader), checksFail)
 	p.waitRouted(p.reads, "db1")
 	p.db2.setStatus(mirror)
 	p.checkDuration("new readers are back", p.waitRouted(p.reads, "db2"), 2*time.Second)

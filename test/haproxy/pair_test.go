@@ -35,7 +35,7 @@ type host struct {
 
 	mu     sync.Mutex
 	shown  agent.Shown
-	odd    int           // number of health checks to fail with 503, regardless of the status
+	away   int           // the agent responds to nothing while positive; each health check of its role counts down
 	frozen chan struct{} // if not nil, health checks block until it is closed
 }
 
@@ -71,6 +71,8 @@ func newPair(t *testing.T) *pair {
 		times    int
 	}{
 		{"bind :5000", "bind " + p.writes, 1}, {"bind :5001", "bind " + p.reads, 1},
+		{"agent-port 7413\n    server db2", "agent-port " + p.db1.httpPort() + "\n    server db2", 1},
+		{"agent-port 7413", "agent-port " + p.db2.httpPort(), 1},
 		{" db1:5432 check port 7413", p.db1.serverLine(), 2}, {" db2:5432 check port 7413", p.db2.serverLine(), 2},
 		{" db1:5432", " " + p.db1.database.Addr().String(), 1}, {" db2:5432", " " + p.db2.database.Addr().String(), 1},
 	} {
@@ -104,8 +106,12 @@ func newPair(t *testing.T) *pair {
 
 // serverLine returns a host's database address and health check port.
 func (h *host) serverLine() string {
+	return fmt.Sprintf(" %s check port %s", h.database.Addr(), h.httpPort())
+}
+
+func (h *host) httpPort() string {
 	_, port, _ := net.SplitHostPort(h.http.Addr().String())
-	return fmt.Sprintf(" %s check port %s", h.database.Addr(), port)
+	return port
 }
 
 func freeAddress(t *testing.T) string {
@@ -132,17 +138,16 @@ func newHost(t *testing.T, name string, shown agent.Shown) *host {
 	})
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.mu.Lock()
-		frozen, odd := h.frozen, h.odd > 0 && r.URL.Path == "/primary"
-		if odd {
-			h.odd--
+		frozen, away := h.frozen, h.away > 0
+		if r.Method == http.MethodOptions && (r.URL.Path == "/primary") == h.shown.Primary {
+			h.away--
 		}
 		h.mu.Unlock()
 		if frozen != nil {
 			<-frozen
 		}
-		if odd {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			return
+		if away {
+			panic(http.ErrAbortHandler)
 		}
 		endpoints.ServeHTTP(w, r)
 	})}
@@ -163,10 +168,17 @@ func (h *host) setStatus(shown agent.Shown) {
 	h.shown = shown
 }
 
-func (h *host) oddAnswers(n int) {
+// isChecked reports whether the agent has answered a health check of its role since missChecks.
+func (h *host) isChecked() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.odd = n
+	return h.away < 0
+}
+
+func (h *host) missChecks(n int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.away = n
 }
 
 // freeze simulates a stopped agent, which accepts connections but never responds.

@@ -1,11 +1,14 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
+	"io"
 	"net/http"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // IsServing reports whether clients may write here: the lease is valid, the database runs as the epoch's primary,
@@ -23,9 +26,10 @@ func (st InstanceStatus) isFollowing() bool {
 
 // endpoint is one role endpoint. It responds with 200 if is returns true.
 type endpoint struct {
-	path string
-	lag  bool // supports ?lag=
-	is   func(st InstanceStatus, now hold.Instant, limit lagLimit) bool
+	path   string
+	writes bool // only a primary can match
+	lag    bool // supports ?lag=
+	is     func(st InstanceStatus, now hold.Instant, limit lagLimit) bool
 }
 
 func isPrimary(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st.IsServing(now) }
@@ -33,7 +37,7 @@ func isPrimary(st InstanceStatus, now hold.Instant, _ lagLimit) bool { return st
 func listEndpoints() []endpoint {
 	replica := func(st InstanceStatus, now hold.Instant, limit lagLimit) bool { return st.isWithin(limit, now) }
 	return []endpoint{
-		{path: "primary", is: isPrimary},
+		{path: "primary", writes: true, is: isPrimary},
 		{path: "mirror", is: func(st InstanceStatus, _ hold.Instant, _ lagLimit) bool {
 			return st.isFollowing() && !st.Status.Replica
 		}},
@@ -45,9 +49,9 @@ func listEndpoints() []endpoint {
 			return st.IsServing(now) || replica(st, now, limit) && st.Status.Engine.Promotable
 		}},
 		// Patroni's names.
-		{path: "leader", is: isPrimary},
-		{path: "master", is: isPrimary},
-		{path: "read-write", is: isPrimary},
+		{path: "leader", writes: true, is: isPrimary},
+		{path: "master", writes: true, is: isPrimary},
+		{path: "read-write", writes: true, is: isPrimary},
 		{path: "read-only", lag: true, is: func(st InstanceStatus, now hold.Instant, limit lagLimit) bool {
 			return st.IsServing(now) || replica(st, now, limit)
 		}},
@@ -69,41 +73,85 @@ func (r roles) addRoutes(mux *http.ServeMux) {
 			mux.HandleFunc(method+" /{instance}/"+q.path, r.newHandler(q))
 		}
 		// As in Patroni: HAProxy's "option httpchk" without a path sends OPTIONS /.
-		mux.HandleFunc(method+" /{$}", r.newHandler(endpoint{is: isPrimary}))
+		mux.HandleFunc(method+" /{$}", r.newHandler(endpoint{writes: true, is: isPrimary}))
 		mux.HandleFunc(method+" /liveness", r.serveLiveness)
 	}
 }
 
+// A request waits up to resumeTimeout for an agent that has just started. A 503 would make load balancers close the
+// sessions of a healthy database, and a 200 needs a health check.
+const (
+	resumeTimeout      = time.Second
+	resumePollInterval = 10 * time.Millisecond
+)
+
 func (r roles) newHandler(q endpoint) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		snap, now := r.load(), r.clock()
-		if snap == nil {
-			http.Error(w, "agent is starting", http.StatusServiceUnavailable)
-			return
-		}
-		name := req.PathValue("instance")
-		if name == "" {
-			name = req.URL.Query().Get("instance")
-		}
-		st, bad := snap.findInstance(name)
-		if bad != "" {
-			http.Error(w, bad, http.StatusNotFound)
-			return
-		}
-		var limit lagLimit
-		if lag, given := req.URL.Query()["lag"]; given && q.lag {
-			var err error
-			if limit, err = parseLimits(lag); err != nil {
-				http.Error(w, err.Error(), http.StatusBadRequest)
+		for range resumeTimeout / resumePollInterval {
+			if r.respond(w, req, q, true) {
 				return
 			}
+			if clock.Sleep(req.Context(), resumePollInterval) != nil {
+				break
+			}
 		}
+		r.respond(w, req, q, false)
+	}
+}
+
+// respond answers a request, unless mayWait is set and the agent does not know the answer yet.
+func (r roles) respond(w http.ResponseWriter, req *http.Request, q endpoint, mayWait bool) (done bool) {
+	snap, now, query := r.load(), r.clock(), req.URL.Query()
+	if snap == nil {
+		http.Error(w, "agent is starting", http.StatusServiceUnavailable)
+		return true
+	}
+	st, bad := snap.findInstance(cmp.Or(req.PathValue("instance"), query.Get("instance")))
+	if bad != "" {
+		http.Error(w, bad, http.StatusNotFound)
+		return true
+	}
+	var limit lagLimit
+	if lag, given := query["lag"]; given && q.lag {
+		var err error
+		if limit, err = parseLimits(lag); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return true
+		}
+	}
+	matches := q.is(st, now, limit)
+	pending := !matches && st.Resuming && (st.Status.Primary || !q.writes)
+	switch {
+	case query.Has("agent-check"):
+		writeAgentCheck(w, matches && snap.isFresh(now), !matches && !pending)
+	case pending && mayWait:
+		return false
+	default:
 		body := st.buildPage(now, snap)
 		if lag, known := st.lagTime(now); known && (st.HasReplicas || limit.age > 0) {
 			body.LagSeconds = new(lag.Round(time.Millisecond).Seconds())
 		}
-		writeResponse(w, req, q.is(st, now, limit) && snap.isFresh(now), body)
+		writeResponse(w, req, matches && snap.isFresh(now), body)
 	}
+	return true
+}
+
+// writeAgentCheck answers HAProxy's agent check, which looks for "up" or "down" in the first line and changes nothing
+// if it finds neither. net/http cannot set the text of a status line.
+func writeAgentCheck(w http.ResponseWriter, up, down bool) {
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		http.Error(w, "agent-check needs HTTP/1", http.StatusBadRequest)
+		return
+	}
+	defer conn.Close()
+	status := "503 unknown"
+	if up {
+		status = "200 up"
+	} else if down {
+		status = "503 down"
+	}
+	_, _ = io.WriteString(conn, "HTTP/1.0 "+status+"\r\nCache-Control: no-store\r\n\r\n")
 }
 
 // serveLiveness reports to the agent's supervisor whether the loop is running.

@@ -26,6 +26,7 @@ type InstanceStatus struct {
 	Until    hold.Instant  // lease expiry, if any
 	Lease    time.Duration // of the pair's policy; 0: not known yet
 	Stopping bool          // fencing or a stop has begun
+	Resuming bool          // the agent has just started, and has yet to confirm the recorded role
 
 	Fence     string // active fence level
 	FenceNote string // why no stronger level is active

@@ -25,6 +25,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/internal/quorum"
+	"github.com/witnessd/witnessd/agent/internal/systemd"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/state"
@@ -75,6 +76,7 @@ type Agent struct {
 	kernelRetry kernelRetry
 	names       *dnsCache
 	users       map[string]uint32 // the databases' user IDs, by instance
+	sockets     *systemd.Sockets
 	hooks       *hook.Runner
 	programs    *programRunner
 	watchdog    *watchdog.Watchdog
@@ -169,14 +171,17 @@ const atEndVariable = "WITNESS_AGENT_AT_END"
 // Run runs the agent until ctx is canceled, and then returns nil. Databases keep running, so that the next agent
 // process can take over within the lease. Run also returns nil after ShutDown. ErrUnsafe means that safety state
 // could not be persisted and the databases were fenced. ErrReverted also leaves them fenced.
-func (a *Agent) Run(ctx context.Context) error {
+func (a *Agent) Run(ctx context.Context) (err error) {
 	lock, err := a.store.Lock()
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+	store := systemd.OpenStore() // before openWatchdog and any child process
+	a.openSockets(store)
+	defer func() { a.sockets.Close(err == nil) }()
 	// First to start and last to stop, because corosync-qdevice waits for only one echo interval.
-	if err := a.openCluster(ctx); err != nil {
+	if err := a.openCluster(ctx, store); err != nil {
 		return err
 	}
 	defer a.closeCluster(ctx)
@@ -224,6 +229,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.background.Go(func() { a.watchVMGeneration(ctx) })
 	a.warnIfInsecure(ctx)
 	a.background.Go(func() { a.cert.Keep(ctx) })
+	a.keepListeners(ctx)
 	a.logStartup(ctx)
 	a.watchdog.Ready(ctx)
 	return a.loop(ctx)

@@ -17,10 +17,9 @@ import (
 	"github.com/witnessd/witnessd/internal/vote"
 )
 
-// openCluster starts to serve corosync-qdevice, if the host is a cluster node. It must precede openWatchdog and any
-// child process: see systemd.OpenStore.
-func (a *Agent) openCluster(ctx context.Context) error {
-	store, c := systemd.OpenStore(), a.config.Cluster
+// openCluster starts to serve corosync-qdevice, if the host is a cluster node.
+func (a *Agent) openCluster(ctx context.Context, store *systemd.Store) error {
+	c := a.config.Cluster
 	if c == nil {
 		quorum.ClearStore(store)
 		return nil

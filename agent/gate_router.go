@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +21,9 @@ type gateRouter struct {
 	gate    *gate.Gate // nil if none
 	address string     // where the partner's gate connects; empty if none
 	partner string     // the gate to which clients were last routed; empty if none
+
+	keepSessions func(*os.File) error // nil if sessions end with the process
+	formerHosts  []netip.Addr         // the other hosts' gates, as the previous agent process knew them
 }
 
 // routeInput is the state that determines a gate's destination.
@@ -39,7 +43,7 @@ func (r *gateRouter) openGate(
 	r.gate = gate.New(gate.Options{
 		Instance: c.Name, Allow: c.Gate.Networks(), MaxConnections: c.Gate.MaxConnections, Wait: c.Gate.Wait,
 		ProxyProtocol: c.Gate.ProxyProtocol, Database: dialAddress(c.Listen()), Clock: clock,
-		Logger: log, Registerer: reg,
+		Logger: log, Registerer: reg, KeepSessions: r.keepSessions,
 	})
 	return r.gate
 }
@@ -58,7 +62,7 @@ func (r *gateRouter) updateRoute(in routeInput, now hold.Instant) {
 		host, _ := splitHostPort(address)
 		hosts = append(hosts, host)
 	}
-	route.PartnerHosts = r.dns.cachedAddresses(hosts...)
+	route.PartnerHosts = append(r.dns.cachedAddresses(hosts...), r.formerHosts...)
 	switch {
 	case in.partner:
 		route.Partner = in.partnerGate
@@ -75,6 +79,14 @@ func (r *gateRouter) clearRoute() {
 	if r.gate != nil {
 		r.gate.Route(gate.Route{})
 	}
+}
+
+// countSessions returns the number of clients that are connected to the gate.
+func (r *gateRouter) countSessions() uint32 {
+	if r.gate == nil {
+		return 0
+	}
+	return uint32(r.gate.CountClients())
 }
 
 // dialAddress converts a listen address to an address to connect to.

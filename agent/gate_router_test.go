@@ -56,13 +56,7 @@ func dialEcho(t *testing.T, address string) func() bool {
 func TestGateKeepsClientsThroughAChangeOfMirror(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
-	database := listenLoopback(t)
-	running.Go(func() {
-		for conn, err := database.Accept(); err == nil; conn, err = database.Accept() {
-			running.Go(func() { _, _ = io.Copy(conn, conn); _ = conn.Close() })
-		}
-	})
-	primary, primaryGate := startRouter(t, &running, database.Addr().String())
+	primary, primaryGate := startEchoRouter(t, &running)
 	replica, replicaGate := startRouter(t, &running, "")
 	file := hold.File{Epoch: 1, Primary: "db1", Peer: hold.Peer{Host: "db1"}}
 	file.Hosts = &hold.Roster{{Peer: hold.Peer{Host: "db3", LinkAddress: replicaGate}}}

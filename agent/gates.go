@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"os"
 
 	"github.com/witnessd/witnessd/agent/hold"
 )
@@ -39,6 +40,9 @@ func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, no
 	}
 	i.topology.recordMessage(from, says)
 	p := &i.peer
+	if says.Resuming && says.Epoch == p.epoch {
+		return false // sessions and readers stay; the primary's own gate admits nothing until it serves
+	}
 	p.engine, p.at, p.epoch, p.gate, p.serving = says.Engine, now, says.Epoch, says.GateAddress, says.Serving
 	if says.Serving {
 		p.servedAt = now
@@ -59,12 +63,25 @@ func (i *instance) addRoutingInfo(says hold.PartnerMessage, now hold.Instant) ho
 	}
 	says.Engine.Warnings = failed
 	says.Serving, says.Addresses = i.acceptsClients(i.state.Status(now)), i.vip.Held()
+	says.Resuming = !says.Serving && i.resume.isPending() && i.state.File.Primary == i.state.Self
 	return says
 }
 
 // acceptsClients reports whether new clients should be routed to this host.
 func (i *instance) acceptsClients(st hold.Status) bool {
 	return i.managed && st.Serving && !i.hasReachedStage(st, stopping) && !i.closing.Load()
+}
+
+// routeClients points the gate at the host that accepts writes.
+func (i *instance) routeClients(st hold.Status, now hold.Instant) {
+	if i.resume.hasEnded() {
+		i.router.formerHosts = nil
+	}
+	i.router.updateRoute(routeInput{
+		local: i.acceptsClients(st), partner: i.peer.acceptsClients(i.pairFile()), servesFor: st.ServesFor,
+		partnerLink: i.state.File.Peer.LinkAddress, partnerGate: i.peer.gate, others: i.topology.listGateSources(),
+		unpaired: !i.managed,
+	}, now)
 }
 
 // openGates starts the TCP proxies. Failing to listen is fatal, because clients could not connect.
@@ -74,11 +91,16 @@ func (a *Agent) openGates(ctx context.Context) error {
 		if c.Listen == "" {
 			continue
 		}
-		listener, err := a.opts.Listen(c.Listen)
+		listener, err := a.sockets.Listen(c.Listen, a.opts.Listen)
 		if err != nil {
 			return fmt.Errorf("listen for clients of instance %s on %s (gate.listen): %w", i.name, c.Listen, err)
 		}
+		if a.sockets.CheckStore() == nil {
+			i.router.keepSessions = func(file *os.File) error { return a.sockets.KeepSessions(c.Listen, file) }
+		}
 		proxy := i.router.openGate(i.config, a.clock, i.log, a.reg)
+		a.inheritSessions(ctx, i)
+		i.routeClients(hold.Status{}, a.clock()) // the partner's gate must be recognized in the listener's queue
 		a.background.Go(func() { a.exitOnError(ctx, "gate of "+i.name, proxy.Serve(ctx, listener)) })
 	}
 	return nil

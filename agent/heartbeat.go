@@ -97,7 +97,8 @@ func sameState(a, b link.PairReport) bool {
 		return false
 	}
 	a.Report, b.Report, a.Lag, a.Delays = hold.Report{}, hold.Report{}, b.Lag, b.Delays
-	return reflect.DeepEqual(a, b) // also covers fields that are added later
+	a.GateSessions = b.GateSessions // the next scheduled report is soon enough
+	return reflect.DeepEqual(a, b)  // also covers fields that are added later
 }
 
 // sendDue sends the heartbeats that are scheduled or were requested by a decision.
@@ -183,6 +184,7 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 			Drill:   i.drill.State(),
 			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "", Delays: a.readDelays(i, now),
 		}
+		r.GateSessions = i.router.countSessions()
 		_, r.CanReclone = i.engine.(engine.Recloner)
 		_, r.CanUpgrade = i.engine.(engine.Upgrader)
 		r.Engine = i.state.Report(now).Engine

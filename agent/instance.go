@@ -58,6 +58,7 @@ type instance struct {
 	topology  topology
 	replay    replayLag
 	withhold  withholding
+	resume    resumption
 	accepting bool       // acceptsClients in the previous loop iteration
 	begun     hold.Epoch // the latest epoch seen by resumePoolers
 	managed   bool       // a pair is known for this instance
@@ -159,6 +160,7 @@ func (a *Agent) restoreInstance(ctx context.Context, i *instance, file hold.File
 	}
 	i.lease.Store(int64(file.Timing.Lease))
 	i.begun, i.marked = file.Epoch, mark
+	i.resume = newResumption(&i.state, now)
 	i.file.Reserve()
 	i.hooks.restoreState(file, mark, now)
 	a.updateKernelRules(ctx, i)

@@ -137,10 +137,16 @@ func (a *Agent) loop(ctx context.Context) error {
 			return err
 		}
 		now := a.clock()
+		for _, i := range a.instances {
+			i.updateResumption(now)
+		}
 		a.publishStatus()
 		a.propagateState(ctx, now)
 		a.sendDue(now)
 		a.updateWithholding(ctx, now)
+		for _, i := range a.instances {
+			a.reviewSessions(ctx, i, now)
+		}
 		if a.shutdownEnded(ctx, now) {
 			a.watchdog.Stop(ctx)
 			return nil
@@ -263,7 +269,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	if !i.managed {
 		return nil
 	}
-	i.withhold.Record(&i.state, ev, a.clock())
+	i.withhold.recordEvent(&i.state, ev, a.clock())
 	_, observed := ev.(hold.EngineObserved)
 	for n := 0; n <= ticksToSettle; n++ {
 		did, err := a.stepOnce(ctx, i, ev)
@@ -375,11 +381,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 			st = hold.Status{}
 		}
 		i.vip.followRole(st)
-		i.router.updateRoute(routeInput{
-			local: i.acceptsClients(st), partner: i.peer.acceptsClients(i.pairFile()), servesFor: st.ServesFor,
-			partnerLink: i.state.File.Peer.LinkAddress, partnerGate: i.peer.gate, others: i.topology.listGateSources(),
-			unpaired: !i.managed,
-		}, now)
+		i.routeClients(st, now)
 		i.hooks.notifyChanges(i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))
 		if i.warnings.refreshWarnings(i.withTimeouts(ctx), i.managed, &i.lastSeen, i.state.Started, now) {

@@ -38,6 +38,7 @@ func (a *Agent) buildStatus(i *instance, now hold.Instant) httpapi.InstanceStatu
 	if st.Status.Serving && !st.Status.Engine.RefusesClients && !i.state.Report(now).Serving {
 		st.Status.CommitsWait = true // for the disk, or for a lost mirror because they cannot be released
 	}
+	st.Resuming = i.resume.isPending()
 	st.Until = now.Add(st.Status.ServesFor)
 	st.Lease = i.state.File.Timing.Lease
 	st.ReplayedUntil = i.replayedUntil(&st.Status.Engine, st.Status.Following)
@@ -58,7 +59,7 @@ func (a *Agent) publishStopping(instance string) {
 	next.Instances = slices.Clone(last.Instances)
 	for k := range next.Instances {
 		if next.Instances[k].Name == instance {
-			next.Instances[k].Stopping = true
+			next.Instances[k].Stopping, next.Instances[k].Resuming = true, false
 		}
 	}
 	a.status.Store(&next)
@@ -88,10 +89,11 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 	if a.config.HTTP.Listen == "" {
 		return nil
 	}
-	listener, err := a.opts.Listen(a.config.HTTP.Listen)
+	listener, err := a.sockets.Listen(a.config.HTTP.Listen, a.opts.Listen)
 	if err != nil {
 		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
+	a.publishStatus() // health checks may be queued already
 	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
 	handler := httpapi.Handler(a.clock, a.status.Load, a.reg)
 	if node := a.cluster.Load(); node != nil {

@@ -14,6 +14,16 @@ type withholding struct {
 	answers      hold.Answers // as last applied
 	partnerAsked hold.Instant // the last extra heartbeat
 	next         hold.Instant // when updateWithholding must run again
+	// suspended decides for the gate's inherited sessions alone. It is nil if none are waiting.
+	suspended *hold.Withholder
+}
+
+// recordEvent notes the contact that an event proves.
+func (w *withholding) recordEvent(s *hold.State, ev hold.Event, now hold.Instant) {
+	w.Record(s, ev, now)
+	if w.suspended != nil {
+		w.suspended.Record(s, ev, now)
+	}
 }
 
 // nextUpdate returns when the loop must wake up for the instance.

@@ -36,6 +36,7 @@ A cluster node that is alone needs the agent for its quorum. "systemctl restart"
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Ignore()
+			defer agent.CloseInheritedSockets()
 			return runAgent(cmd.Context(), path, insecure, cmd.ErrOrStderr())
 		},
 	}

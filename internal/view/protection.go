@@ -43,7 +43,7 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 	where := joinLimited(hosts, maxListed)
 	if len(risks) > 0 {
 		return v.renderParagraph("do NOT reboot "+where+": "+joinLimited(risks, maxListed), "", table.Bad) +
-			v.stillDrained(hosts, pairs)
+			v.warnOfGateSessions(hosts, pairs) + v.stillDrained(hosts, pairs)
 	}
 	mirrored := slices.DeleteFunc(slices.Clone(pairs), func(p *witnessv1.Pair) bool {
 		return !slices.Contains(hosts, p.GetMirror())
@@ -51,7 +51,8 @@ func (v View) Reboot(hosts []string, pairs []*witnessv1.Pair, risks []string) st
 	text := "a reboot of " + where + " is safe: no primary is there, and every pair would keep serving" +
 		drainCost(mirrored) + replicaDrainCost(hosts, pairs)
 	undrain := "afterwards: witnessctl host undrain " + strings.Join(hosts[:min(len(hosts), 3)], " ")
-	return v.renderParagraph(text, "", table.Good) + v.renderParagraph(undrain, "", table.Plain)
+	return v.renderParagraph(text, "", table.Good) + v.warnOfGateSessions(hosts, pairs) +
+		v.renderParagraph(undrain, "", table.Plain)
 }
 
 // stillDrained names the hosts that stay drained although a reboot is not safe, or returns "".

@@ -44,6 +44,7 @@ var rows = slices.Concat(
 var otherRows = []row{
 	{name: "units", gap: unnoticed, quiet: true, do: checkUnits},
 	{name: "restart", gap: unnoticed, quiet: true, do: restartAgents},
+	{name: "gate", gap: unnoticed, quiet: true, engine: "postgres", do: restartGates},
 	{name: "watchdog", gap: startAgain, do: freezeAgent},
 	{name: "kill", gap: unnoticed, quiet: true, do: killAgent},
 	{name: "upgrade", gap: unnoticed, quiet: true, do: upgradePackages},

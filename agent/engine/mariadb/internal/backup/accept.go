@@ -21,7 +21,7 @@ func Accept(ctx context.Context, listener net.Listener, config *tls.Config, secr
 	found, slots := make(chan stream), make(chan struct{}, maxHandshakes)
 	examine := func(conn *tls.Conn) {
 		defer func() { <-slots }()
-		if header, err := ReadHeader(ctx, conn, secret); err == nil {
+		if header, err := readHeader(ctx, conn, secret); err == nil {
 			select {
 			case found <- stream{conn, header}:
 				return

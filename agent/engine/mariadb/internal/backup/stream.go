@@ -79,8 +79,8 @@ type Header struct {
 // MaxFrameSize is the size limit of a frame, in bytes.
 const MaxFrameSize = 1 << 20
 
-// ReadHeader completes the TLS handshake, reads the header and verifies its secret.
-func ReadHeader(ctx context.Context, conn *tls.Conn, secret string) (Header, error) {
+// readHeader completes the TLS handshake, reads the header and verifies its secret.
+func readHeader(ctx context.Context, conn *tls.Conn, secret string) (Header, error) {
 	const headerTimeout = 15 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()

@@ -154,7 +154,8 @@ func (e *Engine) decodeBinlog(ctx context.Context, m binlog.Missing, out io.Writ
 	}
 	args := []string{"--no-defaults", "--verbose"}
 	if len(m.Before) > 0 {
-		args = append(args, "--start-position="+m.Before.String())
+		// Strict mode fails if one of the domains has no later transaction.
+		args = append(args, "--skip-gtid-strict-mode", "--start-position="+m.Before.String())
 	}
 	cmd, err := e.inst.Command(ctx, instance.BinlogProgram, append(args, m.Files...)...)
 	if err != nil {

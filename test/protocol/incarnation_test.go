@@ -278,3 +278,26 @@ func TestOldBreakGlassAndStuckPrimary(t *testing.T) {
 		w.armedAgain(t)
 	}}})
 }
+
+// TestBreakGlassAndStartingPrimary: a server that has not opened does not displace the host that broke glass.
+func TestBreakGlassAndStartingPrimary(t *testing.T) {
+	runScenarios(t, []scenario{{"exposed", func(t *testing.T, w *world) {
+		a, b := w.hosts["a"], w.hosts["b"]
+		w.loseWitness()
+		a.powerOff()
+		w.run(5 * time.Second)
+		b.step(hold.Override{})
+		w.runUntil(5*time.Second, func() bool { return b.file.Override })
+		w.isolateHosts("b")
+		w.electLeader(0)
+		a.editReport = func(r *pair.Report) { r.Sole, r.Engine.Stopped = true, false }
+		a.db.data = false // it never opens
+		a.boot()
+		w.run(5 * time.Second)
+		a.powerOff() // its last report is still fresh
+		w.heal("b", "w")
+		if w.run(5 * time.Second); w.record.Primary != "b" {
+			t.Errorf("the serving host was displaced: %s", w.summary())
+		}
+	}}})
+}

@@ -211,6 +211,14 @@ func (f *rejoin) resetLogs(ctx context.Context) error {
 		return fmt.Errorf("%w: it has transactions up to %v, which %s does not have", errInconsistent,
 			server.tables.End(), f.peer.Host)
 	}
+	logged, applied, err := f.adminConn.GTIDState(ctx)
+	if err != nil {
+		return err
+	}
+	relay, _ := f.readRelay(ctx) // Gaps and torn files are expected here, and the primary resends their transactions.
+	if err := relay.CheckExecuted(applied, logged.End()); err != nil {
+		return fmt.Errorf("%w: %w", errInconsistent, err)
+	}
 	if err := f.permitRelayReset(ctx); err != nil {
 		return err
 	}

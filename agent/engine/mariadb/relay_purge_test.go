@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
@@ -58,11 +59,54 @@ func TestOvertakenTransaction(t *testing.T) {
 	}
 }
 
-// TestSplitDDL checks that DDL survives the crash of both servers although its GTID event ends a relay log file, which
-// makes a serial applier record the GTID first.
+// TestSplitDDL checks that DDL survives an interruption although its GTID event ends a relay log file, which makes a
+// serial applier record the GTID first.
 func TestSplitDDL(t *testing.T) {
 	t.Parallel()
-	a, b := newPair(t, func(c *Config) { c.Settings["slave_parallel_mode"] = "none" })
+	killApplier := func(b *host) {
+		b.mustExec("kill " + b.findSession(func(r sqlconn.Row) bool { return r["command"] == "Slave_SQL" }))
+	}
+	for name, interrupt := range map[string]func(a, b *host){
+		"both crash": func(a, b *host) {
+			a.crash()
+			b.crash()
+			b.becomePrimary(a)
+		},
+		"power loss": func(a, b *host) {
+			b.mustExec("flush local engine logs")
+			b.crash()
+			check(b.t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "another" }))
+			a.mustRelease()
+			b.becomeMirror(a)
+		},
+		"the relay log is gone": func(a, b *host) {
+			killApplier(b)
+			b.mustExec("stop slave", "reset slave all")
+			a.mustRelease()
+			b.becomeMirror(a)
+		},
+		"the applier ends as it is stopped": func(_, b *host) {
+			killApplier(b)
+			if err := b.stopApplier(timeoutContext(b.t, eventTimeout)); !errors.Is(err, errNotApplying) {
+				b.t.Fatalf("the statement counts as executed: %v", err)
+			}
+			b.mustExec("kill " + b.queryValue(`select id from information_schema.processlist where db = 'shop'`))
+			check(b.t, b.finishReplication(timeoutContext(b.t, eventTimeout)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := blockSplitDDL(t)
+			interrupt(a, b)
+			b.mustExec("select z from shop.t")
+		})
+	}
+}
+
+// blockSplitDDL returns a pair whose mirror has recorded the GTID of an ALTER that waits for a lock.
+func blockSplitDDL(t *testing.T) (a, b *host) {
+	t.Helper()
+	a, b = newPair(t, func(c *Config) { c.Settings["slave_parallel_mode"] = "none" })
 	awaitSameRows(t, a, b)
 	b.mustExec(useSmallFiles, "flush local relay logs")
 	pad := func(bytes int) (fileSize int) {
@@ -78,16 +122,34 @@ func TestSplitDDL(t *testing.T) {
 	b.awaitState("the padding is applied", func(engine.State) bool {
 		return b.queryValue("select @@gtid_slave_pos") == a.queryValue("select @@gtid_binlog_pos")
 	})
-	check(t, b.openClient("").ExecAll(t.Context(), "begin", "select * from shop.t"))
+	check(t, b.openClient("").ExecAll(t.Context(), "use shop", "begin", "select * from t"))
 	a.mustExec("alter table shop.t add z int")
 	b.awaitState("the applier is blocked", func(engine.State) bool {
 		return b.queryValue(`select count(*) from information_schema.processlist
 			where state = 'Waiting for table metadata lock' and info like 'alter%'`) != "0"
 	})
+	return a, b
+}
+
+// TestLostRelayLogIsSaved: the former primary keeps an acknowledged commit that the mirror has lost from its relay log.
+func TestLostRelayLogIsSaved(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	awaitSameRows(t, a, b)
+	b.mustExec("stop slave sql_thread")
+	a.mustExec(useOtherDomain, "insert into shop.t values (1, 'acknowledged')")
 	a.crash()
-	b.crash()
+	b.mustExec("stop slave", "reset slave all")
 	b.becomePrimary(a)
-	b.mustExec("select z from shop.t")
+	b.mustRelease()
+	var reported engine.Divergence
+	peer := b.asPeer()
+	peer.OnDiverged = func(d engine.Divergence) { reported = d }
+	a.followWith(b, peer)
+	check(t, a.pruneSavedDirs())
+	if saved := readSavedDir(reported.SavedIn); saved.Rows["shop.t"] != 1 || !saved.onlyCopy() {
+		t.Errorf("reported %+v, saved %+v", reported, saved)
+	}
 }
 
 // awaitPurgingOff polls the mirror until it keeps its relay log. On a busy machine, a poll may give up before that.

@@ -35,7 +35,7 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 		}
 		err = e.awaitApplied(ctx, was.Received)
 		if err == nil {
-			return e.adminConn.ExecAll(ctx, "stop slave sql_thread")
+			err = e.stopApplier(ctx)
 		}
 		if !errors.Is(err, errNotApplying) {
 			return err
@@ -59,6 +59,22 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 			applied)
 	}
 	return err
+}
+
+// stopApplier stops an applier at its last GTID. It returns errNotApplying if the statement did not run.
+func (e *Engine) stopApplier(ctx context.Context) error {
+	if err := e.adminConn.ExecAll(ctx, "stop slave sql_thread"); err != nil {
+		return err
+	}
+	logged, applied, err := e.adminConn.GTIDState(ctx)
+	if err != nil || !binlog.MayBeUnexecuted(applied, logged.End()) {
+		return err
+	}
+	// A filter or RESET MASTER leaves the binlog behind too, so an encrypted relay log must not prevent the promotion.
+	if relay, _ := e.readRelay(ctx); !relay.Executed(applied, logged.End()).Covers(applied) {
+		return errNotApplying
+	}
+	return nil
 }
 
 // hasRelayLog reports whether a standby has relay log files. A server that has lost master.info ignores them.

@@ -123,6 +123,18 @@ func TestSplitStatement(t *testing.T) {
 	}
 }
 
+// TestLoneGTIDEvent checks the first statement of a domain, of which the mirror has received only the GTID event.
+func TestLoneGTIDEvent(t *testing.T) {
+	applied := Position{7: {7, 1, 1}}
+	l, err := ReadRelay([]string{writeEvent(t, eventGTID, []byte{0: 1, 8: 7, 12: flagStandalone})}, applied)
+	if got := l.Executed(applied, nil); err != nil || len(got) != 0 {
+		t.Errorf("executed %v: %v", got, err)
+	}
+	if l.CheckExecuted(applied, nil) == nil || l.CheckExecuted(applied, applied) != nil {
+		t.Error("the check does not depend on the binlog")
+	}
+}
+
 // TestPurgedStart checks that a log may begin with the query of DDL whose GTID is purged, but only if that is applied.
 func TestPurgedStart(t *testing.T) {
 	tail := writeEvent(t, eventQuery, nil)

@@ -16,7 +16,7 @@ type Relay struct {
 	// an applied transaction of another domain, or a fragment.
 	Runs [][]Transaction
 
-	split []GTID // of the standalone statements that span files
+	split []GTID // of the standalone statements, complete or not, whose GTID event ends a file
 }
 
 // Executed returns applied without the statements that only seem to be applied. If the log rotates between the GTID
@@ -24,11 +24,43 @@ type Relay struct {
 func (l Relay) Executed(applied, logged Position) Position {
 	executed := maps.Clone(applied)
 	for _, g := range l.split {
-		if last, found := logged[g.Domain]; found && applied[g.Domain] == g && last.Sequence+1 == g.Sequence {
+		switch last, found := logged[g.Domain]; {
+		case applied[g.Domain] != g || last.Sequence+1 != g.Sequence:
+		case found:
 			executed[g.Domain] = last
+		default:
+			delete(executed, g.Domain)
 		}
 	}
 	return executed
+}
+
+// MayBeUnexecuted reports whether Executed could differ from applied, without reading the relay log.
+func MayBeUnexecuted(applied, logged Position) bool {
+	all := Relay{split: slices.Collect(maps.Values(applied))}
+	return !all.Executed(applied, logged).Covers(applied)
+}
+
+// SkippedLast is MayBeUnexecuted for when no relay log can confirm it. It ignores the domains that the binlog lacks,
+// because they may have been idle since before the binlog began.
+func SkippedLast(applied, logged Position) bool {
+	for domain, g := range logged {
+		if applied[domain].Sequence == g.Sequence+1 {
+			return true
+		}
+	}
+	return false
+}
+
+// CheckExecuted replaces Executed if the binlog may have lost its end. It fails unless the binlog proves that such a
+// statement has run.
+func (l Relay) CheckExecuted(applied, logged Position) error {
+	for _, g := range l.split {
+		if applied[g.Domain] == g && logged[g.Domain].Sequence < g.Sequence {
+			return fmt.Errorf("statement %v is recorded as applied, but may not have run", g)
+		}
+	}
+	return nil
 }
 
 // Has reports whether g is pending.
@@ -54,16 +86,13 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 	seen, contiguous := map[uint32]bool{}, false
 	// The primary begins each of its files with a list of all earlier GTIDs, which are applied or pending by then.
 	reached := maps.Clone(applied)
-	err := scanTransactions(paths, func(earlier History) {
+	s := logScanner{begin: func(earlier History) {
 		if before := earlier.End(); !reached.Covers(before) {
 			gap = fmt.Errorf("the mirror has received transactions up to %v, but has only those up to %v", before, reached)
 		}
-	}, func(t Transaction) {
+	}, each: func(t Transaction) {
 		reached.Advance(t.GTID)
 		l.History.add(t.GTID)
-		if t.standalone && t.Start.File != t.End.File {
-			l.split = append(l.split, t.GTID)
-		}
 		last, first := applied[t.Domain], !seen[t.Domain]
 		seen[t.Domain] = true
 		if t.Sequence <= last.Sequence {
@@ -78,7 +107,9 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 			starts = append(starts, len(l.Pending))
 		}
 		l.Pending, contiguous = append(l.Pending, t), true
-	})
+	}}
+	err := s.scanFiles(paths)
+	l.split = s.split
 	for i, start := range starts {
 		end := len(l.Pending)
 		if i+1 < len(starts) {

@@ -74,8 +74,6 @@ type Transaction struct {
 	Schema     string // of the first table whose rows it changes
 	// atomic is true if an applier commits it together with its GTID in gtid_slave_pos.
 	atomic bool
-	// standalone is true if it is one statement without BEGIN, such as DDL.
-	standalone bool
 	// afterFragment is true if an incomplete transaction precedes it.
 	afterFragment bool
 }
@@ -84,9 +82,16 @@ type Transaction struct {
 // transaction. A relay log rotates by size, so a transaction may span files. An incomplete one was never acknowledged.
 func scanTransactions(files []string, begin func(History), each func(Transaction)) error {
 	s := logScanner{begin: begin, each: each}
+	return s.scanFiles(files)
+}
+
+func (s *logScanner) scanFiles(files []string) error {
 	for i, name := range files {
 		if err := s.scanFile(i, name); err != nil {
 			return fmt.Errorf("read %s: %w", name, err)
+		}
+		if s.open != nil && s.flags&flagStandalone != 0 {
+			s.split = append(s.split, s.open.GTID)
 		}
 	}
 	return nil
@@ -100,6 +105,8 @@ type logScanner struct {
 	open     *Transaction
 	flags    byte // of the open transaction
 	fragment bool // something incomplete was skipped since the last complete transaction
+
+	split []GTID // as in Relay
 }
 
 func (s *logScanner) scanFile(index int, name string) error {
@@ -158,7 +165,6 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 			s.open.Schema = parseSchema(body)
 		case s.open != nil && s.isLastEvent(kind, body):
 			s.open.End, s.open.atomic = at, kind == eventXID && s.flags&flagTransactional != 0
-			s.open.standalone = s.flags&flagStandalone != 0
 			s.each(*s.open)
 			s.open, s.fragment = nil, false
 		}

@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
+
+// minCheckInterval leaves an agent a second to restart.
+const minCheckInterval = 500 * time.Millisecond
 
 // HAProxy adapts example, the text of deploy/haproxy/haproxy.cfg, to a pair.
 func HAProxy(p Pair, example string) (string, error) {
@@ -22,8 +26,11 @@ func HAProxy(p Pair, example string) (string, error) {
 	}
 	// A section has one path for all servers, so it can name the instance only if all hosts call it the same.
 	if name := p.Hosts[0].Instance; !slices.ContainsFunc(p.Hosts, func(h Host) bool { return h.Instance != name }) {
-		example = strings.ReplaceAll(example, "httpchk OPTIONS /", "httpchk OPTIONS /"+name+"/")
+		example = strings.NewReplacer("OPTIONS /", "OPTIONS /"+name+"/", `"GET /`, `"GET /`+name+"/").Replace(example)
 	}
+	// The first section is the primary's. Three failed checks close its sessions, which should take about a lease.
+	interval := max(p.Lease/3, minCheckInterval).Milliseconds()
+	example = strings.Replace(example, "fastinter 1s", fmt.Sprintf("fastinter %dms", interval), 1)
 	var b strings.Builder
 	for line := range strings.Lines(example) {
 		switch {
@@ -39,9 +46,10 @@ func HAProxy(p Pair, example string) (string, error) {
 }
 
 func (h Host) fillServerLine(line string) string {
-	check := fmt.Sprintf("port %d", h.HTTP.Port)
+	check, agent := fmt.Sprintf(" port %d", h.HTTP.Port), fmt.Sprintf(" agent-port %d", h.HTTP.Port)
 	if h.HTTP.Host != h.Database.Host {
-		check = "addr " + h.HTTP.Host + " " + check
+		check, agent = " addr "+h.HTTP.Host+check, " agent-addr "+h.HTTP.Host+agent
 	}
-	return strings.NewReplacer("db1:5432", h.Database.String(), "db1", h.Name, "port 7413", check).Replace(line)
+	return strings.NewReplacer("db1:5432", h.Database.String(), "db1", h.Name, " port 7413", check,
+		" agent-port 7413", agent).Replace(line)
 }

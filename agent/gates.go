@@ -16,6 +16,8 @@ type partnerStatus struct {
 	gate     string       // address of the partner's gate
 	serving  bool         // the partner accepts writes
 	servedAt hold.Instant // when it last reported that; 0: never
+
+	pausesPoolers bool // it may have paused PgBouncer
 }
 
 // acceptsClients reports whether new clients should be routed to the partner. file is nil without a pair. A primary
@@ -44,6 +46,7 @@ func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, no
 		return false // sessions and readers stay; the primary's own gate admits nothing until it serves
 	}
 	p.engine, p.at, p.epoch, p.gate, p.serving = says.Engine, now, says.Epoch, says.GateAddress, says.Serving
+	p.pausesPoolers = says.PausesPoolers
 	if says.Serving {
 		p.servedAt = now
 	}
@@ -53,7 +56,7 @@ func (i *instance) recordPartnerStatus(from string, says hold.PartnerMessage, no
 
 // addRoutingInfo adds the fields that the partner's gate needs to an outgoing message.
 func (i *instance) addRoutingInfo(says hold.PartnerMessage, now hold.Instant) hold.PartnerMessage {
-	says.GateAddress = i.router.address
+	says.GateAddress, says.PausesPoolers = i.router.address, i.pausesPoolers
 	says.EngineAge = max(1, now.Sub(says.Engine.Began))
 	var failed []hold.Warning // the partner only needs to know whether a promotion would work
 	for _, w := range says.Engine.Warnings {

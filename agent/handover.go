@@ -14,7 +14,7 @@ type stage int32
 const (
 	// announced: the hooks are running. Clients are unaffected.
 	announced stage = iota
-	// holding: PgBouncer is being paused.
+	// holding: PgBouncer is being paused, and transactions are finishing.
 	holding
 	// stopping: client sessions are closing. Load balancers are notified only now, because they close sessions
 	// immediately and the preparation may take minutes.
@@ -50,6 +50,7 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 		return h.MirrorHasEverything, err
 	}
 	i.stage.Store(int32(announced)) // an aborted handover may have advanced it
+	i.cut.Store(nil)
 	i.post(i.name, hold.HandOverProgress{ID: op.id})
 	op.notice(op.ctx)
 	stops := func() error {
@@ -67,7 +68,9 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 	}
 	op.peer.BeforeStop = func(ctx context.Context) error {
 		i.stage.Store(int32(holding))
-		i.pools.Pause(ctx)
+		if err := i.drainClients(ctx, op); err != nil {
+			return err
+		}
 		return stops()
 	}
 	h, err := i.engine.HandOver(op.ctx, op.peer)
@@ -86,6 +89,29 @@ func (i *instance) resumePoolers(ctx context.Context, st hold.Status) {
 	if i.pools.Hold() && i.hasServingPrimary(st) {
 		i.pools.Resume()
 	}
+}
+
+// abandonedPauseDelay is added to the lease before a lost partner's PAUSE is undone. It leaves time for a failover or
+// for the restart of that agent, after which clients would find a primary.
+const abandonedPauseDelay = 5 * time.Second
+
+// resumeAbandonedPoolers undoes the PAUSE of a partner whose agent has died. Nothing else would if no failover follows,
+// as in a paused pair.
+func (i *instance) resumeAbandonedPoolers(ctx context.Context, now hold.Instant) {
+	file := &i.state.File
+	if i.peer.pausesPoolers && file.Primary != i.state.Self && now.Sub(i.peer.at) > file.Timing.Lease+abandonedPauseDelay {
+		i.peer.pausesPoolers = false
+		i.pools.Suspect(ctx)
+		i.pools.Resume()
+	}
+}
+
+// announcePause updates what the partner is told about the poolers, and reports whether that has changed. The
+// announcement begins with the handover, so that it precedes the PAUSE.
+func (i *instance) announcePause(st hold.Status) bool {
+	before := i.pausesPoolers
+	i.pausesPoolers = len(i.config.PgBouncer.Consoles) > 0 && (st.HandingOver || i.pools.MayBePaused())
+	return i.pausesPoolers != before
 }
 
 // hasServingPrimary reports whether resumed PgBouncer clients would find a primary.

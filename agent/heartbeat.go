@@ -185,6 +185,7 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "", Delays: a.readDelays(i, now),
 		}
 		r.GateSessions = i.router.countSessions()
+		r.GateAddress, r.SessionsCut = i.router.address, i.sessionsCut()
 		_, r.CanReclone = i.engine.(engine.Recloner)
 		_, r.CanUpgrade = i.engine.(engine.Upgrader)
 		r.Engine = i.state.Report(now).Engine

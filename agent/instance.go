@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/agent/state"
 )
@@ -52,6 +53,9 @@ type instance struct {
 	// clients here meanwhile.
 	closing atomic.Bool
 	stage   atomic.Int32 // of the planned handover in progress
+
+	cut           atomic.Pointer[link.SessionsCut] // by the last handover; nil if unknown
+	pausesPoolers bool                             // see announcePause
 
 	state     hold.State
 	peer      partnerStatus

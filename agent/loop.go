@@ -398,6 +398,10 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		if !i.vip.adding.Load() { // A pooler that connects too early repeats its SYN only after a second.
 			i.resumePoolers(ctx, st)
 		}
+		i.resumeAbandonedPoolers(ctx, now)
+		if i.announcePause(st) {
+			a.heartbeat.sendPartners = true
+		}
 		a.reviewBarredHosts(ctx, i, st, now)
 	}
 }

@@ -18,6 +18,7 @@ type operation struct {
 	ctx     context.Context
 	id      uint64
 	op      hold.Op
+	epoch   hold.Epoch
 	peer    engine.Peer
 	task    task.Order
 	inPlace bool // see hold.Do.InPlace
@@ -130,5 +131,8 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 		Lease:      max(i.state.File.Longest, i.state.File.Timing.Lease),
 		Password:   func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
 	}
-	i.ops <- operation{ctx: opCtx, id: do.ID, op: do.Op, task: do.Task, inPlace: do.InPlace, notice: notice, peer: peer}
+	i.ops <- operation{
+		ctx: opCtx, id: do.ID, op: do.Op, epoch: i.state.File.Epoch, task: do.Task, inPlace: do.InPlace, notice: notice,
+		peer: peer,
+	}
 }

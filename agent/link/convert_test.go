@@ -328,7 +328,8 @@ func TestSaysThereAndBack(t *testing.T) {
 			ReleasedEverything: rapid.Bool().Draw(t, "everything"), AskLease: rapid.Bool().Draw(t, "ask"),
 			Lease: length.Draw(t, "lease"), Refused: rapid.StringN(0, -1, wire.MaxText).Draw(t, "refused"),
 			ReleaseAsked: hold.Epoch(rapid.Uint64().Draw(t, "release asked")), Engine: engine.Draw(t, "engine"),
-			GateAddress: rapid.StringN(0, -1, wire.MaxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
+			PausesPoolers: rapid.Bool().Draw(t, "pauses"),
+			GateAddress:   rapid.StringN(0, -1, wire.MaxAddress).Draw(t, "gate"), Serving: rapid.Bool().Draw(t, "serving"),
 		}
 	})
 	rapid.Check(t, func(t *rapid.T) {

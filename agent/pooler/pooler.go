@@ -1,7 +1,8 @@
 // Package pooler pauses the PgBouncers in front of a pair during a switchover, so that clients between
 // transactions wait instead of being disconnected.
 //
-// Leases never wait for a pooler. If one is unreachable, its clients see an ordinary switchover.
+// Leases never wait for a pooler. If one is unreachable, its clients see an ordinary switchover, unless
+// [Config.Drain] is set.
 package pooler
 
 import (
@@ -13,10 +14,10 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -32,8 +33,10 @@ type Config struct {
 	Consoles []string `yaml:"consoles"`
 	// Databases are the entries in PgBouncer's configuration that point to the pair.
 	Databases []string `yaml:"databases"`
-	// Wait is how long transactions may take to finish before the primary stops anyway.
+	// Wait is how long transactions may take to finish.
 	Wait time.Duration `yaml:"wait"`
+	// Drain makes a switchover fail instead of cutting the transactions that outlast Wait.
+	Drain bool `yaml:"drain"`
 }
 
 // Default returns the configuration without poolers.
@@ -56,6 +59,9 @@ func (c Config) Validate() error {
 			"databases lead to this pair"))
 	}
 	if len(c.Consoles) == 0 {
+		if c.Drain {
+			wrong = append(wrong, errors.New("drain needs consoles: only PgBouncer can hold new transactions back"))
+		}
 		return errors.Join(wrong...)
 	}
 	if c.Wait <= 0 || c.Wait > 10*time.Second {
@@ -135,6 +141,13 @@ func (p *Poolers) Pause(ctx context.Context) {
 	if len(p.config.Consoles) == 0 {
 		return
 	}
+	if err := p.pause(ctx); err != nil {
+		p.log.WarnContext(ctx, "pgbouncer PAUSE incomplete; clients in a transaction will be disconnected", "error", err)
+	}
+}
+
+// pause returns an error for each database that has not drained.
+func (p *Poolers) pause(ctx context.Context) error {
 	p.Close() // a pending Resume must not undo this PAUSE
 	p.mu.Lock()
 	p.held, p.pausePending = true, true
@@ -144,21 +157,22 @@ func (p *Poolers) Pause(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, p.config.Wait)
 	defer cancel()
 	var all sync.WaitGroup
-	var failed atomic.Bool
-	for t := range p.targets {
+	targets := slices.Collect(p.targets)
+	failures := make([]error, len(targets))
+	for n, t := range targets {
 		all.Go(func() {
 			if err := t.sendCommand(ctx, "PAUSE"); err != nil {
-				failed.Store(true)
-				p.log.WarnContext(ctx, "pgbouncer PAUSE incomplete; clients in a transaction will be disconnected",
-					"console", ConsoleAddress(t.console), "database", t.database, "error", err)
+				failures[n] = fmt.Errorf("%s: %w", ConsoleAddress(t.console), err)
 			}
 		})
 	}
 	all.Wait()
+	err := errors.Join(failures...)
 	p.mu.Lock()
-	p.pausePending = failed.Load()
+	p.pausePending = err != nil
 	p.mu.Unlock()
-	p.log.InfoContext(ctx, "pgbouncer paused", "took", clock.Since(began).Round(time.Millisecond))
+	p.log.InfoContext(ctx, "pgbouncer paused", "took", clock.Since(began).Round(time.Millisecond), "drained", err == nil)
+	return err
 }
 
 // Suspect records that the partner's agent may have paused the poolers, so this agent must resume them too.
@@ -186,6 +200,13 @@ func (p *Poolers) Hold() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.held && !p.resuming
+}
+
+// MayBePaused is like Hold, but stays true until Resume has succeeded.
+func (p *Poolers) MayBePaused() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.held
 }
 
 // Resume sends RESUME in the background, and retries until it succeeds or Pause is called.

@@ -119,8 +119,10 @@ instances:
       consoles: []
       # The PgBouncer databases that point to this pair.
       databases: []
-      # How long running transactions may take before the primary stops anyway. New transactions wait meanwhile.
+      # How long running transactions may take to finish. New transactions wait meanwhile.
       wait: 500ms
+      # true: a switchover retries and finally fails instead of cutting longer transactions. A shutdown still cuts them.
+      drain: false
     postgres:
       # Directory of the PostgreSQL binaries; empty: the version of data_dir, or the newest if there is no data.
       bin_dir: ""

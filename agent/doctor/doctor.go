@@ -72,7 +72,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 			found = append(found, checkGate(i, running))
 		}
 		found = append(found, h.checkAddresses(i)...)
-		found = append(found, checkPoolers(ctx, i)...)
+		found = append(found, h.checkPoolers(ctx, i)...)
 	}
 	found = append(found, checkWatchdog(c.Fence))
 	found = append(found, h.checkPeers(ctx)...)

@@ -231,7 +231,7 @@ func softwareText(p *witnessv1.Pair) string {
 
 // ConnectionString returns the libpq connection string of a PostgreSQL pair, with every host that can become its
 // primary. It returns "" for other engines, if the address of the primary or the mirror is unknown, or if clients must
-// use the gates, whose ports the API does not carry.
+// use the gates.
 func ConnectionString(p *witnessv1.Pair) string {
 	var hosts, ports []string
 	for _, m := range AllMembers(p) {

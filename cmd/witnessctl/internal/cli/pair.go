@@ -20,11 +20,11 @@ func (r *runner) pairCommand() *cobra.Command {
 		r.pairCreate(), r.pairList(), r.pairShow(), r.pairWatch(), r.pairWait(), r.pairExplain(),
 		r.pairSwitchover(), r.pairDrill(), r.pairFailover(), r.pairPause(), r.pairResume(), r.pairRemove(),
 		r.pairSet(), r.pairConfigure(), r.pairReload(), r.pairRestart(), r.pairReplaceMirror(), r.pairLabel(), r.pairAdopt(),
-		r.pairReclone(), r.pairUpgrade(), r.pairCancel())
+		r.pairReclone(), r.pairUpgrade(), r.pairCancel(), r.pairClientConfig())
 	cmdline.GroupCommands(cmd,
 		cmdline.Group{Title: "Inspect", Commands: "list show explain watch wait"},
 		cmdline.Group{Title: "Do maintenance", Commands: "switchover restart upgrade drill pause resume cancel"},
-		cmdline.Group{Title: "Create and configure", Commands: "create configure reload set label remove"},
+		cmdline.Group{Title: "Create and configure", Commands: "create client-config configure reload set label remove"},
 		cmdline.Group{Title: "Repair", Commands: "failover reclone replace-mirror adopt"})
 	return cmd
 }

@@ -26,7 +26,8 @@ are shown first. A critical warning, such as a missing pg_hba.conf rule, must be
 with --accept-warnings.
 
 Each step is printed as it happens. The switchover runs in the witness, and continues if you interrupt this
-command or a node fails.
+command or a node fails. The result says how many client sessions were cut. With pgbouncer.drain in the
+agents' configuration, the switchover fails instead of cutting a pooled transaction.
 
 If --to names a replica, this is a planned site switch, which runs as a campaign (see "witnessctl fleet"): the
 replica becomes the mirror and takes over, and then a spare in its site becomes its mirror. Commits cross sites

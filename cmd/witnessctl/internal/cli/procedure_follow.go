@@ -136,7 +136,7 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 		// A new clone is not ready, and blocks a switchover, until it has been checked.
 		p = w.run.pollPair(ctx, p, arrivalTimeout, hasPendingChecks)
 	}
-	return w.run.printInfo("now %s\n%s", view.LineAfterProcedure(p, w.outcome),
+	return w.run.printInfo("%snow %s\n%s", view.SessionsCut(p, w.outcome), view.LineAfterProcedure(p, w.outcome),
 		w.run.newView().PromotionResult(p, q.GetId()))
 }
 

@@ -1,0 +1,30 @@
+package view
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/internal/clientconfig"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// SessionsCut returns a line with the client sessions that a finished switchover or restart has cut. It returns "" for
+// other procedures, and for engines that never count sessions.
+func SessionsCut(p *witnessv1.Pair, o *witnessv1.Outcome) string {
+	q, engine := o.GetProcedure(), findMember(p, p.GetPrimary()).GetEngine()
+	planned := q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER ||
+		q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART &&
+			q.GetStep() != witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART
+	if !o.GetDone() || !planned || engine != clientconfig.Postgres && engine != clientconfig.MariaDB {
+		return ""
+	}
+	for _, h := range AllHosts(p) {
+		switch cut := h.GetReport().GetSessionsCut(); {
+		case cut == nil || cut.GetEpoch() != q.GetEpoch():
+		case cut.GetSessions() == 0:
+			return "sessions cut: 0\n"
+		default:
+			return fmt.Sprintf("sessions cut: %d (%d in a transaction)\n", cut.GetSessions(), cut.GetBusy())
+		}
+	}
+	return "sessions cut: unknown (the old primary has reported no count)\n"
+}

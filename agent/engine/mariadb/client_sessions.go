@@ -13,6 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
+var _ engine.SessionLister = (*Engine)(nil)
+
 // listSessionsTimeout bounds ListSessions. A handover proceeds without the list.
 const listSessionsTimeout = time.Second
 

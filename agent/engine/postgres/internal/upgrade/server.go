@@ -25,6 +25,7 @@ type Server interface {
 	engine.Recloner
 	engine.Replicator
 	engine.Retirer
+	engine.SessionLister
 	engine.Sharer
 	engine.UnitOverrider
 	ListenAddresses() []netip.Addr
@@ -178,6 +179,11 @@ func (e *Engine) Placement() (engine.Placement, bool) { return e.server().Placem
 // ProbePartner implements [engine.Prober].
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	return e.server().ProbePartner(ctx, peer)
+}
+
+// ListSessions implements [engine.SessionLister].
+func (e *Engine) ListSessions(ctx context.Context) ([]engine.ClientSession, error) {
+	return e.server().ListSessions(ctx)
 }
 
 // Retire implements [engine.Retirer].

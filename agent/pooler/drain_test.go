@@ -1,0 +1,87 @@
+package pooler
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
+
+type sessionList []engine.ClientSession
+
+func (l sessionList) ListSessions(context.Context) ([]engine.ClientSession, error) {
+	return slices.Clone(l), nil
+}
+
+// answerCommand plays a console whose pool of payroll has the processes 1 and 2. It fails the command failing.
+func answerCommand(conn net.Conn, failing string) {
+	defer conn.Close()
+	b := pgproto3.NewBackend(conn, conn)
+	_, _ = b.ReceiveStartupMessage()
+	b.Send(&pgproto3.AuthenticationOk{})
+	for {
+		b.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+		_ = b.Flush()
+		m, _ := b.Receive()
+		switch q, ok := m.(*pgproto3.Query); {
+		case !ok:
+			return
+		case strings.Fields(q.String)[0] == failing:
+			b.Send(&pgproto3.ErrorResponse{Severity: "ERROR", Message: "failed"})
+			continue
+		case q.String == "SHOW SERVERS":
+			b.Send(&pgproto3.RowDescription{Fields: []pgproto3.FieldDescription{{Name: []byte("database")}, {Name: []byte("remote_pid")}}})
+			for pid, database := range map[string]string{"1": "payroll", "2": "payroll", "3": "other"} {
+				b.Send(&pgproto3.DataRow{Values: [][]byte{[]byte(database), []byte(pid)}})
+			}
+		}
+		b.Send(&pgproto3.CommandComplete{})
+	}
+}
+
+func TestDrain(t *testing.T) {
+	busy := func(pid string, age time.Duration) engine.ClientSession {
+		return engine.ClientSession{ID: pid, Name: "pid " + pid, Busy: true, Age: age}
+	}
+	for name, c := range map[string]struct {
+		sessions      sessionList
+		failing, want string
+	}{
+		"short transactions":       {sessionList{busy("1", time.Second)}, "", "<nil>"},
+		"a long one outside pools": {sessionList{busy("3", time.Hour)}, "", "<nil>"},
+		"a long one in the pool":   {sessionList{busy("1", time.Second), busy("2", time.Hour)}, "", "pid 2, has been open for 1h"},
+		"one outlasts the PAUSE":   {sessionList{busy("1", time.Second), busy("3", time.Hour)}, "PAUSE", "pid 1, has been open for 1s"},
+		"an idle session blocks":   {sessionList{{ID: "1"}}, "PAUSE", "pool_mode"},
+		"the console fails":        {nil, "SHOW", "remove it from pgbouncer.consoles"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			listener, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer listener.Close()
+			go func() {
+				for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+					go answerCommand(conn, c.failing)
+				}
+			}()
+			p := New(t.Context(), Config{
+				Consoles:  []string{fmt.Sprintf("postgres://witness@%v/?sslmode=disable", listener.Addr())},
+				Databases: []string{"payroll"}, Wait: time.Minute,
+			}, filepath.Join(t.TempDir(), "held"), slog.New(slog.DiscardHandler))
+			defer p.Close()
+			if err = p.Drain(t.Context(), c.sessions); !strings.Contains(fmt.Sprint(err), c.want) || p.Hold() != (err == nil) {
+				t.Errorf("got %v, want %q; still paused: %t", err, c.want, p.Hold())
+			}
+		})
+	}
+}

@@ -11,9 +11,7 @@ import (
 // other procedures, and for engines that never count sessions.
 func SessionsCut(p *witnessv1.Pair, o *witnessv1.Outcome) string {
 	q, engine := o.GetProcedure(), findMember(p, p.GetPrimary()).GetEngine()
-	planned := q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER ||
-		q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RESTART &&
-			q.GetStep() != witnessv1.ProcedureStep_PROCEDURE_STEP_RESTART
+	planned := q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER // A rolling restart ends as one.
 	if !o.GetDone() || !planned || engine != clientconfig.Postgres && engine != clientconfig.MariaDB {
 		return ""
 	}

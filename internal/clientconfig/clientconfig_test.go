@@ -1,0 +1,39 @@
+package clientconfig
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/timing"
+)
+
+func TestTimeoutsFor(t *testing.T) {
+	floor := Timeouts{Connect: 2, TCP: 3, Read: 5, Queue: 15}
+	want := map[string]Timeouts{"lan": floor, "fast": floor, "default": floor, "patient": {Connect: 2, TCP: 12, Read: 18, Queue: 24}}
+	for _, p := range timing.Profiles() {
+		if got := TimeoutsFor(p.Lease, p.MirrorTimeout); got != want[p.Name] {
+			t.Errorf("%s: got %+v, want %+v", p.Name, got, want[p.Name])
+		}
+	}
+}
+
+func TestGuideShowsWhatIsPrinted(t *testing.T) {
+	guide, err := os.ReadFile("../../docs/guides/clients.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := Pair{Engine: Postgres, Database: "payroll", Lease: 3 * time.Second, VIP: Address{"10.0.0.9", 5432}}
+	node, nodeErr := Driver(p, "node-postgres", ViaBest)
+	p.Poolers = []Address{{"app1", 6432}}
+	ini, err := PgBouncer(p, ViaBest)
+	if err != nil || nodeErr != nil {
+		t.Fatal(err, nodeErr)
+	}
+	for _, text := range []string{ini, node} {
+		if !strings.Contains(string(guide), text) {
+			t.Errorf("the guide lacks:\n%s", text)
+		}
+	}
+}

@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/manual"
+	"github.com/witnessd/witnessd/test/internal/program"
 )
 
 const testdata = "test/e2e/drivers/testdata/"
@@ -44,14 +43,11 @@ func (b *builder) block(heading, language string) string {
 }
 
 func (b *builder) run(ctx context.Context, command ...string) {
-	if out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput(); err != nil {
-		b.errs = append(b.errs, fmt.Errorf("%s (make tools FOR=nightly installs the drivers): %w\n%s",
-			strings.Join(command, " "), err, out))
-	}
+	b.errs = append(b.errs, program.Run(ctx, command...))
 }
 
 func (b *builder) java(jar, url string) []string {
-	return []string{"java", "-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp", b.dir + ":/usr/share/java/" + jar, "Client", url}
+	return append(program.Java(b.dir, jar), "Client", url)
 }
 
 func python(connect string) []string {

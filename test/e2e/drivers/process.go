@@ -1,55 +1,32 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/program"
 )
 
 // process is a running client program. It reads one statement per line, connects if it has no connection, and prints
 // "ok" with the first value of the result, or "error" with a message. After an error it drops its connection.
-type process struct {
-	input   io.Writer
-	replies chan string
-}
+type process struct{ *program.Process }
 
 // startProcess starts a client, which is killed when ctx ends.
 func startProcess(ctx context.Context, machine *fleet.ClientMachine, command []string) (*process, error) {
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), "PGUSER=app", "PGDATABASE=app"), os.Stderr
-	input, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	output, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := machine.Do(cmd.Start); err != nil {
-		return nil, fmt.Errorf("start %s: %w", command[0], err)
-	}
-	p := &process{input: input, replies: make(chan string, 1)}
-	go func() {
-		defer close(p.replies)
-		for lines := bufio.NewScanner(output); lines.Scan(); {
-			p.replies <- lines.Text()
-		}
-		_ = cmd.Wait() // receive reports the exit
-	}()
-	return p, nil
+	command = append([]string{"env", "PGUSER=app", "PGDATABASE=app"}, command...)
+	p, err := program.Start(ctx, machine, os.Stderr, command...)
+	return &process{p}, err
 }
 
 func (p *process) send(statement string) error {
-	_, err := fmt.Fprintln(p.input, statement)
+	_, err := fmt.Fprintln(p.Input, statement)
 	return err
 }
 
@@ -63,7 +40,7 @@ func (p *process) receive(ctx context.Context) (string, error) {
 	select {
 	case <-ctx.Done():
 		return "", fmt.Errorf("the client hangs: %w", ctx.Err())
-	case reply, running := <-p.replies:
+	case reply, running := <-p.Lines:
 		if !running {
 			return "", fmt.Errorf("the client has exited: %w", io.ErrUnexpectedEOF)
 		}

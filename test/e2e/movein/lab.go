@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/patroni"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
@@ -34,6 +35,9 @@ type lab struct {
 	admin fleet.Machine
 	bin   string // PostgreSQL's binaries
 	env   []string
+
+	cluster  patroni.Cluster
+	stopEtcd context.CancelFunc
 }
 
 // newLab starts the witness. Nothing runs on the hosts yet. programs is as in [fleet.Options].
@@ -46,7 +50,7 @@ func newLab(ctx context.Context, programs string, members int) (*lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &lab{Lab: f, hosts: f.Pair.AllHosts()}
+	l := &lab{Lab: f, hosts: f.Pair.AllHosts(), cluster: patroni.Cluster{Lab: f}}
 	if err := errors.Join(l.addAdmin(cmp.Or(programs, l.path("bin"))), l.prepareHosts()); err != nil {
 		return nil, errors.Join(err, l.Finish())
 	}

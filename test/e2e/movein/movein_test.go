@@ -153,7 +153,8 @@ func TestMoveInAndBack(t *testing.T) {
 
 			l.checkUndisturbed(w, l.hosts[:1], func() {
 				l.mustFollow("Go back to Patroni")
-				must(t, l.awaitMembers(ctx, append(slices.Repeat([]string{"replica stopped"}, c.members-1), "leader running")...))
+				_, err := l.cluster.AwaitMembers(ctx, append(slices.Repeat([]string{"replica stopped"}, c.members-1), "leader running")...)
+				must(t, err)
 				l.mustFollow("Resume Patroni")
 				must(t, l.awaitPatroni(ctx))
 				must(t, poll.Until(ctx, stepTimeout, streaming))

@@ -134,6 +134,9 @@ PAGE = $(EXPLORE) -results bin/$@.jsonl -logs bin/$@-logs -doc docs/reference/fa
 matrix:
 	$(PAGE) -engine postgres -run pairs,states,soaks -runs $(RUNS) -seeds 100
 
+apps:
+	go run ./test/e2e/apps -results bin/apps.jsonl -logs bin/apps-logs -page docs/reference/applications.md
+
 matrix-mariadb:
 	$(PAGE) -engine mariadb -run pairs,states,soaks -runs $(RUNS) -seeds 100
 

@@ -13,15 +13,15 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// virtualAddress is the VIP of the only pair of a fleet with Options.Address.
-const virtualAddress = "10.77.254.1"
+// VirtualAddress is the VIP of the only pair of a fleet with Options.Address.
+const VirtualAddress = "10.77.254.1"
 
 // ByAddress names a client of the virtual address.
 const ByAddress = "virtual address"
 
 // VIPClients returns the pair's Writers plus two clients that use only its virtual IP.
 func (p *Pair) VIPClients() []*Client {
-	to := []string{net.JoinHostPort(virtualAddress, p.Hosts[0].databasePort())}
+	to := []string{net.JoinHostPort(VirtualAddress, p.Hosts[0].databasePort())}
 	return append(p.Writers(), &Client{Work: Commits, To: to, Name: ByAddress},
 		&Client{Work: Commits, To: to, Name: ByAddress, Brief: true})
 }
@@ -57,7 +57,7 @@ func (p *Pair) WatchAddress(ctx context.Context) (*Owners, error) {
 			defer kernel.Close()
 			for had := false; ctx.Err() == nil; time.Sleep(addressPollInterval) {
 				if all, err := kernel.AddrList(nil, syscall.AF_INET); err == nil {
-					has := slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.String() == virtualAddress })
+					has := slices.ContainsFunc(all, func(a netlink.Addr) bool { return a.IP.String() == VirtualAddress })
 					o.recordOwner(h.Name, had, has, time.Now())
 					had = has
 				}

@@ -71,7 +71,7 @@ func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 		fmt.Fprintf(&b, "    gate: {listen: %q%s}\n", h.Gate, exclusive)
 	}
 	if f.opts.Address {
-		fmt.Fprintf(&b, "    vip: {addresses: [%s]}\n", virtualAddress)
+		fmt.Fprintf(&b, "    vip: {addresses: [%s]}\n", VirtualAddress)
 	}
 	if f.opts.Bouncer {
 		b.WriteString(f.bouncerSection())

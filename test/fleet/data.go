@@ -42,6 +42,15 @@ func (h *Host) readRows(ctx context.Context) (map[int64]bool, error) {
 	})
 }
 
+// Query runs a statement as the workload's owner. It needs engine postgres or mariadb.
+func (h *Host) Query(ctx context.Context, sql string) (rows [][]string, err error) {
+	err = h.asOwner(ctx, func(s workload.Session) (err error) {
+		rows, err = s.Query(ctx, sql)
+		return err
+	})
+	return rows, poll.Want(err == nil, "%s: %s: %w", h.Name, sql, err)
+}
+
 // asOwner calls do with a session of the workload's owner.
 func (h *Host) asOwner(ctx context.Context, do func(workload.Session) error) error {
 	ctx, cancel := context.WithTimeout(ctx, multiHostTimeout)

@@ -125,6 +125,9 @@ func (h *Host) Configure(name string) error {
 	return os.WriteFile(h.config, []byte(config), 0o600)
 }
 
+// AddInstanceKeys appends YAML to the agent's instance, from its next start until the next Configure.
+func (h *Host) AddInstanceKeys(keys string) error { return appendLines(h.config, []string{keys}) }
+
 // Initialize creates a new database on the host.
 func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.engine.initDatabase(ctx); err != nil {

@@ -34,7 +34,7 @@ func (f *Fleet) startBouncer() error {
 	config := filepath.Join(dir, "pgbouncer.ini")
 	text := fmt.Sprintf("[databases]\npayroll = host=%s port=5432 dbname=postgres user=postgres\n[pgbouncer]\n"+
 		"listen_addr = %s\nlisten_port = %s\nunix_socket_dir =\nauth_type = any\nadmin_users = postgres\n"+
-		"pool_mode = transaction\nserver_login_retry = 1\n", virtualAddress, f.outside.address, bouncerPort)
+		"pool_mode = transaction\nserver_login_retry = 1\n", VirtualAddress, f.outside.address, bouncerPort)
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ type Record struct {
 	Took   time.Duration `json:"took"`
 	check.Result
 	Figures map[string]time.Duration `json:"figures,omitempty"`
+	Counts  map[string]int           `json:"counts,omitempty"`
 	Notes   []string                 `json:"notes,omitempty"`
 }
 

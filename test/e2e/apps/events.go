@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/patroni"
+	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/program"
+)
+
+// The events.
+const (
+	switchover  = "switchover"
+	planned     = "planned" // only the applications behind PgBouncer run
+	crash       = "crash"
+	lostHost    = "lost-host"
+	lostHostLAN = "lost-host-lan"
+)
+
+const defaultProfile, lanProfile = "default", "lan"
+
+type event struct {
+	name, title, profile string
+	systems              []string // nil: all
+}
+
+var events = []event{
+	{switchover, "switchover", defaultProfile, nil},
+	{crash, "crash", defaultProfile, nil},
+	{lostHost, "lost host", defaultProfile, nil},
+	{planned, "planned work", defaultProfile, []string{postgres}},
+	{lostHostLAN, "lost host, `lan`", lanProfile, []string{postgres, mariadb}},
+}
+
+// causeEvent causes the nth run of an event, and returns the host that it has left without power, if any.
+func (l *lab) causeEvent(ctx context.Context, name string, n int, primary *fleet.Host) (off *fleet.Host, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	switch {
+	case name == crash:
+		return nil, primary.KillDatabase()
+	case name == lostHost, name == lostHostLAN:
+		return primary, l.manager.powerOff(primary)
+	case name == switchover, n%2 == 0:
+		return nil, l.manager.switchOver(ctx, primary)
+	case n%6 == 1:
+		return nil, l.Command(ctx, "pair", "restart", fleet.PairName)
+	case n%6 == 3:
+		return primary, primary.ShutDown(ctx)
+	}
+	mirror := partnerOf(l.Pair, primary)
+	return mirror, mirror.ShutDown(ctx)
+}
+
+func partnerOf(p *fleet.Pair, h *fleet.Host) *fleet.Host {
+	if h == p.Hosts[0] {
+		return p.Hosts[1]
+	}
+	return p.Hosts[0]
+}
+
+// manager is a failover manager.
+type manager interface {
+	// awaitReady waits until a failover is possible, and returns the primary.
+	awaitReady(ctx context.Context) (*fleet.Host, error)
+	switchOver(ctx context.Context, from *fleet.Host) error
+	powerOff(h *fleet.Host) error
+	powerOn(ctx context.Context, h *fleet.Host) error
+}
+
+type witness struct{ *fleet.Lab }
+
+func (w witness) awaitReady(ctx context.Context) (*fleet.Host, error) {
+	if _, err := w.WaitHealthy(ctx, stepTimeout); err != nil {
+		return nil, err
+	}
+	primary, _, err := w.Pair.Primary()
+	return primary, err
+}
+
+func (w witness) switchOver(ctx context.Context, _ *fleet.Host) error {
+	return w.Command(ctx, "pair", "switchover", fleet.PairName)
+}
+
+func (witness) powerOff(h *fleet.Host) error {
+	h.Kill()
+	return nil
+}
+
+func (witness) powerOn(_ context.Context, h *fleet.Host) error { return h.Start() }
+
+type patroniManager struct{ patroni.Cluster }
+
+func (p patroniManager) startMember(ctx context.Context, h *fleet.Host) error {
+	return program.StartService(ctx, h.Machine(), filepath.Join(p.Lab.Dir(), h.Name+"-patroni.log"),
+		"setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "--reset-env", "patroni", p.ConfigPath(h))
+}
+
+// awaitReady also asks the leader's server, because Patroni's own view lags behind.
+func (p patroniManager) awaitReady(ctx context.Context) (leader *fleet.Host, err error) {
+	err = poll.Until(ctx, stepTimeout, func() (err error) {
+		if leader, err = p.AwaitReady(ctx); err != nil {
+			return err
+		}
+		return leader.CheckSQL(ctx, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
+	})
+	return leader, err
+}
+
+func (p patroniManager) switchOver(ctx context.Context, from *fleet.Host) error {
+	return p.Lab.Outside().Do(func() error {
+		return program.Run(ctx, "env", "-i", "patronictl", "-c", p.ConfigPath(from), "switchover", "--force",
+			"--leader", from.Name, "--candidate", partnerOf(p.Lab.Pair, from).Name)
+	})
+}
+
+func (patroniManager) powerOff(h *fleet.Host) error { return h.Machine().PowerOff() }
+
+func (p patroniManager) powerOn(ctx context.Context, h *fleet.Host) error {
+	return errors.Join(h.Machine().PowerOn(), p.startMember(ctx, h))
+}

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/internal/workload"
+)
+
+const (
+	// hangTimeout is how long a request may take.
+	hangTimeout = 10 * time.Second
+	// recoveryTimeout is how long a host stays off while an application does not commit. It covers Patroni's failover.
+	recoveryTimeout = 45 * time.Second
+)
+
+// goal is what a pool should see of an event. A run fails if it misses a binding goal; the tables mark all misses.
+type goal struct {
+	pause    time.Duration // 0: any
+	failures int           // anyNumber: any
+	binding  bool
+}
+
+const anyNumber = -1
+
+func (r row) goalOn(route string) goal {
+	lost, lease := r.name == lostHost || r.name == lostHostLAN, findProfile(r.profile).Lease
+	switch {
+	case r.system == underPatroni:
+	case r.name == crash:
+		return goal{500 * time.Millisecond, poolSize, false}
+	case lost && route == viaVIP:
+		return goal{lease + 700*time.Millisecond, anyNumber, true}
+	case lost:
+		return goal{lease + 2500*time.Millisecond, anyNumber, false}
+	case route == viaPooler, route == viaPoolerGates:
+		return goal{0, 0, route == viaPooler}
+	}
+	return goal{failures: anyNumber}
+}
+
+func (g goal) allowsPause(pause time.Duration) bool { return g.pause == 0 || pause <= g.pause }
+
+func (g goal) allowsFailures(n int) bool { return g.failures == anyNumber || n <= g.failures }
+
+// measureEvent makes the nth run of a row. The record's figures are the pauses, and its counts the failed requests,
+// both by clientName.
+func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, error) {
+	record := report.Record{
+		Name: r.String(), At: time.Now(), Slack: l.slack, Figures: map[string]time.Duration{}, Counts: map[string]int{},
+	}
+	h := &check.History{Engine: l.Spec.Engine, First: l.lastID.Load() + 1, Earlier: l.rowsBefore}
+	primary, err := l.manager.awaitReady(ctx)
+	if err != nil {
+		return record, err
+	}
+	d, err := l.startLoad(ctx, primary, func(via route) bool { return r.name != planned || via.isPooled() })
+	if err != nil {
+		return record, err
+	}
+	defer d.cancel()
+	if r.name != planned {
+		time.Sleep(time.Second + rand.N(time.Second)) // any phase of the heartbeats, and no connection is brand new
+	}
+	began, primary, err := l.runEvent(ctx, r, n, d, h)
+	if err != nil {
+		return record, err
+	}
+	d.stopWorkers(hangTimeout)
+	d.recordFigures(&record, began)
+	l.checkGoals(r, record, d, began, h)
+	if err := l.completeHistory(ctx, primary, d, h); err != nil {
+		return record, err
+	}
+	record.Result, record.Took = check.Judge(h), time.Since(record.At)
+	if record.Err() == nil || l.logs == "" {
+		return record, nil
+	}
+	path := filepath.Join(l.logs, fmt.Sprint(r.system, "-", r.name, "-", n+1))
+	return record, errors.Join(os.MkdirAll(l.logs, 0o755), h.Write(path+".jsonl"),
+		os.WriteFile(path+".log", []byte(l.readLogs(300)), 0o644))
+}
+
+// runEvent returns when the event began and, once the pair is whole again, its primary.
+func (l *lab) runEvent(
+	ctx context.Context, r row, n int, d *load, h *check.History,
+) (began time.Time, primary *fleet.Host, err error) {
+	former, err := l.manager.awaitReady(ctx)
+	if err != nil {
+		return began, nil, err
+	}
+	began = time.Now()
+	off, err := l.causeEvent(ctx, r.name, n, former)
+	if err != nil {
+		return began, nil, err
+	}
+	if d.brief.Store(true); r.name == crash {
+		time.Sleep(time.Second) // A backend may commit for a moment after its postmaster's death.
+	}
+	stuck := d.awaitWorkers(ctx, recoveryTimeout)
+	if off != nil { // only now, because its kernel's resets would release the clients that hang
+		stuck = errors.Join(stuck, d.awaitSessions(ctx, partnerOf(l.Pair, off), hangTimeout))
+		if err := l.manager.powerOn(ctx, off); err != nil {
+			return began, nil, err
+		}
+	}
+	if primary, err = l.manager.awaitReady(ctx); err != nil {
+		return began, nil, err
+	}
+	if stuck = errors.Join(stuck, d.awaitSessions(ctx, primary, hangTimeout)); stuck != nil {
+		h.Add(check.Progress, "%v", stuck)
+	}
+	return began, primary, poll.Want(r.name != switchover || primary != former, "%s is still the primary", former.Name)
+}
+
+// recordFigures records each client's failed requests and each pool's pause, from the beginning of the event.
+func (d *load) recordFigures(record *report.Record, began time.Time) {
+	for _, w := range d.workers {
+		failures, pause, last := 0, time.Duration(0), began
+		for _, op := range w.ops {
+			if op.End.Before(began) {
+				continue
+			}
+			if pause = max(pause, op.End.Sub(last)); op.IsAcknowledged() {
+				last = op.End
+			} else if failures++; failures <= 2 {
+				record.Notes = append(record.Notes, fmt.Sprintf("%s: %.200s", w.name, op.Error))
+			}
+		}
+		if record.Counts[w.name] += failures; !w.slow {
+			record.Figures[w.name] = pause
+		}
+	}
+	for _, s := range d.sessions {
+		if record.Counts[s.name] = 0; !s.running.Load() {
+			record.Counts[s.name], record.Notes = 1, append(record.Notes, s.name+": "+s.output)
+		}
+	}
+}
+
+func (o options) checkGoals(r row, record report.Record, d *load, began time.Time, h *check.History) {
+	slack := time.Duration(max(1, o.slack))
+	for _, route := range routeNames {
+		g := r.goalOn(route)
+		for _, application := range slices.Concat(libraryNames(), benchmarkNames) {
+			name := clientName(application, route)
+			if g.binding && !g.allowsFailures(record.Counts[name]) {
+				h.Add(check.Progress, "%s: %d requests failed", name, record.Counts[name])
+			}
+			if g.binding && !g.allowsPause(record.Figures[name]/slack) {
+				h.Add(check.Timing, "%s paused for %v, more than %v", name, record.Figures[name], slack*g.pause)
+			}
+		}
+	}
+	for _, w := range d.workers {
+		for _, op := range w.ops {
+			if took := op.End.Sub(op.Start); op.End.After(began) && took > slack*hangTimeout && r.system != underPatroni {
+				h.Add(check.Timing, "a request of %s took %v", w.name, took)
+			}
+		}
+	}
+}
+
+// completeHistory adds the requests, the primary's rows and any crashes.
+func (l *lab) completeHistory(ctx context.Context, primary *fleet.Host, d *load, h *check.History) error {
+	for _, w := range d.workers {
+		h.Ops = append(h.Ops, w.ops...)
+	}
+	counts, err := countRows(ctx, primary, "requests")
+	rows := map[int64]bool{}
+	for id, n := range counts {
+		if rows[id] = true; n > 1 && id >= h.First {
+			h.Add(check.Safety, "request %d was applied %d times", id, n)
+		}
+	}
+	h.Copies, l.rowsBefore = []workload.Copy{workload.CopyOfRows(rows, h.First)}, int64(len(rows))
+	if err := l.TakeCrashes(l.Pair); err != nil {
+		h.Add(check.Safety, "%v", err)
+	}
+	return err
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/internal/check"
+	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/internal/workload"
+)
+
+// One request fails after some seconds, and the next commits a second later.
+func TestGoals(t *testing.T) {
+	for _, tt := range []struct {
+		event, route string
+		seconds      int64
+		cell         string
+		findings     int
+	}{
+		{lostHost, viaVIP, 2, "3.00 s, 1 failed", 0},
+		{lostHostLAN, viaVIP, 2, "**3.00 s**, 1 failed", 1},
+		{lostHost, viaGates, 6, "**7.00 s**, 1 failed", 0},
+		{lostHost, viaGates, 11, "**12.00 s**, 1 failed", 1},
+		{planned, viaPooler, 1, "2.00 s, **1 failed**", 1},
+	} {
+		r := listRows(postgres)[slices.IndexFunc(listRows(postgres), func(r row) bool { return r.name == tt.event })]
+		began, failed := time.Unix(0, 0), time.Unix(tt.seconds, 0)
+		d := &load{workers: []*worker{{pool: pool{name: clientName("pgx", tt.route)}, ops: []workload.Op{
+			{Kind: workload.Insert, Start: began, End: failed, Outcome: workload.Unknown},
+			{Kind: workload.Insert, Start: failed, End: failed.Add(time.Second), Outcome: workload.OK},
+		}}}}
+		record := report.Record{Name: r.String(), Figures: map[string]time.Duration{}, Counts: map[string]int{}}
+		d.recordFigures(&record, began)
+		var h check.History
+		options{}.checkGoals(r, record, d, began, &h)
+		page := renderTables([]report.Record{record})
+		if len(h.Findings) != tt.findings || !strings.Contains(page, "| "+tt.cell+" |") {
+			t.Errorf("%+v: got %v and %s", tt, h.Findings, page)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/doctor"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/shareddir"
 	"github.com/witnessd/witnessd/internal/clustertoken"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -215,10 +216,16 @@ func TestReplaceFile(t *testing.T) {
 func TestPlanConfig(t *testing.T) {
 	f := newFakeNode(t, "")
 	path := filepath.Join(f.etc, "agent.yaml")
-	initial := renderConfig(clustertoken.Token{Host: "007", Endpoints: []string{"[fd00::1]:7401", "w2"}})
+	token, dir := clustertoken.Token{Host: "007", Endpoints: []string{"[fd00::1]:7401", "w2"}}, shareddir.Dir(f.etc)
+	initial := renderConfig(token, dir)
 	p, err := planConfig(path, initial)
 	if got := fmt.Sprint(p.config.Host, p.config.Witness.Endpoints); err != nil || got != "007[[fd00::1]:7401 w2:7401]" {
 		t.Errorf("new file: got %s, %v", got, err)
+	}
+	alone := p.config.TLS
+	f.writeFile("witnessd.yaml", "")
+	if p, err = planConfig(path, renderConfig(token, dir)); p.config.TLS != dir.AgentTLS() || p.config.TLS == alone {
+		t.Errorf("got %+v alone, and beside a witness node %+v, %v", alone, p.config.TLS, err)
 	}
 	const own = "# Mine.\nhost: a\nwitness: {endpoints: [w1]}"
 	f.writeFile("agent.yaml", own)

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/shareddir"
 	"github.com/witnessd/witnessd/internal/clustertoken"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
@@ -26,7 +27,8 @@ func Enroll(ctx context.Context, out io.Writer, path string, token clustertoken.
 	if err != nil {
 		return err
 	}
-	plan, err := planConfig(path, renderConfig(token))
+	dir := shareddir.Default()
+	plan, err := planConfig(path, renderConfig(token, dir))
 	if err != nil {
 		return cmdio.UsageError(err)
 	}
@@ -36,6 +38,9 @@ func Enroll(ctx context.Context, out io.Writer, path string, token clustertoken.
 	}
 	n := newNode(plan.config, printTo(out))
 	return n.join(ctx, o, func(ctx context.Context) error {
+		if err := dir.Reclaim(o.DryRun, n.printf); err != nil {
+			return err
+		}
 		// In this order, a wrong address or token leaves no configuration behind.
 		if err := n.obtainCertificate(ctx, parsed); err != nil {
 			return err
@@ -83,13 +88,18 @@ type configPlan struct {
 	before, after string // the file's content
 }
 
-func renderConfig(token clustertoken.Token) string {
+func renderConfig(token clustertoken.Token, dir shareddir.Dir) string {
 	var endpoints []string
 	for _, endpoint := range token.Endpoints {
 		endpoints = append(endpoints, strconv.Quote(endpoint))
 	}
-	return fmt.Sprintf("# \"witness-agent config example\" explains every key.\nhost: %q\nwitness:\n  endpoints: [%s]\n",
+	text := fmt.Sprintf("# \"witness-agent config example\" explains every key.\nhost: %q\nwitness:\n  endpoints: [%s]\n",
 		token.Host, strings.Join(endpoints, ", "))
+	if dir.NeedsAgentTLS() {
+		files := dir.AgentTLS()
+		text += fmt.Sprintf("tls:\n  cert: %q\n  key: %q\n  ca: %q\n", files.Cert, files.Key, files.CA)
+	}
+	return text
 }
 
 // planConfig appends a cluster section to a configuration that has none. initial, if set, stands in for a missing file.

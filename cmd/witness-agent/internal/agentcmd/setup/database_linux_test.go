@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb"
 	"github.com/witnessd/witnessd/agent/engine/postgres"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/shareddir"
 	"github.com/witnessd/witnessd/internal/test/need"
 )
 
@@ -25,7 +26,7 @@ func newSetup(t *testing.T, answers string, dirs ...string) (*setup, *bytes.Buff
 	var out bytes.Buffer
 	s := &setup{path: filepath.Join(t.TempDir(), "etc", "witness-agent.yaml"), host: "db1", out: &out,
 		in: bufio.NewReader(strings.NewReader(answers)), interactive: answers != ""}
-	s.defaultCert = filepath.Join(filepath.Dir(s.path), "tls", "tls.crt")
+	s.sharedDir = shareddir.Dir(filepath.Dir(s.path))
 	s.find = func() ([]config.Instance, error) {
 		var found []config.Instance
 		for _, dir := range dirs {

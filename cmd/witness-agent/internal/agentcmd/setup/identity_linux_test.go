@@ -43,9 +43,9 @@ func TestSetupSelectsTLSDir(t *testing.T) {
 			s, _ := newSetup(t, "", "/pg/main")
 			besideMariaDB(s)
 			s.witness, s.dataDir = []string{"w1"}, data
-			issue(t, filepath.Join(s.sharedDir(), tt.dir), tt.kind, "db1", time.Now())
+			issue(t, filepath.Join(string(s.sharedDir), tt.dir), tt.kind, "db1", time.Now())
 			want := config.Default().TLS
-			if own := s.sharedDir() + "/agent-tls/"; tt.wantOwn {
+			if own := string(s.sharedDir) + "/agent-tls/"; tt.wantOwn {
 				want = identity.Files{Cert: own + "tls.crt", Key: own + "tls.key", CA: own + "ca.crt"}
 			}
 			if c, err := s.ensureConfig(); err != nil || c.TLS != want {
@@ -67,7 +67,7 @@ func TestSetupChecksIdentityFirst(t *testing.T) {
 	} {
 		s, out := newSetup(t, "", "/pg/main")
 		s.witness, s.partner = []string{"127.0.0.1"}, "127.0.0.1"
-		issue(t, s.sharedDir()+"/agent-tls", tt.kind, tt.name, time.Now().Add(-tt.age))
+		issue(t, string(s.sharedDir)+"/agent-tls", tt.kind, tt.name, time.Now().Add(-tt.age))
 		if err := s.run(t.Context()); err == nil || !strings.Contains(err.Error(), want) || exists(s.path) {
 			t.Errorf("got %v, want %q and no configuration\n%s", err, want, out)
 		}

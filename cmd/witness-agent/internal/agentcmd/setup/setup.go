@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/tools"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/shareddir"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/undo"
@@ -45,7 +46,7 @@ type setup struct {
 	interactive bool // standard input is a terminal
 
 	defaultConfig string
-	defaultCert   string // the default of tls.cert
+	sharedDir     shareddir.Dir
 	startAgent    StartFunc
 }
 
@@ -92,7 +93,7 @@ certificate and paired database.`
 // Command returns the setup command. defaultConfig is the default of --config.
 func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
 	s := setup{
-		find: config.Discover, defaultConfig: defaultConfig, defaultCert: config.Default().TLS.Cert, startAgent: startAgent,
+		find: config.Discover, defaultConfig: defaultConfig, sharedDir: shareddir.Default(), startAgent: startAgent,
 	}
 	cmd := &cobra.Command{
 		Use:   "setup",
@@ -304,7 +305,7 @@ func witnessEndpoints(nodes []string) []string {
 
 // enroll gets a certificate, unless there is one.
 func (s *setup) enroll(ctx context.Context, c config.Config) error {
-	if err := s.reclaimSharedDir(); err != nil {
+	if err := s.sharedDir.Reclaim(s.dryRun, s.printLine); err != nil {
 		return errors.Join(err, s.removeNewConfig())
 	}
 	if exists(c.TLS.Cert) {

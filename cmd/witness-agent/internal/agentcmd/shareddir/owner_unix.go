@@ -1,6 +1,6 @@
 //go:build unix
 
-package setup
+package shareddir
 
 import (
 	"errors"
@@ -11,13 +11,13 @@ import (
 	"syscall"
 )
 
-// reclaimSharedDir makes root the owner of a directory that an earlier release gave to the node's user, who could
+// Reclaim makes root the owner of a directory that an earlier release gave to the node's user, who could
 // otherwise replace the agent's configuration and so become root. The node keeps read access through its group.
-func (s *setup) reclaimSharedDir() error {
-	if !s.hasNode() || os.Geteuid() != 0 {
+func (d Dir) Reclaim(dryRun bool, printLine func(format string, args ...any)) error {
+	if !d.hasNode() || os.Geteuid() != 0 {
 		return nil
 	}
-	dir := s.sharedDir()
+	dir := string(d)
 	info, err := os.Stat(dir)
 	if err != nil {
 		return err
@@ -26,8 +26,8 @@ func (s *setup) reclaimSharedDir() error {
 	if !ok || stat.Uid == 0 {
 		return nil
 	}
-	if s.dryRun {
-		s.printLine("configuration: would make root the owner of %s", dir)
+	if dryRun {
+		printLine("configuration: would make root the owner of %s", dir)
 		return nil
 	}
 	owner, err := user.LookupId(strconv.Itoa(int(stat.Uid)))
@@ -41,6 +41,6 @@ func (s *setup) reclaimSharedDir() error {
 	if err != nil {
 		return fmt.Errorf("make root the owner of %s: %w", dir, err)
 	}
-	s.printLine("configuration: made root the owner of %s; the witness node can still read it", dir)
+	printLine("configuration: made root the owner of %s; the witness node can still read it", dir)
 	return nil
 }

@@ -103,6 +103,8 @@ func TestDoctorFinds(t *testing.T) {
 			"adoption", engine.Bad},
 		{"warnings are not logged", "alter database template1 set log_min_messages = error",
 			"alter database template1 reset all", "server log", engine.Weak},
+		{"missing library", "alter system set shared_preload_libraries = 'absent'",
+			"alter system reset shared_preload_libraries", "preloaded libraries", engine.Weak},
 		{"unlogged", "create unlogged table u (n int)", "drop table u", "unlogged tables", engine.Weak},
 		{"restored to a point in time", "alter system set recovery_target_time = '2020-01-01'",
 			"alter system reset recovery_target_time", "leftovers of a restore", engine.Weak},

@@ -14,6 +14,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
 // checkNextStart reports what a restart by the agent would change.
@@ -28,6 +30,17 @@ func (x *examiner) checkNextStart(ctx context.Context) {
 	report("addresses and sockets", found, err)
 	found, err = checks.UpdateWarnings(ctx, x.run, x.query)
 	report("updated binaries", found, err)
+	missing, err := settings.MissingPreload(x.Instance, func(sql string, args ...string) ([]sqlconn.Row, error) {
+		return x.query(ctx, sql, args...)
+	})
+	const name = "preloaded libraries"
+	switch {
+	case err != nil:
+		report(name, nil, err)
+	case missing != "":
+		x.Weak(name, "install it, or remove it from the setting, before the server is restarted",
+			"the server would not start again: %s names %q, which is not installed", settings.PreloadSetting, missing)
+	}
 }
 
 // checkInnerDisks finds links and mount points that a clone cannot reproduce.

@@ -44,17 +44,24 @@ func Reword(eventKind, text string) string {
 	switch eventKind {
 	case "EXPOSED":
 		return strings.Replace(text, " serves alone: ", " runs without a synchronous standby: ", 1)
-	case "MODE_CHANGED", "PROCEDURE_STARTED", "DRILL_STARTED", "CAMPAIGN_STARTED": // these end with a user's reason
-		return text
+	case "PROMOTED", "REINSTATED", "REMOVED", "WOULD_FAIL_OVER", "PROCEDURE_STEPPED", "PROCEDURE_DONE",
+		"PROCEDURE_FAILED", "DRILL_STEPPED", "DRILL_FAILED", "CAMPAIGN_FAILED":
+		return Plain(text)
 	}
-	return Plain(text)
+	return text // Other kinds may quote a user's reason, a setting or the output of a script.
 }
 
 // Plain replaces the protocol's terms in a text of the witness. Nodes still write some of them, because all releases
-// must derive the same history from the Raft log.
+// must derive the same history from the Raft log. A user's reason, and whatever follows it, stays as it is.
 func Plain(text string) string {
 	if !strings.Contains(text, "release") && !strings.Contains(text, "right") {
 		return text // lists call this for thousands of pairs
+	}
+	end := len(text)
+	for _, beforeReason := range []string{"canceled by ", " is drained (", " replaced by replica "} {
+		if i := strings.Index(text[:end], beforeReason); i >= 0 {
+			end = i
+		}
 	}
 	return strings.NewReplacer(
 		" released epoch ", " stepped down in epoch ",
@@ -65,7 +72,7 @@ func Plain(text string) string {
 		"right is sole", "pair is exposed",
 		"right is leased", "replication is synchronous",
 		" (right: sole)", "",
-	).Replace(text)
+	).Replace(text[:end]) + text[end:]
 }
 
 // HostError rewords an agent's error, which begins with the operation that failed. Older agents name it twice.

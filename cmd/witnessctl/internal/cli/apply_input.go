@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,28 +54,48 @@ func readManifest(name string, stdin io.Reader) (manifest.File, error) {
 }
 
 // listManifests returns path itself or, for a directory, the YAML and JSON files below it that are not hidden.
-func listManifests(path string) (names []string, _ error) {
+func listManifests(path string) ([]string, error) {
 	if info, _ := os.Stat(path); path == "-" || info == nil || !info.IsDir() {
 		return []string{path}, nil
 	}
-	err := fs.WalkDir(os.DirFS(path), ".", func(name string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil || name == ".":
-			return err
-		case strings.HasPrefix(d.Name(), "."):
-			if d.IsDir() {
-				return fs.SkipDir
-			}
-		case !d.IsDir() && slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))):
-			names = append(names, filepath.Join(path, name))
-		}
-		return nil
-	})
+	names, err := walkManifests(path, new([]os.FileInfo))
 	if err != nil {
 		return nil, fmt.Errorf("read the directory %s: %w", path, err)
 	}
 	if len(names) == 0 {
 		return nil, fmt.Errorf("%s has no .yaml, .yml or .json files", path)
+	}
+	return names, nil
+}
+
+// walkManifests follows symbolic links, and reads each directory only once.
+func walkManifests(dir string, visited *[]os.FileInfo) (names []string, _ error) {
+	self, err := os.Stat(dir)
+	if err != nil || slices.ContainsFunc(*visited, func(v os.FileInfo) bool { return os.SameFile(v, self) }) {
+		return nil, err
+	}
+	*visited = append(*visited, self)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		if strings.HasPrefix(entry.Name(), ".") {
+			continue
+		}
+		path := filepath.Join(dir, entry.Name())
+		switch info, err := os.Stat(path); {
+		case err != nil: // A broken link may stand for a directory of pairs.
+			return nil, err
+		case info.IsDir():
+			below, err := walkManifests(path, visited)
+			if err != nil {
+				return nil, err
+			}
+			names = append(names, below...)
+		case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(path))):
+			names = append(names, path)
+		}
 	}
 	return names, nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,7 +56,15 @@ func (p *playground) findAction(name string) (action, bool) {
 	return action{}, false
 }
 
+const systemctlHint = `instead of systemctl, use "start NAME" and "lose NAME"`
+
+// systemctlCommand matches a pasted remedy, which often has a semicolon that splitWords would refuse.
+var systemctlCommand = regexp.MustCompile(`^(on\s+\S+\s+)?(sudo\s+)?systemctl\b`)
+
 func (p *playground) execute(ctx context.Context, line string) error {
+	if systemctlCommand.MatchString(line) {
+		return errors.New("the playground has no systemd; " + systemctlHint)
+	}
 	words, err := splitWords(line)
 	if len(words) == 0 {
 		return err

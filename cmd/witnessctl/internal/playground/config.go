@@ -50,7 +50,7 @@ func (p *playground) configure() error {
 	}
 	admin := p.path("admin")
 	return cmp.Or(err,
-		writeIdentity(ca, admin, identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "you"}),
+		writeIdentity(ca, admin, identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "admin"}),
 		writeConfig(admin, object{"endpoints": p.endpoints(), "tls": admin, "timeout": p.scale(requestTimeout).String()}),
 		writeScript(p.path(ctlProgram), ctlScript, admin, p.path("admin", configFile), p.program(ctlProgram)))
 }

@@ -278,6 +278,9 @@ func (p *playground) printWelcome(took time.Duration) {
 func (p *playground) printAccess() {
 	p.out.printf("\nConsole:          %s\nIn another shell: %s pair list\n                  %s status\n",
 		p.consoleURL, p.path(ctlProgram), p.hosts[0].path("witness-agent"))
+	if !p.Tour {
+		p.out.printf("\nRemedies are worded for real machines; %s.\n", systemctlHint)
+	}
 }
 
 func joinNames(machines []*machine) string {

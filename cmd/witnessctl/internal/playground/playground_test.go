@@ -34,6 +34,14 @@ func TestSplitWords(t *testing.T) {
 	}
 }
 
+func TestPastedRemedy(t *testing.T) {
+	for _, line := range []string{"systemctl start witnessd", "on db1 sudo systemctl start witness-agent; sudo true"} {
+		if err := new(playground).execute(t.Context(), line); !strings.Contains(fmt.Sprint(err), "start NAME") {
+			t.Errorf("%s: got %v", line, err)
+		}
+	}
+}
+
 // fakeSession is a database that acknowledges the rows in drop without storing them.
 type fakeSession struct {
 	drop               []int

@@ -16,8 +16,9 @@ import (
 const (
 	// writeInterval is the time between two attempts on a host, and so the resolution of a measured pause.
 	writeInterval = 50 * time.Millisecond
-	// noticeablePause is the shortest pause that is announced although the primary has not changed.
-	noticeablePause = 2 * time.Second
+	// noticeablePause is the shortest pause that is announced although the primary has not changed. It is below the
+	// mirror timeout, so that the loss of a mirror is announced.
+	noticeablePause = 1500 * time.Millisecond
 )
 
 // writer is the client of one pair. It tries all hosts all the time and never asks the witness, so a second primary

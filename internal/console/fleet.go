@@ -159,7 +159,7 @@ func (m *hostSummary) describeBriefly() string {
 	case m.health == healthDown:
 		return "up, cluster down"
 	case m.Drained != "":
-		return "drained"
+		return m.DrainState()
 	case m.health == healthUnprotected:
 		return "unprotected"
 	case m.health == healthWarned:

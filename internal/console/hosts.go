@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -117,6 +118,15 @@ func (m *hostSummary) Report() table.Cell {
 	return table.Cell{Text: view.Duration(m.Age) + " ago"}
 }
 
+// DrainState describes a host that is marked as drained. The mark is set before the primaries move, so "drained" alone
+// could invite a reboot that causes an outage.
+func (m *hostSummary) DrainState() string {
+	if m.Primaries > 0 {
+		return "drain incomplete"
+	}
+	return "drained"
+}
+
 // Pairs returns the number of the host's pairs.
 func (m *hostSummary) Pairs() int { return len(m.entries) }
 
@@ -214,11 +224,13 @@ func (m *hostSummary) groupMessages() []hostMessage {
 		for _, h := range view.AllHosts(e.Pair) {
 			if h.GetHost() == m.Name {
 				r := h.GetReport()
-				add(e.GetName(), r.GetComplaint(), table.Bad)
+				add(e.GetName(), oldtext.HostError(r.GetComplaint()), table.Bad)
 				for _, w := range view.HostWarnings(h) {
 					add(e.GetName(), w.GetText(), view.Remark{Severity: w.GetSeverity()}.Style())
 				}
-				add(e.GetName(), r.GetFenceNote(), table.Plain)
+				if note := r.GetFenceNote(); note != "" {
+					add(e.GetName(), "fencing: "+note, table.Plain)
+				}
 			}
 		}
 	}

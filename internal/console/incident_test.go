@@ -88,7 +88,7 @@ func TestNoQuorumNamesDeadNodes(t *testing.T) {
 		b.Fail("WatchPairs", nodetest.Refusal(codes.Unavailable, "NO_LEADER", "no leader", ""))
 		for _, path := range []string{"/", "/pairs/till"} {
 			b.expectPage(path, "w1</strong> up, no leader", "w2</strong> unreachable", "w3</strong> unreachable",
-				"start witnessd</code>", `id="name">w1, w2, w3<`)
+				"start witnessd</code>", "<dt>Or", `id="name">w1, w2, w3<`)
 		}
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
@@ -98,6 +98,26 @@ func TestNoQuorumNamesDeadNodes(t *testing.T) {
 			if !strings.Contains(page, "start witnessd</code>") || strings.Contains(page, "up, no leader") {
 				t.Errorf("%s: want a next step, and no living node:\n%s", path, page)
 			}
+		}
+	})
+}
+
+func TestPrimaryIsNotShownAsDrained(t *testing.T) {
+	p := nodetest.Pair("till")
+	p.Drained = []*witnessv1.HostDrain{{Host: "db1"}, {Host: "db2"}}
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
+		b.expectPage("/", "drain incomplete")
+		b.expectPage("/hosts?q=db1", "drain incomplete")
+		b.expectPage("/hosts?q=db2", ">drained<")
+		b.expectPage("/hosts/db1", "still the primary of 1 pair")
+	})
+}
+
+func TestLostCommitsStandOut(t *testing.T) {
+	p := nodetest.Pair("till", func(p *witnessv1.Pair) { p.Cost.LossMore = true })
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{p, nodetest.Pair("wiki")}, func(b *browser) {
+		if page := b.expectPage("/incidents", "till", "wiki"); strings.Count(page, `<td class="bad">`) != 1 {
+			t.Errorf("want one of the two failovers in red:\n%s", page)
 		}
 	})
 }

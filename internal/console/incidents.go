@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -28,6 +29,7 @@ type incidentRow struct {
 	Cluster                    bool // Pair names a corosync cluster
 	Missed                     bool // the RTO or RPO was exceeded
 	at                         time.Time
+	Lost                       bool // commits were or may have been lost
 }
 
 // history caches the list of incidents.
@@ -96,7 +98,7 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 		}
 		rows = append(rows, incidentRow{
 			Pair: e.GetName(), Path: incidentPath(k.GetProcedure(), e.GetName()), at: k.GetAt().AsTime(),
-			What: view.CostTitle(k), Cost: view.Impact(e.Pair),
+			What: view.CostTitle(k), Cost: view.Impact(e.Pair), Lost: k.GetLoss().AsDuration() > 0 || k.GetLossMore(),
 			Missed: k.GetOutage().AsDuration() > q.GetRto().AsDuration() || k.GetLoss().AsDuration() > q.GetRpo().AsDuration(),
 		})
 	}
@@ -123,8 +125,10 @@ func recordedIncident(i output.Incident) incidentRow {
 		r.What = i.Kind + " of " + i.Host
 	case output.IncidentDrill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
+	default:
+		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost)
 	}
-	if i.Measured && i.LossMs == 0 && !i.LossMore {
+	if r.Lost = i.LossMs > 0 || i.LossMore; i.Measured && !r.Lost {
 		r.Cost = view.IncidentDowntime(i) + " without a primary, nothing lost"
 	}
 	return r

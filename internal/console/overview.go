@@ -173,7 +173,7 @@ func headlineCell(p *snapshot, d overviewData) table.Cell {
 	case !p.hasQuorum():
 		c = table.Cell{Text: "The witness is not known to have a quorum", Style: table.Bad}
 	case voters.Active < voters.Total:
-		c = table.Cell{Text: "No pair is down, but a node of the witness is", Style: table.Warn}
+		c = table.Cell{Text: "No outage, a witness node is down", Style: table.Warn}
 	case d.All == 0 && d.Clusters.All == 0:
 		c.Text = "There are no pairs"
 	case d.Silent != "":

@@ -278,7 +278,7 @@ func FenceWarnings(p *witnessv1.Pair) []string {
 			verb, where = "fence", "either host"
 		}
 		texts = append(texts, strings.Join(on, " and ")+" "+verb+" at level \"engine\" without a watchdog: split brain "+
-			"(G1) is possible if the agent is killed or frozen on "+where)
+			"is possible if the agent is killed or frozen on "+where)
 	}
 	if on := hosts[fenceNone]; len(on) > 0 {
 		verb, whose := "reports", "its agent"
@@ -286,7 +286,7 @@ func FenceWarnings(p *witnessv1.Pair) []string {
 			verb, whose = "report", "either agent"
 		}
 		texts = append(texts, strings.Join(on, " and ")+" "+verb+
-			" no fence: split brain (G1) is possible if "+whose+" fails")
+			" no fence: split brain is possible if "+whose+" fails")
 	}
 	return texts
 }

@@ -30,15 +30,15 @@ func pairScenes(engine string) []scene {
 		notices = 5 * time.Second // SESSION_TIMEOUT, for which a group holds commits for its secondary
 	}
 	return []scene{
-		{"The leader node of the witness is killed (-9).\n   Promise: no pair is affected (G3).", "power-cut@leader 5s", 0},
+		{"The leader node of the witness is killed (-9).\n   Promise: no pair is affected.", "power-cut@leader 5s", 0},
 		{"A primary's database is killed (-9); its host stays up.\n   Promise: the agent steps down immediately and the " +
-			"mirror takes over (G5).", "crash@primary 4s", time.Second},
+			"mirror takes over.", "crash@primary 4s", time.Second},
 		{"A primary's host is lost: all its processes are killed.\n   Promise: the mirror takes over after one lease (3 s).",
 			fmt.Sprint("power-cut@primary ", 7*time.Second+notices), 4500*time.Millisecond + notices},
 		{"An operator switches over.\n   Promise: nothing is lost, writes pause for as long as the database needs to stop " +
 			"and start.", "switchover done 3s", 1500 * time.Millisecond},
 		{"The whole witness is lost for 8 s, and comes back.\n   Promise: primaries keep accepting writes while they can " +
-			"reach their mirror (G4).", "power-cut@nodes/8s 14s", 0},
+			"reach their mirror.", "power-cut@nodes/8s 14s", 0},
 	}
 }
 

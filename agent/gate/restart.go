@@ -8,6 +8,8 @@ import (
 
 // savedState is what a gate passes to the next process, which may be of another release.
 type savedState struct {
+	Instance     string       `json:"instance"`
+	Database     string       `json:"database"`
 	PartnerHosts []netip.Addr `json:"partner_hosts"`
 	Sessions     []session    `json:"sessions"`
 }
@@ -22,12 +24,19 @@ type session struct {
 
 // InheritSessions takes the sessions out of a file from Options.KeepSessions. They stay suspended until ResumeSessions
 // or DropSessions. It returns the previous gate's Route.PartnerHosts.
+//
+// It resets the sessions of another instance or database, because this gate's write lease does not cover them.
 func (g *Gate) InheritSessions(file *os.File) ([]netip.Addr, error) {
 	state, err := unpackState(file)
 	if err != nil {
 		return nil, fmt.Errorf("read the sessions of the previous gate: %w", err)
 	}
 	g.addSuspended(state.Sessions...)
+	if state.Instance != g.o.Instance || state.Database != g.o.Database {
+		g.DropSessions()
+		return nil, fmt.Errorf("the configuration has changed: the previous gate served instance %s at %s",
+			state.Instance, state.Database)
+	}
 	return state.PartnerHosts, nil
 }
 
@@ -71,7 +80,9 @@ func (g *Gate) DropSessions() int {
 func (g *Gate) takeState() savedState {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	state := savedState{PartnerHosts: g.route.PartnerHosts, Sessions: g.suspended}
+	state := savedState{
+		Instance: g.o.Instance, Database: g.o.Database, PartnerHosts: g.route.PartnerHosts, Sessions: g.suspended,
+	}
 	g.suspended = nil
 	return state
 }

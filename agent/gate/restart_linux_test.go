@@ -43,11 +43,27 @@ func (r *restartingGate) keepSessions(o *Options) {
 	}
 }
 
-func (r *restartingGate) restart() {
+// startNext replaces the gate, and returns the file that the former one has left.
+func (r *restartingGate) startNext(instance, database string) *os.File {
 	r.stop()
-	file := <-r.stored
+	r.testGate = newHouse(r.t, false, func(o *Options) {
+		r.keepSessions(o)
+		o.Instance, o.Database = instance, database
+	})
+	return <-r.stored
+}
+
+func (r *restartingGate) reconfigure(instance, database string) {
+	file := r.startNext(instance, database)
 	defer file.Close()
-	r.testGate = newHouse(r.t, false, r.keepSessions)
+	if _, err := r.InheritSessions(file); err == nil {
+		r.t.Fatal("the gate inherited sessions that its lease does not cover")
+	}
+}
+
+func (r *restartingGate) restart() {
+	file := r.startNext(r.o.Instance, r.o.Database)
+	defer file.Close()
 	if _, err := r.InheritSessions(file); err != nil {
 		r.t.Fatal(err)
 	}
@@ -118,6 +134,8 @@ func TestRestartResetsSessions(t *testing.T) {
 		"withheld":           func(r *restartingGate) { r.SetAnswers(hold.AnswersWithheld); r.restart(); r.resume() },
 		"lease ended before": func(r *restartingGate) { r.routeLocal(0); r.restart(); r.resume() },
 		"lease ends later":   func(r *restartingGate) { r.restart(); r.resume(); r.routeLocal(0) },
+		"another instance":   func(r *restartingGate) { r.reconfigure("other", r.o.Database) },
+		"another database":   func(r *restartingGate) { r.reconfigure(r.o.Instance, newDatabase(r.t, gateHost).address) },
 		"another primary": func(r *restartingGate) {
 			r.restart()
 			r.Route(Route{Partner: r.db.address})

@@ -41,6 +41,28 @@ func TestResumptionEnds(t *testing.T) {
 	}
 }
 
+// An address may expire while the agent is down, or be removed later. Its return must not depend on the witness.
+func TestRestartedPrimaryRestoresItsAddresses(t *testing.T) {
+	now := atSecond(10)
+	for name, c := range map[string]struct {
+		mark hold.Mark
+		role hold.Role
+		want bool
+	}{
+		"exposed":          {hold.Mark{Epoch: 1, Endless: true}, hold.RolePrimary, true},
+		"not promoted yet": {hold.Mark{Epoch: 1, Endless: true}, hold.RoleMirror, false},
+		"leased":           {hold.Mark{Epoch: 1, Until: atSecond(12)}, hold.RolePrimary, true},
+		"lease has ended":  {hold.Mark{Epoch: 1, Until: atSecond(11)}, hold.RolePrimary, false},
+	} {
+		s := hold.New("db1", restartedPrimary(0).File, true, c.mark, now)
+		seen := hold.Observation{Began: now, Running: true, Run: "1", Role: c.role}
+		s, _ = hold.Step(s, hold.EngineObserved{Engine: seen}, now)
+		if st := s.Status(atSecond(11)); st.Serving || servesDirectClients(st) != c.want {
+			t.Errorf("%s: confirmed: %t, gets its addresses: %t", name, st.Serving, servesDirectClients(st))
+		}
+	}
+}
+
 // startEchoRouter runs a primary's gate in front of an echo server.
 func startEchoRouter(t *testing.T, running *sync.WaitGroup) (*gateRouter, string) {
 	t.Helper()

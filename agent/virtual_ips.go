@@ -73,18 +73,26 @@ func listClientTrackers(instances []*instance) (trackers []partner.ClientTracker
 	return trackers
 }
 
-// followRole adds the addresses only once the database serves. The lease comes before the promotion, and pools that
-// reconnected in between would reach a read-only server. Only the loop may call it.
+// servesDirectClients reports whether the database needs its addresses. A lease is not enough: it comes before the
+// promotion, and pools that reconnected in between would reach a read-only server. Status.Serving is too much: a
+// primary that outlives its agent keeps its lease, but the next agent may wait long for the witness (rule R10).
+func servesDirectClients(st hold.Status) bool {
+	isPromoted := st.Engine.Running && st.Engine.Role == hold.RolePrimary && st.Op == hold.OpNone
+	return st.Serving || st.ServesFor != 0 && isPromoted
+}
+
+// followRole adds missing addresses only while the database serves. Only the loop may call it.
 func (v *virtualIPs) followRole(st hold.Status) {
 	if v.clients == nil {
 		return
 	}
-	v.clients.SetRole(tickle.Role{Pair: st.Pair, Partner: st.Peer.Host, Serving: st.Serving})
-	if st.Serving == v.serving {
+	serving := servesDirectClients(st)
+	v.clients.SetRole(tickle.Role{Pair: st.Pair, Partner: st.Peer.Host, Serving: serving})
+	if serving == v.serving {
 		return
 	}
-	v.serving = st.Serving
-	if v.Postpone(!st.Serving); st.Serving {
+	v.serving = serving
+	if v.Postpone(!serving); serving {
 		v.adding.Store(true)
 		v.running.Go(func() {
 			_ = v.Await() // The keeper reports its failures.

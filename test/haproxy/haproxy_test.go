@@ -11,7 +11,7 @@ const (
 	agentLost  = 3750 * time.Millisecond // of one that hangs
 	checksFail = 2500 * time.Millisecond // of a closed port, or a mirror that is unfit for reads
 	upSeen     = 250 * time.Millisecond  // of a new primary
-	busy       = 700 * time.Millisecond
+	busy       = 1200 * time.Millisecond // with roleSeen, still less than three failed health checks take
 )
 
 func (p *pair) checkDuration(what string, took, promised time.Duration) {

@@ -45,7 +45,7 @@ func (t *Term) handleCreate(call *adminCall, spec pair.Create) {
 			return
 		}
 	}
-	if bad := fleet.AdmitCreate(t.observeFleet(nil), spec); bad != nil {
+	if bad := fleet.AdmitCreate(t.observeFleet(nil), t.withPlaces(spec)); bad != nil {
 		call.sendReply(Reply{}, bad)
 		return
 	}
@@ -58,6 +58,16 @@ func (t *Term) handleCreate(call *adminCall, spec pair.Create) {
 		Pair: id, Revision: t.Ledger.FirstRevision(), Term: t.number, At: t.Wall(), Body: spec,
 	}
 	t.submitEntry(proposalOutcome{pair: id, create: spec.Name, members: spec.Members}, ledger.EncodeCommand(c))
+}
+
+// withPlaces returns the spec with the places that its hosts have reported.
+func (t *Term) withPlaces(spec pair.Create) pair.Create {
+	for i, m := range spec.Members {
+		if h := t.hosts[m.Host]; h != nil && len(h.lastReports) > 0 {
+			spec.Members[i].Place = h.lastReports[0].Said.Member.Place
+		}
+	}
+	return spec
 }
 
 // fillInstances fills in omitted instance names, from the existing pair if there is one.

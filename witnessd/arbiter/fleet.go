@@ -13,7 +13,7 @@ import (
 // observeFleet returns the state beyond single pairs, for a caller with these labels.
 func (t *Term) observeFleet(limits []string) fleet.View {
 	return fleet.View{
-		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.findDrain,
+		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.findDrain, RunsScript: t.runsScript,
 		Drilled: t.yieldDrilled, Boot: t.hashBoot, Access: fleet.NewAccess(limits, t.Ledger.HasLabels),
 	}
 }
@@ -32,10 +32,15 @@ func (t *Term) findDrain(host pair.HostID) (campaign.Campaign, bool) {
 // findDrainOrScript is findDrain for campaigns and windows, which also wait for the script of a stopped campaign.
 func (t *Term) findDrainOrScript(host pair.HostID) (campaign.Campaign, bool) {
 	c, drained := t.findDrain(host)
-	if h := t.hosts[host]; !drained && h != nil && h.program.Campaign != "" && !h.program.Ended {
-		return t.findCampaign(h.program.Campaign)
+	if !drained && t.runsScript(host) {
+		return t.findCampaign(t.hosts[host].program.Campaign)
 	}
 	return c, drained
+}
+
+func (t *Term) runsScript(id pair.HostID) bool {
+	h := t.hosts[id]
+	return h != nil && h.program.Campaign != "" && !h.program.Ended
 }
 
 func (t *Term) findCampaign(id string) (campaign.Campaign, bool) {

@@ -177,3 +177,35 @@ func TestRunAwaitsAStoppedRunsScript(t *testing.T) {
 		}
 	})
 }
+
+func TestSwitchoverAwaitsAStoppedRunsScript(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, b, _ := newPairWithSpare(t)
+		b.program = campaign.Program{Campaign: "stopped"}
+		reportFor(time.Second, a, b)
+		wantRefusal(t, c.askSales(pair.SwitchoverRequest{}), campaign.ReasonDrained)
+		if got := c.readPair(o, "sales").Scripted; len(got) != 1 || got[0] != "b" {
+			t.Errorf("a dry run sees scripts on %v", got)
+		}
+		b.program.Ended = true
+		reportFor(time.Second, a, b)
+		if err := c.askSales(pair.SwitchoverRequest{}); err != nil {
+			t.Errorf("after the script: %v", err)
+		}
+	})
+}
+
+func TestCreateInADrainedPlace(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, b, _ := newPairWithSpare(t)
+		drain, x := drainOf("b"), c.newAgent(o, "x", "id-x", "1")
+		drain.Place, x.pairReport.Member.Place = "rack=1", "rack=1"
+		c.startCampaign(drain)
+		reportFor(time.Second, a, b, x)
+		_, err := o.Create(t.Context(), pairSpec("crm", "x", "y"))
+		wantRefusal(t, err, campaign.ReasonDrained)
+		if _, err := o.Create(t.Context(), pairSpec("crm", "y", "x")); err != nil {
+			t.Errorf("with the mirror there: %v", err)
+		}
+	})
+}

@@ -17,6 +17,8 @@ type PairSnapshot struct {
 	Agents [2]Agent
 	// ReplicaAgents are those of the record's replicas, by host.
 	ReplicaAgents map[pair.HostID]Agent
+	// Scripted are the members on which a campaign's script runs.
+	Scripted []pair.HostID
 	// Nodes are the witness's nodes, shared by the snapshots of all pairs. A snapshot of one pair has none.
 	Nodes []pair.Node
 }
@@ -104,6 +106,9 @@ func (t *Term) snapshotPair(ps *pairState) PairSnapshot {
 	l := PairSnapshot{Record: *ps.record, Watch: ps.watch, Now: t.now}
 	for i, m := range ps.record.Members {
 		l.Agents[i] = t.connectedAgent(m.Host)
+		if t.runsScript(m.Host) {
+			l.Scripted = append(l.Scripted, m.Host)
+		}
 	}
 	if replicas := ps.record.Replicas.All(); replicas != nil {
 		l.ReplicaAgents = make(map[pair.HostID]Agent, len(replicas))

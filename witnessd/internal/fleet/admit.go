@@ -12,6 +12,7 @@
 package fleet
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 
@@ -30,6 +31,8 @@ type View struct {
 	Drilled iter.Seq[pair.Record]
 	// Boot returns a hash of the current boot of a host's machine; 0: unknown. It may be nil.
 	Boot func(pair.HostID) uint32
+	// RunsScript reports whether a host still runs a script, even that of a stopped campaign. It may be nil.
+	RunsScript func(pair.HostID) bool
 	// NodeProblem is set if a probe has found an unhealthy node.
 	NodeProblem *pair.Refusal
 	Access      Access
@@ -94,7 +97,8 @@ func Admit(v View, p campaign.Pair, req Request) Decision {
 		return nil
 	}
 	_, drill := req.Wish.(pair.DrillRequest)
-	drained := Check{Name: "mirror's host is not drained", Refusal: v.CheckNotDrained(effect.Targets...)}
+	drained := Check{Name: "mirror's host is not drained",
+		Refusal: cmp.Or(v.CheckNotDrained(effect.Targets...), v.checkNoScript(effect.Targets))}
 	if drill {
 		drained.Name, drained.Passed = "no host is drained", "neither is"
 	}

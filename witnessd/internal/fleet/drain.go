@@ -29,11 +29,22 @@ func (v View) CheckNotDrained(hosts ...pair.HostID) *pair.Refusal {
 	return nil
 }
 
-// AdmitCreate is [Admit] for a new pair.
+func (v *View) checkNoScript(hosts []pair.HostID) *pair.Refusal {
+	for _, host := range hosts {
+		if v.RunsScript != nil && v.RunsScript(host) {
+			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "wait for the script to finish, or terminate it there",
+				Detail: fmt.Sprintf("%s still runs the script of a stopped campaign", host)}
+		}
+	}
+	return nil
+}
+
+// AdmitCreate is [Admit] for a new pair. The members have their places, as far as those are known.
 func AdmitCreate(v View, spec pair.Create) *pair.Refusal {
 	r := pair.Record{Name: spec.Name, Members: spec.Members, Primary: spec.Primary, Mode: spec.Mode, Policy: spec.Policy}
 	r.Mirror = r.Partner(r.Primary)
-	return v.checkDrainsStaySafe(nil, r)
+	primary, _ := r.Host(r.Primary)
+	return cmp.Or(v.checkDrainsStaySafe(nil, r), v.checkPlaceNotDrained(primary, v.mayBeSwitchedOff))
 }
 
 // checkDrainsStaySafe refuses a change after which the loss of all drained hosts would stop a pair that it does not
@@ -93,13 +104,18 @@ func (v View) EncodeBoots(hosts ...pair.HostID) string {
 // CheckMachineNotDrained is CheckNotDrained for a host that may have no pair, so that the drain of its place does not
 // list it. Such a drain lasts as long as that of any host in its list.
 func (v View) CheckMachineNotDrained(m pair.Member) *pair.Refusal {
+	return cmp.Or(v.checkPlaceNotDrained(m, func(pair.HostID) bool { return true }), v.CheckNotDrained(m.Host))
+}
+
+// checkPlaceNotDrained refuses a host that the drain of its place does not list, while a host of that drain counts.
+func (v *View) checkPlaceNotDrained(m pair.Member, counts func(pair.HostID) bool) *pair.Refusal {
 	for i, c := range v.Campaigns {
-		if c.DrainsPlace(m.Place) && !slices.Contains(c.Hosts, m.Host) && len(v.listStillDrained(i)) > 0 {
+		if c.DrainsPlace(m.Place) && !slices.Contains(c.Hosts, m.Host) && slices.ContainsFunc(v.listStillDrained(i), counts) {
 			return &pair.Refusal{Reason: campaign.ReasonDrained, Do: "end that drain first; see witnessctl host list",
 				Detail: fmt.Sprintf("%s is in %s, which is drained (%s)", m.Host, c.Place, c.Why())}
 		}
 	}
-	return v.CheckNotDrained(m.Host)
+	return nil
 }
 
 // listStillDrained returns the hosts that campaign i has drained and no later one has undrained. View.Drain cannot

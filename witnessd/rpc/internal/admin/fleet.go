@@ -42,7 +42,7 @@ func (s *Service) observeFleet(ctx context.Context) fleet.View {
 
 // previewAdmission is the dry run of an operator's request.
 func previewAdmission(v fleet.View, live arbiter.PairSnapshot, wish pair.AdminRequest) fleet.Decision {
-	v.Now = live.Now
+	v.Now, v.RunsScript = live.Now, func(host pair.HostID) bool { return slices.Contains(live.Scripted, host) }
 	return fleet.Admit(v, campaign.Pair{Record: live.Record, Watch: live.Watch}, fleet.Request{Wish: wish})
 }
 

@@ -153,9 +153,9 @@ func (e *Engine) decodeBinlog(ctx context.Context, m binlog.Missing, out io.Writ
 		return nil
 	}
 	args := []string{"--no-defaults", "--verbose"}
-	if len(m.Before) > 0 {
+	if start := m.Start(); len(start) > 0 {
 		// Strict mode fails if one of the domains has no later transaction.
-		args = append(args, "--skip-gtid-strict-mode", "--start-position="+m.Before.String())
+		args = append(args, "--skip-gtid-strict-mode", "--start-position="+start.String())
 	}
 	cmd, err := e.inst.Command(ctx, instance.BinlogProgram, append(args, m.Files...)...)
 	if err != nil {

@@ -158,6 +158,15 @@ func TestMissingSkipsSharedFiles(t *testing.T) {
 	}
 }
 
+// TestStartOfMissing: domain 0 is shared, 7 is shared up to its second transaction, and 8 has an errant one.
+func TestStartOfMissing(t *testing.T) {
+	file := writeLog(t, nil, GTID{8, 1, 1}, GTID{8, 2, 2}, GTID{7, 1, 1}, GTID{7, 1, 2}, GTID{0, 1, 1}, GTID{8, 1, 3})
+	m, err := FindMissing([]string{file}, History{{0, 1}: 1, {7, 1}: 1, {8, 1}: 3})
+	if got := m.Start().String(); err != nil || got != "0-1-1,7-1-1,8-1-1" {
+		t.Errorf("starts after %s: %v", got, err)
+	}
+}
+
 // TestDivergedFromClone checks that terms which precede a clone's binlog do not count as lost.
 func TestDivergedFromClone(t *testing.T) {
 	files := []string{writeLog(t, nil, GTID{0, 1, 1}, GTID{0, 2, 2}, GTID{0, 2, 3})}

@@ -95,6 +95,20 @@ func FindDiverged(files []string, held History) (Missing, error) {
 	return m, err
 }
 
+// Start returns the position after which Files must be decoded. Unlike Before, it excludes the shared transactions that
+// follow a missing one of another domain, which a replay would apply twice.
+func (m Missing) Start() Position {
+	start := Position{}
+	maps.Copy(start, m.Before)
+	for _, g := range m.shared {
+		precedes := func(t Transaction) bool { return t.Domain == g.Domain && t.Sequence <= g.Sequence }
+		if !slices.ContainsFunc(m.Transactions, precedes) {
+			start.Advance(g)
+		}
+	}
+	return start
+}
+
 // IsComplete reports whether the files reach back to a position that other has. Otherwise more is missing, in files
 // that were purged or in the backup from which the server was cloned.
 func (m Missing) IsComplete(other History) bool {

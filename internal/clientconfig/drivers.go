@@ -63,8 +63,12 @@ func Driver(p Pair, driver string, route Route) (string, error) {
 		return fmt.Sprintf("jdbc:mariadb:sequential://%s/%s?connectTimeout=%d&socketTimeout=%d&tcpKeepAlive=true",
 			list, c.database, c.Connect*1000, c.Read*1000), nil
 	case "mariadb sqlalchemy":
-		return fmt.Sprintf("mysql+mysqldb://:%d/%s?host=%s&connect_timeout=%d&read_timeout=%d&write_timeout=%[5]d",
-			c.targets[0].Port, c.database, c.formatMariaDBHost(), c.Connect, c.Read), nil
+		url := fmt.Sprintf("mysql+mysqldb://%v/%s?connect_timeout=%d&read_timeout=%d&write_timeout=%[4]d",
+			c.targets[0], c.database, c.Connect, c.Read)
+		if len(c.targets) > 1 { // The URL's own host cannot be a list.
+			url += "&host=" + list
+		}
+		return url, nil
 	case "mariadb mysqlclient":
 		return fmt.Sprintf("MySQLdb.connect(host=%q, port=%d, database=%q, connect_timeout=%d, read_timeout=%d, "+
 			"write_timeout=%[5]d)", c.formatMariaDBHost(), c.targets[0].Port, c.database, c.Connect, c.Read), nil

@@ -42,6 +42,7 @@ func TestClientConfig(t *testing.T) {
 		{"", "haproxy", exitDone, `"GET /main/primary?`},
 		{"gates fenced", "haproxy", exitDone, "server db2 gate2:6432 check addr db2 port 7413 agent-addr db2 agent-port 7413\n"},
 		{"mariadb gates", "jdbc -o json", exitDone, `"configuration": "jdbc:mariadb:sequential://db1:6432,gate2:6432/sales`},
+		{"mariadb gates", "sqlalchemy", exitDone, "//db1:6432/sales?connect_timeout=2&read_timeout=5&write_timeout=5&host=db1:6432,gate2:6432"},
 		{"mariadb", "mysqlclient", exitFailed, "cannot tell which host"},
 		{"mariadb gates", "libpq", exitFailed, "no libpq settings"},
 		{"", "pgbouncer --pooler app1:7000", exitFailed, "cannot tell which host"},

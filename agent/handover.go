@@ -71,7 +71,11 @@ func (i *instance) handOver(op operation) (everything bool, err error) {
 		if err := i.drainClients(ctx, op); err != nil {
 			return err
 		}
-		return stops()
+		if err := stops(); err != nil {
+			return err
+		}
+		i.finishTransactions(ctx)
+		return nil
 	}
 	h, err := i.engine.HandOver(op.ctx, op.peer)
 	return h.MirrorHasEverything, err

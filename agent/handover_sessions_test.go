@@ -14,20 +14,20 @@ import (
 	"github.com/witnessd/witnessd/agent/pooler"
 )
 
-// sessionScript returns one list after the other, and then repeats the last. Without any, it fails.
-type sessionScript struct {
+// fixedSessions is an engine whose transactions all finish if they get time. Without sessions, it cannot list them.
+type fixedSessions struct {
 	engine.Engine
-	lists [][]engine.ClientSession
+	sessions []engine.ClientSession
 }
 
-func (s *sessionScript) ListSessions(context.Context) ([]engine.ClientSession, error) {
-	if len(s.lists) == 0 {
+func (s fixedSessions) ListSessions(context.Context) ([]engine.ClientSession, error) {
+	if s.sessions == nil {
 		return nil, errors.New("no answer")
 	}
-	list := s.lists[0]
-	s.lists = s.lists[min(1, len(s.lists)-1):]
-	return list, nil
+	return s.sessions, nil
 }
+
+func (fixedSessions) FinishTransactions(context.Context, time.Duration) (int, error) { return 0, nil }
 
 // newPooledInstance returns an instance whose PgBouncer is down.
 func newPooledInstance(t *testing.T, drain bool) *instance {
@@ -38,33 +38,27 @@ func newPooledInstance(t *testing.T, drain bool) *instance {
 	return i
 }
 
-func TestAwaitIdleSessions(t *testing.T) {
-	short, long := engine.ClientSession{Busy: true}, engine.ClientSession{Busy: true, Age: time.Minute}
-	for timeout, lists := range map[time.Duration][][]engine.ClientSession{
-		time.Hour:       {{short, long}, {short, long}, {{}, long}, {{}, {}}}, // only the short one is awaited
-		idleWaitTimeout: {{short, {}}},
-	} {
-		got, err := awaitIdleSessions(t.Context(), &sessionScript{lists: lists}, timeout)
-		if want := (link.SessionsCut{Sessions: 2, Busy: 1}); err != nil || got != want {
-			t.Errorf("%v: got %+v, %v; want %+v", lists, got, err, want)
-		}
-	}
-}
-
 func TestDrainClients(t *testing.T) {
+	busy := []engine.ClientSession{{Busy: true}}
 	for name, c := range map[string]struct {
 		drain, switchover, refused bool
-		lists                      [][]engine.ClientSession
+		direct                     bool
+		sessions                   []engine.ClientSession
 		want                       link.SessionsCut
 	}{
 		"drain refuses a switchover": {drain: true, switchover: true, refused: true},
 		"a shutdown proceeds":        {drain: true},
-		"without drain it cuts":      {switchover: true, lists: [][]engine.ClientSession{{{}}}, want: link.SessionsCut{Epoch: 4, Sessions: 1}},
+		"without drain it cuts":      {switchover: true, sessions: busy, want: link.SessionsCut{Epoch: 4, Sessions: 1, Busy: 1}},
+		"without a pooler it waits":  {switchover: true, direct: true, sessions: busy, want: link.SessionsCut{Epoch: 4, Sessions: 1}},
 		"a failed count is unknown":  {switchover: true},
 	} {
 		i := newPooledInstance(t, c.drain)
-		i.engine = &sessionScript{lists: c.lists}
+		i.engine = fixedSessions{sessions: c.sessions}
+		if c.direct {
+			i.config.PgBouncer.Consoles = nil
+		}
 		err := i.drainClients(t.Context(), operation{epoch: 4, peer: engine.Peer{Switchover: c.switchover}})
+		i.finishTransactions(t.Context())
 		if (err != nil) != c.refused || i.sessionsCut() != c.want {
 			t.Errorf("%s: got %+v, %v", name, i.sessionsCut(), err)
 		}

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"context"
 	"os"
 	"slices"
 	"strings"
@@ -27,6 +28,31 @@ func TestListSessions(t *testing.T) {
 		if (n >= 0) != step.listed || n >= 0 && sessions[n].Busy != step.busy {
 			t.Errorf("after %s in %s: %+v", step.sql, pid, sessions)
 		}
+	}
+}
+
+// Idle sessions are closed, an open transaction can still commit, and the mirror receives that commit.
+func TestFinishTransactions(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	idle, open := a.newClient(), a.newClient()
+	idle.mustExec("set application_name = app")
+	open.mustExec("set application_name = app")
+	peer := b.asPeer()
+	peer.BeforeStop = func(ctx context.Context) error {
+		if err := open.exec("begin; insert into t values (1)", eventTimeout); err != nil {
+			return err
+		}
+		if busy, err := a.FinishTransactions(ctx, 10*closeIdleInterval); busy != 1 || err != nil {
+			t.Errorf("%d sessions are busy, want 1: %v", busy, err)
+		}
+		if idle.exec("select pg_sleep(5)", eventTimeout) == nil {
+			t.Error("the idle session is still open")
+		}
+		return open.exec("commit", eventTimeout)
+	}
+	if h, err := a.HandOver(timeoutContext(t, eventTimeout), peer); err != nil || !h.MirrorHasEverything {
+		t.Errorf("got %+v, %v", h, err)
 	}
 }
 

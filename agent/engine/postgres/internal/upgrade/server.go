@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/netip"
 	"strconv"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -29,6 +30,7 @@ type Server interface {
 	engine.Sharer
 	engine.UnitOverrider
 	ListenAddresses() []netip.Addr
+	FinishTransactions(ctx context.Context, timeout time.Duration) (busy int, err error)
 }
 
 // OpenFunc opens a Server for the version that the instance has now. All of them must share one Exits channel.
@@ -184,6 +186,11 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 // ListSessions implements [engine.SessionLister].
 func (e *Engine) ListSessions(ctx context.Context) ([]engine.ClientSession, error) {
 	return e.server().ListSessions(ctx)
+}
+
+// FinishTransactions lets running transactions finish before a handover stops the server.
+func (e *Engine) FinishTransactions(ctx context.Context, timeout time.Duration) (busy int, err error) {
+	return e.server().FinishTransactions(ctx, timeout)
 }
 
 // Retire implements [engine.Retirer].

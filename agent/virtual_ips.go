@@ -43,6 +43,12 @@ func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, state
 		o.Alarm = v.newAlarm()
 		v.clients = &tickle.Tracker{Service: virtualService(c), Logger: v.log}
 		o.OnAnnounced = func(address netip.Addr) { v.running.Go(func() { v.clients.TakeOver(ctx, address) }) }
+		o.BeforeRemove = func(address netip.Addr) {
+			if err := v.clients.Service.Reset(address); err != nil {
+				v.log.WarnContext(ctx, "could not reset the clients of the virtual IP; some may wait for their own timeouts",
+					"address", address, "error", err)
+			}
+		}
 	}
 	if until, endless, ok := state.ServeUntil(v.clock()); ok {
 		o.Found = hold.Renew{Epoch: state.File.Epoch, Until: until, Endless: endless}

@@ -33,6 +33,8 @@ type Options struct {
 	Postponed bool
 	// OnAnnounced is called when the neighbors were first told that an address is here. It must not block. May be nil.
 	OnAnnounced func(netip.Addr)
+	// BeforeRemove is the last chance to send from an address. The removal waits for it. May be nil.
+	BeforeRemove func(netip.Addr)
 
 	network network // replaced in tests
 }
@@ -472,6 +474,9 @@ func (k *Keeper) releaseAddress(h *addressState) error {
 		return err
 	}
 	if p.present {
+		if k.o.BeforeRemove != nil {
+			k.o.BeforeRemove(h.address.Addr())
+		}
 		if err := k.o.network.removeAddress(p); err != nil {
 			return fmt.Errorf("remove it from %s: %w", p.link.Name, err)
 		}

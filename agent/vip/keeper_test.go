@@ -384,3 +384,17 @@ func TestPostpone(t *testing.T) {
 		}
 	})
 }
+
+func TestBeforeRemove(t *testing.T) {
+	n, present := &fakeNetwork{}, make(chan bool, 100)
+	o := Options{BeforeRemove: func(netip.Addr) {
+		p, _ := n.findAddress(netip.Prefix{})
+		present <- p.present
+	}}
+	withKeeper(t, n, o, func(t *testing.T, b fixture) {
+		b.renewFor(time.Second)
+		if err := b.Drop(); err != nil || len(present) != 1 || !<-present {
+			t.Errorf("drop: %v; want one call while the address is present", err)
+		}
+	})
+}

@@ -75,15 +75,10 @@ func TestTickle(t *testing.T) {
 		t.Fatalf("listed %v, want %d connections", list, len(clients))
 	}
 	send := func() error { return tickle.Send(t.Context(), list) }
-	read := func(c net.Conn, timeout time.Duration) error {
-		_ = c.SetReadDeadline(time.Now().Add(timeout))
-		_, err := c.Read(make([]byte, 1))
-		return err
-	}
 	l.runInside(l.a, send)
 	for i, client := range clients {
 		_, err := servers[i].Write([]byte{1})
-		if err := errors.Join(err, read(client, time.Minute)); err != nil {
+		if err := errors.Join(err, readByte(client, time.Minute)); err != nil {
 			t.Fatalf("a tickle broke a live connection: %v", err)
 		}
 	}
@@ -96,7 +91,33 @@ func TestTickle(t *testing.T) {
 	for _, client := range clients {
 		l.eventually("a reset from "+client.RemoteAddr().String(), func() bool {
 			l.runInside(l.b, send)
-			return errors.Is(read(client, 100*time.Millisecond), syscall.ECONNRESET)
+			return errors.Is(readByte(client, 100*time.Millisecond), syscall.ECONNRESET)
 		})
 	}
+}
+
+// A reset ends the connections to one address and port, although their server has not closed them.
+func TestReset(t *testing.T) {
+	l := newLab(t)
+	l.startAgent(l.a, "1m")
+	l.eventually("a has the addresses", func() bool { return l.countAddresses(l.a) == 2 })
+	other, _, _ := l.connectClients(l.a)
+	service, clients, _ := l.connectClients(l.a)
+	other.Ports = append(other.Ports, service.Ports...)
+	for i, address := range service.Addresses {
+		l.runInside(l.a, func() error { return service.Reset(address) })
+		if err := readByte(clients[i], time.Minute); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("the client of %v got %v, want a reset", address, err)
+		}
+		var left []tickle.Connection
+		if l.runInside(l.a, func() (err error) { left, err = other.List(); return err }); len(left) != 3-i {
+			t.Errorf("%v are left, want %d connections", left, 3-i)
+		}
+	}
+}
+
+func readByte(c net.Conn, timeout time.Duration) error {
+	_ = c.SetReadDeadline(time.Now().Add(timeout))
+	_, err := c.Read(make([]byte, 1))
+	return err
 }

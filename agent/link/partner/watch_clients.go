@@ -23,7 +23,7 @@ const (
 	listInterval = 250 * time.Millisecond
 	// listDelayFactor extends that interval to a multiple of the time that listing takes, up to maxListInterval. The
 	// kernel scans all of the host's sockets.
-	listDelayFactor = 200
+	listDelayFactor = 100
 	maxListInterval = 2 * time.Second
 	// resendInterval is how often an unchanged list is sent again, for a partner that learned of the pair late.
 	resendInterval  = 10 * time.Second
@@ -88,7 +88,7 @@ func (a *partnerServer) WatchClients(
 		return status.Errorf(codes.ResourceExhausted, "connection limit reached: %d watches are open", limit)
 	}
 	sent, resent := map[string][]tickle.Connection{}, clock.Now()
-	for previous := time.Duration(0); ; {
+	for delay := listInterval; ; {
 		began := clock.Now()
 		if began.Sub(resent) >= resendInterval {
 			clear(sent)
@@ -104,10 +104,9 @@ func (a *partnerServer) WatchClients(
 				return err
 			}
 		}
-		took := clock.Now().Sub(began)
-		delay := listDelayFactor * min(took, previous) // One slow turn may only have waited for the CPU.
-		previous = took
-		if err := clock.Sleep(stream.Context(), min(max(delay, listInterval), maxListInterval)); err != nil {
+		// The delay grows slowly, because a slow turn may only have waited for the CPU.
+		delay = max(listInterval, min(listDelayFactor*clock.Now().Sub(began), delay+delay/8, maxListInterval))
+		if err := clock.Sleep(stream.Context(), delay); err != nil {
 			return status.FromContextError(err).Err()
 		}
 	}

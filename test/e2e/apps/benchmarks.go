@@ -24,7 +24,7 @@ type benchmark struct {
 	command []string
 }
 
-// session is a benchmark that was started.
+// session is a benchmark during one event.
 type session struct {
 	benchmark
 	running atomic.Bool
@@ -53,7 +53,7 @@ func (l *lab) writeScript(tool string, r route, number int64) ([]string, error) 
 	path, sql := l.path(fmt.Sprint(tool, number)), fmt.Sprintf(l.insert, "benchmarks", number, 0.2)
 	script := fmt.Sprintf(`function thread_init() c = sysbench.sql.driver():connect() end
 		function event() c:query("BEGIN") c:query(%q) c:query("COMMIT") end`, sql)
-	command := []string{"sysbench", path, "run", "--time=0", "--verbosity=1"}
+	command := []string{"sysbench", path, "run", "--time=86400", "--verbosity=1"}
 	if l.Spec.Engine == mariadb {
 		return append(command, "--db-driver=mysql", "--mysql-host="+r.first.Host, fmt.Sprint("--mysql-port=", r.first.Port),
 			"--mysql-user="+l.user, "--mysql-db="+l.database), os.WriteFile(path, []byte(script), 0o600)
@@ -70,13 +70,12 @@ func (l *lab) writeScript(tool string, r route, number int64) ([]string, error) 
 }
 
 // start starts the session, which ends with ctx at the latest.
-func (b benchmark) start(ctx context.Context, machine program.Machine) (*session, error) {
+func (s *session) start(ctx context.Context, machine program.Machine) error {
 	var stdout, stderr strings.Builder
-	p, err := program.Start(ctx, machine, &stderr, b.command...)
+	p, err := program.Start(ctx, machine, &stderr, s.command...)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	s := &session{benchmark: b}
 	s.running.Store(true)
 	go func() {
 		for line := range p.Lines {
@@ -85,5 +84,5 @@ func (b benchmark) start(ctx context.Context, machine program.Machine) (*session
 		s.output = fmt.Sprintf("%.300s", strings.Join(strings.Fields(stderr.String()+stdout.String()), " "))
 		s.running.Store(false)
 	}()
-	return s, nil
+	return nil
 }

@@ -51,6 +51,7 @@ type lab struct {
 	benchmarks []benchmark
 	lastID     atomic.Int64 // of the requests
 	rowsBefore int64        // in the table requests, after the last event
+	stuck      bool         // an application has not recovered
 }
 
 // startLab returns a lab whose programs run until ctx ends.

@@ -53,28 +53,36 @@ func (l *lab) startLoad(ctx context.Context, primary *fleet.Host, chosen func(ro
 	for _, w := range d.workers {
 		d.ended.Go(func() { l.runWorker(ctx, d, w) })
 	}
-	err = d.awaitWorkers(ctx, recoveryTimeout)
-	d.brief.Store(false)
 	for _, b := range l.benchmarks {
-		if err == nil && chosen(b.route) {
-			var s *session
-			s, err = b.start(ctx, l.Outside())
-			d.sessions = append(d.sessions, s)
+		if chosen(b.route) {
+			d.sessions = append(d.sessions, &session{benchmark: b})
 		}
 	}
-	if err == nil {
-		err = d.awaitSessions(ctx, primary, recoveryTimeout)
-	}
-	for _, s := range d.sessions {
-		if err == nil && !s.running.Load() {
-			err = fmt.Errorf("%s has exited: %s", s.name, s.output)
-		}
+	if err = d.awaitWorkers(ctx, stepTimeout); err == nil {
+		d.brief.Store(false)
+		err = poll.Until(ctx, recoveryTimeout, func() error { return d.startSessions(ctx, l.Outside(), primary) })
 	}
 	if err != nil {
 		d.cancel()
 		return nil, fmt.Errorf("start the applications: %w", err)
 	}
 	return d, nil
+}
+
+// startSessions starts the benchmarks that do not run. On a busy machine, a login may time out.
+func (d *load) startSessions(ctx context.Context, machine fleet.Machine, primary *fleet.Host) (err error) {
+	for _, s := range d.sessions {
+		if !s.running.Load() {
+			err = errors.Join(err, s.start(ctx, machine))
+		}
+	}
+	err = errors.Join(err, d.awaitSessions(ctx, primary, recoveryTimeout))
+	for _, s := range d.sessions {
+		if !s.running.Load() {
+			err = errors.Join(err, fmt.Errorf("%s has exited: %s", s.name, s.output))
+		}
+	}
+	return err
 }
 
 func (l *lab) runWorker(ctx context.Context, d *load, w *worker) {

@@ -16,7 +16,7 @@ import (
 )
 
 type options struct {
-	rows                          *regexp.Regexp
+	rows, via                     *regexp.Regexp
 	runs, planned, slack          int
 	results, logs, page, programs string
 }
@@ -39,8 +39,9 @@ func listRows(system string) (rows []row) {
 }
 
 func main() {
-	o := options{rows: new(regexp.Regexp)}
+	o := options{rows: new(regexp.Regexp), via: new(regexp.Regexp)}
 	flag.TextVar(o.rows, "run", regexp.MustCompile(""), "`regexp` that selects rows, such as postgres/crash")
+	flag.TextVar(o.via, "routes", regexp.MustCompile(""), "`regexp` that selects routes, by their names in the tables")
 	flag.IntVar(&o.runs, "runs", 3, "repetitions of each row")
 	flag.IntVar(&o.planned, "planned", 50, "switchovers, restarts and reboots in the row postgres/planned")
 	flag.IntVar(&o.slack, "slack", 1, "multiplies the time limits")
@@ -53,6 +54,9 @@ func main() {
 }
 
 func (o options) runSuite(ctx context.Context) (report.Verdict, error) {
+	if o.via.String() != "" && o.results != "" {
+		return report.Failed, errors.New("-routes makes partial runs, which cannot be resumed; omit -results")
+	}
 	store, err := report.Open(o.results)
 	if err != nil {
 		return report.Failed, err
@@ -63,7 +67,11 @@ func (o options) runSuite(ctx context.Context) (report.Verdict, error) {
 		all = append(all, listRows(system)...)
 		rows := slices.DeleteFunc(listRows(system), func(r row) bool { return !o.rows.MatchString(r.String()) })
 		for _, profile := range []string{defaultProfile, lanProfile} {
-			err = errors.Join(err, o.runRows(ctx, store, rows, profile))
+			errLab := errNewLab
+			for errors.Is(errLab, errNewLab) {
+				errLab = o.runRows(ctx, store, rows, profile)
+			}
+			err = errors.Join(err, errLab)
 		}
 		for _, r := range rows {
 			selected = append(selected, store.Named(r.String())...)
@@ -78,6 +86,9 @@ func (o options) runSuite(ctx context.Context) (report.Verdict, error) {
 	}
 	return report.VerdictOf(selected...), err
 }
+
+// errNewLab ends a lab whose pools may hold connections that hang.
+var errNewLab = errors.New("the remaining runs need a new lab")
 
 // runRows makes the missing runs of one system's rows with that profile, all in the same lab.
 func (o options) runRows(ctx context.Context, store *report.Store, rows []row, profile string) (err error) {
@@ -109,6 +120,9 @@ func (o options) runRows(ctx context.Context, store *report.Store, rows []row, p
 		}
 		if err := errors.Join(store.Add(record), report.WriteTable(os.Stdout, []report.Record{record})); err != nil {
 			return err
+		}
+		if l.stuck {
+			return errNewLab
 		}
 	}
 	return nil

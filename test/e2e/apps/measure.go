@@ -64,7 +64,9 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 	if err != nil {
 		return record, err
 	}
-	d, err := l.startLoad(ctx, primary, func(via route) bool { return r.name != planned || via.isPooled() })
+	d, err := l.startLoad(ctx, primary, func(via route) bool {
+		return l.via.MatchString(via.name) && (r.name != planned || via.isPooled())
+	})
 	if err != nil {
 		return record, err
 	}
@@ -81,6 +83,9 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 	l.checkGoals(r, record, d, began, h)
 	if err := l.completeHistory(ctx, primary, d, h); err != nil {
 		return record, err
+	}
+	if ctx.Err() != nil { // an interrupted run is not a result
+		return record, ctx.Err()
 	}
 	record.Result, record.Took = check.Judge(h), time.Since(record.At)
 	if record.Err() == nil || l.logs == "" {
@@ -118,6 +123,7 @@ func (l *lab) runEvent(
 		return began, nil, err
 	}
 	if stuck = errors.Join(stuck, d.awaitSessions(ctx, primary, hangTimeout)); stuck != nil {
+		l.stuck = true
 		h.Add(check.Progress, "%v", stuck)
 	}
 	return began, primary, poll.Want(r.name != switchover || primary != former, "%s is still the primary", former.Name)

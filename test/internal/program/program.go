@@ -1,3 +1,5 @@
+//go:build unix
+
 // Package program builds and starts third-party clients and services on the machines of a lab.
 package program
 
@@ -9,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 )
 
 const installHint = "make tools FOR=nightly installs what the suites need"
@@ -22,9 +25,16 @@ type Process struct {
 	Lines <-chan string // closed when the program has exited
 }
 
+// newCommand gives a program a session of its own, like the lab's servers. Linux may share the CPU by session.
+func newCommand(ctx context.Context, command []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return cmd
+}
+
 // Start starts a program, which is killed when ctx ends. Its error output goes to log.
 func Start(ctx context.Context, machine Machine, log io.Writer, command ...string) (*Process, error) {
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd := newCommand(ctx, command)
 	cmd.Stderr = log
 	input, err := cmd.StdinPipe()
 	if err != nil {
@@ -58,7 +68,7 @@ func StartService(ctx context.Context, machine Machine, logPath string, command 
 		return err
 	}
 	defer log.Close()
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd := newCommand(ctx, command)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
 	if err := machine.Do(cmd.Start); err != nil {
 		return fmt.Errorf("start %s (%s): %w", command[0], installHint, err)

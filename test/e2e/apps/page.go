@@ -48,7 +48,7 @@ func renderTables(records []report.Record) string {
 	for _, r := range records {
 		t.runs[r.Name], commits, lost = append(t.runs[r.Name], r), commits+r.Commits, lost+r.Lost
 	}
-	fmt.Fprintf(t, "\n%d events on %s, commit %s, with everything on %d cores. Of %d acknowledged commits, %d were lost.\n",
+	fmt.Fprintf(t, "\n%d events on %s, commit %s, all on %d cores. Of %d acknowledged commits, %d were lost.\n",
 		len(records), records[0].At.Format(time.DateOnly), records[0].Commit, runtime.NumCPU(), commits, lost)
 	t.writeComparison()
 	t.writeSystem("PostgreSQL", postgres, slices.Concat(libraryNames(), benchmarkNames))

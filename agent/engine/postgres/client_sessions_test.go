@@ -56,6 +56,24 @@ func TestFinishTransactions(t *testing.T) {
 	}
 }
 
+// The next agent completes the shutdown, which one open transaction would otherwise prolong forever.
+func TestAgentDiesWhileTransactionsFinish(t *testing.T) {
+	t.Parallel()
+	a, _ := newPair(t)
+	open := a.newClient()
+	open.mustExec("set application_name = app")
+	open.mustExec("begin")
+	_, err := a.ListSessions(timeoutContext(t, eventTimeout)) // It opens the connection, as in a handover.
+	check(t, err)
+	_, err = a.FinishTransactions(timeoutContext(t, eventTimeout), 0)
+	check(t, err)
+	r, err := a.currentRun()
+	check(t, err)
+	a.awaitState("the shutdown begins", func(engine.State) bool { return !a.acceptsConnections(r) })
+	a.reopenEngine()
+	a.awaitState("the server exits", func(s engine.State) bool { return !s.Running })
+}
+
 // The guide's retry recognizes a commit that only the primary has, and does not succeed until the mirror has it too.
 func TestRetryOfCommitInDoubt(t *testing.T) {
 	t.Parallel()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
@@ -61,10 +62,17 @@ func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handove
 	return first.Handover, first.err
 }
 
-// finishHandOver resumes an earlier agent's handover, of which only the archiver is still running.
+// finishHandOver resumes an earlier agent's handover, which may still wait for clients or for the archiver.
 func (e *Engine) finishHandOver(ctx context.Context, r *postmaster.Run) {
 	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
-	if r == nil || err != nil || file.State != "stopping" || !pgwal.DataClosed(e.cfg.DataDir) {
+	if r == nil || err != nil || file.State != "stopping" {
+		return
+	}
+	if !pgwal.DataClosed(e.cfg.DataDir) {
+		// The smart shutdown of FinishTransactions would refuse connections for as long as one client stays.
+		if err := r.Send(unix.SIGINT); err != nil {
+			e.log.WarnContext(ctx, "could not request a fast shutdown of a stopping server", slog.Any("error", err))
+		}
 		return
 	}
 	r.Asked.Store(true)

@@ -2,9 +2,11 @@ package pooler
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -48,6 +50,25 @@ func answerCommand(conn net.Conn, failing string) {
 	}
 }
 
+func newFakePoolers(t *testing.T, failing string) *Poolers {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			go answerCommand(conn, failing)
+		}
+	}()
+	p := New(t.Context(), Config{
+		Consoles:  []string{fmt.Sprintf("postgres://witness@%v/?sslmode=disable", listener.Addr())},
+		Databases: []string{"payroll"}, Wait: time.Minute,
+	}, filepath.Join(t.TempDir(), "held"), slog.New(slog.DiscardHandler))
+	t.Cleanup(p.Close)
+	return p
+}
+
 func TestDrain(t *testing.T) {
 	busy := func(pid string, age time.Duration) engine.ClientSession {
 		return engine.ClientSession{ID: pid, Name: "pid " + pid, Busy: true, Age: age}
@@ -64,24 +85,41 @@ func TestDrain(t *testing.T) {
 		"the console fails":        {nil, "SHOW", "remove it from pgbouncer.consoles"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			listener, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer listener.Close()
-			go func() {
-				for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
-					go answerCommand(conn, c.failing)
-				}
-			}()
-			p := New(t.Context(), Config{
-				Consoles:  []string{fmt.Sprintf("postgres://witness@%v/?sslmode=disable", listener.Addr())},
-				Databases: []string{"payroll"}, Wait: time.Minute,
-			}, filepath.Join(t.TempDir(), "held"), slog.New(slog.DiscardHandler))
-			defer p.Close()
-			if err = p.Drain(t.Context(), c.sessions); !strings.Contains(fmt.Sprint(err), c.want) || p.Hold() != (err == nil) {
+			p := newFakePoolers(t, c.failing)
+			if err := p.Drain(t.Context(), c.sessions); !strings.Contains(fmt.Sprint(err), c.want) || p.Hold() != (err == nil) {
 				t.Errorf("got %v, want %q; still paused: %t", err, c.want, p.Hold())
 			}
 		})
+	}
+}
+
+func TestDrainLimitsStalls(t *testing.T) {
+	p := newFakePoolers(t, "PAUSE")
+	first, second := p.Drain(t.Context(), sessionList{}), p.Drain(t.Context(), sessionList{})
+	if errors.Is(second, first) {
+		t.Errorf("there was no second PAUSE: %v", second)
+	}
+	if err := p.checkStalls(p.stalls[1].at.Add(stallWindow)); err != nil {
+		t.Errorf("after the window: %v", err)
+	}
+	p.stalls[1].at = p.stalls[1].at.Add(time.Hour) // The window must not end on a slow machine.
+	if third := p.Drain(t.Context(), sessionList{}); !errors.Is(third, second) {
+		t.Errorf("there was a third PAUSE: %v", third)
+	}
+}
+
+func TestPasswordFileMayNameConsole(t *testing.T) {
+	t.Setenv("PGPASSWORD", "")
+	file := filepath.Join(t.TempDir(), "pass")
+	t.Setenv("PGPASSFILE", file)
+	for _, database := range []string{"pgbouncer", "*"} {
+		if err := os.WriteFile(file, []byte("*:*:"+database+":witness:secret\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, console := range []string{"host=app1 user=witness", "postgres://witness@app1", "postgres://app1/?user=witness"} {
+			if c, err := parse(console); err != nil || c.Password != "secret" {
+				t.Errorf("%q finds no password in an entry for %s: %v", console, database, err)
+			}
+		}
 	}
 }

@@ -76,7 +76,7 @@ var passwordKey = regexp.MustCompile(`password\s*=`)
 // hasPassword reports whether a connection string itself contains a password. The parser's result cannot show
 // that, because it includes passwords from a file or the environment, which are allowed.
 func hasPassword(console string) bool {
-	if !strings.HasPrefix(console, "postgres://") && !strings.HasPrefix(console, "postgresql://") {
+	if !isURL(console) {
 		return passwordKey.MatchString(console)
 	}
 	u, err := url.Parse(console)
@@ -105,7 +105,26 @@ func parse(console string) (*pgconn.Config, error) {
 		return nil, err
 	}
 	c.Database = consoleDatabase
+	if c.Password == "" { // The parser has searched the password file for the string's own database.
+		if named, err := pgconn.ParseConfig(withConsoleDatabase(console)); err == nil {
+			c.Password = named.Password
+		}
+	}
 	return c, nil
+}
+
+func withConsoleDatabase(console string) string {
+	switch {
+	case !isURL(console):
+		return console + " dbname=" + consoleDatabase
+	case strings.Contains(console, "?"):
+		return console + "&dbname=" + consoleDatabase
+	}
+	return console + "?dbname=" + consoleDatabase
+}
+
+func isURL(console string) bool {
+	return strings.HasPrefix(console, "postgres://") || strings.HasPrefix(console, "postgresql://")
 }
 
 // Poolers controls the poolers of one instance. It is safe for concurrent use.
@@ -122,6 +141,7 @@ type Poolers struct {
 	pausePending bool               // a PAUSE got no response and may take effect late
 	resuming     bool               // Resume is in progress
 	stop         context.CancelFunc // cancels the Resume in progress
+	stalls       [2]stall           // the last two, newest first
 	running      sync.WaitGroup
 }
 

@@ -40,11 +40,13 @@ type Address struct {
 }
 
 // String returns HOST:PORT, with an IPv6 address in brackets.
-func (a Address) String() string {
+func (a Address) String() string { return fmt.Sprintf("%s:%d", a.formatHost(), a.Port) }
+
+func (a Address) formatHost() string {
 	if strings.Contains(a.Host, ":") {
-		return fmt.Sprintf("[%s]:%d", a.Host, a.Port)
+		return "[" + a.Host + "]"
 	}
-	return fmt.Sprintf("%s:%d", a.Host, a.Port)
+	return a.Host
 }
 
 // Route is how clients find the primary.

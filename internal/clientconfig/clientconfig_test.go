@@ -37,3 +37,22 @@ func TestGuideShowsWhatIsPrinted(t *testing.T) {
 		}
 	}
 }
+
+// HAProxy takes the last group of a bare IPv6 address for a port.
+func TestHAProxyBracketsIPv6(t *testing.T) {
+	p := Pair{Hosts: []Host{{Name: "a", Instance: "main", Database: Address{"fd00::1", 5432}, HTTP: Address{"fd01::1", 80}}}}
+	const want = "server a [fd00::1]:5432 check addr [fd01::1] port 80 agent-addr [fd01::1] agent-port 80"
+	if got, err := HAProxy(p, "server db1 db1:5432 check port 7413 agent-port 7413"); got != want {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+func TestHAProxyWarnsOfDifferentInstanceNames(t *testing.T) {
+	at := Address{"db", 1}
+	for name, want := range map[string]bool{"main": false, "other": true} {
+		p := Pair{Hosts: []Host{{Name: "a", Instance: "main", Database: at, HTTP: at}, {Name: "b", Instance: name, Database: at, HTTP: at}}}
+		if got, err := HAProxy(p, ""); err != nil || strings.Contains(got, "WARNING") != want {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}

@@ -18,7 +18,8 @@ func HAProxy(p Pair, example string) (string, error) {
 	}
 	for _, h := range p.Hosts {
 		if h.HTTP == (Address{}) {
-			return "", fmt.Errorf(`health checks cannot reach the agent of %q; set its http.listen to ":7413"`, h.Name)
+			return "", fmt.Errorf(`health checks cannot reach the agent of %q; start it if it is down, or else set its `+
+				`http.listen to ":7413"`, h.Name)
 		}
 		if err := cmp.Or(checkName("host", h.Name), checkName("instance", h.Instance), checkAddresses(h.HTTP)); err != nil {
 			return "", err
@@ -27,6 +28,9 @@ func HAProxy(p Pair, example string) (string, error) {
 	// A section has one path for all servers, so it can name the instance only if all hosts call it the same.
 	if name := p.Hosts[0].Instance; !slices.ContainsFunc(p.Hosts, func(h Host) bool { return h.Instance != name }) {
 		example = strings.NewReplacer("OPTIONS /", "OPTIONS /"+name+"/", `"GET /`, `"GET /`+name+"/").Replace(example)
+	} else {
+		example = "# WARNING: the hosts name this instance differently, so the checks cannot name it. They fail on a\n" +
+			"# host with several instances.\n\n" + example
 	}
 	// The first section is the primary's. Three failed checks close its sessions, which should take about a lease.
 	interval := max(p.Lease/3, minCheckInterval).Milliseconds()
@@ -48,7 +52,7 @@ func HAProxy(p Pair, example string) (string, error) {
 func (h Host) fillServerLine(line string) string {
 	check, agent := fmt.Sprintf(" port %d", h.HTTP.Port), fmt.Sprintf(" agent-port %d", h.HTTP.Port)
 	if h.HTTP.Host != h.Database.Host {
-		check, agent = " addr "+h.HTTP.Host+check, " agent-addr "+h.HTTP.Host+agent
+		check, agent = " addr "+h.HTTP.formatHost()+check, " agent-addr "+h.HTTP.formatHost()+agent
 	}
 	return strings.NewReplacer("db1:5432", h.Database.String(), "db1", h.Name, " port 7413", check,
 		" agent-port 7413", agent).Replace(line)

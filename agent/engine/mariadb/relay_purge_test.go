@@ -95,7 +95,6 @@ func TestSplitDDL(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			a, b := blockSplitDDL(t)
 			interrupt(a, b)
 			b.mustExec("select z from shop.t")

@@ -10,7 +10,6 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/tickle"
-	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -70,7 +69,7 @@ func virtualService(c config.Instance) (s tickle.Service) {
 }
 
 // listClientTrackers returns the trackers of the instances that have virtual addresses.
-func listClientTrackers(instances []*instance) (trackers []partner.ClientTracker) {
+func listClientTrackers(instances []*instance) (trackers []tickle.ClientTracker) {
 	for _, i := range instances {
 		if i.vip.clients != nil {
 			trackers = append(trackers, i.vip.clients)

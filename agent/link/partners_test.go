@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/tickle"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -46,7 +47,7 @@ type host struct {
 func newHost(t *testing.T, n *network, name string) *host { return newHostAs(t, n, name, nil) }
 
 // newHostAs returns a host with an identity; a nil Keeper disables authentication.
-func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clients ...partner.ClientTracker) *host {
+func newHostAs(t *testing.T, n *network, name string, who *identity.Keeper, clients ...tickle.ClientTracker) *host {
 	t.Helper()
 	h := &host{name: name, address: name + ".example:7412"}
 	h.reply = func(_ context.Context, _ string, says []hold.PartnerMessage) ([]hold.PartnerMessage, error) {

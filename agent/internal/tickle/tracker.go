@@ -18,6 +18,12 @@ type Role struct {
 	Serving       bool // it accepts clients
 }
 
+// ClientTracker lists and records the connections to one pair's virtual addresses. host is empty if unauthenticated.
+type ClientTracker interface {
+	ListFor(host string) (pair string, list []Connection, ok bool)
+	Record(host, pair string, list []Connection)
+}
+
 // Tracker lists an instance's clients while it serves, and otherwise keeps the list of its partner's. It is safe for
 // concurrent use. The name of an unauthenticated host is empty, and matches any partner.
 type Tracker struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/tickle"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -26,7 +27,7 @@ type Options struct {
 	// Identity authenticates this host as client and server; nil disables authentication.
 	Identity *identity.Keeper
 	// Clients has an entry for each instance with a virtual address.
-	Clients []ClientTracker
+	Clients []tickle.ClientTracker
 
 	// OnAnswer delivers a partner's response to the request with that sequence.
 	OnAnswer func(partner string, sequence uint64, says []hold.PartnerMessage)

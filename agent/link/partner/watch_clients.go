@@ -32,12 +32,6 @@ const (
 	maxWatchesPerPartner = 4
 )
 
-// ClientTracker lists and records the connections to one pair's virtual addresses. host is empty if unauthenticated.
-type ClientTracker interface {
-	ListFor(host string) (pair string, list []tickle.Connection, ok bool)
-	Record(host, pair string, list []tickle.Connection)
-}
-
 type clientsStream = grpc.ServerStreamingClient[witnessv1.WatchClientsResponse]
 
 // watchClients receives the partner's lists until ctx is canceled. It uses a TCP connection of its own, so that no

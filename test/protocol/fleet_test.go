@@ -129,11 +129,7 @@ func (f *fleet) buildView(r *leadership, c campaign.Campaign) campaign.FleetView
 	v := r.observeFleet()
 	s.Drained = v.DrainedMachines(nil, func(pair.HostID) pair.Member { return pair.Member{} })
 	for _, w := range f.s.pairs {
-		p := r.observePair(w)
-		s.Pairs = append(s.Pairs, v.ForCampaign(p))
-		if other, _ := v.Drain(p.Record.Primary); other.Kind == campaign.Run {
-			s.Scripted = append(s.Scripted, p.Record.Primary)
-		}
+		v.AddPairTo(&s, r.observePair(w))
 	}
 	for _, step := range c.Steps {
 		if step.Pair != "" || step.State != campaign.Begun {

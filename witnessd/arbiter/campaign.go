@@ -100,10 +100,7 @@ func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
 	add := func(ps *pairState) {
 		if ps != nil && !seen[ps.record.ID] {
 			seen[ps.record.ID] = true
-			s.Pairs = append(s.Pairs, v.ForCampaign(ps.observe()))
-			if other, _ := v.Drain(ps.record.Primary); other.Kind == campaign.Run {
-				s.Scripted = append(s.Scripted, ps.record.Primary)
-			}
+			v.AddPairTo(&s, ps.observe())
 		}
 	}
 	of := func(id pair.HostID) {

@@ -131,6 +131,14 @@ func (v *View) ForCampaign(p campaign.Pair) campaign.Pair {
 	return p
 }
 
+// AddPairTo adds a pair to a campaign's view, and records whether a script runs on its primary's host.
+func (v *View) AddPairTo(s *campaign.FleetView, p campaign.Pair) {
+	s.Pairs = append(s.Pairs, v.ForCampaign(p))
+	if other, _ := v.Drain(p.Record.Primary); other.Kind == campaign.Run {
+		s.Scripted = append(s.Scripted, p.Record.Primary)
+	}
+}
+
 // checkPause lets only an operator who could have known of a pause act in it.
 func (req Request) checkPause(p *campaign.Pair) *pair.Refusal {
 	r, unattended := &p.Record, req.Automatic || req.Campaign != nil && req.Campaign.IsUnattendedIn(p)

@@ -12,11 +12,7 @@ import (
 func (v View) warnOfGateSessions(hosts []string, pairs []*witnessv1.Pair) string {
 	var gates []string
 	for _, p := range pairs {
-		states := slices.Clone(p.GetHosts())
-		for _, r := range p.GetReplicas() {
-			states = append(states, r.GetHost())
-		}
-		for _, h := range states {
+		for _, h := range AllHosts(p) {
 			if n := h.GetReport().GetGateSessions(); n > 0 && h.GetFresh() && slices.Contains(hosts, h.GetHost()) {
 				gates = append(gates, fmt.Sprintf("%d of pair %s on %s", n, p.GetName(), h.GetHost()))
 			}

@@ -3,16 +3,15 @@ package view
 import (
 	"fmt"
 
-	"github.com/witnessd/witnessd/internal/clientconfig"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // SessionsCut returns a line with the client sessions that a finished switchover or restart has cut. It returns "" for
 // other procedures, and for engines that never count sessions.
 func SessionsCut(p *witnessv1.Pair, o *witnessv1.Outcome) string {
-	q, engine := o.GetProcedure(), findMember(p, p.GetPrimary()).GetEngine()
+	q, engine := o.GetProcedure(), primaryEngine(p)
 	planned := q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER // A rolling restart ends as one.
-	if !o.GetDone() || !planned || engine != clientconfig.Postgres && engine != clientconfig.MariaDB {
+	if !o.GetDone() || !planned || engine != enginePostgres && engine != engineMariaDB {
 		return ""
 	}
 	for _, h := range AllHosts(p) {

@@ -7,16 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/clientconfig"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // summaryWarnings is how many warnings the summary prints in full. Critical ones are never omitted.
 const summaryWarnings = 3
-
-// libpqOptions follow the host list in the connection string that docs/guides/clients.md recommends.
-const libpqOptions = "target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=3000 keepalives_idle=2 " +
-	"keepalives_interval=1 keepalives_count=3"
 
 // Summary renders pair show: the state of a pair on one screen, without protocol details. [View.Show] has those.
 func (v View) Summary(p *witnessv1.Pair) string {
@@ -254,7 +251,9 @@ func ConnectionString(p *witnessv1.Pair) string {
 	if list := strings.Join(ports, ","); list != "5432" {
 		text += " port=" + list
 	}
-	return text + " " + libpqOptions
+	t := clientconfig.TimeoutsFor(p.GetPolicy().GetLease().AsDuration(), p.GetPolicy().GetMirrorTimeout().AsDuration())
+	return fmt.Sprintf("%s target_session_attrs=read-write connect_timeout=%d tcp_user_timeout=%d keepalives_idle=2 "+
+		"keepalives_interval=1 keepalives_count=%d", text, t.Connect, t.TCP*1000, t.TCP)
 }
 
 // renderConnectionString wraps only between parameters, where libpq accepts a line break.

@@ -6,10 +6,29 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/clientconfig"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
+func TestConnectionStringMatchesClientConfig(t *testing.T) {
+	p := nodetest.Pair("sales")
+	p.Policy.Lease.Seconds = 12
+	full, err := clientconfig.Driver(clientconfig.Pair{
+		Engine: enginePostgres, Database: "sales", Lease: p.GetPolicy().GetLease().AsDuration(),
+		VIP: clientconfig.Address{Host: "vip", Port: 5432},
+	}, "libpq", clientconfig.ViaVIP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, options, _ := strings.Cut(full, "dbname=sales")
+	if got, want := ConnectionString(p), "host=db1,db2"+options; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestConnectionString(t *testing.T) {
+	const libpqOptions = "target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=3000 keepalives_idle=2 " +
+		"keepalives_interval=1 keepalives_count=3"
 	for _, tt := range []struct{ address, engine, fence, want string }{
 		{"db2:5432", "postgres", "kernel", "host=db1,db2 " + libpqOptions},
 		{"[fd00::2]:5433", "postgres", "kernel", "host=db1,fd00::2 port=5432,5433 " + libpqOptions},

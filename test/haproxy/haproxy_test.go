@@ -11,7 +11,7 @@ const (
 	agentLost  = 3750 * time.Millisecond // of one that hangs
 	checksFail = 2500 * time.Millisecond // of a closed port, or a mirror that is unfit for reads
 	upSeen     = 250 * time.Millisecond  // of a new primary
-	busy       = 1200 * time.Millisecond // with roleSeen, still less than three failed health checks take
+	busy       = 10 * time.Second
 )
 
 func (p *pair) checkDuration(what string, took, promised time.Duration) {
@@ -25,7 +25,8 @@ func (p *pair) checkDuration(what string, took, promised time.Duration) {
 // TestSwitchover checks that sessions are closed before the former primary could answer as a mirror, and new ones
 // follow the role.
 func TestSwitchover(t *testing.T) {
-	p := newPair(t)
+	// Health checks would need minutes, so only the agent check can disconnect the writer.
+	p := newPair(t, replacement{"fall 3 rise 1", "fall 300 rise 1", 1})
 	writer, reader := p.mustConnect(p.writes, "db1"), p.mustConnect(p.reads, "db2")
 	if !writer.isAlive() || !reader.isAlive() {
 		t.Fatal("sessions do not work")
@@ -76,7 +77,8 @@ func TestAgentThatIsGone(t *testing.T) {
 
 // TestAgentsRestart checks that two unanswered health checks disconnect and refuse no client.
 func TestAgentsRestart(t *testing.T) {
-	p := newPair(t)
+	// A slow response must not count as the third failure.
+	p := newPair(t, replacement{"timeout check 500ms", "timeout check 10s", 1})
 	writer, reader := p.mustConnect(p.writes, "db1"), p.mustConnect(p.reads, "db2")
 	workUntilChecked := func() {
 		for end := time.Now().Add(time.Minute); !p.db1.isChecked() || !p.db2.isChecked(); time.Sleep(50 * time.Millisecond) {

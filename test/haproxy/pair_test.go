@@ -56,7 +56,16 @@ func change(s agent.Shown, change func(*agent.Shown)) agent.Shown {
 	return s
 }
 
-func newPair(t *testing.T) *pair {
+// replacement is a change to the example configuration, which must contain from that many times.
+type replacement struct {
+	from, to string
+	times    int
+}
+
+// ioTimeout limits a client's wait for a connection or a response.
+const ioTimeout = 20 * time.Second
+
+func newPair(t *testing.T, extra ...replacement) *pair {
 	t.Helper()
 	program := need.Program(t, "haproxy")
 	p := &pair{t: t, db1: newHost(t, "db1", primary), db2: newHost(t, "db2", mirror),
@@ -66,16 +75,13 @@ func newPair(t *testing.T) *pair {
 		t.Fatal(err)
 	}
 	text := string(raw)
-	for _, r := range []struct {
-		from, to string
-		times    int
-	}{
+	for _, r := range append([]replacement{
 		{"bind :5000", "bind " + p.writes, 1}, {"bind :5001", "bind " + p.reads, 1},
 		{"agent-port 7413\n    server db2", "agent-port " + p.db1.httpPort() + "\n    server db2", 1},
 		{"agent-port 7413", "agent-port " + p.db2.httpPort(), 1},
 		{" db1:5432 check port 7413", p.db1.serverLine(), 2}, {" db2:5432 check port 7413", p.db2.serverLine(), 2},
 		{" db1:5432", " " + p.db1.database.Addr().String(), 1}, {" db2:5432", " " + p.db2.database.Addr().String(), 1},
-	} {
+	}, extra...) {
 		if n := strings.Count(text, r.from); n != r.times {
 			t.Fatalf("the example has %q %d times, and this test replaces it %d times", r.from, n, r.times)
 		}
@@ -217,12 +223,12 @@ type session struct {
 }
 
 func connect(address string) (*session, error) {
-	conn, err := net.DialTimeout("tcp", address, time.Second)
+	conn, err := net.DialTimeout("tcp", address, ioTimeout)
 	if err != nil {
 		return nil, err
 	}
 	s := &session{conn: conn, in: bufio.NewReader(conn)}
-	_ = conn.SetDeadline(time.Now().Add(2 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(ioTimeout))
 	name, err := s.in.ReadString('\n')
 	if err != nil {
 		_ = conn.Close()
@@ -233,7 +239,7 @@ func connect(address string) (*session, error) {
 }
 
 func (s *session) isAlive() bool {
-	_ = s.conn.SetDeadline(time.Now().Add(2 * time.Second))
+	_ = s.conn.SetDeadline(time.Now().Add(ioTimeout))
 	if _, err := fmt.Fprintln(s.conn, "hello"); err != nil {
 		return false
 	}

@@ -96,6 +96,9 @@ func (c *Console) resolveAction(r *http.Request) (*confirmData, error) {
 
 // confirmPage shows an action's dry run and its confirmation form.
 func (c *Console) confirmPage(r *http.Request) (page, error) {
+	if c.awaitSnapshot(r.Context()).lacksLeader() {
+		return noLeaderPage("Action unavailable"), nil
+	}
 	return c.dryRun(r, "", "")
 }
 

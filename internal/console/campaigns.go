@@ -23,7 +23,28 @@ type campaignRow struct {
 	UnderWay        bool
 }
 
+// explainWaitingSteps adds the state of degraded pairs to their waiting steps, for which the witness stores no reason.
+func explainWaitingSteps(m *witnessv1.Campaign, seen *snapshot) {
+	if !seen.isCurrent() {
+		return
+	}
+	notes := map[string]string{}
+	for _, e := range seen.pairs {
+		if e.State.Level != view.Fine && e.State.Note != "" {
+			notes[e.GetName()] = e.State.Word + ": " + e.State.Note
+		}
+	}
+	for _, s := range m.GetSteps() {
+		if s.GetState() == witnessv1.CampaignState_CAMPAIGN_STATE_WAITING && s.GetDetail() == "" && !s.GetReplica() {
+			s.Detail = notes[s.GetPair()]
+		}
+	}
+}
+
 func (c *Console) campaignRow(m *witnessv1.Campaign) campaignRow {
+	if m.GetOutcome() == nil {
+		explainWaitingSteps(m, c.cachedSnapshot())
+	}
 	o := campaignRow{
 		ID: m.GetId(), Path: campaignPath(m), Title: m.GetTitle(), Begun: c.view.Begun(m), UnderWay: m.GetOutcome() == nil,
 		Progress: table.Cell{Text: view.Progress(m), Style: view.CampaignStyle(m)}, Steps: view.Steps(m).Clean(),
@@ -82,6 +103,9 @@ func (c *Console) fetchCampaign(ctx context.Context, id string) (*witnessv1.Camp
 
 // campaignPage shows a campaign's progress and its blocked steps.
 func (c *Console) campaignPage(r *http.Request) (page, error) {
+	if c.awaitSnapshot(r.Context()).lacksLeader() {
+		return noLeaderPage("Campaign"), nil
+	}
 	m, err := c.fetchCampaign(r.Context(), r.PathValue("campaign"))
 	if err != nil {
 		return page{}, err

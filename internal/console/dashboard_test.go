@@ -73,9 +73,22 @@ func TestOpenedWithoutQuorum(t *testing.T) {
 			b.expectNoGreen(path, "stored state")
 			b.expectAbsent(path, `class="button"`, "unreachable", ">accepts writes")
 		}
+		for _, path := range []string{"/campaigns/x", "/hosts/db1/drain", "/pairs/till/switchover"} {
+			if page := b.sendRequest(http.MethodGet, path, nil).Body.String(); !strings.Contains(page, "nothing can be changed") {
+				t.Errorf("%s does not explain the missing leader:\n%s", path, page)
+			}
+		}
 		if took := time.Since(start); took > 0 {
 			t.Errorf("the pages waited %v for a leader", took)
 		}
+	})
+}
+
+func TestWaitingStepShowsThePairsState(t *testing.T) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{nodetest.Pair("till", nodetest.Exposed)}, func(b *browser) {
+		steps := []*witnessv1.CampaignStep{{Pair: "till", Host: "db1", State: witnessv1.CampaignState_CAMPAIGN_STATE_WAITING}}
+		b.Say("ListCampaigns", &witnessv1.ListCampaignsResponse{Campaigns: []*witnessv1.Campaign{{Id: "x", Steps: steps}}})
+		b.expectPage("/campaigns/x", "waiting", "exposed: ")
 	})
 }
 

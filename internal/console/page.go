@@ -131,6 +131,13 @@ func plural(n int, one, many string) string {
 	return formatCount(n) + " " + many
 }
 
+// noLeaderPage replaces a page that only a leader can provide.
+func noLeaderPage(title string) page {
+	return page{Template: "error", Title: title, Status: http.StatusBadGateway,
+		Data: "The witness has no leader, so campaigns wait and nothing can be changed. " +
+			"Bring back a majority of the nodes listed on the Witness page."}
+}
+
 // pageHandler returns a handler that renders a page or its error.
 func (c *Console) pageHandler(compose func(*http.Request) (page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {

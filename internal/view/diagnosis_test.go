@@ -99,7 +99,7 @@ func TestEventsAvoidProtocolWords(t *testing.T) {
 		"epoch 7 was released while only db1 had all commits", "forced failover: release (fenced)",
 		"step release took longer than 30s (right is sole: the mirror may lack acknowledged commits)",
 	} {
-		if got := plain(0).Event(&witnessv1.Event{Cause: cause}); protocolWord.MatchString(got) {
+		if got := plain(0).Event(&witnessv1.Event{Kind: "PROCEDURE_FAILED", Cause: cause}); protocolWord.MatchString(got) {
 			t.Errorf("got %s", got)
 		}
 	}

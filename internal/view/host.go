@@ -136,6 +136,9 @@ func HostsOf(pairs []*witnessv1.Pair, more *witnessv1.ListCampaignsResponse, clu
 // Note returns the NOTE column of a host.
 func (h *Host) Note() table.Cell {
 	notes := slices.DeleteFunc([]string{h.duplicate, h.Silence(), h.Drained}, func(s string) bool { return s == "" })
+	if h.Drained != "" && h.Primaries > 0 { // the mark is set before the primaries move
+		notes = append(notes, "not safe to stop: it still runs a primary")
+	}
 	c := table.Cell{Text: strings.Join(notes, "; "), Style: table.Warn}
 	switch {
 	case h.Silent || h.duplicate != "":

@@ -6,16 +6,20 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"runtime"
+	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
-// benchScale and benchClients are pgbench's options.
-const benchScale, benchClients = 10, 8
+// benchScale, benchClients and benchRate are pgbench's options. Two cores sustain the rate, in transactions per second.
+const benchScale, benchClients, benchRate = 10, 8, 500
 
-// compareThroughput prints what being armed costs. The same two server processes run every turn, in the order armed,
-// plain, plain, armed, so that neither their history nor a steady drift of the machine favors one side.
+// compareThroughput prints what being armed costs, as CPU time for each transaction at a fixed rate. That varies much
+// less than the highest rate does. The same two server processes run every turn, in the order armed, plain, plain,
+// armed, so that neither their history nor a steady drift of the machine favors one side.
 func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 	if err := l.retirePatroni(ctx); err != nil {
 		return err
@@ -33,7 +37,7 @@ func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 	if err := l.awaitArmed(ctx); err != nil {
 		return err
 	}
-	tps, armed := map[bool][]float64{}, true
+	cpu, armed := map[bool][]float64{}, true
 	var differences []float64
 	for run := range runs {
 		first, err := l.runTurn(ctx, armed, seconds)
@@ -52,15 +56,17 @@ func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 		if err != nil {
 			return err
 		}
-		tps[!armed], tps[armed] = append(tps[!armed], first), append(tps[armed], second)
-		differences = append(differences, tps[false][run]-tps[true][run])
-		fmt.Fprintf(os.Stderr, "run %d: plain %.0f, armed %.0f tps\n", run+1, tps[false][run], tps[true][run])
+		cpu[!armed], cpu[armed] = append(cpu[!armed], first), append(cpu[armed], second)
+		differences = append(differences, cpu[true][run]-cpu[false][run])
+		fmt.Fprintf(os.Stderr, "run %d: plain %.0f, armed %.0f µs\n", run+1, cpu[false][run], cpu[true][run])
 	}
-	plain, _ := estimateMean(tps[false])
+	plain, _ := estimateMean(cpu[false])
 	cost, margin := estimateMean(differences)
-	fmt.Printf("pgbench, scale %d, %d clients, %d turns of %d s each\n", benchScale, benchClients, runs, seconds)
-	fmt.Printf("plain synchronous replication: %.0f tps\narmed: %.0f tps\n", plain, plain-cost)
-	fmt.Printf("cost of being armed: %.1f %% ± %.1f (95 %% confidence)\n", 100*cost/plain, 100*margin/plain)
+	fmt.Printf("pgbench, scale %d, %d clients, %d tps, %d turns of %d s each\n",
+		benchScale, benchClients, benchRate, runs, seconds)
+	fmt.Printf("CPU for each transaction: %.0f µs with plain synchronous replication, %.0f µs armed\n", plain, plain+cost)
+	fmt.Printf("cost of being armed: %.1f %% ± %.1f (95 %% confidence), or %.3f cores for both hosts\n",
+		100*cost/plain, 100*margin/plain, cost*benchRate/1e6)
 	return nil
 }
 
@@ -90,15 +96,19 @@ func (l *lab) setArmed(ctx context.Context, armed bool) error {
 		l.hosts[0].FlushFilter(), l.hosts[1].FlushFilter())
 }
 
-// runTurn returns pgbench's transactions per second. It fails if the turn did not measure what it should.
-func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (tps float64, err error) {
+// runTurn returns the CPU time for each transaction, in µs. It fails if the turn did not measure what it should.
+func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (float64, error) {
 	primary := l.hosts[0]
 	before, err := l.Get(ctx, pairName)
 	if err != nil {
 		return 0, err
 	}
-	out, err := l.output(ctx, fmt.Sprintf("pgbench -h %s -U postgres -n -c %d -T %d postgres | grep ^tps",
-		primary.Machine().Address(), benchClients, seconds))
+	// With a fixed seed and count, every turn has the same transactions at the same times.
+	perClient := seconds * benchRate / benchClients
+	cpu, err := l.measureCPU(func() error {
+		return l.run(ctx, fmt.Sprintf("pgbench -h %s -U postgres -n -c %d -R %d -t %d --random-seed 1 postgres",
+			primary.Machine().Address(), benchClients, benchRate, perClient))
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -109,10 +119,41 @@ func (l *lab) runTurn(ctx context.Context, armed bool, seconds int) (tps float64
 	if armed && (after.GetRight() != witnessv1.Right_RIGHT_LEASED || after.GetRevision() != before.GetRevision()) {
 		return 0, errors.New("the pair was not armed throughout the turn")
 	}
-	_, err = fmt.Sscanf(out, "tps = %f", &tps)
 	// A server that the agent had restarted would have its configuration file.
-	return tps, errors.Join(err, checkSynchronous(ctx, primary),
+	return float64(cpu.Microseconds()) / float64(perClient*benchClients), errors.Join(checkSynchronous(ctx, primary),
 		primary.CheckSQL(ctx, "show config_file", dataDir(primary)+"/postgresql.conf"))
+}
+
+// measureCPU returns the CPU time of the whole machine during work, so that the kernel's packet filter counts too.
+// It leaves out the witness, which runs elsewhere in production.
+func (l *lab) measureCPU(work func() error) (time.Duration, error) {
+	began := time.Now()
+	before, errBefore := l.readExcludedCPU()
+	err := work()
+	after, errAfter := l.readExcludedCPU()
+	return time.Since(began)*time.Duration(runtime.NumCPU()) - (after - before), errors.Join(errBefore, err, errAfter)
+}
+
+// readExcludedCPU returns how long the CPUs were idle or ran the witness. The kernel measures idle time exactly, but
+// only samples busy time.
+func (l *lab) readExcludedCPU() (time.Duration, error) {
+	stat, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, err
+	}
+	var busy, idle, ioWait int64
+	if _, err := fmt.Sscanf(string(stat), "cpu %d %d %d %d %d", &busy, &busy, &busy, &idle, &ioWait); err != nil {
+		return 0, fmt.Errorf("parse /proc/stat: %w", err)
+	}
+	sum := time.Duration(idle+ioWait) * 10 * time.Millisecond
+	for _, n := range l.Nodes {
+		own, _, err := fleet.CPUTime(n.Pid())
+		if err != nil {
+			return 0, err
+		}
+		sum += own
+	}
+	return sum, nil
 }
 
 // estimateMean returns the mean of at least two samples, and half the width of its 95 % confidence interval.

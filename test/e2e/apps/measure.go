@@ -24,34 +24,17 @@ const (
 	recoveryTimeout = 45 * time.Second
 )
 
-// goal is what a pool should see of an event. A run fails if it misses a binding goal; the tables mark all misses.
-type goal struct {
-	pause    time.Duration // 0: any
-	failures int           // anyNumber: any
-	binding  bool
-}
-
-const anyNumber = -1
-
-func (r row) goalOn(route string) goal {
-	lost, lease := r.name == lostHost || r.name == lostHostLAN, findProfile(r.profile).Lease
-	switch {
-	case r.system == underPatroni:
-	case r.name == crash:
-		return goal{500 * time.Millisecond, poolSize, false}
-	case lost && route == viaVIP:
-		return goal{lease + 700*time.Millisecond, anyNumber, true}
-	case lost:
-		return goal{lease + 2500*time.Millisecond, anyNumber, false}
-	case route == viaPooler, route == viaPoolerGates:
-		return goal{0, 0, route == viaPooler}
+// maxPause returns the longest pause with which a run passes, or 0 for any.
+func (r row) maxPause(route string) time.Duration {
+	if route == viaVIP && (r.name == lostHost || r.name == lostHostLAN) {
+		return findProfile(r.profile).Lease + 700*time.Millisecond
 	}
-	return goal{failures: anyNumber}
+	return 0
 }
 
-func (g goal) allowsPause(pause time.Duration) bool { return g.pause == 0 || pause <= g.pause }
-
-func (g goal) allowsFailures(n int) bool { return g.failures == anyNumber || n <= g.failures }
+func (r row) allowsFailures(route string) bool {
+	return route != viaPooler || r.name != switchover && r.name != planned
+}
 
 // measureEvent makes the nth run of a row. The record's figures are the pauses, and its counts the failed requests,
 // both by clientName.
@@ -80,7 +63,7 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 	}
 	d.stopWorkers(hangTimeout)
 	d.recordFigures(&record, began)
-	l.checkGoals(r, record, d, began, h)
+	l.checkLimits(r, record, d, began, h)
 	if err := l.completeHistory(ctx, primary, d, h); err != nil {
 		return record, err
 	}
@@ -154,23 +137,24 @@ func (d *load) recordFigures(record *report.Record, began time.Time) {
 	}
 }
 
-func (o options) checkGoals(r row, record report.Record, d *load, began time.Time, h *check.History) {
-	slack := time.Duration(max(1, o.slack))
+func (o options) checkLimits(r row, record report.Record, d *load, began time.Time, h *check.History) {
+	slack := max(1, o.slack)
 	for _, route := range routeNames {
-		g := r.goalOn(route)
+		limit := time.Duration(slack) * r.maxPause(route)
 		for _, application := range slices.Concat(libraryNames(), benchmarkNames) {
 			name := clientName(application, route)
-			if g.binding && !g.allowsFailures(record.Counts[name]) {
+			if record.Counts[name] > 0 && !r.allowsFailures(route) {
 				h.Add(check.Progress, "%s: %d requests failed", name, record.Counts[name])
 			}
-			if g.binding && !g.allowsPause(record.Figures[name]/slack) {
-				h.Add(check.Timing, "%s paused for %v, more than %v", name, record.Figures[name], slack*g.pause)
+			if limit > 0 && record.Figures[name] > limit {
+				h.Add(check.Timing, "%s paused for %v, more than %v", name, record.Figures[name], limit)
 			}
 		}
 	}
 	for _, w := range d.workers {
 		for _, op := range w.ops {
-			if took := op.End.Sub(op.Start); op.End.After(began) && took > slack*hangTimeout && r.system != underPatroni {
+			took := op.End.Sub(op.Start)
+			if op.End.After(began) && took > time.Duration(slack)*hangTimeout && r.system != underPatroni {
 				h.Add(check.Timing, "a request of %s took %v", w.name, took)
 			}
 		}

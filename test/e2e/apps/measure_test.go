@@ -12,7 +12,7 @@ import (
 )
 
 // One request fails after some seconds, and the next commits a second later.
-func TestGoals(t *testing.T) {
+func TestLimits(t *testing.T) {
 	for _, tt := range []struct {
 		event, route string
 		seconds      int64
@@ -20,10 +20,10 @@ func TestGoals(t *testing.T) {
 		findings     int
 	}{
 		{lostHost, viaVIP, 2, "3.00 s, 1 failed", 0},
-		{lostHostLAN, viaVIP, 2, "**3.00 s**, 1 failed", 1},
-		{lostHost, viaGates, 6, "**7.00 s**, 1 failed", 0},
-		{lostHost, viaGates, 11, "**12.00 s**, 1 failed", 1},
-		{planned, viaPooler, 1, "2.00 s, **1 failed**", 1},
+		{lostHostLAN, viaVIP, 2, "3.00 s, 1 failed", 1},
+		{lostHost, viaGates, 6, "7.00 s, 1 failed", 0},
+		{lostHost, viaGates, 11, "12.00 s, 1 failed", 1},
+		{planned, viaPooler, 1, "2.00 s, 1 failed", 1},
 	} {
 		r := listRows(postgres)[slices.IndexFunc(listRows(postgres), func(r row) bool { return r.name == tt.event })]
 		began, failed := time.Unix(0, 0), time.Unix(tt.seconds, 0)
@@ -34,7 +34,7 @@ func TestGoals(t *testing.T) {
 		record := report.Record{Name: r.String(), Figures: map[string]time.Duration{}, Counts: map[string]int{}}
 		d.recordFigures(&record, began)
 		var h check.History
-		options{}.checkGoals(r, record, d, began, &h)
+		options{}.checkLimits(r, record, d, began, &h)
 		page := renderTables([]report.Record{record})
 		if len(h.Findings) != tt.findings || !strings.Contains(page, "| "+tt.cell+" |") {
 			t.Errorf("%+v: got %v and %s", tt, h.Findings, page)

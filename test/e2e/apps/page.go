@@ -48,7 +48,7 @@ func renderTables(records []report.Record) string {
 	for _, r := range records {
 		t.runs[r.Name], commits, lost = append(t.runs[r.Name], r), commits+r.Commits, lost+r.Lost
 	}
-	fmt.Fprintf(t, "\n%d events on %s, commit %s, all on %d cores. Of %d acknowledged commits, %d were lost.\n",
+	fmt.Fprintf(&t.Builder, "\n%d events on %s, commit %s, all on %d cores. Of %d acknowledged commits, %d were lost.\n",
 		len(records), records[0].At.Format(time.DateOnly), records[0].Commit, runtime.NumCPU(), commits, lost)
 	t.writeComparison()
 	t.writeSystem("PostgreSQL", postgres, slices.Concat(libraryNames(), benchmarkNames))
@@ -57,27 +57,29 @@ func renderTables(records []report.Record) string {
 	heading := "\n## Runs that did not pass\n\n"
 	for _, r := range records {
 		if err := r.Err(); err != nil {
-			fmt.Fprintf(t, "%s* %s: %s\n", heading, r.Name, strings.ReplaceAll(err.Error(), "\n", "; "))
+			fmt.Fprintf(&t.Builder, "%s* %s: %s\n", heading, r.Name, strings.ReplaceAll(err.Error(), "\n", "; "))
 			heading = ""
 		}
 	}
 	return t.String()
 }
 
-func (t *tables) writeLine(cells ...string) { fmt.Fprintf(t, "| %s |\n", strings.Join(cells, " | ")) }
+func (t *tables) writeLine(cells ...string) {
+	fmt.Fprintf(&t.Builder, "| %s |\n", strings.Join(cells, " | "))
+}
 
 func (t *tables) writeHeader(cells ...string) {
 	t.writeLine(cells...)
-	fmt.Fprintf(t, "|%s\n", strings.Repeat("---|", len(cells)))
+	fmt.Fprintf(&t.Builder, "|%s\n", strings.Repeat("---|", len(cells)))
 }
 
 func (t *tables) writeComparison() {
-	fmt.Fprint(t, "\n## Compared with Patroni\n\n",
+	fmt.Fprint(&t.Builder, "\n## Compared with Patroni\n\n",
 		"The longest pause of the four pools on PostgreSQL, and the sum of their failed requests.\n\n")
 	t.writeHeader("event", viaPooler, viaVIP, viaHAProxy, "tuned Patroni, HAProxy")
 	for _, r := range listRows(postgres) {
 		cell := func(system, route string) string {
-			return t.formatCell(row{system, r.event}, route, goal{failures: anyNumber}, libraryNames()...)
+			return t.formatCell(row{system, r.event}, route, libraryNames()...)
 		}
 		if r.name != planned {
 			t.writeLine(r.title, cell(postgres, viaPooler), cell(postgres, viaVIP), cell(postgres, viaHAProxy),
@@ -87,14 +89,14 @@ func (t *tables) writeComparison() {
 }
 
 func (t *tables) writeSystem(title, system string, applications []string) {
-	fmt.Fprintf(t, "\n## %s\n\n", title)
+	fmt.Fprintf(&t.Builder, "\n## %s\n\n", title)
 	t.writeHeader(append([]string{"event (runs)", "route"}, applications...)...)
 	for _, r := range listRows(system) {
 		label := fmt.Sprintf("%s (%d)", r.title, len(t.runs[r.String()]))
 		for _, route := range routeNames {
 			var cells []string
 			for _, application := range applications {
-				cells = append(cells, t.formatCell(r, route, r.goalOn(route), application))
+				cells = append(cells, t.formatCell(r, route, application))
 			}
 			if strings.Join(cells, "") != "" {
 				t.writeLine(append([]string{label, route}, cells...)...)
@@ -106,7 +108,7 @@ func (t *tables) writeSystem(title, system string, applications []string) {
 
 // formatCell returns the median pause and the failed requests: of the worst run, or of all runs of planned work. It is
 // empty if nothing was measured.
-func (t *tables) formatCell(r row, route string, g goal, applications ...string) string {
+func (t *tables) formatCell(r row, route string, applications ...string) string {
 	var pauses []time.Duration
 	worst, total := 0, 0
 	for _, run := range t.runs[r.String()] {
@@ -124,19 +126,10 @@ func (t *tables) formatCell(r row, route string, g goal, applications ...string)
 		return ""
 	}
 	if slices.Contains(benchmarkNames, applications[0]) {
-		return markMissed(fmt.Sprint(total, " aborted"), g.allowsFailures(worst))
+		return fmt.Sprint(total, " aborted")
 	}
 	if r.name == planned {
 		worst = total
 	}
-	median := pauses[len(pauses)/2]
-	return markMissed(fmt.Sprintf("%.2f s", median.Seconds()), g.allowsPause(median)) + ", " +
-		markMissed(fmt.Sprint(worst, " failed"), g.allowsFailures(worst))
-}
-
-func markMissed(text string, met bool) string {
-	if met {
-		return text
-	}
-	return "**" + text + "**"
+	return fmt.Sprintf("%.2f s, %d failed", pauses[len(pauses)/2].Seconds(), worst)
 }

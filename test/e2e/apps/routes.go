@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/deploy"
 	"github.com/witnessd/witnessd/internal/clientconfig"
 	"github.com/witnessd/witnessd/internal/timing"
 	"github.com/witnessd/witnessd/test/fleet"
@@ -110,11 +111,7 @@ func (l *lab) formatHAProxy(p clientconfig.Pair) (string, error) {
 		text, err := os.ReadFile(testdata + "patroni-haproxy.cfg")
 		return os.Expand(string(text), func(host string) string { return l.Host(host).Database }), err
 	}
-	example, err := os.ReadFile("deploy/haproxy/haproxy.cfg")
-	if err != nil {
-		return "", err
-	}
-	return clientconfig.HAProxy(p, string(example))
+	return clientconfig.HAProxy(p, deploy.HAProxyConfig)
 }
 
 // startPoolers starts one PgBouncer in front of the VIP and one in front of the gates, and tells the agents.

@@ -70,6 +70,7 @@ func (e *Engine) FinishTransactions(ctx context.Context, timeout time.Duration) 
 	ctx, cancel := context.WithTimeout(ctx, timeout+listBackendsTimeout)
 	defer cancel()
 	r.Asked.Store(true)
+	e.closeOwnSessions(ctx, e.actionConn)
 	if err := r.Send(unix.SIGTERM); err != nil {
 		return 0, err
 	}

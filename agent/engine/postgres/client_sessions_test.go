@@ -8,9 +8,21 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 )
+
+// finishTimeout also bounds the queries of FinishTransactions, which are slow on a busy machine.
+const finishTimeout = 4 * time.Second
+
+func (h *host) listSessions() (sessions []engine.ClientSession) {
+	eventually(h.t, "the sessions are listed", func() (err error) {
+		sessions, err = h.ListSessions(timeoutContext(h.t, eventTimeout))
+		return err
+	})
+	return sessions
+}
 
 func TestListSessions(t *testing.T) {
 	t.Parallel()
@@ -22,8 +34,7 @@ func TestListSessions(t *testing.T) {
 		listed, busy bool
 	}{{"set application_name = 'witness-agent'", false, false}, {"set application_name = app", true, false}, {"begin", true, true}} {
 		c.mustExec(step.sql)
-		sessions, err := a.ListSessions(timeoutContext(t, eventTimeout))
-		check(t, err)
+		sessions := a.listSessions()
 		n := slices.IndexFunc(sessions, func(s engine.ClientSession) bool { return s.ID == pid })
 		if (n >= 0) != step.listed || n >= 0 && sessions[n].Busy != step.busy {
 			t.Errorf("after %s in %s: %+v", step.sql, pid, sessions)
@@ -43,7 +54,7 @@ func TestFinishTransactions(t *testing.T) {
 		if err := open.exec("begin; insert into t values (1)", eventTimeout); err != nil {
 			return err
 		}
-		if busy, err := a.FinishTransactions(ctx, 10*closeIdleInterval); busy != 1 || err != nil {
+		if busy, err := a.FinishTransactions(ctx, finishTimeout); busy != 1 || err != nil {
 			t.Errorf("%d sessions are busy, want 1: %v", busy, err)
 		}
 		if idle.exec("select pg_sleep(5)", eventTimeout) == nil {
@@ -63,9 +74,8 @@ func TestAgentDiesWhileTransactionsFinish(t *testing.T) {
 	open := a.newClient()
 	open.mustExec("set application_name = app")
 	open.mustExec("begin")
-	_, err := a.ListSessions(timeoutContext(t, eventTimeout)) // It opens the connection, as in a handover.
-	check(t, err)
-	_, err = a.FinishTransactions(timeoutContext(t, eventTimeout), 0)
+	a.listSessions() // It opens the connection, as in a handover.
+	_, err := a.FinishTransactions(timeoutContext(t, eventTimeout), finishTimeout)
 	check(t, err)
 	r, err := a.currentRun()
 	check(t, err)

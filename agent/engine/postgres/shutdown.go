@@ -18,6 +18,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -59,14 +60,18 @@ func (e *Engine) stopServer(ctx context.Context, r *postmaster.Run) error {
 // shutDown requests a fast shutdown and waits for the shutdown checkpoint. flushed means that a checkpoint has just
 // finished, so a delay with no other session left is a hung sender of the mirror, not a slow disk.
 func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) error {
-	r.Asked.Store(true)
+	wasStopping := r.Asked.Swap(true)
 	ctx, cancel := context.WithTimeoutCause(ctx, stopTimeout, errStillThere)
 	defer cancel()
 	all, err := e.listBackends(ctx, r)
 	if err != nil {
 		e.log.DebugContext(ctx, "could not list the sessions", slog.Any("error", err))
 	}
-	e.closeOwnSessions(ctx)
+	if wasStopping {
+		e.actionConn.Disconnect(ctx) // Clients are already refused, so a delay would be downtime.
+	} else {
+		e.closeOwnSessions(ctx, nil)
+	}
 	if err := r.Send(unix.SIGINT); err != nil {
 		return err
 	}
@@ -109,12 +114,14 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 }
 
 // closeOwnSessions lets the agent's idle sessions exit while clients can still write, because the shutdown checkpoint
-// waits for every session.
-func (e *Engine) closeOwnSessions(ctx context.Context) {
+// waits for every session. except may be nil.
+func (e *Engine) closeOwnSessions(ctx context.Context, except *instance.Session) {
 	const exitDelay = 15 * time.Millisecond
 	e.checkPause.Begin()
 	for _, s := range e.sessions() {
-		s.Disconnect(ctx)
+		if s != except {
+			s.Disconnect(ctx)
+		}
 	}
 	_ = clock.Sleep(ctx, exitDelay)
 }

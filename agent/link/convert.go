@@ -100,7 +100,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 }
 
 func encodeSessionsCut(c SessionsCut) *witnessv1.SessionsCut {
-	if c.Epoch == 0 {
+	if c == (SessionsCut{}) {
 		return nil
 	}
 	return &witnessv1.SessionsCut{Epoch: uint64(c.Epoch), Sessions: c.Sessions, Busy: c.Busy}

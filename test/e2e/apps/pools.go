@@ -14,12 +14,8 @@ import (
 	"github.com/witnessd/witnessd/test/internal/program"
 )
 
-const (
-	// poolSize is the number of connections that the programs in testdata give each pool.
-	poolSize = 2
-	// nodeModules is filled by deploy/ci/unpack-node-postgres.
-	nodeModules = "/var/cache/witnessd-tests/node-postgres/usr/share/nodejs"
-)
+// nodeModules is filled by deploy/ci/unpack-node-postgres.
+const nodeModules = "/var/cache/witnessd-tests/node-postgres/usr/share/nodejs"
 
 // libraries are the applications with pools. driver is the name in package clientconfig.
 var libraries = []struct{ name, driver string }{

@@ -21,6 +21,40 @@ func (w *world) wantSiteFailover(t *testing.T) {
 	w.wantRecovery(t)
 }
 
+// TestRevertedSiteStandby loses the north just as the standby's disks go back by more than the limit.
+func TestRevertedSiteStandby(t *testing.T) {
+	play := func(w *world) {
+		revert := w.hosts["s"].snapshotDisks()
+		w.run(3 * siteLimit)
+		revert()
+		w.powerOffHosts(north...)
+		w.bootHosts("s")
+		w.run(3 * siteLimit)
+	}
+	wantUnknownLoss := func(t *testing.T, w *world, primary pair.HostID) {
+		t.Helper()
+		if c := w.record.Cost; w.record.Primary != primary || !c.LossMore {
+			t.Errorf("%s is the primary at a cost of %+v, want %s with an unknown loss", w.record.Primary, c, primary)
+		}
+	}
+	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"a spare is proved to have more: it takes over", func(t *testing.T, w *world) {
+			play(w)
+			wantUnknownLoss(t, w, "t")
+		}},
+		{"the copies cannot be compared: an operator decides", func(t *testing.T, w *world) {
+			w.hosts["s"].db.opaque = true
+			play(w)
+			w.wantRoles(t, "a", "b")
+		}},
+		{"no other copy is left: it takes over", func(t *testing.T, w *world) {
+			w.powerOffHosts("t")
+			play(w)
+			wantUnknownLoss(t, w, "s")
+		}},
+	})
+}
+
 // TestSiteFailover checks rule R24.
 func TestSiteFailover(t *testing.T) {
 	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{

@@ -117,9 +117,33 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 	q.require(rep.Followed == r.Epoch, "standby has replicated in this epoch", ReasonNotFollowing, func() string {
 		return fmt.Sprintf("%s last replicated in epoch %d; the pair is in epoch %d", h, rep.Followed, r.Epoch)
 	})
+	if rep.OnlyMarksChecked { // its disks may have gone back, so the limit on the loss is not proved (rule R27)
+		other := findRivalOfStandby(r, *w, now)
+		q.require(other == "", "no better copy is passed over", ReasonNotFollowing, func() string {
+			if other == "" {
+				return "the spare that has the most would take over"
+			}
+			return fmt.Sprintf("%s has not replicated since it restarted, and %s may have more data", h, other)
+		})
+	}
 	q.requireLoss(rep.SitePromise <= 0, "site lease has expired", ReasonPromiseOutstanding, func() string {
 		return fmt.Sprintf("the site lease that %s granted lasts another %v", h, round(rep.SitePromise))
 	})
+}
+
+// findRivalOfStandby returns a replica that may have more than the site standby, unless a spare is proved to have more.
+func findRivalOfStandby(r Record, w Watch, now Instant) (rival HostID) {
+	standby := describeCopy(r, &w, r.SiteStandby, now)
+	for _, replica := range r.Replicas.All() {
+		switch c := describeCopy(r, &w, replica.Host, now); {
+		case c.Host == standby.Host, !c.Promotable, c.report.Followed != r.Epoch, standby.measureGap(c).excluded:
+		case c.spare && c.outranks(standby):
+			return "" // see chooseSiteTarget
+		default:
+			rival = c.Host
+		}
+	}
+	return rival
 }
 
 // siteArmedText names the site standby, or explains why there is none.
@@ -182,6 +206,9 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 		}
 		plan := PlanReplicaPromotion(r, w, to, now)
 		plan.Toll.Loss, plan.Toll.LossMore = r.Policy.SiteLimit, false
+		if w.lastKnown(r, p.Target).Report.OnlyMarksChecked { // the limit rests on what the standby had confirmed
+			plan.Toll.Loss, plan.Toll.LossMore = 0, true
+		}
 		cause := p.Reason + passedOverText(r, &w, to, now)
 		return propose(r, w, PromoteReplica{To: to, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
 	}

@@ -136,8 +136,8 @@ func findRivalOfStandby(r Record, w Watch, now Instant) (rival HostID) {
 	standby := describeCopy(r, &w, r.SiteStandby, now)
 	for _, replica := range r.Replicas.All() {
 		switch c := describeCopy(r, &w, replica.Host, now); {
-		case c.Host == standby.Host, !c.Promotable, c.report.Followed != r.Epoch, standby.measureGap(c).excluded:
-		case c.spare && c.outranks(standby):
+		case c.Host == standby.Host, !c.Reachable, c.report.Followed != r.Epoch, standby.measureGap(c).excluded:
+		case c.spare && c.Promotable && r.Marks.Since > 0 && c.outranks(standby):
 			return "" // see chooseSiteTarget
 		default:
 			rival = c.Host
@@ -196,17 +196,21 @@ func planSiteFailover(r Record, w Watch, now Instant) (Procedure, bool) {
 func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	p := r.Procedure
 	confirmed := w.knowsRecord(r, p.Target)
+	restarted := w.lastKnown(r, p.Target).Report.OnlyMarksChecked
 	if confirmed && r.SiteStandby == p.Target && maySiteFailOver(r, &w, now) {
 		to := chooseSiteTarget(r, &w, now)
 		if to != p.Target && !w.knowsRecord(r, to) {
 			if !late {
 				return w, nil
 			}
+			if restarted {
+				return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s was not ready within %v", to, p.Timeout))
+			}
 			to = p.Target
 		}
 		plan := PlanReplicaPromotion(r, w, to, now)
 		plan.Toll.Loss, plan.Toll.LossMore = r.Policy.SiteLimit, false
-		if w.lastKnown(r, p.Target).Report.OnlyMarksChecked { // the limit rests on what the standby had confirmed
+		if restarted { // the limit rests on what the standby had confirmed
 			plan.Toll.Loss, plan.Toll.LossMore = 0, true
 		}
 		cause := p.Reason + passedOverText(r, &w, to, now)

@@ -1,14 +1,22 @@
-// Package version reports the release tag, commit and modified flag from Go's build information, in the format
-// used by both the API and the command line.
+// Package version reports the release and the commit of the running binary, in the format used by both the API and
+// the command line. The release number is in the file VERSION, which also names the packages; a build needs no git tag.
 package version
 
 import (
 	"cmp"
+	_ "embed"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
 )
+
+//go:embed VERSION
+var versionFile string
+
+// number returns the release number, such as 1.2.3.
+func number() string { return strings.TrimSpace(versionFile) }
 
 // Build identifies the source of a binary.
 type Build struct {
@@ -31,6 +39,9 @@ const (
 	dirty        = "+dirty"
 )
 
+// pseudoVersion matches the time and commit from which Go derives a version if there is no tag.
+var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
+
 func fromBuildInfo(info *debug.BuildInfo) Build {
 	var b Build
 	for _, s := range info.Settings {
@@ -41,10 +52,11 @@ func fromBuildInfo(info *debug.BuildInfo) Build {
 			b.Modified = s.Value == "true"
 		}
 	}
-	b.Tag = strings.TrimSuffix(info.Main.Version, dirty)
-	// Without a tag, Go derives a pseudo-version from the commit's time and hash.
-	if b.Tag == "(devel)" || b.Commit != "" && strings.HasSuffix(b.Tag, "-"+shortCommit(b.Commit)) {
-		b.Tag = ""
+	module := strings.TrimSuffix(info.Main.Version, dirty)
+	if match := pseudoVersion.FindStringSubmatch(module); match != nil {
+		b.Commit = cmp.Or(b.Commit, match[1]) // go install records the commit nowhere else
+	} else if module != "(devel)" {
+		b.Tag = module
 	}
 	return b
 }
@@ -60,7 +72,7 @@ func (b Build) String() string {
 	case b.Modified:
 		commit += ", modified"
 	}
-	return fmt.Sprintf("%s (%s)", cmp.Or(b.Tag, "unreleased"), commit)
+	return fmt.Sprintf("%s (%s)", cmp.Or(b.Tag, "v"+number()), commit)
 }
 
 // Line returns the output of a program's version command.

@@ -18,7 +18,8 @@ import (
 
 // extraFiles lists the documentation, configuration, alert rules and units that every archive includes.
 var extraFiles = []string{
-	"LICENSE", "README.md", "CHANGELOG.md", "docs", "deploy/config", "deploy/monitoring", "deploy/systemd",
+	"LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md", "docs",
+	"deploy/config", "deploy/monitoring", "deploy/systemd",
 }
 
 func (t target) binaryName(program string) string {

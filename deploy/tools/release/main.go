@@ -4,7 +4,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -18,7 +17,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // A target is a platform to build for. Linux targets also get packages.
@@ -135,7 +133,7 @@ func selectTargets(only string) ([]target, error) {
 
 func (r release) buildTarget(ctx context.Context, t target) error {
 	dir := r.binaryDir(t)
-	if err := compile(ctx, t, dir); err != nil {
+	if err := r.compile(ctx, t, dir); err != nil {
 		return err
 	}
 	if err := r.writeSBOM(t, dir); err != nil {
@@ -147,8 +145,9 @@ func (r release) buildTarget(ctx context.Context, t target) error {
 func (r release) binaryDir(t target) string { return filepath.Join(r.work, t.os+"_"+t.arch) }
 
 // compile builds the target's programs into dir.
-func compile(ctx context.Context, t target, dir string) error {
-	args := []string{"build", "-buildvcs=true", "-trimpath", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
+func (r release) compile(ctx context.Context, t target, dir string) error {
+	stamp := "-buildvcs=" + strconv.FormatBool(r.version.hasCommit())
+	args := []string{"build", stamp, "-trimpath", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
 	for _, program := range t.programs {
 		args = append(args, "./cmd/"+program)
 	}
@@ -159,7 +158,7 @@ func compile(ctx context.Context, t target, dir string) error {
 func (r release) generateDocs(ctx context.Context) error {
 	here := target{runtime.GOOS, runtime.GOARCH, programs}
 	dir := filepath.Join(r.work, "here")
-	if err := compile(ctx, here, dir); err != nil {
+	if err := r.compile(ctx, here, dir); err != nil {
 		return err
 	}
 	for _, name := range programs {
@@ -182,50 +181,6 @@ func (r release) generateDocs(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// A version identifies a build. Between releases it is the last tag plus the commit's time and hash, so that
-// package managers treat a later build as an upgrade.
-type version struct {
-	tag    string // 1.2.3, or 1.3.0-rc.1 for a release candidate
-	suffix string // 20261221175500.0123456789ab; empty for a tagged release
-	time   time.Time
-}
-
-// String returns a form that dpkg and rpm sort correctly: 1.3.0~rc.1 before 1.3.0, and 1.2.3+... after 1.2.3.
-func (v version) String() string {
-	s := strings.Replace(v.tag, "-", "~", 1)
-	if v.suffix != "" {
-		s += "+" + v.suffix
-	}
-	return s
-}
-
-func readVersion(ctx context.Context) (version, error) {
-	head, err := captureOutput(ctx, "git", "log", "-1", "--format=%ct %H")
-	if err != nil {
-		return version{}, err
-	}
-	seconds, commit, _ := strings.Cut(strings.TrimSpace(string(head)), " ")
-	at, err := strconv.ParseInt(seconds, 10, 64)
-	if err != nil {
-		return version{}, fmt.Errorf("read the time of the commit: %w", err)
-	}
-	changed, err := captureOutput(ctx, "git", "status", "--porcelain")
-	if err != nil {
-		return version{}, err
-	}
-	// An error means that there is no tag yet.
-	tag, _ := captureOutput(ctx, "git", "describe", "--tags", "--abbrev=0", "--match=v[0-9]*")
-	exact, _ := captureOutput(ctx, "git", "describe", "--tags", "--exact-match", "--match=v[0-9]*")
-	v := version{tag: cmp.Or(strings.TrimPrefix(strings.TrimSpace(string(tag)), "v"), "0.0.0"), time: time.Unix(at, 0).UTC()}
-	if len(exact) == 0 || len(changed) > 0 {
-		v.suffix = v.time.Format("20060102150405") + "." + commit[:12]
-	}
-	if len(changed) > 0 {
-		v.suffix += ".modified"
-	}
-	return v, nil
 }
 
 // run runs a command. If the command fails, the error includes its output.

@@ -6,21 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
-
-func TestVersion(t *testing.T) {
-	for want, v := range map[string]version{
-		"1.2.3":                                {tag: "1.2.3"},
-		"1.3.0~rc.1":                           {tag: "1.3.0-rc.1"},
-		"1.2.3+20261221175500.0123456789ab":    {tag: "1.2.3", suffix: "20261221175500.0123456789ab"},
-		"1.3.0~rc.1+20261221175500.0123456789": {tag: "1.3.0-rc.1", suffix: "20261221175500.0123456789", time: time.Now()},
-	} {
-		if got := v.String(); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-}
 
 // TestManPage uses the real program, whose help has grouped commands and lists that are not commands.
 func TestManPage(t *testing.T) {

@@ -54,7 +54,8 @@ func createKey(t *testing.T, name, algorithm, lifetime string) {
 
 // buildPlaceholders returns the directory of an early release for all targets, with text files as programs.
 func buildPlaceholders(t *testing.T, key string) string {
-	r := release{version: version{tag: "0.0.0-rc.1", time: time.Unix(1700000000, 0)}, out: t.TempDir(), work: t.TempDir()}
+	early := version{number: "0.0.0-rc.1", time: time.Unix(1700000000, 0)}
+	r := release{version: early, out: t.TempDir(), work: t.TempDir()}
 	if key != "" {
 		var err error
 		r.key, err = findKey(t.Context(), key, r.version.time)

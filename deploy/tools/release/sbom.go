@@ -37,7 +37,8 @@ func (r release) writeSBOM(t target, dir string) error {
 		if err != nil {
 			return fmt.Errorf("read the build information of %s: %w", program, err)
 		}
-		if !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "vcs.revision" }) {
+		stamped := slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "vcs.revision" })
+		if r.version.hasCommit() && !stamped {
 			return fmt.Errorf("%s has no VCS revision: Go embeds none in a git worktree, so build in a clone", program)
 		}
 		add(program, r.version.String(), program, cyclonedx.ComponentTypeApplication)

@@ -87,7 +87,7 @@ func (m *hostSummary) addPair(e *entry) {
 		if h.GetHost() != m.Name {
 			continue
 		}
-		m.Agent = cmp.Or(h.GetAgent().GetVersion(), m.Agent)
+		m.Agent = cmp.Or(oldtext.Version(h.GetAgent().GetVersion()), m.Agent)
 		r := h.GetReport()
 		if level := cmp.Or(r.GetFenceLevel(), "none"); h.GetHeard() && !slices.Contains(m.Fences, level) {
 			m.Fences = append(m.Fences, level)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -80,7 +81,7 @@ func Versions(s *witnessv1.GetStatusResponse) table.Cell {
 	var versions []string
 	nodes := map[string][]string{}
 	for _, n := range s.GetNodes() {
-		if version := cmp.Or(n.GetVersion(), "an unknown version"); n.GetReachable() {
+		if version := cmp.Or(oldtext.Version(n.GetVersion()), "an unknown version"); n.GetReachable() {
 			if nodes[version] == nil {
 				versions = append(versions, version)
 			}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/clientconfig"
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -223,7 +224,7 @@ func softwareText(p *witnessv1.Pair) string {
 	}
 	return fmt.Sprintf("%s version %s; agent version %s", cmp.Or(findMember(p, p.GetPrimary()).GetEngine(), "database"),
 		versions(primary.GetReport().GetEngine().GetServerVersion(), mirror.GetReport().GetEngine().GetServerVersion()),
-		versions(primary.GetAgent().GetVersion(), mirror.GetAgent().GetVersion()))
+		versions(oldtext.Version(primary.GetAgent().GetVersion()), oldtext.Version(mirror.GetAgent().GetVersion())))
 }
 
 // ConnectionString returns the libpq connection string of a PostgreSQL pair, with every host that can become its

@@ -265,6 +265,8 @@ func TestStatusVersions(t *testing.T) {
 	status("w1, w2 run v1.2.3 (0123456789ab)")
 	s.Nodes[1].Version = "v1.2.4 (ba9876543210, modified)"
 	status("DIFFERENT VERSIONS: w1 runs v1.2.3 (0123456789ab); w2 runs v1.2.4 (ba9876543210, modified)")
+	s.Nodes[1].Version = "unreleased (a78fe27b1edc)"
+	status("w2 runs v0.3.0 (a78fe27b1edc)")
 }
 
 // TestStatusCertificates checks that both problems of a node are shown.

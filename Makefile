@@ -45,8 +45,8 @@ endif
 demo-sites: ## a pair with spares in a second site (ENGINE as for demo)
 	$(EXPLORE) -demo -run sites -engine $(or $(ENGINE),demo)
 
-# The version is that of the commit's tag. Without one it is the last release's with the commit's time and name behind it,
-# 1.2.3+20261221175500.0123456789ab, and 0.0.0+... before the first. KEY=name signs with GnuPG.
+# The version is that of internal/version/VERSION. In a clone, the commit's time and hash follow it:
+# 1.2.3+20261221175500.0123456789ab. KEY=name signs with GnuPG.
 release: ## packages and archives, into bin/release/ (ONLY=linux/amd64 KEY=name)
 	go build -C deploy/tools/release -o '$(CURDIR)/bin/make-release' .
 	bin/make-release -only '$(ONLY)' -key '$(KEY)'

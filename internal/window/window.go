@@ -45,9 +45,15 @@ func Parse(text string) (w Window, ok bool) {
 // Length returns how long the window stays open.
 func (w Window) Length() time.Duration { return (w.To - w.From + day) % day }
 
-// Opened reports whether the window is open at ms, and if so, since when. Both times are Unix milliseconds.
+// Opened returns when the window last opened, and whether it is still open at ms. Both times are Unix milliseconds.
 func (w Window) Opened(ms int64) (since int64, open bool) {
 	now := time.UnixMilli(ms).UTC()
 	start := now.Add(-w.From).Truncate(day).Add(w.From)
-	return start.UnixMilli(), slices.Contains(w.Days, (int(start.Weekday())+6)%7+1) && now.Sub(start) < w.Length()
+	for range 7 {
+		if slices.Contains(w.Days, (int(start.Weekday())+6)%7+1) {
+			return start.UnixMilli(), now.Sub(start) < w.Length()
+		}
+		start = start.Add(-day)
+	}
+	return 0, false
 }

@@ -31,6 +31,9 @@ func TestWindow(t *testing.T) {
 				t.Errorf("%v at %v: %v, opened %v", test.Window, moment, is, time.UnixMilli(opened).UTC())
 			}
 		}
+		if opened, _ := test.Opened(first + 7*24*3600_000 - 1); opened != first {
+			t.Errorf("%v last opened at %v", test.Window, time.UnixMilli(opened).UTC())
+		}
 		for _, moment := range []int64{first - 1, last + 1000, first - 3*24*3600_000} {
 			if _, is := test.Opened(moment); is {
 				t.Errorf("%v is open at %v", test.Window, time.UnixMilli(moment).UTC())

@@ -137,7 +137,7 @@ func State(r pair.Record) string {
 	switch c := pair.RecordedCondition(&r); {
 	case r.Stage != pair.StageReady:
 		return r.Stage.String()
-	case c.IsBusy():
+	case r.IsBusy():
 		return "changing"
 	case c.Protection == pair.ProtectionPaused:
 		return r.Mode.String()

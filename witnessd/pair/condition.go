@@ -110,11 +110,6 @@ func ConditionOf(r Record, w Watch, now Instant, nodes []Node) Condition {
 	return c
 }
 
-// IsBusy reports whether a procedure occupies the primary and the mirror.
-func (c *Condition) IsBusy() bool {
-	return slices.ContainsFunc(c.Activities, func(a Activity) bool { return a.Kind != 0 && !a.Background })
-}
-
 func (w *Watch) classifyService(r *Record, now Instant) (ServiceState, HostID) {
 	if h := w.findSecondWriter(r, now); h != "" {
 		return ServiceSplit, h

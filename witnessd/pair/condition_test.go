@@ -107,7 +107,7 @@ func TestConditionBesideReclone(t *testing.T) {
 		l.sendAllReports()
 		test.change(l)
 		c := pair.ConditionOf(l.r, l.w, l.now, nil)
-		if c.Service != test.service || c.Protection != test.protection || len(c.Activities) != 1 || c.IsBusy() {
+		if c.Service != test.service || c.Protection != test.protection || len(c.Activities) != 1 || l.r.IsBusy() {
 			t.Errorf("%s: %+v", name, c)
 		}
 	}

@@ -40,6 +40,11 @@ const duplicateLeases = 3
 // sameIncarnation is also true for an agent of an earlier release, which reports none.
 func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 
+// matchesIncarnation reports whether an incarnation needs no admission: it sent this report, or its agent names none.
+func (s *LastReport) matchesIncarnation(incarnation string) bool {
+	return incarnation == "" || s.Heard && sameIncarnation(s.Report.Incarnation, incarnation)
+}
+
 // incumbentOf returns the incarnation for which a host's name is reserved; empty: any may take the name.
 func incumbentOf(r Record, w *Watch, h HostID, now Instant) string {
 	own := w.lastKnown(r, h)
@@ -69,7 +74,7 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 	switch {
 	case rep.Duplicate:
 		return false
-	case rep.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, rep.Incarnation):
+	case own.matchesIncarnation(rep.Incarnation):
 		return true
 	}
 	if holder := incumbentOf(r, w, rep.Host, now); holder != "" {
@@ -90,7 +95,7 @@ func Admits(r Record, w *Watch, rep *Report, now Instant) bool {
 // refuseIncarnation returns the refusal for an incarnation that is not admitted, or false if it is admitted.
 func refuseIncarnation(r Record, w *Watch, e Confirmed) (Answer, bool) {
 	own := w.lastKnown(r, e.Host)
-	if e.Incarnation == "" || own.Heard && sameIncarnation(own.Report.Incarnation, e.Incarnation) {
+	if own.matchesIncarnation(e.Incarnation) {
 		return Answer{}, false
 	}
 	a := Answer{Host: e.Host, Mute: true, Refused: ReasonGrace}

@@ -67,6 +67,9 @@ e2e: ## real servers; needs root (RUN=job|test|row ENGINE= SEED= LIST=1)
 nightly: ## the long suites, for hours; resumes; needs root (RUN=job LIST=1)
 	@$(JOBS) -nightly $(call flag,run,RUN)
 
+results: ## write the finished nightly jobs into docs/reference/results.md
+	@go run ./test/tools/jobs -results
+
 tools: ## install what e2e needs, on Debian 12 (FOR=nightly adds the rest)
 	@deploy/ci/install $(FOR)
 
@@ -127,24 +130,24 @@ macos:
 alerts:
 	cd deploy/monitoring && promtool check rules alerts.yaml pairs.yaml && promtool test rules pairs_test.yaml
 
-# The pages of the failure matrix. Each needs root and resumes from its file in bin/.
+# The failure matrix, with more runs than in nightly. Each needs root and resumes from its file in bin/.
 
-PAGE = $(EXPLORE) -results bin/$@.jsonl -logs bin/$@-logs -doc docs/reference/failure-$@.md
+MATRIX = $(EXPLORE) -results bin/$@.jsonl -logs bin/$@-logs
 
 matrix:
-	$(PAGE) -engine postgres -run pairs,states,soaks -runs $(RUNS) -seeds 100
+	$(MATRIX) -engine postgres -run pairs,states,soaks -runs $(RUNS) -seeds 100
 
 apps:
-	go run ./test/e2e/apps -results bin/apps.jsonl -logs bin/apps-logs -page docs/reference/applications.md
+	go run ./test/e2e/apps -results bin/apps.jsonl -logs bin/apps-logs
 
 matrix-mariadb:
-	$(PAGE) -engine mariadb -run pairs,states,soaks -runs $(RUNS) -seeds 100
+	$(MATRIX) -engine mariadb -run pairs,states,soaks -runs $(RUNS) -seeds 100
 
 matrix-replicas:
-	$(PAGE) -engine postgres -run sites; postgres=$$?; $(PAGE) -engine mariadb -run sites && exit $$postgres
+	$(MATRIX) -engine postgres -run sites; postgres=$$?; $(MATRIX) -engine mariadb -run sites && exit $$postgres
 
 matrix-clusters:
-	go run ./test/e2e/corosync $(seed) -json bin/$@.jsonl -doc docs/reference/failure-$@.md
+	go run ./test/e2e/corosync $(seed) -json bin/$@.jsonl
 
 # Single suites and measurements, which docs/internals/testing.md describes.
 

@@ -132,8 +132,7 @@ func (x *index) hasPathEnding(suffix string) bool {
 	return false
 }
 
-// hasRow reports whether a page of the failure matrix shows a measurement of the row. A final "*" is a wildcard.
+// hasRow reports whether the page of results shows a measurement of the row. A final "*" is a wildcard.
 func (x *index) hasRow(name string) bool {
-	pages := x.files["docs/reference/failure-matrix.md"] + x.files["docs/reference/failure-matrix-mariadb.md"]
-	return strings.Contains(pages, "\n| "+strings.TrimSuffix(name+" |", "* |"))
+	return strings.Contains(x.files["docs/reference/results.md"], "\n| "+strings.TrimSuffix(name+" |", "* |"))
 }

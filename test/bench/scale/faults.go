@@ -29,6 +29,9 @@ func (b *bench) measureEvent(what string, happens func() (time.Time, error)) err
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	took := time.Since(begun)
+	if what != settling {
+		b.table += fmt.Sprintf("| %s | %.1f s |\n", what, took.Seconds())
+	}
 	time.Sleep(lease) // missed renewals only show when leases expire
 	after, err := b.workers.readState(nil)
 	if err != nil {

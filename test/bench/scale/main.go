@@ -58,7 +58,8 @@ type bench struct {
 	workers workers
 	// idleCPU is the CPU time that idle nodes use per second.
 	idleCPU    time.Duration
-	idleMemory int // memory of idle nodes
+	idleMemory int    // memory of idle nodes
+	table      string // the rows for the manual
 }
 
 // step is a scenario that runs after all agents have connected.
@@ -133,12 +134,16 @@ func (b *bench) setUp(ctx context.Context, pairs int) error {
 	if err := b.startWorkers(ctx); err != nil {
 		return err
 	}
-	return b.startHosts(ctx, "new agents come", b.allHosts(), b.pace)
+	return b.startHosts(ctx, "new agents connect", b.allHosts(), b.pace)
 }
 
 // checkOutcome stops the workers, and fails if any primary was stopped or wrongly replaced.
 func (b *bench) checkOutcome() error {
 	s, err := b.workers.readState(nil)
+	if err == nil {
+		err = report.SaveTable(fmt.Sprintf("One run, in which %d primaries stopped and %d failed over needlessly.\n\n%s%s",
+			s.Tally[stopped], s.Tally[moved], report.FormatHeader(fmt.Sprint(len(b.hosts), " hosts"), "result"), b.table))
+	}
 	if s.Tally[stopped]+s.Tally[moved] > 0 {
 		err = errors.Join(err, fmt.Errorf("the witness did not sustain the load: %v", s.Tally))
 	} else if err == nil {

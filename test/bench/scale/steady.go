@@ -70,12 +70,15 @@ func (b *bench) collectGarbage(ctx context.Context) error {
 	return errors.Join(b.workers.collectGarbage(), clock.Sleep(ctx, 5*time.Second))
 }
 
+// settling is the wait between two steps, which the manual leaves out.
+const settling = "99 % of the agents have their second session after"
+
 // waitSettled waits until the agents have opened their second sessions, and collects garbage.
 func (b *bench) waitSettled(ctx context.Context) error {
 	want := len(b.hosts) * 99 / 100
 	now, err := b.workers.readState(nil)
 	if err == nil && now.reserves < want {
-		err = b.measureEvent("99 % of the agents have their second session after", func() (time.Time, error) {
+		err = b.measureEvent(settling, func() (time.Time, error) {
 			return time.Now(), b.waitForCount(ctx, nil, want, func(s state) int { return s.reserves })
 		})
 	}
@@ -116,6 +119,8 @@ func (b *bench) measureLoad(ctx context.Context, what string, while time.Duratio
 	fmt.Printf("  the nodes take %s\n  a heartbeat costs them %d µs (%d µs beyond idling), and its agent %d µs\n"+
 		"  an agent costs them %d KB\n", formatUsage(before.nodes, after.nodes), each(nodes),
 		each(nodes-time.Duration(wall*float64(b.idleCPU))), each(agents), (memory-b.idleMemory)/len(b.hosts)>>10)
+	b.table += fmt.Sprintf("| %s for %.0f s, at %.0f reports a second; the three nodes use | %s |\n", what, wall,
+		float64(answered.Count)/wall, formatUsage(before.nodes, after.nodes))
 	return nil
 }
 

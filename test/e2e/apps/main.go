@@ -1,5 +1,5 @@
 // Apps measures what unmodified applications see of switchovers and failures, on every route to the primary, and under
-// Patroni for comparison. docs/reference/applications.md has the method and the results. Run it as root from the
+// Patroni for comparison. docs/reference/results.md has the method and the results. Run it as root from the
 // module's root, after make tools FOR=apps.
 package main
 
@@ -16,9 +16,9 @@ import (
 )
 
 type options struct {
-	rows, via                     *regexp.Regexp
-	runs, planned, slack          int
-	results, logs, page, programs string
+	rows, via               *regexp.Regexp
+	runs, planned, slack    int
+	results, logs, programs string
 }
 
 // row is one kind of event in one lab.
@@ -47,7 +47,6 @@ func main() {
 	flag.IntVar(&o.slack, "slack", 1, "multiplies the time limits")
 	flag.StringVar(&o.results, "results", "", "`file` that keeps the results, so that the suite can resume")
 	flag.StringVar(&o.logs, "logs", "", "`directory` for the logs and histories of runs that did not pass")
-	flag.StringVar(&o.page, "page", "", "`file` whose tables are replaced: docs/reference/applications.md")
 	flag.StringVar(&o.programs, "programs", "", "`directory` with this module's binaries (default: build them)")
 	flag.Parse()
 	report.Main(o.runSuite)
@@ -81,8 +80,8 @@ func (o options) runSuite(ctx context.Context) (report.Verdict, error) {
 		return report.Failed, fmt.Errorf("no row was selected; there are %v", all)
 	}
 	tables := renderTables(store.All())
-	if fmt.Print(tables); o.page != "" && err == nil {
-		err = replaceTables(o.page, tables)
+	if fmt.Print(tables); err == nil {
+		err = report.SaveTable(tables)
 	}
 	return report.VerdictOf(selected...), err
 }

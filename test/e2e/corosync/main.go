@@ -1,20 +1,18 @@
 //go:build linux
 
 // Command corosync measures the witness as the quorum device of real corosync and Pacemaker clusters, beside
-// corosync-qnetd. It needs root and the packages of make tools. page.md describes the method.
+// corosync-qnetd. It needs root and the packages of make tools. docs/internals/testing.md describes the method.
 package main
 
 import (
 	"cmp"
 	"context"
-	_ "embed" // for the introduction
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -27,9 +25,6 @@ import (
 	"github.com/witnessd/witnessd/test/internal/report"
 )
 
-//go:embed page.md
-var introduction string
-
 const (
 	comparedRuns   = 5
 	comparedMargin = time.Second
@@ -40,8 +35,7 @@ type options struct {
 	mode                           string
 	runs, random, number, parallel int
 	seed                           uint64
-	programs, results, page, logs  string
-	note                           string
+	programs, results, logs        string
 	keep                           bool
 }
 
@@ -69,8 +63,6 @@ func parseFlags() (o options, err error) {
 	flag.Uint64Var(&o.seed, "seed", 0, report.SeedUsage)
 	flag.StringVar(&o.programs, "programs", "", "directory with the binaries to test (default: build them)")
 	flag.StringVar(&o.results, "json", "", "file to save results in, and to resume from")
-	flag.StringVar(&o.page, "doc", "", "page to write")
-	flag.StringVar(&o.note, "note", "", "a sentence for the page about the conditions")
 	flag.StringVar(&o.logs, "logs", "bin/clusters-logs", "directory for the logs of failed runs")
 	flag.BoolVar(&o.keep, "keep", false, "also save the logs of runs that pass")
 	flag.Parse()
@@ -88,19 +80,17 @@ func parseFlags() (o options, err error) {
 
 func runMatrix(ctx context.Context) (report.Verdict, error) {
 	o, errFlags := parseFlags()
-	machine, errMachine := describeMachine()
+	versions, errVersions := readVersions()
 	store, err := report.Open(o.results)
-	if err := errors.Join(errFlags, errMachine, err); err != nil {
+	if err := errors.Join(errFlags, errVersions, err); err != nil {
 		return report.Failed, err
 	}
 	defer fleet.EnableCache()()
 	o.seed = store.ChooseSeed(o.seed)
 	err = runJobs(ctx, o, store)
 	records := append(store.All(), compareWithStock(store.All())...)
-	if o.page != "" {
-		conditions := fmt.Sprintf("%s; up to %d runs at a time. %s", machine, o.parallel, o.note)
-		err = errors.Join(err, os.WriteFile(o.page, []byte(renderPage(conditions, records)), 0o644))
-	}
+	conditions := fmt.Sprintf("Up to %d runs at a time%s.\n", o.parallel, versions)
+	err = errors.Join(err, report.SaveTable(conditions+renderMatrix(records)))
 	verdict := report.VerdictOf(records...)
 	fmt.Printf("%v; saved logs are in %s\n", verdict, o.logs)
 	records = slices.DeleteFunc(records, func(r report.Record) bool { return r.Err() == nil })
@@ -142,7 +132,7 @@ func runJobs(ctx context.Context, o options, store *report.Store) error {
 		running.Go(func() {
 			defer func() { <-slots }()
 			if r := runRow(ctx, o, j); ctx.Err() == nil {
-				fmt.Printf("%-34s %4.0f s  %s\n", j, r.Took.Seconds(), report.Summarize([]report.Record{r}, nil))
+				fmt.Printf("%-34s %4.0f s  %s\n", j, r.Took.Seconds(), report.Summarize(r))
 				errs[i] = store.Add(r)
 			}
 		})
@@ -170,19 +160,27 @@ func compareWithStock(records []report.Record) (failures []report.Record) {
 	return failures
 }
 
-func renderPage(conditions string, records []report.Record) string {
-	page := report.Page{Head: introduction + "\n## Conditions\n\n" + strings.TrimSpace(conditions), Columns: allModes}
+func renderMatrix(records []report.Record) string {
+	var b strings.Builder
+	header := report.FormatHeader(append([]string{"row", "scenario"}, allModes...)...)
 	for _, r := range rows {
-		page.Rows = append(page.Rows, report.Row{Section: r.section, Name: r.name, Text: r.text, Columns: r.modes})
+		if r.section != "" {
+			fmt.Fprintf(&b, "\n### %s\n\n%s", r.section, header)
+		}
+		cells := make([]string, len(allModes))
+		for _, m := range r.modes {
+			cells[slices.Index(allModes, m)] = report.Summarize(report.Select(records, r.name, m)...)
+		}
+		b.WriteString(report.FormatRow(append([]string{r.name, r.text}, cells...)...))
 	}
-	return page.Render(records)
+	return report.FormatFailures(records) + b.String()
 }
 
-func describeMachine() (string, error) {
+func readVersions() (string, error) {
 	packages, err := exec.Command("dpkg-query", "-W", "-f", ", ${Package} ${source:Upstream-Version}",
 		"corosync", "corosync-qdevice", "corosync-qnetd", "pacemaker").CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("a package is missing, run make tools: %w: %s", err, packages)
 	}
-	return fmt.Sprintf("%d CPU cores (%s)%s", runtime.NumCPU(), runtime.GOARCH, packages), nil
+	return string(packages), nil
 }

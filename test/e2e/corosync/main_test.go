@@ -40,8 +40,8 @@ func TestResumeKeepsFailures(t *testing.T) {
 			t.Errorf("seed %d: got the jobs %v, want %s", seed, planJobs(o, done), want)
 		}
 	}
-	for _, want := range []string{"planted", "| **1 of 1 failed** | not measured | |"} {
-		if !strings.Contains(renderPage("", done), want) {
+	for _, want := range []string{"(random.manual.1).\n\n### ", "| **1 of 1 failed** | not measured |  |"} {
+		if !strings.Contains(renderMatrix(done), want) {
 			t.Errorf("the page lacks %q", want)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,8 +17,23 @@ import (
 	"github.com/witnessd/witnessd/test/internal/report"
 )
 
+func TestMatrixShowsMissedLimit(t *testing.T) {
+	w := newRow("crash", "a crash", "", time.Second, takesOver("failover"))
+	for engine, want := range map[string]string{postgres: "| crash | a crash<br>Expected: failover", mariadb: "| crash"} {
+		runs := []report.Record{{Name: "crash." + engine, Figures: map[string]time.Duration{downtime: time.Minute}}}
+		got := renderMatrix(engine, []row{w}, w.judgeLimits(runs, 1))
+		if want += " | **1 of 1 failed**; downtime 60.00 s |\n"; !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want the row %q", got, want)
+		}
+	}
+}
+
 func TestRows(t *testing.T) {
-	for engine, page := range map[string]string{postgres: "", mariadb: "-mariadb"} {
+	page, err := os.ReadFile("../../../docs/reference/results.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, engine := range []string{postgres, mariadb} {
 		o, known := parseFlags([]string{"-engine", engine}), map[string]bool{}
 		for _, w := range allRows(o) {
 			_, err := (&trial{row: w}).configure(o)
@@ -30,19 +46,13 @@ func TestRows(t *testing.T) {
 		for name := range notOnMariaDB {
 			cited = append(cited, name)
 		}
-		for _, suffix := range []string{page, "-replicas"} {
-			text, err := os.ReadFile("../../../docs/reference/failure-matrix" + suffix + ".md")
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, table, _ := strings.Cut(string(text), "---|")
-			table, _, _ = strings.Cut(table, "\n\n")
-			for _, line := range strings.Split(table, "\n")[1:] {
-				cited = append(cited, strings.Fields(strings.Split(line, "|")[1])...)
+		for _, table := range regexp.MustCompile(`(?s)results: matrix.*?<!--`).FindAllString(string(page), -1) {
+			for _, m := range regexp.MustCompile(`\n\| (\S+)`).FindAllStringSubmatch(table, -1) {
+				cited = append(cited, m[1])
 			}
 		}
 		for _, name := range cited {
-			if !known[name] && name != randomRow {
+			if !known[name] && name != randomRow && name != "row" {
 				t.Errorf("%s has no row %s", engine, name)
 			}
 		}
@@ -156,11 +166,14 @@ func TestResumeKeepsFailure(t *testing.T) {
 			t.Fatal("cannot save the results", err)
 		}
 	}
-	for _, what := range []string{"-run=crash", "-seeds=1"} {
-		verdict, err := run(t.Context(), parseFlags([]string{what, "-results", dir + "/results", "-doc", dir + "/page"}))
-		if page, _ := os.ReadFile(dir + "/page"); verdict != report.Failed || strings.Count(string(page), "a row is lost") != 2 {
-			t.Errorf("%s: %v, %v, want the saved failures, also on the page:\n%s", what, verdict, err, page)
+	t.Setenv(report.TableVariable, dir+"/table")
+	for _, what := range []string{"-seeds=1", "-run=crash"} {
+		if verdict, err := run(t.Context(), parseFlags([]string{what, "-results", dir + "/results"})); verdict != report.Failed {
+			t.Errorf("%s: %v, %v, want the saved failure", what, verdict, err)
 		}
+	}
+	if table, _ := os.ReadFile(dir + "/table"); !strings.Contains(string(table), "1 of 1 failed") {
+		t.Errorf("the table lacks the saved failure:\n%s", table)
 	}
 	// Results of other options do not count.
 	for flags, want := range map[string]int{"-slack=2": 3, "-engine=mariadb": 4, "-with=+power": 4, "-programs=old": 4} {

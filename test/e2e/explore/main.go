@@ -38,7 +38,7 @@ type options struct {
 	runs, seeds               int
 	seed                      uint64
 	budget, soak              time.Duration
-	results, logs, doc, judge string
+	results, logs, judge      string
 	plan, list, demo, allLogs bool
 	extra                     []string // arguments that are not flags
 }
@@ -63,7 +63,6 @@ func parseFlags(args []string) (o options) {
 	f.StringVar(&o.results, "results", "", "file to save every result in, and to resume from")
 	f.StringVar(&o.logs, "logs", "", "directory for the logs, timeline and history of runs that did not pass")
 	f.BoolVar(&o.allLogs, "all-logs", false, "save those of runs that passed too")
-	f.StringVar(&o.doc, "doc", "", "page of the manual to write; its name selects the rows")
 	path(&o.config.Programs, "programs", "`directory` of the programs to test; default: those of this module are built")
 	path(&o.config.Release, "release", "`directory` of an earlier release, with which a lab with +mixed begins")
 	f.StringVar(&o.judge, "judge", "", "judge a saved history.jsonl again, and exit")
@@ -73,7 +72,7 @@ func parseFlags(args []string) (o options) {
 	f.BoolVar(&o.config.Keep, "keep", false, "leave the labs' data behind")
 	f.Usage = func() { fmt.Fprint(os.Stderr, usage); f.PrintDefaults() }
 	_ = f.Parse(args) // It exits on an error.
-	if o.extra = f.Args(); o.seeds == 0 && (o.budget == 0 || o.plan) && (o.seed != 0 || o.rows+o.steps+o.doc == "") {
+	if o.extra = f.Args(); o.seeds == 0 && (o.budget == 0 || o.plan) && (o.seed != 0 || o.rows+o.steps == "") {
 		o.seeds = 1
 	}
 	if o.config.Keep || o.demo {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/action"
-	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // row is a fixed plan, and what the manual says about it.
@@ -21,12 +20,15 @@ type row struct {
 	clients            func(*fleet.Pair) []*fleet.Client
 	decision           decision
 	loss               lossRule
-	limits             map[string]report.Limit
+	limits             map[string]timeLimit
 
 	unfit   string // why it does not apply to the engine
 	variant string // the options that its plan depends on
 	drawn   bool
 }
+
+// timeLimit bounds a figure over all runs of a row; 0 is no bound.
+type timeLimit struct{ Median, Longest time.Duration }
 
 // The limits of the median write downtime.
 const (
@@ -46,9 +48,9 @@ func newRow(name, text, plan string, limit time.Duration, d decision) row {
 }
 
 func (w row) withLimit(figure string, median, longest time.Duration) row {
-	limits := map[string]report.Limit{}
+	limits := map[string]timeLimit{}
 	maps.Copy(limits, w.limits)
-	limits[figure], w.limits = report.Limit{Median: median, Longest: longest}, limits
+	limits[figure], w.limits = timeLimit{Median: median, Longest: longest}, limits
 	return w
 }
 

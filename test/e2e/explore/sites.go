@@ -13,13 +13,12 @@ import (
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/action"
 	"github.com/witnessd/witnessd/test/internal/check"
-	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 const spareAfter, siteLimit = 5 * time.Second, 15 * time.Second
 
 // siteLimits holds the limits of all figures in the rows with replicas.
-var siteLimits = map[string]report.Limit{
+var siteLimits = map[string]timeLimit{
 	"switchover": {Longest: switchLimit}, "failover": {Longest: hostLimit}, "pause": {Longest: 500 * time.Millisecond},
 	"switch there": {Longest: time.Second}, "switch back": {Longest: time.Second},
 	"until exposed": {Longest: 3 * time.Second}, "until replaced": {Longest: spareAfter + 5*time.Second},

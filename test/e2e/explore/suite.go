@@ -67,12 +67,27 @@ func runSuite(ctx context.Context, o options) (report.Verdict, error) {
 	if ctx.Err() != nil {
 		records = append(records, addFinding(report.Record{Name: "the rest"}, check.Inconclusive, "interrupted"))
 	}
-	if o.doc != "" {
-		if err := os.WriteFile(o.doc, []byte(s.renderPage()), 0o644); err != nil {
-			return 0, err
+	verdict, err := printSummary(records)
+	return verdict, errors.Join(err, report.SaveTable(renderMatrix(o.config.Engine, rows, records)))
+}
+
+// renderMatrix returns the rows' results as Markdown. Only PostgreSQL's table describes the rows, because the manual
+// shows MariaDB's below it.
+func renderMatrix(engine string, rows []row, records []report.Record) string {
+	described := []string{report.FormatHeader("row", "scenario", "PostgreSQL")}
+	brief := []string{report.FormatHeader("row", "MariaDB")}
+	for _, w := range rows {
+		if w.decision.text != "" {
+			w.text += "<br>Expected: " + w.decision.text
 		}
+		summary := report.Summarize(report.Select(records, w.name, engine)...)
+		described = append(described, report.FormatRow(w.name, w.text, summary))
+		brief = append(brief, report.FormatRow(w.name, summary))
 	}
-	return printSummary(records)
+	if engine == mariadb {
+		return strings.Join(brief, "")
+	}
+	return strings.Join(described, "")
 }
 
 // listRemaining gives every row its first run before any gets its second. A soak runs once.
@@ -174,7 +189,7 @@ func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 }
 
 func summarizeRuns(runs ...report.Record) string {
-	return strings.ReplaceAll(report.Summarize(runs, nil), "**", "") // it is Markdown
+	return strings.ReplaceAll(report.Summarize(runs...), "**", "") // it is Markdown
 }
 
 func addFinding(r report.Record, class check.Class, format string, args ...any) report.Record {

@@ -12,6 +12,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // benchScale, benchClients and benchRate are pgbench's options. Two cores sustain the rate, in transactions per second.
@@ -62,12 +63,18 @@ func (l *lab) compareThroughput(ctx context.Context, runs, seconds int) error {
 	}
 	plain, _ := estimateMean(cpu[false])
 	cost, margin := estimateMean(differences)
-	fmt.Printf("pgbench, scale %d, %d clients, %d tps, %d turns of %d s each\n",
-		benchScale, benchClients, benchRate, runs, seconds)
-	fmt.Printf("CPU for each transaction: %.0f µs with plain synchronous replication, %.0f µs armed\n", plain, plain+cost)
-	fmt.Printf("cost of being armed: %.1f %% ± %.1f (95 %% confidence), or %.3f cores for both hosts\n",
+	table := fmt.Sprintf(`pgbench at scale %d with %d clients, in %d pairs of turns of %d s.
+
+| at %d transactions per second | CPU |
+|---|---|
+| each transaction, with plain synchronous replication | %.0f µs |
+| each transaction, armed | %.0f µs |
+| cost of being armed (95 %% confidence) | %.1f %% ± %.1f |
+| the same, for both hosts together | %.3f cores |
+`, benchScale, benchClients, runs, seconds, benchRate, plain, plain+cost,
 		100*cost/plain, 100*margin/plain, cost*benchRate/1e6)
-	return nil
+	fmt.Print(table)
+	return report.SaveTable(table)
 }
 
 // setArmed starts the agents, or removes them and their fence rules. A paused pair needs no lease and stays

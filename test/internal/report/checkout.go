@@ -14,7 +14,7 @@ import (
 var unknownCheckout = "unknown-" + rand.Text()[:8]
 
 // identifyCheckout returns the commit, with a hash of the changes and untracked files if there are any. It leaves out
-// what suites write: their pages, and untracked results and logs.
+// the pages that `make results` writes, and untracked results and logs.
 func identifyCheckout() string {
 	var failed error
 	git := func(args ...string) string {
@@ -22,11 +22,11 @@ func identifyCheckout() string {
 		failed = errors.Join(failed, err)
 		return string(out)
 	}
-	const matrices, applications = ":/!docs/reference/failure-matrix*.md", ":/!docs/reference/applications.md"
+	const results, readme = ":/!docs/reference/results.md", ":/!README.md"
 	commit := strings.TrimSpace(git("describe", "--always", "--abbrev=8"))
-	changes := []byte(git("diff", "--binary", "--no-ext-diff", "HEAD", "--", ":/", matrices, applications))
+	changes := []byte(git("diff", "--binary", "--no-ext-diff", "HEAD", "--", ":/", results, readme))
 	untracked := git("ls-files", "-z", "--others", "--exclude-standard", "--exclude=*.jsonl", "--exclude=*.log",
-		"--", ":/", matrices, applications)
+		"--", ":/", results, readme)
 	for name := range strings.FieldsFuncSeq(untracked, func(r rune) bool { return r == 0 }) {
 		content, _ := os.ReadFile(name) // the compiler could not read it either
 		changes = fmt.Appendf(changes, "%q %x", name, sha256.Sum256(content))

@@ -46,9 +46,9 @@ func TestIdentifyCheckout(t *testing.T) {
 		script string
 		isNew  bool
 	}{
-		{"git init; mkdir -p docs/reference; touch a.go docs/reference/failure-matrix.md", false},
+		{"git init; mkdir -p docs/reference; touch a.go docs/reference/results.md", false},
 		{"git add .; git -c user.name=a -c user.email=a@example.com commit --no-gpg-sign -m a", true},
-		{"echo 1 | tee results.jsonl docs/reference/failure-matrix.md", false},
+		{"echo 1 | tee results.jsonl docs/reference/results.md", false},
 		{"echo 1 >a.go", true},
 		{"echo 2 >a.go", true},
 		{"echo 1 >b.go", true},

@@ -230,7 +230,7 @@ func (l *testbed) run(ctx context.Context, rows []row, slack float64) (records [
 			h.Add(check.Progress, "%v", err)
 		}
 		record.Result, record.Took = check.Judge(&h), time.Since(record.At)
-		fmt.Printf("%-21s %s\n", r.name, report.Summarize([]report.Record{record}, nil))
+		fmt.Printf("%-21s %s\n", r.name, report.Summarize(record))
 		if records = append(records, record); err != nil && r.first {
 			break
 		}

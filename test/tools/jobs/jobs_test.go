@@ -33,7 +33,7 @@ func TestResume(t *testing.T) {
 	run := func(ctx context.Context, last string, seeds int) {
 		t.Helper()
 		var out strings.Builder
-		verdict, err := options{nightly: true, dir: "night"}.runJobs(ctx, jobs, &out)
+		verdict, err := options{nightly: true, dir: "bin/night"}.runJobs(ctx, jobs, &out)
 		want := "\nbad-and-slow +failed.*\nbad +failed.*" +
 			"\nslow +inconclusive.*cut off.*\nunsure +inconclusive.*\ngood.postgres +passed.*\nlast +" + last
 		if err != nil || verdict != report.Failed || !regexp.MustCompile(want).MatchString(out.String()) {
@@ -45,7 +45,7 @@ func TestResume(t *testing.T) {
 	}
 	run(interrupted, "inconclusive", 1)
 	run(t.Context(), "passed", 1)
-	log, _ := os.ReadFile("night/last.log")
+	log, _ := os.ReadFile("bin/night/last.log")
 	if seeds := strings.Fields(string(log)); len(seeds) != 2 || seeds[0] != seeds[1] {
 		t.Errorf("the resumed job has logged the seeds %q, want the same one twice", seeds)
 	}

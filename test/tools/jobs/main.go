@@ -1,6 +1,6 @@
 // Jobs runs the jobs of `make e2e` or `make nightly` and ends with a table of their verdicts. A job that fails or
 // exceeds its budget does not stop the others. An interrupted nightly run resumes on the same commit. The exit code is
-// 1 if a job failed, and otherwise 3 if one was inconclusive.
+// 1 if a job failed, and otherwise 3 if one was inconclusive. With -results it writes the page of results instead.
 package main
 
 import (
@@ -46,6 +46,7 @@ func main() {
 	flag.StringVar(&o.engine, "engine", "", "only the jobs of this engine")
 	flag.Uint64Var(&o.seed, "seed", 0, "the seed of every job (default: a fresh one for each)")
 	flag.IntVar(&o.slack, "slack", 2, "multiplies the limits of downtime")
+	publish := flag.Bool("results", false, "only write the finished nightly jobs into "+pagePath)
 	flag.Parse()
 	if o.dir = "bin/e2e"; o.nightly {
 		o.dir = "bin/nightly"
@@ -56,7 +57,9 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	verdict := report.Passed
 	jobs, err := o.selectJobs()
-	if o.list {
+	if *publish {
+		err = publishResults(nightlyJobs)
+	} else if o.list {
 		for _, j := range jobs {
 			fmt.Printf("%-18s %3.0f min  %s\n", j.name, j.budget.Minutes(), strings.Join(slices.Concat(j.engines...), " "))
 		}
@@ -159,7 +162,7 @@ func (o options) runJobs(ctx context.Context, jobs []job, out io.Writer) (report
 // runJob returns the stored result, or runs the job. An interrupted job is not stored, so that it runs again.
 func (o options) runJob(ctx context.Context, j job, engine string, store *report.Store, out io.Writer,
 ) (report.Record, error) {
-	r := report.Record{Name: strings.TrimSuffix(j.name+"."+engine, "."), At: time.Now(), Slack: o.slack}
+	r := report.Record{Name: j.runName(engine), At: time.Now(), Slack: o.slack}
 	if done := store.Named(r.Name); len(done) > 0 {
 		return done[0], nil
 	}
@@ -198,7 +201,10 @@ func (o options) runJob(ctx context.Context, j job, engine string, store *report
 		log, _ = os.ReadFile(prefix + ".log") // if it could not be created, the job has failed
 	}
 	_, _ = fmt.Fprintf(out, "%s== %s: %v after %v\n", log, r.Name, report.VerdictOf(r), r.Took.Round(time.Second))
-	return r, store.Add(r)
+	if err := store.Add(r); err != nil || !o.nightly {
+		return r, err
+	}
+	return r, o.appendHistory(j, store.Named(r.Name)[0], prefix+".md") // the stored record has the commit
 }
 
 // recordStart returns the seed of the job's first start, because with another it would ignore its saved failures.
@@ -222,6 +228,10 @@ func runScript(ctx context.Context, script, prefix string, env ...string) error 
 		return err
 	}
 	defer log.Close()
+	if err := os.RemoveAll(prefix + ".md"); err != nil { // an interrupted run may have left part of a table
+		return err
+	}
+	env = append(env, report.TableVariable+"="+prefix+".md")
 	cmd := exec.CommandContext(ctx, "bash", "-euc", prelude+script)
 	// The variables of the calling make, in MAKEFLAGS, would override the job's.
 	cmd.Env = append(append(os.Environ(), env...), "OUT="+prefix, "MAKEFLAGS=--no-print-directory")

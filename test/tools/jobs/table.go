@@ -2,6 +2,7 @@ package main
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type job struct {
 	engines [][]string // it runs once for each; those of an inner list run side by side
 	script  string
 }
+
+func (j job) runName(engine string) string { return strings.TrimSuffix(j.name+"."+engine, ".") }
 
 var (
 	once       = [][]string{{""}}
@@ -90,6 +93,12 @@ var nightlyJobs = []job{
 	{"ansible", 25 * minute, once, long + "./test/platform/ansible"},
 	{"long", 35 * minute, once, long + `-except './test/backups ./test/upgrade ./test/mariadbupgrade ./test/logical
 		./test/e2e/explore ./test/e2e/movein ./test/platform/ansible'`},
+
+	{"scale", 30 * minute, once, "run bench/scale -agents 4000"},
+	{"scale-rest", 20 * minute, once, "GOGC=100 run bench/scale -agents 10000 -steady 2m " +
+		"-without return,screens,storm,storm-kill,site,site-kill,return-kill"},
+	{"idle", 5 * minute, inTurn, "run bench idle -engine $ENGINE -for 40s"},
+	{"armed-cost", 15 * minute, once, "run e2e/movein -throughput -runs 12 -seconds 4"},
 
 	{"model", 50 * minute, once, "run sim/model"},
 	{"sim", 30 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \

@@ -10,10 +10,12 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // Run parses the flags of this mode and measures.
@@ -52,8 +54,9 @@ func measure(ctx context.Context, engine string, settle, length time.Duration, p
 	if err := clock.Sleep(ctx, length); err != nil {
 		return err
 	}
-	fmt.Println("| host | agent | programs it runs | database | agent's memory |")
-	fmt.Println("|---|---:|---:|---:|---:|")
+	var table strings.Builder
+	fmt.Fprintf(&table, "One run of %.0f s.\n\n%s", length.Seconds(),
+		report.FormatHeader("host", "agent", "programs it runs", engine, "agent's memory"))
 	for _, role := range []string{"primary", "mirror"} {
 		now, err := hosts[role].Usage()
 		if err != nil {
@@ -61,8 +64,9 @@ func measure(ctx context.Context, engine string, settle, length time.Duration, p
 		}
 		share := func(now, before time.Duration) float64 { return 100 * float64(now-before) / float64(time.Since(began)) }
 		was := before[role]
-		fmt.Printf("| %s | %.2f %% | %.2f %% | %.2f %% | %.1f MB |\n", role, share(now.Agent, was.Agent),
+		fmt.Fprintf(&table, "| %s | %.2f %% | %.2f %% | %.2f %% | %.1f MB |\n", role, share(now.Agent, was.Agent),
 			share(now.Children, was.Children), share(now.Database, was.Database), float64(now.Resident)/1e6)
 	}
-	return nil
+	fmt.Print(&table)
+	return report.SaveTable(table.String())
 }

@@ -60,5 +60,6 @@ jobs:
           TAG: ${{ github.ref_name }}
         run: |
           gh release create "$TAG" --draft --verify-tag --title "witnessd ${TAG#v}" \
-            --notes "Read the [upgrade steps]($GITHUB_SERVER_URL/$GH_REPO/blob/$TAG/CHANGELOG.md) first." \
+            --notes "Read the [upgrade steps]($GITHUB_SERVER_URL/$GH_REPO/blob/$TAG/CHANGELOG.md) first.
+          Verify a download with \`sha256sum --check --ignore-missing SHA256SUMS\`." \
             ./*.deb ./*.rpm ./*.tar.gz ./*.zip ./*.cdx.json SHA256SUMS

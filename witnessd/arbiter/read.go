@@ -26,7 +26,7 @@ type PairSnapshot struct {
 // Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
 // reflects everything committed before the call. A removed pair is found by its id.
 func (t *Term) Look(ctx context.Context, nameOrID string) ([]PairSnapshot, error) {
-	deadline := t.Clock().Add(readRefreshTimeout)
+	began := t.Clock()
 	r, err := t.runWithFreshReports(ctx, func(call *adminCall) {
 		if nameOrID == "" {
 			call.sendResult(adminResult{all: t.snapshotAllPairs()})
@@ -34,7 +34,7 @@ func (t *Term) Look(ctx context.Context, nameOrID string) ([]PairSnapshot, error
 		}
 		t.catchUp()
 		if ps := t.findPair(nameOrID); ps != nil {
-			if !t.refreshReports(ps) && t.now < deadline {
+			if !t.refreshReports(ps) && t.now.Sub(began) < t.chooseReadTimeout(ps) {
 				call.sendResult(adminResult{err: errReportsPending})
 				return
 			}

@@ -45,6 +45,29 @@ func TestReportInterval(t *testing.T) {
 	})
 }
 
+// TestReadOfLostPairIsNotReady loses both hosts between two reports, so that neither can report the other's loss.
+func TestReadOfLostPairIsNotReady(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, o, a, b := newArmedPair(t)
+		findBlocker := func() *pair.Precondition {
+			p := c.readPair(o, "sales")
+			return pair.FailoverBlocker(p.Record, p.Watch, p.Now)
+		}
+		a.interval, b.interval = 15*time.Second, 15*time.Second
+		runAndSettle(func() {
+			a.sendHeartbeat(nil)
+			b.sendHeartbeat(func(r *pair.Report) { r.Promise = 3 * time.Second })
+		})
+		if blocker := findBlocker(); blocker != nil {
+			t.Fatalf("the healthy pair is not ready: %+v", blocker)
+		}
+		time.Sleep(10 * time.Second)
+		if blocker := findBlocker(); blocker == nil || blocker.Reason != pair.ReasonMirrorSilent {
+			t.Errorf("neither host has answered, and the blocker is %+v", blocker)
+		}
+	})
+}
+
 func TestSwitchoverWaitsForReports(t *testing.T) {
 	for _, mirrorAnswers := range []bool{true, false} {
 		virtualtime.Test(t, func(t *testing.T) {

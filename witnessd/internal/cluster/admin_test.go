@@ -84,6 +84,7 @@ func TestAcceptedRequests(t *testing.T) {
 		{"force from a stopped node", []step{splitNodes, stopClientA, settle}, cluster.Force{HostOff: "a", Epoch: 2},
 			"the vote was forced to b; a was stated to be off: planned"},
 		{"remove when unused", []step{stopClientA, stopClientB}, cluster.Remove{}, "the cluster was removed: planned"},
+		{"remove when switched off", []step{crashA, crashB, settle}, cluster.Remove{}, "the cluster was removed: planned"},
 		{"remove by force", nil, cluster.Remove{Force: true}, "the cluster was removed: planned"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

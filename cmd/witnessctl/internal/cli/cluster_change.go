@@ -51,9 +51,6 @@ NAME need not be corosync's cluster_name. A host can be in only one cluster.`,
 			}
 		}
 		c := view.ClusterOf(a.GetCluster(), false)
-		if slices.ContainsFunc(labels, func(l string) bool { return !slices.Contains(c.GetLabels(), l) }) {
-			r.progress.PrintNote("an existing cluster keeps its labels; change them with witnessctl cluster set")
-		}
 		return r.printResponse(a, func(view.View) string {
 			if c.GetEpoch() > 0 {
 				return c.Line() + "\n"
@@ -132,7 +129,8 @@ func (r *runner) clusterRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove NAME", Short: "remove a cluster from the witness",
 		Long: `Remove a cluster from the witness. This does not change corosync.conf: run "witness-agent cluster leave" on
-both nodes first. The witness refuses while a node may still use its vote.`,
+both nodes first. The witness refuses while a node reports that it uses the vote, or holds the vote alone. It cannot
+check any other node that is unreachable: the cluster is then removed with a warning.`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completeCluster,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
@@ -141,7 +139,8 @@ both nodes first. The witness refuses while a node may still use its vote.`,
 		if err != nil {
 			return err
 		}
-		if q.GetForce() {
+		isUnreachable := func(n *witnessv1.ClusterNode) bool { return !n.GetReporting() }
+		if c := a.GetCluster(); q.GetForce() || c.GetEpoch() > 0 && slices.ContainsFunc(c.GetNodes(), isUnreachable) {
 			r.progress.PrintNote("if corosync.conf still has the quorum device, losing a node now costs quorum: " +
 				"run witness-agent cluster leave on both nodes")
 		}

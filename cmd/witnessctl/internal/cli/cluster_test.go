@@ -87,7 +87,7 @@ func TestClusterChanges(t *testing.T) {
 		}
 		pve := nodetest.Cluster("pve")
 		c.Say("AddClusterNode", &witnessv1.AddClusterNodeResponse{Cluster: pve})
-		c.expect("cluster add pve pve1 pve2 --label a=b", exitDone, "pve1 is in cluster pve", "keeps its labels")
+		c.expect("cluster add pve pve1 pve2 --label a=b", exitDone, "pve1 is in cluster pve")
 		c.expectSent("AddClusterNode", &witnessv1.AddClusterNodeRequest{Cluster: "pve", Host: "pve2", Labels: []string{"a=b"}, By: "ann@desk"})
 		c.Say("SetCluster", &witnessv1.SetClusterResponse{Cluster: pve})
 		for flags, want := range map[string]*witnessv1.SetClusterRequest{
@@ -101,6 +101,12 @@ func TestClusterChanges(t *testing.T) {
 		c.Say("RemoveCluster", &witnessv1.RemoveClusterResponse{Cluster: pve})
 		c.expect("cluster remove pve --force", exitDone, "pve is removed", "cluster leave")
 		c.expectSent("RemoveCluster", &witnessv1.RemoveClusterRequest{Cluster: "pve", Force: true, By: "ann@desk"})
+		if c.expect("cluster remove pve", exitDone); strings.Contains(c.allOutput(), "cluster leave") {
+			t.Errorf("a warning, although both nodes were checked:\n%s", c.allOutput())
+		}
+		unchecked := nodetest.Cluster("pve", func(c *witnessv1.Cluster) { c.Nodes[1].Reporting = false })
+		c.Say("RemoveCluster", &witnessv1.RemoveClusterResponse{Cluster: unchecked})
+		c.expect("cluster remove pve", exitDone, "pve is removed", "cluster leave")
 	})
 }
 

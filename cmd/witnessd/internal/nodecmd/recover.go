@@ -49,13 +49,9 @@ func recoverCommand() *cobra.Command {
 			case options.Generation != 0 && !options.Alone:
 				return &configError{errors.New("--generation needs --alone")}
 			}
-			c, err := loadConfig(path)
+			c, err := loadOfflineConfig(path, insecure)
 			if err != nil {
 				return err
-			}
-			c.Insecure = insecure
-			if err := c.CheckPermissions(); err != nil {
-				return &configError{err}
 			}
 			hangup.Ignore()
 			options.Log = offlineLogger(cmd, c.Log)
@@ -126,6 +122,19 @@ func describeRecovery(c witnessd.Config, o witnessd.RecoverOptions, r witnessd.R
 		b.WriteString(impliedAlone)
 	}
 	return b.String() + fmt.Sprintf(afterAlone, c.Node) + describeClusters(r.Clusters)
+}
+
+// loadOfflineConfig loads the configuration for a command that works on a stopped node's data.
+func loadOfflineConfig(path string, insecure bool) (witnessd.Config, error) {
+	c, err := loadConfig(path)
+	if err != nil {
+		return c, err
+	}
+	c.Insecure = insecure
+	if err := c.CheckPermissions(); err != nil {
+		return c, &configError{err}
+	}
+	return c, nil
 }
 
 // offlineLogger keeps Raft's routine lines out of the output of a command that a person reads. Level debug shows them.

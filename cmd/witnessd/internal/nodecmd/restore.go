@@ -53,13 +53,9 @@ expired and both agents have reported their state; see "witnessctl pair explain"
 			if snapshot == "" {
 				return &configError{errors.New("specify the backup with --snapshot FILE")}
 			}
-			c, err := loadConfig(path)
+			c, err := loadOfflineConfig(path, insecure)
 			if err != nil {
 				return err
-			}
-			c.Insecure = insecure
-			if err := c.CheckPermissions(); err != nil {
-				return &configError{err}
 			}
 			hangup.Ignore()
 			file, err := os.Open(snapshot)

@@ -1,6 +1,7 @@
 package action
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -28,6 +29,13 @@ func TestPowerLossOfBoth(t *testing.T) {
 	}
 	if r.setbacks[0].power = false; r.listPermits() != nil {
 		t.Error("the power loss of one host permits a loss")
+	}
+}
+
+func TestRefusedBreakGlassPermitsNoLoss(t *testing.T) {
+	c := &Call{Err: errors.New("exit status 1: break glass refused, nothing was changed: the witness answers")}
+	if got := permitBreakGlass(c); got != nil {
+		t.Errorf("got %v, want no permit", got)
 	}
 }
 

@@ -48,7 +48,7 @@ var exemptions = map[string]string{
 	"agent/engine/postgres/internal/instance.Instance.DialPartnerWith": "its sockets come from its dialFirst",
 	"agent/engine/postgres.dialUnix":                                   "a Unix socket",
 	"agent/engine/postgres/internal/instance.Instance.DialLocalWith":   "a Unix socket",
-	"agent/pooler.parse":                                               "is for PgBouncer, which is never fenced",
+	"agent/internal/pgbouncer.ParseConsole":                            "is for PgBouncer, which is never fenced",
 	"cmd/witness-agent/internal/agentcmd/cluster.fetchAgentStatus":     "is for the agent's HTTP port, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":                  "its sockets come from its dialOptions",
 	"agent/link/internal/wire.CallOnce":                                "its sockets come from its dialOptions",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/pgbouncer"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -78,7 +79,7 @@ func (p *Poolers) findOldestTransaction(
 ) (engine.ClientSession, error) {
 	pooled := map[string]bool{}
 	for _, console := range p.config.Consoles {
-		servers, err := queryConsole(ctx, console, "SHOW SERVERS")
+		servers, err := pgbouncer.Query(ctx, console, "SHOW SERVERS")
 		if err != nil {
 			return engine.ClientSession{}, fmt.Errorf("cannot drain PgBouncer at %s; repair it, or remove it from "+
 				"pgbouncer.consoles: %w", ConsoleAddress(console), err)

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/internal/pgbouncer"
 )
 
 type sessionList []engine.ClientSession
@@ -117,7 +118,7 @@ func TestPasswordFileMayNameConsole(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, console := range []string{"host=app1 user=witness", "postgres://witness@app1", "postgres://app1/?user=witness"} {
-			if c, err := parse(console); err != nil || c.Password != "secret" {
+			if c, err := pgbouncer.ParseConsole(console); err != nil || c.Password != "secret" {
 				t.Errorf("%q finds no password in an entry for %s: %v", console, database, err)
 			}
 		}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/agent/internal/pgbouncer"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -50,7 +51,7 @@ func (c Config) Validate() error {
 			wrong = append(wrong, errors.New("consoles: a password does not belong here: name a file with passfile="))
 			continue
 		}
-		if _, err := parse(console); err != nil {
+		if _, err := pgbouncer.ParseConsole(console); err != nil {
 			wrong = append(wrong, fmt.Errorf("consoles: %w", err))
 		}
 	}
@@ -76,7 +77,7 @@ var passwordKey = regexp.MustCompile(`password\s*=`)
 // hasPassword reports whether a connection string itself contains a password. The parser's result cannot show
 // that, because it includes passwords from a file or the environment, which are allowed.
 func hasPassword(console string) bool {
-	if !isURL(console) {
+	if !pgbouncer.IsURL(console) {
 		return passwordKey.MatchString(console)
 	}
 	u, err := url.Parse(console)
@@ -89,42 +90,11 @@ func hasPassword(console string) bool {
 
 // ConsoleAddress returns a console's host and port for display. The rest of the connection string may be sensitive.
 func ConsoleAddress(console string) string {
-	c, err := parse(console)
+	c, err := pgbouncer.ParseConsole(console)
 	if err != nil {
 		return "an invalid connection string"
 	}
 	return net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port)))
-}
-
-// consoleDatabase is the name of PgBouncer's admin database.
-const consoleDatabase = "pgbouncer"
-
-func parse(console string) (*pgconn.Config, error) {
-	c, err := pgconn.ParseConfig(console)
-	if err != nil {
-		return nil, err
-	}
-	c.Database = consoleDatabase
-	if c.Password == "" { // The parser has searched the password file for the string's own database.
-		if named, err := pgconn.ParseConfig(withConsoleDatabase(console)); err == nil {
-			c.Password = named.Password
-		}
-	}
-	return c, nil
-}
-
-func withConsoleDatabase(console string) string {
-	switch {
-	case !isURL(console):
-		return console + " dbname=" + consoleDatabase
-	case strings.Contains(console, "?"):
-		return console + "&dbname=" + consoleDatabase
-	}
-	return console + "?dbname=" + consoleDatabase
-}
-
-func isURL(console string) bool {
-	return strings.HasPrefix(console, "postgres://") || strings.HasPrefix(console, "postgresql://")
 }
 
 // Poolers controls the poolers of one instance. It is safe for concurrent use.
@@ -337,52 +307,13 @@ func (p *Poolers) targets(yield func(target) bool) {
 
 // sendCommand sends a command on a separate connection, because PAUSE blocks until it completes.
 func (t target) sendCommand(ctx context.Context, command string) error {
-	_, err := execConsole(ctx, t.console, command+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
+	_, err := pgbouncer.Exec(ctx, t.console, command+` "`+strings.ReplaceAll(t.database, `"`, `""`)+`"`)
 	return err
-}
-
-func execConsole(ctx context.Context, console, command string) ([]*pgconn.Result, error) {
-	config, err := parse(console)
-	if err != nil {
-		return nil, err
-	}
-	config.DialFunc = abortableDialer(ctx, config.DialFunc)
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	if err != nil {
-		return nil, fmt.Errorf("connect to PgBouncer's console: %w", err)
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	results, err := conn.Exec(ctx, command).ReadAll()
-	if err != nil && ctx.Err() != nil {
-		err = errors.New("no answer in time") // the connection reports only that it was closed
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", command, err)
-	}
-	return results, nil
-}
-
-// abortableDialer opens connections that are aborted when ctx ends, discarding undelivered data. Otherwise the
-// kernel would keep retransmitting, and a stale command could take effect.
-func abortableDialer(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
-	return func(dialing context.Context, network, address string) (net.Conn, error) {
-		conn, err := dial(dialing, network, address)
-		if err != nil {
-			return nil, err
-		}
-		context.AfterFunc(ctx, func() {
-			if tcp, ok := conn.(*net.TCPConn); ok {
-				_ = tcp.SetLinger(0)
-			}
-			_ = conn.Close()
-		})
-		return conn, nil
-	}
 }
 
 // Check verifies that this host can pause a PgBouncer. It changes nothing.
 func (c Config) Check(ctx context.Context, console string) error {
-	results, err := execConsole(ctx, console, "SHOW DATABASES")
+	results, err := pgbouncer.Exec(ctx, console, "SHOW DATABASES")
 	if err != nil {
 		return err
 	}
@@ -398,7 +329,7 @@ func (c Config) Check(ctx context.Context, console string) error {
 		}
 	}
 	// stats_users can also run SHOW, but not PAUSE. Resuming a nonexistent database tests admin access harmlessly.
-	_, err = execConsole(ctx, console, `RESUME "no database of witnessd"`)
+	_, err = pgbouncer.Exec(ctx, console, `RESUME "no database of witnessd"`)
 	if pgErr, is := errors.AsType[*pgconn.PgError](err); is && strings.Contains(pgErr.Message, "admin access") {
 		return fmt.Errorf("this user is not in its admin_users: %w", err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/agent/internal/pgbouncer"
 	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/ports"
 )
@@ -78,7 +79,7 @@ func (b *bouncer) consoleDSN() string {
 
 // pausedState returns PgBouncer's paused column, 1 or 0, or "" if it is unreachable.
 func (b *bouncer) pausedState() string {
-	config, err := parse(b.consoleDSN())
+	config, err := pgbouncer.ParseConsole(b.consoleDSN())
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -117,7 +118,7 @@ func (b *bouncer) eventually(what string, is func() bool) {
 // execCommand runs a console command as an operator would.
 func (b *bouncer) execCommand(command string) {
 	b.t.Helper()
-	if _, err := execConsole(b.t.Context(), b.consoleDSN(), command+` "Payroll"`); err != nil {
+	if _, err := pgbouncer.Exec(b.t.Context(), b.consoleDSN(), command+` "Payroll"`); err != nil {
 		b.t.Fatal(err)
 	}
 }

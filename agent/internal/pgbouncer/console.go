@@ -1,0 +1,107 @@
+// Package pgbouncer is a client of PgBouncer's admin console. A console is named by a libpq connection string.
+package pgbouncer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// consoleDatabase is the name of PgBouncer's admin database.
+const consoleDatabase = "pgbouncer"
+
+// ParseConsole returns the connection settings of a console, with the password from its password file.
+func ParseConsole(console string) (*pgconn.Config, error) {
+	c, err := pgconn.ParseConfig(console)
+	if err != nil {
+		return nil, err
+	}
+	c.Database = consoleDatabase
+	if c.Password == "" { // The parser has searched the password file for the string's own database.
+		if named, err := pgconn.ParseConfig(withConsoleDatabase(console)); err == nil {
+			c.Password = named.Password
+		}
+	}
+	return c, nil
+}
+
+func withConsoleDatabase(console string) string {
+	switch {
+	case !IsURL(console):
+		return console + " dbname=" + consoleDatabase
+	case strings.Contains(console, "?"):
+		return console + "&dbname=" + consoleDatabase
+	}
+	return console + "?dbname=" + consoleDatabase
+}
+
+// IsURL reports whether a connection string is a URL rather than keywords and values.
+func IsURL(console string) bool {
+	return strings.HasPrefix(console, "postgres://") || strings.HasPrefix(console, "postgresql://")
+}
+
+// Exec runs a command on a connection of its own, which is aborted when ctx ends.
+func Exec(ctx context.Context, console, command string) ([]*pgconn.Result, error) {
+	config, err := ParseConsole(console)
+	if err != nil {
+		return nil, err
+	}
+	config.DialFunc = abortableDialer(ctx, config.DialFunc)
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		return nil, fmt.Errorf("connect to PgBouncer's console: %w", err)
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	results, err := conn.Exec(ctx, command).ReadAll()
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("no answer in time") // the connection reports only that it was closed
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", command, err)
+	}
+	return results, nil
+}
+
+// abortableDialer opens connections that are aborted when ctx ends, discarding undelivered data. Otherwise the
+// kernel would keep retransmitting, and a stale command could take effect.
+func abortableDialer(ctx context.Context, dial pgconn.DialFunc) pgconn.DialFunc {
+	return func(dialing context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(dialing, network, address)
+		if err != nil {
+			return nil, err
+		}
+		context.AfterFunc(ctx, func() {
+			if tcp, ok := conn.(*net.TCPConn); ok {
+				_ = tcp.SetLinger(0)
+			}
+			_ = conn.Close()
+		})
+		return conn, nil
+	}
+}
+
+// queryTimeout bounds a SHOW command, including the login.
+const queryTimeout = 3 * time.Second
+
+// Query returns rows by column name, because the columns differ between versions of PgBouncer.
+func Query(ctx context.Context, console, command string) ([]map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	results, err := Exec(ctx, console, command)
+	var rows []map[string]string
+	for _, r := range results {
+		for _, values := range r.Rows {
+			row := map[string]string{}
+			for n := range min(len(values), len(r.FieldDescriptions)) {
+				row[r.FieldDescriptions[n].Name] = string(values[n])
+			}
+			rows = append(rows, row)
+		}
+	}
+	return rows, err
+}

@@ -38,12 +38,12 @@ func HAProxy(p Pair, example string) (string, error) {
 	var b strings.Builder
 	for line := range strings.Lines(example) {
 		switch {
-		case !strings.HasPrefix(strings.TrimSpace(line), "server "):
-			b.WriteString(line)
-		case strings.Contains(line, "db1"): // the pattern for all hosts
+		case strings.Contains(line, " db1:5432"): // the pattern for all hosts
 			for _, h := range p.Hosts {
 				b.WriteString(h.fillServerLine(line))
 			}
+		case !strings.Contains(line, " db2:5432"):
+			b.WriteString(line)
 		}
 	}
 	return b.String(), nil

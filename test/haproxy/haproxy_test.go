@@ -1,6 +1,10 @@
 package haproxy
 
 import (
+	"bufio"
+	"errors"
+	"net"
+	"os"
 	"testing"
 	"time"
 )
@@ -33,7 +37,6 @@ func TestSwitchover(t *testing.T) {
 	}
 	p.db1.setStatus(handingOver)
 	p.checkDuration("the writer is disconnected", p.waitClosed(writer), roleSeen)
-	p.waitRouted(p.writes, "")
 	if !reader.isAlive() {
 		t.Error("the reader was disconnected although its mirror is replicating")
 	}
@@ -48,6 +51,30 @@ func TestSwitchover(t *testing.T) {
 	p.checkDuration("new readers reach the new mirror", p.waitRouted(p.reads, "db1"), 2*time.Second)
 	if !second.isAlive() || !lone.isAlive() {
 		t.Error("sessions with the primary were closed when a mirror joined")
+	}
+}
+
+// TestWriterWaitsForPrimary checks that a connection that is opened after a crash reaches the next primary.
+func TestWriterWaitsForPrimary(t *testing.T) {
+	p := newPair(t)
+	writer := p.mustConnect(p.writes, "db1")
+	p.db1.setStatus(nothing)
+	p.waitClosed(writer)
+	conn, err := net.DialTimeout("tcp", p.writes, ioTimeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	readGreeting := func(timeout time.Duration) (string, error) {
+		_ = conn.SetDeadline(time.Now().Add(timeout))
+		return bufio.NewReader(conn).ReadString('\n')
+	}
+	if got, err := readGreeting(time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("without a primary: got %q, %v; want the connection to wait", got, err)
+	}
+	p.db2.setStatus(primary)
+	if got, err := readGreeting(ioTimeout); got != "db2\n" {
+		t.Errorf("got %q, %v; want the new primary", got, err)
 	}
 }
 

@@ -76,6 +76,7 @@ func newPair(t *testing.T, extra ...replacement) *pair {
 	}
 	text := string(raw)
 	for _, r := range append([]replacement{
+		{"127.0.0.1:1 ", refusingAddress(t) + " ", 1},
 		{"bind :5000", "bind " + p.writes, 1}, {"bind :5001", "bind " + p.reads, 1},
 		{"agent-port 7413\n    server db2", "agent-port " + p.db1.httpPort() + "\n    server db2", 1},
 		{"agent-port 7413", "agent-port " + p.db2.httpPort(), 1},
@@ -124,6 +125,20 @@ func freeAddress(t *testing.T) string {
 	l := listen(t)
 	defer l.Close()
 	return l.Addr().String()
+}
+
+// refusingAddress returns an address without a listener. It is the client's end of a connection, so that no other test
+// gets the port.
+func refusingAddress(t *testing.T) string {
+	l := listen(t)
+	t.Cleanup(func() { _ = l.Close() })
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
+	conn, err := dialer.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn.LocalAddr().String()
 }
 
 func listen(t *testing.T) net.Listener {
@@ -265,7 +280,7 @@ func (p *pair) mustConnect(address, at string) *session {
 // first considers all healthy.
 const steady = 6
 
-// waitRouted returns how long it takes until new connections consistently reach the host ("": no host).
+// waitRouted returns how long it takes until new connections consistently reach the host.
 func (p *pair) waitRouted(address, at string) time.Duration {
 	p.t.Helper()
 	began, first, row := time.Now(), time.Duration(0), 0

@@ -38,6 +38,24 @@ func TestGuideShowsWhatIsPrinted(t *testing.T) {
 	}
 }
 
+func TestPgBouncerWarnsOfGates(t *testing.T) {
+	at := Address{"db", 1}
+	p := Pair{Engine: Postgres, Database: "app", VIP: at, Hosts: []Host{{Gate: at}}, Poolers: []Address{at}}
+	for route, want := range map[Route]bool{ViaVIP: false, ViaGates: true} {
+		if got, err := PgBouncer(p, route); err != nil || strings.Contains(got, "WARNING") != want {
+			t.Errorf("%s: got %q, %v", route, got, err)
+		}
+	}
+}
+
+func TestHAProxyReplacesOnlyTheHosts(t *testing.T) {
+	const placeholder = "server no-primary 127.0.0.1:1 backup\n"
+	p := Pair{Hosts: []Host{{Name: "a", Instance: "main", Database: Address{"a", 1}, HTTP: Address{"a", 2}}}}
+	if got, err := HAProxy(p, "server db1 db1:5432\nserver db2 db2:5432\n"+placeholder); got != "server a a:1\n"+placeholder {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 // HAProxy takes the last group of a bare IPv6 address for a port.
 func TestHAProxyBracketsIPv6(t *testing.T) {
 	p := Pair{Hosts: []Host{{Name: "a", Instance: "main", Database: Address{"fd00::1", 5432}, HTTP: Address{"fd01::1", 80}}}}

@@ -8,6 +8,11 @@ import (
 	"strings"
 )
 
+const gatesWarning = `; WARNING: PgBouncer uses all gates in turn. A reboot of any host, even the mirror, can fail
+; transactions. A virtual IP (vip.addresses) avoids that.
+
+`
+
 // PgBouncer returns a pgbouncer.ini that ends with [AgentKeys] as a comment. route leads from PgBouncer to the primary.
 func PgBouncer(p Pair, route Route) (string, error) {
 	route, targets, err := p.resolveRoute(route)
@@ -25,7 +30,11 @@ func PgBouncer(p Pair, route Route) (string, error) {
 		return "", errors.New("the database name pgbouncer is reserved for the admin console; choose another")
 	}
 	hosts, _, _ := joinAddresses(targets)
-	return fmt.Sprintf(`[databases]
+	var warning string
+	if route == ViaGates {
+		warning = gatesWarning
+	}
+	return warning + fmt.Sprintf(`[databases]
 %s = host=%s port=%d
 
 [pgbouncer]

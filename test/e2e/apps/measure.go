@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -32,8 +33,18 @@ func (r row) maxPause(route string) time.Duration {
 	return 0
 }
 
-func (r row) allowsFailures(route string) bool {
-	return route != viaPooler || r.name != switchover && r.name != planned
+// maxFailures returns how many requests of a pool may fail in a run that paused it for that long.
+func (r row) maxFailures(route string, pause time.Duration) int {
+	const connections, connectTimeout = 2, 2 * time.Second
+	isPlanned := r.name == switchover || r.name == planned
+	switch {
+	case route == viaPooler && isPlanned, route == viaPoolerGates && r.name == switchover:
+		return 0
+	case route == viaGates, route == viaHAProxy && !isPlanned && r.system != underPatroni:
+		// A connection is cut, and so is its successor if the route still led to the old primary. The next ones wait.
+		return connections * (2 + int(pause/connectTimeout))
+	}
+	return math.MaxInt
 }
 
 // measureEvent makes the nth run of a row. The record's figures are the pauses, and its counts the failed requests,
@@ -143,7 +154,7 @@ func (o options) checkLimits(r row, record report.Record, d *load, began time.Ti
 		limit := time.Duration(slack) * r.maxPause(route)
 		for _, application := range slices.Concat(libraryNames(), benchmarkNames) {
 			name := clientName(application, route)
-			if record.Counts[name] > 0 && !r.allowsFailures(route) {
+			if record.Counts[name] > r.maxFailures(route, record.Figures[name]) {
 				h.Add(check.Progress, "%s: %d requests failed", name, record.Counts[name])
 			}
 			if limit > 0 && record.Figures[name] > limit {

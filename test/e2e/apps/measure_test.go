@@ -23,6 +23,7 @@ func TestLimits(t *testing.T) {
 		{lostHostLAN, viaVIP, 2, "3.00 s, 1 failed", 1},
 		{lostHost, viaGates, 6, "7.00 s, 1 failed", 0},
 		{lostHost, viaGates, 11, "12.00 s, 1 failed", 1},
+		{switchover, viaPoolerGates, 1, "2.00 s, 1 failed", 1},
 		{planned, viaPooler, 1, "2.00 s, 1 failed", 1},
 	} {
 		r := listRows(postgres)[slices.IndexFunc(listRows(postgres), func(r row) bool { return r.name == tt.event })]
@@ -38,6 +39,18 @@ func TestLimits(t *testing.T) {
 		page := renderTables([]report.Record{record})
 		if len(h.Findings) != tt.findings || !strings.Contains(page, "| "+tt.cell+" |") {
 			t.Errorf("%+v: got %v and %s", tt, h.Findings, page)
+		}
+	}
+}
+
+func TestRefusedReconnectsFailARun(t *testing.T) {
+	name := clientName("pgx", viaHAProxy)
+	record := report.Record{Figures: map[string]time.Duration{name: time.Second}, Counts: map[string]int{name: 5}}
+	for system, want := range map[string]int{postgres: 1, underPatroni: 0} {
+		var h check.History
+		options{}.checkLimits(row{system, event{name: crash}}, record, &load{}, time.Time{}, &h)
+		if len(h.Findings) != want {
+			t.Errorf("%s: got %v", system, h.Findings)
 		}
 	}
 }

@@ -6,22 +6,35 @@ package hold
 type continuity uint8
 
 const (
-	continuityUnknown continuity = iota // the agent or the standby's server has restarted since it last replicated
-	continuityStandby                   // the server has kept running since it last replicated
+	continuityUnknown continuity = iota // the agent or the standby's server has restarted since it last caught up
+	continuityStandby                   // the server has kept running since it last caught up
 	continuityPrimary                   // a promotion has applied everything, so a restart no longer matters
 )
 
 // trackContinuity takes two consecutive observations. It does not rely on [EngineExited], which omits the stops that
 // the agent has caused.
 func (s *State) trackContinuity(former, e *Observation) {
-	switch c := &s.data.continuity; {
-	case e.Following && e.History != nil && s.op != OpFollow: // until then, the primary may be resending commits
-		*c = continuityStandby
+	c, goal := &s.data.continuity, &s.data.catchUp
+	switch {
 	case *c != continuityStandby:
 	case !e.Running || e.Run != former.Run:
 		*c = continuityUnknown
+		*goal = siteSample{}
 	case e.Role == RolePrimary:
 		*c = continuityPrimary
+	}
+	// A mirror that has not caught up fails the check of the marks in its promotion. A replica's promotion voids them.
+	caughtUp := !s.IsReplica() || goal.position > 0 && goal.isReachedBy(e)
+	if caughtUp && e.Following && e.History != nil && s.op != OpFollow { // until then, the primary may be resending
+		*c = continuityStandby
+	}
+}
+
+// noteCatchUpGoal keeps the first position that the primary sends after a restart. It covers what this replica had
+// confirmed before. A mark may be too old for that, and a distant replica may never reach the latest position.
+func (d *dataState) noteCatchUpGoal(primary *Observation) {
+	if d.catchUp.position == 0 || d.catchUp.timeline != primary.Timeline {
+		d.catchUp = siteSample{timeline: primary.Timeline, position: primary.Position}
 	}
 }
 
@@ -29,5 +42,6 @@ func (s *State) trackContinuity(former, e *Observation) {
 func (s *State) onlyMarksChecked() bool {
 	d := &s.data
 	exited := d.continuity == continuityStandby && !s.engine.Running
-	return (d.continuity == continuityUnknown || exited) && !d.marks.Acknowledged.IsZero()
+	voided := d.marks.Since > 1 && s.engine.History != nil
+	return (d.continuity == continuityUnknown || exited) && (voided || !d.marks.Acknowledged.IsZero())
 }

@@ -41,6 +41,7 @@ type dataState struct {
 	missing   bool // the last such observation lacked it
 
 	continuity continuity
+	catchUp    siteSample // what a restarted replica must hold to regain its continuity
 
 	attempted lineage.Mark // the mark of the latest OpPromote
 	refused   lineage.Mark // a mark that keeps this host from being the primary

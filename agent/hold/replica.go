@@ -163,6 +163,7 @@ func (s *State) primaryAdmitsReplica(now Instant) bool {
 func (s *State) notePrimaryPosition(msg PartnerMessage) {
 	if s.IsReplica() && msg.Epoch == s.File.Epoch && msg.Engine.Role == RolePrimary && msg.Engine.Position > 0 {
 		s.primaryPosition = msg.Engine.Position
+		s.data.noteCatchUpGoal(&msg.Engine)
 	}
 }
 

@@ -62,7 +62,7 @@ type Report struct {
 	Marks        lineage.Marks
 	LacksMark    bool // this copy is proved to lack an acknowledged commit, and is not replicating
 	KeepsCommits bool // standby: it does not rejoin, because the primary lacks acknowledged commits that it has
-	// OnlyMarksChecked is set on a standby that has not replicated since its agent started or its server stopped, and
+	// OnlyMarksChecked is set on a standby that has not caught up since its agent started or its server stopped, and
 	// outlasts a promotion. Its data may have gone back by less than the lag of the marks.
 	OnlyMarksChecked bool
 }

@@ -51,6 +51,10 @@ type siteSample struct {
 	timeline, position uint64
 }
 
+func (s siteSample) isReachedBy(e *Observation) bool {
+	return e.Timeline == s.timeline && e.Position >= s.position
+}
+
 // newSiteState assumes that the previous start had just granted a site lease. Its mark never outlasts a site lease
 // that it held.
 func newSiteState(self string, file File, mark Mark, now Instant) siteState {
@@ -127,7 +131,7 @@ func (s *State) handleSiteLease(e PartnerResponse) {
 		return
 	}
 	for _, sample := range [...]siteSample{site.sample, s.latestSample()} {
-		if sample.at != 0 && msg.Engine.Timeline == sample.timeline && msg.Engine.Position >= sample.position {
+		if sample.at != 0 && sample.isReachedBy(&msg.Engine) {
 			site.confirmed = max(site.confirmed, sample.at)
 		}
 	}

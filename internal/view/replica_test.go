@@ -54,6 +54,14 @@ func TestReplicaScreens(t *testing.T) {
 	nodetest.Golden(t, "replicas-waiting-verbose.txt", plain(100).Show(withReplicas(nodetest.CommitsWait)))
 }
 
+func TestRestartedSiteStandbyPromisesNoLimit(t *testing.T) {
+	p := withReplicas(nodetest.SiteArmed)
+	reportOf(p, p.GetSiteStandby()).OnlyMarksChecked = true
+	if got := plain(0).Summary(p); !strings.Contains(got, "with an unknown loss") {
+		t.Errorf("the limit is still promised:\n%s", got)
+	}
+}
+
 func TestReplicaTroubleOnlyWarns(t *testing.T) {
 	p := withReplicas(breakReplicas)
 	want := view.State{Word: "armed", Level: view.Attention, Note: "replica db3: db3 is more than 16 MB or 30s behind"}
@@ -204,4 +212,10 @@ func TestReportOfPromotedReplicas(t *testing.T) {
 	}
 	report := view.DrillReportOf(nodetest.Now().AddDate(0, -1, 0), nodetest.Now(), []*witnessv1.Pair{withReplicas()}, events)
 	nodetest.Golden(t, "replicas-report.txt", plain(0).DrillReport(report))
+
+	events = []*witnessv1.Event{ended("site failover to db3 done", `"loss_more":true`)}
+	report = view.DrillReportOf(nodetest.Now().AddDate(0, -1, 0), nodetest.Now(), []*witnessv1.Pair{withReplicas()}, events)
+	if got := plain(0).DrillReport(report); strings.Contains(got, "at most") {
+		t.Errorf("an unknown loss is shown as an upper bound:\n%s", got)
+	}
 }

@@ -134,7 +134,8 @@ func (v View) renderOutages(list []output.Incident) string {
 		}
 		lost := ms(i.LossMs, i.LossMore)
 		switch {
-		case i.Kind == output.IncidentBreakGlass, i.Kind == output.IncidentForcedPromotion && i.LossMs == 0:
+		case i.Kind == output.IncidentBreakGlass, i.Kind == output.IncidentForcedPromotion && i.LossMs == 0,
+			i.Kind == output.IncidentSiteFailover && i.LossMore:
 			lost.Text = "not known"
 		case i.Kind == output.IncidentForcedPromotion:
 			lost.Text = "at least " + lost.Text

@@ -31,9 +31,22 @@ func TestRevertedSiteStandby(t *testing.T) {
 		w.bootHosts("s")
 		w.run(3 * siteLimit)
 	}
+	reconnect := func(t *testing.T, w *world, stall time.Duration) {
+		t.Helper()
+		w.powerOffHosts("t")
+		s := w.hosts["s"]
+		revert := s.snapshotDisks()
+		w.run(3 * siteLimit)
+		revert()
+		s.db.stalled = w.now + stall
+		s.boot()
+		w.waitFor(t, siteLimit, "s streams", func() bool { return s.db.streamSource() != nil })
+		w.run(time.Second) // any longer, and the primary would give up a stalled standby
+		w.powerOffHosts(north...)
+	}
 	wantUnknownLoss := func(t *testing.T, w *world, primary pair.HostID) {
 		t.Helper()
-		if c := w.record.Cost; w.record.Primary != primary || !c.LossMore {
+		if c := w.record.Cost; w.record.Primary != primary || !c.LossMore || c.Loss != 0 {
 			t.Errorf("%s is the primary at a cost of %+v, want %s with an unknown loss", w.record.Primary, c, primary)
 		}
 	}
@@ -51,6 +64,48 @@ func TestRevertedSiteStandby(t *testing.T) {
 			w.powerOffHosts("t")
 			play(w)
 			wantUnknownLoss(t, w, "s")
+		}},
+		{"it has reconnected, but not caught up", func(t *testing.T, w *world) {
+			reconnect(t, w, time.Hour)
+			if plan := pair.PlanReplicaPromotion(w.record, w.leader.watch, "s", w.witnessNow()); plan.LossLimit != 0 {
+				t.Errorf("a forced failover promises to lose at most %v", plan.LossLimit)
+			}
+			w.run(3 * siteLimit)
+			wantUnknownLoss(t, w, "s")
+		}},
+		{"it has caught up: the limit holds again", func(t *testing.T, w *world) {
+			reconnect(t, w, 0)
+			w.run(3 * siteLimit)
+			if c := w.record.Cost; w.record.Primary != "s" || c.LossMore || c.Loss != siteLimit {
+				t.Errorf("%s is the primary at a cost of %+v, want s within the limit", w.record.Primary, c)
+			}
+		}},
+	})
+}
+
+// TestFaultDuringSitePromotion: the witness has decided on the data that the standby had before the fault.
+func TestFaultDuringSitePromotion(t *testing.T) {
+	play := func(t *testing.T, w *world, fault func()) {
+		t.Helper()
+		w.run(3 * siteLimit)
+		w.powerOffHosts(north...)
+		w.waitFor(t, 3*siteLimit, "s is promoted", func() bool { return w.record.Primary == "s" })
+		fault()
+		w.bootHosts("s")
+		w.run(3 * siteLimit)
+	}
+	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"a reboot: the loss is unknown", func(t *testing.T, w *world) {
+			play(t, w, w.hosts["s"].powerOff)
+			if c := w.record.Cost; !c.Served || !c.LossMore || c.Loss != 0 {
+				t.Errorf("got the cost %+v", c)
+			}
+		}},
+		{"a revert: it stays closed, and an operator promotes the other spare", func(t *testing.T, w *world) {
+			play(t, w, w.hosts["s"].snapshotDisks())
+			w.wantClosed(t, "s")
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
+			w.waitFor(t, time.Minute, "t serves", w.hosts["t"].db.isOpen)
 		}},
 	})
 }

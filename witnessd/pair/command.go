@@ -95,7 +95,7 @@ type EndProcedure struct {
 	Done   bool
 	Reason Reason
 	Detail string
-	// LossUnknown withdraws the estimate that the procedure's promotion loses nothing.
+	// LossUnknown withdraws the upper bound on what the procedure's promotion loses.
 	LossUnknown bool
 }
 

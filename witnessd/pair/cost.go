@@ -39,6 +39,8 @@ func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	case open != certain || r.Right != RightSole:
 	case !w.epochReleased(r):
 		open = mayCommitAlone // nothing shows when the primary stopped
+	case lost > 0 && w.lastKnown(r, r.Mirror).Report.OnlyMarksChecked:
+		open = staleMark // the primary counts from what the mirror had before its restart
 	case lost > 0:
 		lost += w.lastKnown(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
 	}
@@ -67,7 +69,10 @@ func (c *Cost) isOpenFor(procedure string) bool {
 // clock, because the leader may have changed.
 func (c *Cost) completedAt(at int64, lossUnknown bool) *Cost {
 	done := *c
-	done.Served, done.LossMore = true, c.LossMore || lossUnknown
+	done.Served = true
+	if lossUnknown {
+		done.Loss, done.LossMore = 0, true // the upper bound is no lower bound
+	}
 	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond
 	return &done
 }
@@ -86,7 +91,7 @@ func lateService(r Record, w Watch) (Body, bool) {
 func (w *Watch) endPromotion(r *Record, procedure, detail string) EndProcedure {
 	b := EndProcedure{ID: procedure, Done: true, Detail: detail}
 	// Without marks, a node may be too old to decode the field.
-	if c := r.Cost; r.Marks.Since > 0 && c.isOpenFor(procedure) && c.Loss == 0 && !c.LossMore {
+	if c := r.Cost; r.Marks.Since > 0 && c.isOpenFor(procedure) && !c.LossMore {
 		b.LossUnknown = w.lastKnown(*r, r.Primary).Report.OnlyMarksChecked
 	}
 	return b

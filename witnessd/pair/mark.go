@@ -47,6 +47,10 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 		}
 	case PromoteReplica:
 		m.Since = next
+		// A site failover accepts only the loss of what its target lacks now, and not that of a later revert.
+		if end := w.lastKnown(*r, b.To).Report.Engine.History.End(); r.SiteLeasesWithheld() && !end.IsZero() {
+			m.Acknowledged = lineage.Mark{Epoch: next, Point: end}
+		}
 	case Adopt:
 		return m.Merge(w.adoptMarks(r, b)).Merge(w.markUnknownBranch(r, b))
 	case Reinstate:

@@ -30,7 +30,7 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 		}
 		return Prediction{
 			Fate: FateMoves, To: h, Outage: r.Policy.SiteLimit + w.lastKnown(r, h).Report.Engine.ServeIn + time.Second,
-			Detail: fmt.Sprintf("site failover to %s, which loses at most %v of commits", h, r.Policy.SiteLimit),
+			Detail: fmt.Sprintf("site failover to %s, which loses %s of commits", h, w.siteLossText(r)),
 		}
 	}
 	if h := FurthestReplica(r, w, now, func(c Replica) bool { return !l.Hosts[c.Host] }); h != "" {

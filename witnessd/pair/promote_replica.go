@@ -27,7 +27,7 @@ type ReplicaPromotion struct {
 func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) ReplicaPromotion {
 	plan := ReplicaPromotion{Mirror: chooseNewMirror(r, &w, target, nil, now), Toll: replicaToll(r, &w, target, now)}
 	if r.SiteStandby == target {
-		plan.LossLimit = r.Policy.SiteLimit
+		plan.LossLimit = w.provedSiteLimit(r)
 	}
 	plan.Further = RankCopies(r, w, now).Find(target).Behind
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {

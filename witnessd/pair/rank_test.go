@@ -259,3 +259,19 @@ func TestRestartedMirrorGoesFirst(t *testing.T) {
 		}
 	}
 }
+
+// TestRestartedMirrorHasNoLossLimit: the primary counts the lag from what the mirror had before its restart.
+func TestRestartedMirrorHasNoLossLimit(t *testing.T) {
+	for _, restarted := range []bool{false, true} {
+		l := armedLeader(t)
+		l.applyCommand(pair.Expose{Host: "a"})
+		l.sendReport("b", func(r *pair.Report) { r.OnlyMarksChecked = restarted })
+		l.sendReport("a", func(r *pair.Report) {
+			r.Serving, r.Released, r.Engine.Promotable = false, 1, false
+			r.Engine.Commits, r.Engine.Lacks = "alone", 9*time.Second
+		})
+		if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); (plan.LossLimit == 0) != restarted {
+			t.Errorf("restarted %t: %+v", restarted, plan)
+		}
+	}
+}

@@ -162,7 +162,7 @@ type Report struct {
 	LacksMark bool
 	// KeepsCommits is set on a standby that does not rejoin, because the primary lacks such a commit (rule R28).
 	KeepsCommits bool
-	// OnlyMarksChecked is set on a standby that has not replicated since its agent started or its server stopped.
+	// OnlyMarksChecked is set on a standby that has not caught up since its agent started or its server stopped.
 	// It outlasts a promotion.
 	OnlyMarksChecked bool
 	Marks            lineage.Marks

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Rules R23 and R24: automatic site failover. While the pair is site-armed, its primary needs a site lease from
@@ -123,7 +124,7 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 			if other == "" {
 				return "the spare that has the most would take over"
 			}
-			return fmt.Sprintf("%s has not replicated since it restarted, and %s may have more data", h, other)
+			return fmt.Sprintf("%s has not caught up since it restarted, and %s may have more data", h, other)
 		})
 	}
 	q.requireLoss(rep.SitePromise <= 0, "site lease has expired", ReasonPromiseOutstanding, func() string {
@@ -152,7 +153,7 @@ func siteArmedText(r Record, w *Watch, now Instant) string {
 	p := w.Host(&r, r.Primary, now)
 	switch {
 	case r.SiteStandby != "":
-		return fmt.Sprintf("%s is the site standby, and lacks at most %v of commits", r.SiteStandby, r.Policy.SiteLimit)
+		return fmt.Sprintf("%s is the site standby, and lacks %s of commits", r.SiteStandby, w.siteLossText(r))
 	case r.Policy.SiteLimit == 0:
 		return "site failover is off"
 	case r.Mode != ModeAutomatic:
@@ -209,10 +210,7 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 			to = p.Target
 		}
 		plan := PlanReplicaPromotion(r, w, to, now)
-		plan.Toll.Loss, plan.Toll.LossMore = r.Policy.SiteLimit, false
-		if restarted { // the limit rests on what the standby had confirmed
-			plan.Toll.Loss, plan.Toll.LossMore = 0, true
-		}
+		plan.Toll.Loss, plan.Toll.LossMore = w.provedSiteLimit(r), restarted
 		cause := p.Reason + passedOverText(r, &w, to, now)
 		return propose(r, w, PromoteReplica{To: to, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
 	}
@@ -224,6 +222,19 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s was not ready within %v", p.Target, p.Timeout))
 	}
 	return w, nil
+}
+
+// provedSiteLimit returns the most that the site standby lacks, or 0 if it may have lost what it had confirmed.
+func (w *Watch) provedSiteLimit(r Record) time.Duration {
+	if w.lastKnown(r, r.SiteStandby).Report.OnlyMarksChecked {
+		return 0
+	}
+	return r.Policy.SiteLimit
+}
+
+func (w *Watch) siteLossText(r Record) string {
+	limit := w.provedSiteLimit(r)
+	return either(limit > 0, "at most "+limit.String(), "an unknown number")
 }
 
 // chooseSiteTarget returns the site standby, or a spare that has more of the same epoch (rule R29). The limit on the

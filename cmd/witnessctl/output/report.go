@@ -48,7 +48,7 @@ const (
 	IncidentBreakGlass = "break glass"
 	// IncidentForcedPromotion is the promotion of a replica by an operator. Its loss is a lower bound.
 	IncidentForcedPromotion = "forced promotion"
-	// IncidentSiteFailover is the automatic promotion of a replica. Its loss is an upper bound.
+	// IncidentSiteFailover is the automatic promotion of a replica. Its loss is an upper bound, or unknown.
 	IncidentSiteFailover = "site failover"
 )
 

@@ -30,7 +30,7 @@ func markMutants() []mutant {
 		{"crashed-mirror-lost-nothing", "R27", "A server recovers everything that it has confirmed.",
 			oneEdit("agent/hold/continuity.go", "*c = continuityUnknown", ""), restarted},
 		{"loss-final-at-decision", "R27", "The mirror had everything when the witness promoted it.",
-			oneEdit("witnessd/pair/cost.go", "c.LossMore || lossUnknown", "c.LossMore"), restarted},
+			oneEdit("witnessd/pair/cost.go", "if lossUnknown {", "if false {"), restarted},
 		{"resumed-primary-ignores-mark", "R27", "A primary has everything of its own branch.",
 			oneEdit(dataFile, "if d.missing && primary &&", "if false && primary &&"),
 			[]command{singleTest(holdSuite, "TestMarkBeyondOpenPrimary")}},

@@ -28,7 +28,7 @@ type lagSample struct {
 const maxSamples = 64
 
 // addSample records a health check and returns the lag. more means that age is a lower bound, because the mirror
-// may have been behind before the agent started.
+// may have been behind before the oldest sample.
 func (l *lagTracker) addSample(e hold.Observation) (age time.Duration, more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -52,11 +52,11 @@ func (l *lagTracker) addSample(e hold.Observation) (age time.Duration, more bool
 	} else {
 		l.samples = append(l.samples, lagSample{at: e.Began, end: e.Position})
 	}
-	if e.MirrorAttached {
+	if e.MirrorAttached && e.MirrorFlushed > 0 {
 		for len(l.samples) > 1 && l.samples[1].end <= e.MirrorFlushed {
 			l.samples = l.samples[1:]
 		}
-		l.sure = l.sure || l.samples[0].end <= e.MirrorFlushed
+		l.sure = l.samples[0].end <= e.MirrorFlushed // a reverted mirror returns with less
 	}
 	if len(l.samples) > maxSamples {
 		l.samples = thinSamples(l.samples)

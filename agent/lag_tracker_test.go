@@ -40,6 +40,7 @@ func TestLacking(t *testing.T) {
 		position -= 10
 		expect("no writes", hold.CommitsAlone, false, 0, probeInterval, false)
 	}
+	expect("the mirror returns from an older disk", hold.CommitsAlone, true, 1010, time.Second, true)
 
 	l = lagTracker{}
 	expect("agent restart", hold.CommitsAlone, false, 0, probeInterval, true)

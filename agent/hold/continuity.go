@@ -15,15 +15,18 @@ const (
 // the agent has caused.
 func (s *State) trackContinuity(former, e *Observation) {
 	c, goal := &s.data.continuity, &s.data.catchUp
+	restarted := !e.Running || e.Run != former.Run
+	if restarted {
+		*goal = siteSample{}
+	}
 	switch {
 	case *c != continuityStandby:
-	case !e.Running || e.Run != former.Run:
+	case restarted:
 		*c = continuityUnknown
-		*goal = siteSample{}
 	case e.Role == RolePrimary:
 		*c = continuityPrimary
 	}
-	// A mirror that has not caught up fails the check of the marks in its promotion. A replica's promotion voids them.
+	// What a reconnected mirror lacks shows in the marks, and in the lag that its primary measures.
 	caughtUp := !s.IsReplica() || goal.position > 0 && goal.isReachedBy(e)
 	if caughtUp && e.Following && e.History != nil && s.op != OpFollow { // until then, the primary may be resending
 		*c = continuityStandby

@@ -107,6 +107,15 @@ func TestFaultDuringSitePromotion(t *testing.T) {
 			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
 			w.waitFor(t, time.Minute, "t serves", w.hosts["t"].db.isOpen)
 		}},
+		{"a revert that an operator accepts: the loss is unknown", func(t *testing.T, w *world) {
+			w.powerOffHosts("t")
+			play(t, w, w.hosts["s"].snapshotDisks())
+			w.mustSubmit(t, pair.PromoteReplicaRequest{Target: "s", AcceptLoss: true, By: "op"})
+			w.waitFor(t, time.Minute, "s serves", w.hosts["s"].db.isOpen)
+			if c := w.record.Cost; !c.LossMore || c.Loss != 0 {
+				t.Errorf("got the cost %+v", c)
+			}
+		}},
 	})
 }
 

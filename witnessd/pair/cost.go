@@ -39,8 +39,6 @@ func tollSoFar(r Record, w Watch, now Instant) *Toll {
 	case open != certain || r.Right != RightSole:
 	case !w.epochReleased(r):
 		open = mayCommitAlone // nothing shows when the primary stopped
-	case lost > 0 && w.lastKnown(r, r.Mirror).Report.OnlyMarksChecked:
-		open = staleMark // the primary counts from what the mirror had before its restart
 	case lost > 0:
 		lost += w.lastKnown(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
 	}
@@ -71,10 +69,18 @@ func (c *Cost) completedAt(at int64, lossUnknown bool) *Cost {
 	done := *c
 	done.Served = true
 	if lossUnknown {
-		done.Loss, done.LossMore = 0, true // the upper bound is no lower bound
+		done.withdrawBound()
 	}
 	done.Outage += time.Duration(max(0, at-c.At)) * time.Millisecond
 	return &done
+}
+
+// withdrawBound records that more may have been lost. A mirror's lag remains as a lower bound, but a site failover's
+// limit was never measured.
+func (c *Cost) withdrawBound() {
+	if c.LossMore = true; c.Kind == KindSiteFailover {
+		c.Loss = 0
+	}
 }
 
 // lateService returns the command that completes the cost if the new primary starts serving after its procedure

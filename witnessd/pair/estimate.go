@@ -126,7 +126,7 @@ const (
 	certain           uncertainty = iota
 	noPrimaryReport               // the primary has not reported to this leader
 	lagNotReported                // the primary does not report its mirror's lag
-	lagPredatesAgent              // the lag began before the primary's agent started
+	lagPredatesAgent              // the lag began before the primary's agent started, or the mirror went back
 	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
 	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
 	olderMirror                   // the mirror lacks the mark
@@ -140,7 +140,8 @@ func (d uncertainty) text(r Record) string {
 	case lagNotReported:
 		return fmt.Sprintf("%s does not report the replication lag of %s", r.Primary, r.Mirror)
 	case lagPredatesAgent:
-		return fmt.Sprintf("%s had fallen behind before the agent of %s started", r.Mirror, r.Primary)
+		return fmt.Sprintf("%s had fallen behind before the agent of %s started, or has lost data since",
+			r.Mirror, r.Primary)
 	case mayCommitAlone:
 		return fmt.Sprintf("%s may have committed alone since its last report", r.Primary)
 	case olderMirror:
@@ -183,6 +184,8 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return 0, lagNotReported
 	case p.Report.Engine.LacksMore:
 		return p.Report.Engine.Lacks, lagPredatesAgent
+	case w.lastKnown(r, r.Mirror).Report.OnlyMarksChecked:
+		return p.Report.Engine.Lacks, staleMark // the primary counts from what the mirror had before its restart
 	}
 	return p.Report.Engine.Lacks, certain
 }

@@ -48,7 +48,9 @@ func (w *Watch) marksFor(r *Record, body Body) lineage.Marks {
 	case PromoteReplica:
 		m.Since = next
 		// A site failover accepts only the loss of what its target lacks now, and not that of a later revert.
-		if end := w.lastKnown(*r, b.To).Report.Engine.History.End(); r.SiteLeasesWithheld() && !end.IsZero() {
+		// Only the primary's branch counts, because the promotion may remove a standby's own transactions.
+		end := w.lastKnown(*r, b.To).Report.Engine.History.EndOf(m.Acknowledged.Point)
+		if r.SiteLeasesWithheld() && !end.IsZero() {
 			m.Acknowledged = lineage.Mark{Epoch: next, Point: end}
 		}
 	case Adopt:
@@ -187,7 +189,8 @@ func (r *Record) correctCost() {
 		return
 	}
 	cost := *r.Cost
-	cost.LossMore, r.Cost = true, &cost
+	cost.withdrawBound()
+	r.Cost = &cost
 	if r.Last != nil && r.Last.Done && r.Last.Procedure.ID == cost.Procedure {
 		last := *r.Last
 		last.Detail, r.Last = "corrected after a rejoin: "+r.costText(), &last

@@ -39,6 +39,11 @@
             dest: "{{ witnessd_path }}"
             validate: "{{ witnessd_service }} config check --config %s"
 
+        - name: Flush it to disk
+          ansible.builtin.command:
+            argv: [sync, "{{ witnessd_path }}", /etc/witnessd]
+          changed_when: false
+
         # An agent restarts within its lease, and its database keeps running.
         - name: Restart the service
           ansible.builtin.command:

@@ -34,6 +34,12 @@
         group: witnessd
         mode: "0644"
 
+    # The copy module does not sync, so a power cut could leave empty keys on every node at once.
+    - name: Flush the files to disk
+      ansible.builtin.command:
+        argv: [find, /etc/witnessd/, -type, "f,d", -exec, sync, "{}", +]
+      changed_when: false
+
 - name: Start the node
   ansible.builtin.systemd:
     name: witnessd

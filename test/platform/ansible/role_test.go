@@ -70,7 +70,9 @@ func TestRoleKeepsForeignCertificates(t *testing.T) {
 	check(t, fleet.Build(t.Context(), strings.TrimSpace(run("echo ~/bin")), "./cmd/witnessctl"))
 	run("for f in role database pair; do echo [] >roles/witnessd/tasks/$f.yaml; done; echo witnessd_role: primary >vars")
 	const play = "WITNESS_ENDPOINTS=127.0.0.1:0 " + play + "-e @vars " // No witness runs.
+	run(`printf '#!/bin/sh\n/bin/sync "$@" && echo "$@" >>$HOME/synced\n' >bin/sync; chmod +x bin/sync`)
 	run(play + "; cmp witness-ca/ca.crt targets/w3/witnessd/tls/ca.crt")
+	run("grep -q tls/tls.key synced; grep -q witnessd.yaml synced")
 	run("rm -r targets/*/packages targets/w1/witnessd/*; witnessctl certs init --witness house --dir other-ca")
 
 	const fresh = "-e witnessd_authority=$PWD/fresh-ca "

@@ -202,15 +202,7 @@ func isFollowing(s engine.State) bool { return s.Following }
 
 func (h Host) await(t *testing.T, reached func(engine.State) bool) engine.State {
 	t.Helper()
-	for ctx := limit(t); ; {
-		state, err := h.Engine.Observe(ctx)
-		if err == nil && reached(state) {
-			return state
-		}
-		if clock.Sleep(ctx, pollInterval) != nil {
-			t.Fatalf("the state is still %+v: %v", state, err)
-		}
-	}
+	return AwaitState(t, h.Engine, "the expected state", reached)
 }
 
 func (h Host) expectSavedDirs(t *testing.T, want int) {

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/enginetest"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -187,8 +188,7 @@ func timeoutContext(t *testing.T, limit time.Duration) context.Context {
 	return ctx
 }
 
-// eventTimeout is long enough for any expected event, even on a busy machine.
-const eventTimeout = time.Minute
+const eventTimeout = enginetest.EventTimeout
 
 // becomePrimary makes the host the primary.
 func (h *host) becomePrimary(partner *host) {
@@ -301,28 +301,10 @@ func (h *host) observeState() engine.State {
 // awaitState waits for a state.
 func (h *host) awaitState(what string, right func(engine.State) bool) engine.State {
 	h.t.Helper()
-	var last engine.State
-	eventually(h.t, h.name+": "+what, func() error {
-		state, err := h.Observe(timeoutContext(h.t, eventTimeout))
-		last = state
-		if err == nil && !right(state) {
-			err = fmt.Errorf("%+v", state)
-		}
-		return err
-	})
-	return last
+	return enginetest.AwaitState(h.t, h, h.name+": "+what, right)
 }
 
-func eventually(t *testing.T, what string, done func() error) {
-	t.Helper()
-	var err error
-	for deadline := time.Now().Add(eventTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		if err = done(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: not within %v: %v", what, eventTimeout, err)
-}
+var eventually = enginetest.Eventually
 
 // client is an application's connection to the database.
 type client struct {

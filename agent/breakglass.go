@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,6 +36,7 @@ type BreakGlassStatus struct {
 	Primary                 bool   // the host is the primary, as far as it knows
 	Refusal                 string // why break glass is refused; empty if it is allowed
 	Broken                  bool   // break glass is active, and the witness has not recorded it yet
+	MayWrite                bool   // the host has a write lease, or needs none
 	Writable                bool   // clients can commit
 	Problem                 string // why the database does not accept writes
 }
@@ -154,14 +156,14 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 			return err
 		}
 	}
-	st := i.state.Status(a.clock())
+	st, host := i.state.Status(a.clock()), a.reportInstanceStatus(i, a.clock())
+	healthy := host.Responsive && st.Engine.Stalled == 0 && i.warnings.healthError == ""
 	e.reply <- BreakGlassStatus{
 		Instance: i.name, Pair: st.Name, Partner: hosts[0], Spares: strings.Join(hosts[1:], ","),
 		Primary: st.Primary, Refusal: refusal,
-		Broken: st.Primary && i.state.File.Override || i.state.OverridePending(),
-		Writable: st.Serving && st.Op == hold.OpNone && !i.state.OverridePending() &&
-			(st.Engine.Commits != hold.CommitsHeld || st.Engine.MirrorAttached),
-		Problem: st.Complaint,
+		Broken: host.BreakGlassActive, MayWrite: host.MayWrite,
+		Writable: host.Writable && healthy && st.Op == hold.OpNone && !i.state.OverridePending(),
+		Problem:  cmp.Or(host.Error, i.warnings.healthError),
 	}
 	return nil
 }

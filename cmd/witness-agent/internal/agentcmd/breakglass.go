@@ -138,7 +138,11 @@ func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, 
 		switch {
 		case err != nil:
 			return err
-		case !st.Broken:
+		case st.Writable && !st.Broken:
+			_, err := fmt.Fprintf(out, "%s accepts writes on this host. The witness or the partner has responded meanwhile; "+
+				"check witnessctl pair show %[1]s before you start %s.\n", st.Pair, listHostsOff(st))
+			return err
+		case !st.Broken && !st.MayWrite: // The witness may record the break glass before the database is up.
 			return fmt.Errorf("break glass is no longer in force: %s", cmp.Or(st.Refusal,
 				"the agent restarted before it took effect, or the witness or the partner responded; run this command again"))
 		case st.Writable:
@@ -147,7 +151,7 @@ func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, 
 			return err
 		case clock.Sleep(waiting, writablePollInterval) != nil:
 			return fmt.Errorf("the host may now run standalone, but its database does not accept writes yet: %s; the agent "+
-				"keeps trying, see its log", cmp.Or(st.Problem, "it is still starting"))
+				"keeps trying, see its log", cmp.Or(st.Problem, "it is starting, or completes no commit"))
 		}
 	}
 }

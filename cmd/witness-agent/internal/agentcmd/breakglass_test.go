@@ -1,0 +1,48 @@
+//go:build linux
+
+package agentcmd
+
+import (
+	"encoding/json"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent"
+	"github.com/witnessd/witnessd/internal/hoststatus"
+)
+
+func TestAwaitWritable(t *testing.T) {
+	type status = agent.BreakGlassStatus
+	pending, writable := status{Broken: true}, status{MayWrite: true, Writable: true}
+	for name, c := range map[string]struct {
+		answers []status
+		ok      bool
+	}{
+		"standalone":              {[]status{pending, {Broken: true, Writable: true}}, true},
+		"recorded while starting": {[]status{pending, {MayWrite: true}, writable}, true},
+		"canceled":                {[]status{pending, {Primary: true}, writable}, false},
+	} {
+		dir := t.TempDir()
+		listener, err := new(net.ListenConfig).Listen(t.Context(), "unix", hoststatus.Socket(dir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() {
+			for _, answer := range c.answers {
+				conn, err := listener.Accept()
+				if err != nil {
+					return
+				}
+				_ = json.NewDecoder(conn).Decode(new(agent.BreakGlassRequest))
+				_ = json.NewEncoder(conn).Encode(answer)
+				_ = conn.Close()
+			}
+		}()
+		if err := awaitWritable(t.Context(), io.Discard, dir, "main", time.Minute); (err == nil) != c.ok {
+			t.Errorf("%s: error %v", name, err)
+		}
+		_ = listener.Close()
+	}
+}

@@ -189,6 +189,7 @@ func (a *Agent) initComponents(i *instance) {
 	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
 	i.disk = &stateDisk{
 		dir: a.config.StateDir, checkSave: i.file.CheckSave, checkSync: i.file.CheckSync, spawn: i.ended.Go,
+		clock: a.clock,
 	}
 	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.cert, stateDisk: i.disk}
 	i.upgrade = upgradeCheck{engine: i.engine, spawn: i.ended.Go, changed: reportNow}

@@ -83,10 +83,11 @@ func TestHungStateDiskIsNamed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var background sync.WaitGroup
 		defer background.Wait()
-		thawed := make(chan struct{})
+		thawed, began := make(chan struct{}), time.Now()
 		d := stateDisk{
 			dir: "/state", spawn: background.Go, checkSync: func() { <-thawed },
 			checkSave: func() (bool, error) { return false, nil },
+			clock:     func() hold.Instant { return hold.Instant(time.Since(began)) },
 		}
 		poll := func() (text string) {
 			for range 10 {
@@ -101,6 +102,9 @@ func TestHungStateDiskIsNamed(t *testing.T) {
 		close(thawed)
 		if text := poll(); text != "" || d.readStall() != 0 {
 			t.Errorf("after the thaw: stalled for %v: %q", d.readStall(), text)
+		}
+		if delays := new(Agent).readDelays(&instance{disk: &d}, d.clock()); delays.Stall < stateSyncTimeout {
+			t.Errorf("the slow write is not among the delays: %+v", delays)
 		}
 	})
 }

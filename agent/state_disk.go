@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/timing"
 )
 
 const (
@@ -28,11 +29,21 @@ type stateDisk struct {
 	checkSave func() (full bool, err error)
 	checkSync func()
 	spawn     func(func()) // starts a goroutine that the instance waits for on close
+	clock     func() hold.Instant
 	dryRun    emergency.Monitor
 
 	mu      sync.Mutex
 	write   engine.Trial
 	checked time.Time
+	syncs   timing.Peak[hold.Instant] // how long the test writes took
+}
+
+// readWorstSync returns the duration of the slowest recent test write, finished or not.
+func (d *stateDisk) readWorstSync(now hold.Instant) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	worst, _ := d.syncs.Read(now)
+	return max(worst, d.write.Stall())
 }
 
 // readStall returns how long the test write has been pending; see [hold.Observation].
@@ -66,9 +77,12 @@ func (d *stateDisk) advanceTestWrite() {
 	now := clock.Now()
 	d.write.Wait(now.Sub(d.checked), now.Sub(d.write.Ended) >= stateSyncInterval, func() bool {
 		d.spawn(func() {
+			began := d.clock()
 			d.checkSync()
+			ended := d.clock()
 			d.mu.Lock()
 			defer d.mu.Unlock()
+			d.syncs.Add(ended, ended.Sub(began))
 			d.write.End(clock.Now(), "")
 		})
 		return true

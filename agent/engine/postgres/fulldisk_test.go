@@ -3,10 +3,12 @@
 package postgres
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/test/need"
 )
 
@@ -141,4 +144,33 @@ func TestMirrorDiskFull(t *testing.T) {
 	if got := a.observeState(); got.Mirror.Attached && got.Mirror.Flushed.Offset >= got.Position.Offset {
 		t.Errorf("%+v", got)
 	}
+}
+
+// TestReleaseOnFullDiskWithTypo: the last valid settings need several blocks, and other writers take each freed block.
+func TestReleaseOnFullDiskWithTypo(t *testing.T) {
+	startLongTest(t)
+	a, b := newHosts(t)
+	fill := onSmallDisk(t, a.cfg.DataDir, 64)
+	runTool(t, "cp", "-a", templateDir(t, "one")+"/.", a.cfg.DataDir)
+	a.moveWAL(filepath.Dir(a.cfg.DataDir))
+	check(t, appendText(a.inst.AdminFile(), "app.note = '"+strings.Repeat("x", 10_000)+"'\n"))
+	a.becomePrimary(b)
+	a.awaitPairReady()
+	waiting := a.startWaitingCommit("create table t (n int)")
+	a.appendConfig("wrok_mem = 1MB\n")
+	a.awaitWarning("restart_impossible", "wrok_mem")
+	defer fill()()
+
+	ctx, cancel := context.WithTimeout(t.Context(), eventTimeout)
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer cancel()
+	writer.Go(func() {
+		for clock.Sleep(ctx, time.Millisecond) == nil {
+			_ = appendText(a.inst.Path("full"), strings.Repeat("x", spareSize))
+		}
+	})
+	check(t, a.ReleaseCommits(ctx))
+	check(t, <-waiting.done)
+	check(t, a.ReleaseCommits(ctx)) // The spare is now the former, short file.
 }

@@ -60,7 +60,10 @@ type knownSettings struct {
 }
 
 // writeRunFile writes run.conf for the next start or reload. It needs no fsync, because no other run reads it.
-func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
+func (e *Engine) writeRunFile(s pgconf.RunSettings) error { return e.writeRunFileWith(s, "") }
+
+// writeRunFileWith is writeRunFile for a file that is frozen with the valid settings, unless those are "".
+func (e *Engine) writeRunFileWith(s pgconf.RunSettings, valid string) error {
 	if s.Upstream != "" {
 		e.earlyCrash = earlyCrash{} // From here on its WAL is the upstream's.
 	}
@@ -74,7 +77,24 @@ func (e *Engine) writeRunFile(s pgconf.RunSettings) error {
 	}
 	e.known.runFile.Lock()
 	defer e.known.runFile.Unlock()
-	return files.Write(pgconf.RunFile, []byte(pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, s)), 0o600, false)
+	text := pgconf.RunText(e.inst.AdminFile(), e.cfg.Settings, s)
+	if valid != "" {
+		text = e.freezeText(text, valid)
+	}
+	return files.Write(pgconf.RunFile, []byte(text), 0o600, false)
+}
+
+// rewriteRunFile is writeRunFile for a running server. On a full disk it does not leave freezing to repairReload,
+// because the first write frees the rest of the spare, and other writers take that space before the second.
+func (e *Engine) rewriteRunFile(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
+	if owner.CheckFreeSpace(e.cfg.DataDir, spareSize) != nil {
+		_, invalid := e.plainCommits(ctx)
+		// If this write fails, the short file below makes an earlier frozen file the spare for repairReload.
+		if errors.Is(invalid, errCannotStart) && e.writeRunFileWith(s, e.validSettings(r)) == nil {
+			return nil
+		}
+	}
+	return e.writeRunFile(s)
 }
 
 // applySettings changes a running server's settings and waits until they are in effect.
@@ -88,7 +108,7 @@ func (e *Engine) applySettings(ctx context.Context, r *postmaster.Run, s pgconf.
 			err = e.writeAdopted(r, s)
 		}
 	} else {
-		err = e.writeRunFile(s)
+		err = e.rewriteRunFile(ctx, r, s)
 	}
 	if err == nil {
 		err = r.Send(unix.SIGHUP)
@@ -213,9 +233,11 @@ func (e *Engine) freezeRunFile(ctx context.Context, r *postmaster.Run) error {
 	}
 	e.log.WarnContext(ctx, "the configuration has errors; the server is reloaded with its last valid settings",
 		slog.String("config", e.inst.AdminFile()))
-	return e.editRunFile(func(text string) string {
-		return strings.Replace(text, pgconf.IncludeAdmin(e.inst.AdminFile()), frozenBegin+valid+frozenEnd, 1)
-	})
+	return e.editRunFile(func(text string) string { return e.freezeText(text, valid) })
+}
+
+func (e *Engine) freezeText(text, valid string) string {
+	return strings.Replace(text, pgconf.IncludeAdmin(e.inst.AdminFile()), frozenBegin+valid+frozenEnd, 1)
 }
 
 // thawRunFile undoes freezeRunFile, and does nothing if the run file is not frozen.

@@ -3,7 +3,6 @@
 package postgres
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -93,6 +92,9 @@ func (e *Engine) shutDown(ctx context.Context, r *postmaster.Run, flushed bool) 
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-again.C:
+			if err == nil { // Without the list, the mirror's sender is unknown.
+				all = e.addLateSenders(r, all)
+			}
 			// A session that got the first signal between two writes sends its client an error, and blocks forever if the client
 			// does not read. A second signal interrupts that.
 			e.terminateBackends(ctx, all, func(b backend) bool { return !b.isMirror })
@@ -164,6 +166,26 @@ func (e *Engine) listBackends(ctx context.Context, r *postmaster.Run) ([]backend
 	return found, err
 }
 
+// addLateSenders adds the WAL senders that connected between listBackends and the shutdown request. The server accepts
+// no query any more, so they are found by their titles.
+func (e *Engine) addLateSenders(r *postmaster.Run, all []backend) []backend {
+	found, _ := postmaster.ServerProcesses(e.cfg.DataDir) // The caller repeats the search.
+	for _, p := range found.Children {
+		listed := slices.ContainsFunc(all, func(b backend) bool { return b.PID == p.PID })
+		if !listed && p.Parent == r.PID && strings.Contains(readTitle(p.PID), ": walsender ") {
+			all = append(all, backend{Process: p, isSender: true})
+		}
+	}
+	return all
+}
+
+// readTitle returns "" for a process that has exited.
+func readTitle(pid int) string {
+	line, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
+	title, _, _ := strings.Cut(string(line), "\x00")
+	return title
+}
+
 func (e *Engine) terminateBackends(ctx context.Context, all []backend, which func(backend) bool) {
 	for _, b := range all {
 		if !which(b) {
@@ -221,10 +243,8 @@ func (e *Engine) remainingProcesses(r *postmaster.Run) string {
 	}
 	var names []string
 	for _, p := range found.Children {
-		title, err := os.ReadFile("/proc/" + strconv.Itoa(p.PID) + "/cmdline")
-		if err == nil && p.Parent == r.PID {
-			title, _, _ = bytes.Cut(title, []byte{0})
-			names = append(names, strings.TrimSpace(strings.TrimPrefix(string(title), "postgres: ")))
+		if title := readTitle(p.PID); title != "" && p.Parent == r.PID {
+			names = append(names, strings.TrimSpace(strings.TrimPrefix(title, "postgres: ")))
 		}
 	}
 	return strings.Join(names, "; ")

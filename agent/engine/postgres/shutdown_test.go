@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -269,4 +270,34 @@ func TestTerminatePendingLogins(t *testing.T) {
 	if now := a.queryValue(senderSQL); now != sender {
 		t.Errorf("the WAL sender is %s, was %s", now, sender)
 	}
+}
+
+// TestShutDownPastLateSender checks a hung WAL sender that has connected after the sessions were listed. A filter on
+// pg_stat_activity stands in for that timing.
+func TestShutDownPastLateSender(t *testing.T) {
+	startLongTest(t)
+	_, settings := newArchive(t)
+	a, _ := newPair(t, settings)
+	c := a.newClient()
+	c.mustExec(`set allow_system_table_mods = on; alter view pg_stat_activity rename to all_activity;
+		create view pg_catalog.pg_stat_activity as select * from all_activity where application_name <> 'late'`)
+	c.mustExec("select pg_create_logical_replication_slot('late', 'test_decoding')")
+	c.mustExec("insert into t values (1)")
+	dsn := sqlconn.DSN(map[string]string{
+		"host": a.cfg.SocketDir, "port": a.inst.ListenPort(), "user": "postgres", "dbname": "postgres",
+		"application_name": "late", "replication": "database",
+	})
+	var late *pgconn.PgConn
+	check(t, a.user.Do(func() (err error) {
+		late, err = pgconn.Connect(t.Context(), dsn+" sslmode=disable")
+		return err
+	}))
+	defer late.Conn().Close()
+	late.Exec(t.Context(), "START_REPLICATION SLOT late LOGICAL 0/0") // It never confirms anything.
+	a.awaitState("the sender streams", func(engine.State) bool {
+		return c.queryValue("select state from pg_stat_replication where application_name = 'late'") == "streaming"
+	})
+	r, err := a.currentRun()
+	check(t, err)
+	check(t, a.shutDown(timeoutContext(t, eventTimeout), r, false))
 }

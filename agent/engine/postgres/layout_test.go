@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
@@ -163,4 +164,16 @@ func TestMissingPreload(t *testing.T) {
 			t.Errorf("%s may be restarted despite %+v", h.name, w)
 		}
 	}
+}
+
+// TestOpenTLSKey checks that a key which the next start would reject blocks a restart.
+func TestOpenTLSKey(t *testing.T) {
+	startLongTest(t)
+	a, _ := newPair(t)
+	a.selfSigned("server", time.Now().Add(time.Hour))
+	check(t, os.Chmod(a.inst.Path("server.key"), 0o640))
+	a.appendConfig("ssl = on\n")
+	a.awaitWarning("restart_impossible", "server.key has mode 0640")
+	check(t, os.Chmod(a.inst.Path("server.key"), 0o600))
+	check(t, a.inst.CheckKey("server.key"))
 }

@@ -44,7 +44,7 @@ func (e *Engine) restartWarnings(
 		},
 	}))
 	if rows[0].Bool(1) {
-		cause = cmp.Or(cause, e.inst.CheckReadable(rows[0].Text(2)), e.inst.CheckReadable(rows[0].Text(3)))
+		cause = cmp.Or(cause, e.inst.CheckReadable(rows[0].Text(2)), e.inst.CheckKey(rows[0].Text(3)))
 	}
 	if cause == nil && !rows[0].Bool(0) { // configurationWarnings covers a standby.
 		if cause = e.checkRestart(ctx, &attempt{run: r, ask: ask}); !errors.Is(cause, errCannotStart) {

@@ -4,6 +4,7 @@ package logical
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"strconv"
@@ -54,10 +55,18 @@ func (c Checker) checkStandby(ctx context.Context, ask sqlconn.QueryFunc) ([]eng
 	if err != nil || !control.Logical {
 		return nil, err
 	}
+	return c.compareSlots(ctx, ask)
+}
+
+// compareSlots is checkStandby for a primary with wal_level = logical.
+func (c Checker) compareSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
 	s, err := readStandby(ctx, ask)
 	switch {
-	case err != nil:
-		return nil, err
+	case errors.Is(err, sqlconn.ErrNotReady), errors.Is(err, sqlconn.ErrRefused), errors.Is(err, context.Canceled):
+		return nil, err // The health check reports the server's state.
+	case err != nil: // An ordinary failed check would not stop a switchover.
+		return c.warnUnsynchronized("this host's logical slots could not be read: "+engine.OneLine(err.Error()),
+			"see the server log; the check is repeated"), nil
 	case s.primary == "" && s.enabled && !c.IsReplica:
 		// The pair may be armed before the next check, and a switchover must not rely on this one.
 		return []engine.Warning{warning.LogicalSlotsUnchecked.With(
@@ -76,8 +85,8 @@ func (c Checker) checkStandby(ctx context.Context, ask sqlconn.QueryFunc) ([]eng
 		return nil, err
 	}
 	s.wakeWorker()
-	return c.warnUnsynchronized("logical slots ("+joinNames(missing)+") have no usable copy on this host: if it were "+
-		"promoted now, their consumers would have to resynchronize", s.chooseRemedy(missing)), nil
+	return c.warnUnsynchronized("logical slots ("+joinNames(missing)+") have no usable copy on this host: "+
+		"if it were promoted now, their consumers would have to resynchronize", s.chooseRemedy(missing)), nil
 }
 
 // warnUnsynchronized returns a warning that is critical on the mirror, so that a switchover needs confirmation.

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
@@ -69,8 +68,7 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if purged && what == "" {
 		what = "its binlog no longer shows what the transactions up to " + own.Before.String() + " changed"
 	}
-	verdict, _ := discard.Decide(engine.Peer{}, discard.Evidence{NoUniqueCommits: what == ""})
-	if verdict != discard.Delete {
+	if (discard.Evidence{NoUniqueCommits: what == ""}).Verdict() != discard.Delete {
 		return errors.Join(fmt.Errorf("%w: %s", errWritten, what),
 			e.inst.UpdateMeta(func(n *instance.Meta) { n.Written = true }))
 	}

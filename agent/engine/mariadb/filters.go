@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
@@ -234,7 +235,7 @@ func (e *Engine) formatWarnings(ctx context.Context, r *process.Run, format stri
 		w.Text = "binlog_format = STATEMENT lets the mirror compute different values than the primary"
 		w.Command = "SET GLOBAL binlog_format = ROW"
 	case len(affected) > 0:
-		w.Text = "sessions " + sqlconn.FirstFew(affected) + " still have binlog_format = STATEMENT, " +
+		w.Text = "sessions " + textlist.JoinFew(affected) + " still have binlog_format = STATEMENT, " +
 			"so the mirror may compute other values"
 		w.Remedy = "reconnect those clients"
 	default:

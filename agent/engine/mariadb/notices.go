@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
@@ -152,5 +153,5 @@ func (e *Engine) cutOffReplicas(ctx context.Context, s *sqlconn.Session) (string
 	if err = e.inst.UpdateMeta(func(n *instance.Meta) { n.CutOff = strings.Join(left, "\n") }); len(left) == 0 {
 		return "", err
 	}
-	return "the binary log had to be reset, which has cut off the replicas " + sqlconn.FirstFew(left), err
+	return "the binary log had to be reset, which has cut off the replicas " + textlist.JoinFew(left), err
 }

@@ -16,10 +16,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -151,11 +151,11 @@ func (f *rejoin) checkUnsyncedFiles(ctx context.Context) error {
 	case err != nil:
 		return err
 	case len(found.Emptied) > 0:
-		return fmt.Errorf("%w: nothing is left in %s", errInconsistent, sqlconn.FirstFew(found.Emptied))
+		return fmt.Errorf("%w: nothing is left in %s", errInconsistent, textlist.JoinFew(found.Emptied))
 	case !was.PowerLost:
 		return nil
 	case len(found.Tables) > 0:
-		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, sqlconn.FirstFew(found.Tables))
+		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, textlist.JoinFew(found.Tables))
 	case f.peer.Delay == 0: // A delayed replica is meant to differ.
 		if err := f.compareDatabases(ctx); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (e *Engine) describeEmptiedFiles() (string, error) {
 	case err != nil:
 		return "", err
 	case len(found.Emptied) > 0:
-		return "a power loss has emptied " + sqlconn.FirstFew(found.Emptied) + " in " + e.cfg.DataDir, nil
+		return "a power loss has emptied " + textlist.JoinFew(found.Emptied) + " in " + e.cfg.DataDir, nil
 	}
 	return "", e.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost = false })
 }

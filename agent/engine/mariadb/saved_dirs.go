@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
@@ -98,10 +99,9 @@ func (k savedDir) isTailOf(s summary) bool {
 
 // verdict returns what may happen to the directory (rule R28). A missing or torn summary proves nothing.
 func (k savedDir) verdict() discard.Verdict {
-	verdict, _ := discard.Decide(engine.Peer{}, discard.Evidence{ // It fails only for a peer with points to keep.
+	return discard.Evidence{
 		NoUniqueCommits: k.known && !k.onlyCopy(), Unacknowledged: k.known && k.unacknowledged(),
-	})
-	return verdict
+	}.Verdict()
 }
 
 func (e *Engine) listSavedDirs() ([]savedDir, error) {
@@ -183,5 +183,5 @@ func (e *Engine) savedSizeNotice(ctx context.Context, limit uint64) string {
 		return ""
 	}
 	return fmt.Sprintf("unacknowledged transactions from earlier failovers take %d MiB in %s", total>>20,
-		sqlconn.FirstFew(paths))
+		textlist.JoinFew(paths))
 }

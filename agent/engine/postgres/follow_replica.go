@@ -63,7 +63,8 @@ func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, 
 		return false, err
 	}
 	timeline := uint32(pgconf.WholeNumber(rows[0].Text(0)))
-	if h, err := f.readHistory(pgwal.Point{Timeline: timeline}); err == nil && f.waitsAtSwitchPoint(ctx, r, h) {
+	if h, err := f.walDir(0).ReadHistory(pgwal.Point{Timeline: timeline}); err == nil &&
+		f.waitsAtSwitchPoint(ctx, r, h) {
 		return false, nil
 	}
 	if !f.peer.Verify && !fsutil.Exists(f.inst.Path("pg_wal/"+pgwal.HistoryName(timeline+1))) {

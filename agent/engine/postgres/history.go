@@ -26,18 +26,13 @@ func (e *Engine) walDir(segmentSize uint64) pgwal.Dir {
 	return pgwal.Dir{Path: e.inst.Path("pg_wal"), SegmentSize: segmentSize}
 }
 
-// readHistory reads the data directory's timeline history up to end.
-func (e *Engine) readHistory(end pgwal.Point) (pgwal.History, error) {
-	return e.walDir(0).ReadHistory(end)
-}
-
 // queryHistory returns a running server's history. It does not need pg_control.
 func (e *Engine) queryHistory(ctx context.Context, r *postmaster.Run) (pgwal.History, error) {
 	id, err := e.inst.IdentifySelf(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return e.readHistory(id.End)
+	return e.walDir(0).ReadHistory(id.End)
 }
 
 // walSQL has the columns for newWALSample.

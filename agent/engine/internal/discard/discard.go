@@ -48,3 +48,9 @@ func Decide(peer engine.Peer, e Evidence) (Verdict, error) {
 	}
 	return SaveAndWarn, nil
 }
+
+// Verdict is [Decide] for data that no peer protects, such as a saved directory.
+func (e Evidence) Verdict() Verdict {
+	verdict, _ := Decide(engine.Peer{}, e) // It fails only for protected data.
+	return verdict
+}

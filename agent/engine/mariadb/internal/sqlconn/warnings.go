@@ -5,9 +5,9 @@ package sqlconn
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
@@ -16,12 +16,12 @@ func (s *Session) AccountWarnings(ctx context.Context, agent string) (list []eng
 	accounts, err := s.privilegedAccounts(ctx, agent)
 	if who := accounts.writeOnMirror; len(who) > 0 {
 		list = append(list, warning.ReadOnlyBypass.With(
-			FirstFew(who)+" may write on the mirror despite read_only, and the primary would lack those rows",
+			textlist.JoinFew(who)+" may write on the mirror despite read_only, and the primary would lack those rows",
 			"revoke READ_ONLY ADMIN, which ALL PRIVILEGES ON *.* includes, from applications and their roles"))
 	}
 	if who := accounts.skipBinlog; len(who) > 0 {
 		list = append(list, warning.BinlogBypass.With(
-			FirstFew(who)+" may switch the binary log off (sql_log_bin), and the mirror would lack those rows",
+			textlist.JoinFew(who)+" may switch the binary log off (sql_log_bin), and the mirror would lack those rows",
 			"revoke BINLOG ADMIN and SUPER from applications and their roles"))
 	}
 	return list, err
@@ -47,15 +47,6 @@ func (s *Session) TableWarnings(ctx context.Context) ([]engine.Warning, error) {
 		names = append(names, found["name"]+" ("+found["engine"]+")")
 	}
 	return []engine.Warning{warning.NonTransactionalTables.With(
-		"tables without transactions may lose or keep rows in a failover: "+FirstFew(names),
+		"tables without transactions may lose or keep rows in a failover: "+textlist.JoinFew(names),
 		"convert them with ALTER TABLE ... ENGINE=InnoDB")}, nil
-}
-
-// FirstFew joins the first names of a list that may be long.
-func FirstFew(names []string) string {
-	const shown = 5
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 }

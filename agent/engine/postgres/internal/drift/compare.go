@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/shell"
@@ -151,7 +152,7 @@ func (d Description) LocalProblems() []Difference {
 	if names := d.waitForRestart(); len(names) > 0 {
 		all = append(all, Difference{
 			Name: "restart pending", Code: warning.RestartPending.Code, command: d.restartCommand(),
-			What: fmt.Sprintf("%s needs a server restart to apply %s", d.Host, instance.JoinFew(names)),
+			What: fmt.Sprintf("%s needs a server restart to apply %s", d.Host, textlist.JoinFew(names)),
 		})
 	}
 	return all
@@ -216,7 +217,7 @@ func compareCollations(serves, follows Description) []Difference {
 			Name: "locale " + locale, Code: warning.ClientsLockedOut.Code,
 			command: follows.restartCommand(), // The server sees only the locales that existed at its start.
 			What: fmt.Sprintf("%s does not have the locale %s, without which no client can connect to %s", follows.Host, locale,
-				instance.JoinFew(locales[locale])),
+				textlist.JoinFew(locales[locale])),
 		}
 		if !made[locale] {
 			d.remedy, d.command, d.Host = follows.thenRestart(), follows.Place.MakeLocale(locale), follows.Host
@@ -229,7 +230,7 @@ func compareCollations(serves, follows Description) []Difference {
 			Name: "collation " + key[0], Code: warning.CollationDiffers.Code,
 			remedy: "run the same operating system release and updates on both hosts",
 			What: fmt.Sprintf("%s sorts text by %s %s and %s by %s in %s, so that indexes on text may miss rows after a "+
-				"failover", serves.Host, key[0], key[1], follows.Host, key[2], instance.JoinFew(versions[key])),
+				"failover", serves.Host, key[0], key[1], follows.Host, key[2], textlist.JoinFew(versions[key])),
 		})
 	}
 	return all

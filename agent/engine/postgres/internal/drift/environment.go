@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -62,7 +62,7 @@ func compareEnvironments(serves, follows Description) []Difference {
 	return []Difference{{
 		Name: "environment", Code: warning.EnvironmentDiffers.Code,
 		What: fmt.Sprintf("the server on %s lacks the environment variables %s, which commands such as archive_command "+
-			"may need after a failover", follows.Host, instance.JoinFew(missing)),
+			"may need after a failover", follows.Host, textlist.JoinFew(missing)),
 		remedy: "set them under the key environment in the agent's configuration on " + follows.Host +
 			", then restart the agent and the server",
 	}}

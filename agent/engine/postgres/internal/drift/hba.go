@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -310,7 +310,7 @@ type edit struct {
 }
 
 func (e edit) difference(found []string) Difference {
-	d := Difference{Name: "pg_hba.conf of " + e.target.Host, Code: warning.HBADiffers.Code, What: instance.JoinFew(found),
+	d := Difference{Name: "pg_hba.conf of " + e.target.Host, Code: warning.HBADiffers.Code, What: textlist.JoinFew(found),
 		Host: e.target.Host}
 	scripts := map[string]string{}
 	var files []string
@@ -463,7 +463,7 @@ func compareMaps(serves, follows Description) []Difference {
 		}
 		all = append(all, Difference{
 			Name: "pg_ident.conf of " + d.Host, Code: code, Host: d.Host,
-			What:    fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, instance.JoinFew(quoteAll(lines))),
+			What:    fmt.Sprintf("pg_ident.conf of %s lacks %s", d.Host, textlist.JoinFew(quoteAll(lines))),
 			command: strings.Join(words, " ") + " >> " + shell.Quote(d.Place.Ident) + " && " + d.Place.Reload(),
 		})
 	}

@@ -4,7 +4,6 @@ package instance
 
 import (
 	"cmp"
-	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -14,15 +13,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/shell"
 )
-
-// JoinFew joins the first three names and counts the rest.
-func JoinFew(names []string) string {
-	const most = 3
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-}
 
 // Location holds an instance's paths and connection parameters, for building suggested commands.
 type Location struct {

@@ -4,10 +4,9 @@ package logical
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/checks"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -57,14 +56,6 @@ func listSlots(ctx context.Context, ask sqlconn.QueryFunc) (slotNames, error) {
 	return found, err
 }
 
-// joinNames shortens a long list, because the size of a report is limited.
-func joinNames(names []string) string {
-	if more := len(names) - checks.MaxWarningsOfKind; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:checks.MaxWarningsOfKind], ", "), more)
-	}
-	return strings.Join(names, ", ")
-}
-
 func (c Checker) checkPrimary(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
 	found, err := listSlots(ctx, ask)
 	if err != nil {
@@ -76,11 +67,11 @@ func (c Checker) checkPrimary(ctx context.Context, r *postmaster.Run, ask sqlcon
 		if HasFailoverSlots(c.Instance) {
 			remedy = "set failover = true on each subscription or slot"
 		}
-		all = append(all, warning.LogicalSlots.With(checks.SlotsLost(joinNames(found.ordinary)), remedy))
+		all = append(all, warning.LogicalSlots.With(checks.SlotsLost(textlist.JoinFew(found.ordinary)), remedy))
 	}
 	if len(found.lost) > 0 {
 		all = append(all, warning.LogicalSlotLost.With(
-			"logical slots ("+joinNames(found.lost)+") are invalidated, so their consumers cannot continue",
+			"logical slots ("+textlist.JoinFew(found.lost)+") are invalidated, so their consumers cannot continue",
 			"drop them and resynchronize the consumers; max_slot_wal_keep_size limits how far one may fall behind"))
 	}
 	if len(found.failover) == 0 || !r.Governed() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -85,7 +86,7 @@ func (c Checker) compareSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]eng
 		return nil, err
 	}
 	s.wakeWorker()
-	return c.warnUnsynchronized("logical slots ("+joinNames(missing)+") have no usable copy on this host: "+
+	return c.warnUnsynchronized("logical slots ("+textlist.JoinFew(missing)+") have no usable copy on this host: "+
 		"if it were promoted now, their consumers would have to resynchronize", s.chooseRemedy(missing)), nil
 }
 

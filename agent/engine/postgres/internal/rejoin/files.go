@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -88,7 +89,7 @@ func FileWarnings(in *instance.Instance, found []owner.Inaccessible) (all []engi
 		}
 		if slices.Sort(paths); len(paths) > 0 {
 			all = append(all, warning.RejoinFiles.With(fmt.Sprintf("user %s cannot %s %s, so %s", in.User.Name, kind.verb,
-				instance.JoinFew(slices.Compact(paths)), kind.effect),
+				textlist.JoinFew(slices.Compact(paths)), kind.effect),
 				"move that out of the database's directories, or give "+in.User.Name+" access"))
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -99,7 +100,7 @@ func (j *job) checkReplication(ctx context.Context) error {
 		return err
 	}
 	return fmt.Errorf("pg_upgrade cannot keep logical replication from PostgreSQL %d (%s); let it catch up, drop it, and "+
-		"create it again after the upgrade", j.From, instance.JoinFew(found))
+		"create it again after the upgrade", j.From, textlist.JoinFew(found))
 }
 
 // checkIdleSlots refuses a logical slot that has unsent changes and no consumer, which pg_upgrade notices only after
@@ -151,7 +152,7 @@ func (j *job) checkDatabases(ctx context.Context, primary bool) error {
 	}
 	if len(missing) > 0 {
 		return fmt.Errorf("PostgreSQL %d lacks extensions that are in use (%s); install their packages for that version, "+
-			"or drop them", j.To, instance.JoinFew(missing))
+			"or drop them", j.To, textlist.JoinFew(missing))
 	}
 	if !primary {
 		return j.checkClone(ctx)

@@ -204,11 +204,9 @@ func (k KeptDir) OnlyCopy() bool {
 
 // Verdict returns whether the directory may be deleted, and whether it needs a warning (rule R28).
 func (k KeptDir) Verdict() discard.Verdict {
-	// Only a live copy can be refused with an error.
-	verdict, _ := discard.Decide(engine.Peer{}, discard.Evidence{
+	return discard.Evidence{
 		NoUniqueCommits: !k.OnlyCopy(), Unacknowledged: k.Known && k.Unacknowledged,
-	})
-	return verdict
+	}.Verdict()
 }
 
 // Prunable returns the directories without unique transactions, except for the newest ones; stay is how many to

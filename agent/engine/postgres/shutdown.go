@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -172,18 +171,12 @@ func (e *Engine) addLateSenders(r *postmaster.Run, all []backend) []backend {
 	found, _ := postmaster.ServerProcesses(e.cfg.DataDir) // The caller repeats the search.
 	for _, p := range found.Children {
 		listed := slices.ContainsFunc(all, func(b backend) bool { return b.PID == p.PID })
-		if !listed && p.Parent == r.PID && strings.Contains(readTitle(p.PID), ": walsender ") {
+		title := strings.TrimSpace(postmaster.ProcessTitle(p.PID))
+		if !listed && p.Parent == r.PID && strings.HasPrefix(title, "walsender ") {
 			all = append(all, backend{Process: p, isSender: true})
 		}
 	}
 	return all
-}
-
-// readTitle returns "" for a process that has exited.
-func readTitle(pid int) string {
-	line, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
-	title, _, _ := strings.Cut(string(line), "\x00")
-	return title
 }
 
 func (e *Engine) terminateBackends(ctx context.Context, all []backend, which func(backend) bool) {
@@ -243,8 +236,8 @@ func (e *Engine) remainingProcesses(r *postmaster.Run) string {
 	}
 	var names []string
 	for _, p := range found.Children {
-		if title := readTitle(p.PID); title != "" && p.Parent == r.PID {
-			names = append(names, strings.TrimSpace(strings.TrimPrefix(title, "postgres: ")))
+		if title := postmaster.ProcessTitle(p.PID); title != "" && p.Parent == r.PID {
+			names = append(names, strings.TrimSpace(title))
 		}
 	}
 	return strings.Join(names, "; ")

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
@@ -41,15 +42,6 @@ func UpdateWarnings(pid int, remedy string) ([]engine.Warning, error) {
 	if len(files) == 0 {
 		return nil, err
 	}
-	return []engine.Warning{warning.RestartPending.If(true).With(describeDeleted(files), remedy)}, nil
-}
-
-func describeDeleted(files []string) string {
-	const maxNamed = 3
-	text := "an update takes effect only after a restart: the server still runs the old " +
-		strings.Join(files[:min(len(files), maxNamed)], ", ")
-	if len(files) > maxNamed {
-		text += fmt.Sprintf(" and %d more", len(files)-maxNamed)
-	}
-	return text
+	text := "an update takes effect only after a restart: the server still runs the old " + textlist.JoinFew(files)
+	return []engine.Warning{warning.RestartPending.If(true).With(text, remedy)}, nil
 }

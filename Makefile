@@ -130,15 +130,12 @@ macos:
 alerts:
 	cd deploy/monitoring && promtool check rules alerts.yaml pairs.yaml && promtool test rules pairs_test.yaml
 
-# The failure matrix, with more runs than in nightly. Each needs root and resumes from its file in bin/.
+# The failure matrix. Each needs root and resumes from its file in bin/.
 
 MATRIX = $(EXPLORE) -results bin/$@.jsonl -logs bin/$@-logs
 
 matrix:
 	$(MATRIX) -engine postgres -run pairs,states,soaks -runs $(RUNS) -seeds 100
-
-apps:
-	go run ./test/e2e/apps -results bin/apps.jsonl -logs bin/apps-logs
 
 matrix-mariadb:
 	$(MATRIX) -engine mariadb -run pairs,states,soaks -runs $(RUNS) -seeds 100
@@ -150,6 +147,9 @@ matrix-clusters:
 	go run ./test/e2e/corosync $(seed) -json bin/$@.jsonl
 
 # Single suites and measurements, which docs/internals/testing.md describes.
+
+apps:
+	go run ./test/e2e/apps -results bin/apps.jsonl -logs bin/apps-logs
 
 sweep: ENGINE = postgres
 sweep:

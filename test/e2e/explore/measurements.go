@@ -13,7 +13,7 @@ import (
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
-// measurementRows returns rows that need a quiet machine, and are on no page of the failure matrix.
+// measurementRows returns rows that need a quiet machine, and are not in the failure matrix.
 func measurementRows() []row {
 	list := []row{{
 		name: "drills", text: "both kinds of drills under load; they report the downtime that clients see",

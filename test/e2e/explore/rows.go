@@ -86,9 +86,7 @@ func findRow(list []row, name string) row {
 	return list[slices.IndexFunc(list, func(w row) bool { return w.name == name })]
 }
 
-func allRows(o options) []row { return append(matrixRows(o), measurementRows()...) }
-
-func matrixRows(o options) []row {
+func allRows(o options) []row {
 	list := slices.Concat(hostRows(), linkRows(), witnessRows(), procedureRows(), agentRows(), machineRows())
 	list = slices.Concat(list, deriveRows(list), stateRows(), soakRows(o.soak), spareRows(), siteRows(), replicaRows())
 	for i, w := range list {
@@ -96,7 +94,7 @@ func matrixRows(o options) []row {
 			list[i] = adaptToMariaDB(w)
 		}
 	}
-	return list
+	return append(list, measurementRows()...)
 }
 
 // shortRows must pass after every change: the costliest faults, those that need the kernel fence, which is the same for

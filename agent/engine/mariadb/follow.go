@@ -54,8 +54,6 @@ type rejoin struct {
 	up       upstream
 	// tail describes the transactions that were saved before the binlog was truncated, if any were.
 	tail summary
-	// relay describes the relay log before its reset, if cloneReason needs that.
-	relay binlog.Relay
 	// replaced is the last state of the server that a clone replaces.
 	replaced serverState
 	// saved describes the directory that was saved last.
@@ -364,7 +362,7 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 		return fmt.Sprintf("this host has transactions up to %v, which %s does not have", logged, f.peer.Host), nil
 	case !f.up.history.HasAll(applied):
 		return fmt.Sprintf("this host has applied transactions up to %v, which %s does not have", applied, f.peer.Host), nil
-	case was.Role == instance.WasMirror && was.Filtered == "" && f.relay.SkippedLast(applied, logged):
+	case was.Role == instance.WasMirror && was.Filtered == "" && binlog.SkippedLast(applied, logged):
 		return fmt.Sprintf("a statement may have been skipped: the position is %v, but the binlog ends at %v", applied,
 			logged), nil
 	}
@@ -387,7 +385,6 @@ func (f *rejoin) keepReceived(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		f.relay = f.readRelayIfUnlogged(ctx)
 		return f.adminConn.ResetReplica(ctx)
 	}
 	if ctx.Err() != nil {

@@ -40,17 +40,6 @@ func (e *Engine) readRelay(ctx context.Context) (binlog.Relay, error) {
 	return binlog.ReadRelay(paths, applied)
 }
 
-// readRelayIfUnlogged reads the relay log if the binlog lacks the last applied transaction. Otherwise, and after an
-// error, it returns an empty log, which proves nothing.
-func (e *Engine) readRelayIfUnlogged(ctx context.Context) (empty binlog.Relay) {
-	if logged, applied, err := e.adminConn.GTIDState(ctx); err == nil && empty.SkippedLast(applied, logged.End()) {
-		if relay, err := e.readRelay(ctx); err == nil {
-			return relay
-		}
-	}
-	return empty
-}
-
 // applyRelay applies what a mirror with stopped replication threads has received. It may be repeated.
 func (e *Engine) applyRelay(ctx context.Context) error {
 	if err := e.replayRelay(ctx); err != nil {

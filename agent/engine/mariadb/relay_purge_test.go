@@ -246,20 +246,3 @@ func TestPurgeRisk(t *testing.T) {
 		}
 	}
 }
-
-// TestEmptyStatementNeedsNoClone: a mirror logs nothing for a statement that changes no row, as if it had skipped it.
-func TestEmptyStatementNeedsNoClone(t *testing.T) {
-	t.Parallel()
-	a, b := newPair(t)
-	a.mustExec(useOtherDomain, "insert into shop.t values (1, 'one')", "set session binlog_format = mixed",
-		"set session transaction isolation level repeatable read", "delete from shop.t where n = 2")
-	b.awaitState("the statement is applied", func(engine.State) bool {
-		return b.queryValue("select @@gtid_slave_pos") == a.queryValue("select @@gtid_binlog_pos")
-	})
-	check(t, b.Stop(timeoutContext(t, eventTimeout)))
-	a.mustRelease()
-	b.becomeMirror(a)
-	if saved, err := b.listSavedDirs(); err != nil || len(saved) > 0 {
-		t.Errorf("the mirror was cloned: %v, %v", saved, err)
-	}
-}

@@ -196,18 +196,3 @@ func TestLineage(t *testing.T) {
 		}
 	}
 }
-
-func TestSkippedLast(t *testing.T) {
-	last := GTID{Server: 1, Sequence: 5}
-	applied, logged := Position{0: last}, Position{0: {Server: 1, Sequence: 4}}
-	for name, relay := range map[string]Relay{
-		"whole":            {History: History{{0, 1}: 5}},
-		"split":            {History: History{{0, 1}: 5}, split: []GTID{last}},
-		"only a later one": {History: History{{0, 1}: 6}},
-		"no log":           {},
-	} {
-		if got := relay.SkippedLast(applied, logged); got != (name != "whole") {
-			t.Errorf("%s: got %v", name, got)
-		}
-	}
-}

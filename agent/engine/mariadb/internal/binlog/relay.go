@@ -41,14 +41,11 @@ func MayBeUnexecuted(applied, logged Position) bool {
 	return !all.Executed(applied, logged).Covers(applied)
 }
 
-// SkippedLast is MayBeUnexecuted for a relay log that may be incomplete or empty. A last transaction that the log shows
-// unsplit has run, and only changed no row. The domains that the binlog lacks are ignored, because they may have been
-// idle since before the binlog began.
-func (l Relay) SkippedLast(applied, logged Position) bool {
+// SkippedLast is MayBeUnexecuted for when no relay log can confirm it. It ignores the domains that the binlog lacks,
+// because they may have been idle since before the binlog began.
+func SkippedLast(applied, logged Position) bool {
 	for domain, g := range logged {
-		last := applied[domain]
-		hasRun := l.History[Source{domain, last.Server}] == last.Sequence && !slices.Contains(l.split, last)
-		if last.Sequence == g.Sequence+1 && !hasRun {
+		if applied[domain].Sequence == g.Sequence+1 {
 			return true
 		}
 	}

@@ -130,26 +130,38 @@ func readLine(ctx context.Context, in io.Reader) string {
 	}
 }
 
+// writablePolls is how many polls in a row must find the database writable. The agent needs that long to notice that
+// its test commit does not complete.
+const writablePolls = 25
+
 func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, timeout time.Duration) error {
 	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for {
+	for polls := 0; ; {
 		st, err := agent.BreakGlass(ctx, runDir, agent.BreakGlassRequest{Instance: instance})
-		switch {
+		if polls++; !st.Writable {
+			polls = 0
+		}
+		switch writable := polls >= writablePolls; {
 		case err != nil:
 			return err
-		case st.Writable && !st.Broken:
+		case writable && !st.Broken:
 			_, err := fmt.Fprintf(out, "%s accepts writes on this host. The witness or the partner has responded meanwhile; "+
 				"check witnessctl pair show %[1]s before you start %s.\n", st.Pair, listHostsOff(st))
 			return err
 		case !st.Broken && !st.MayWrite: // The witness may record the break glass before the database is up.
 			return fmt.Errorf("break glass is no longer in force: %s", cmp.Or(st.Refusal,
 				"the agent restarted before it took effect, or the witness or the partner responded; run this command again"))
-		case st.Writable:
+		case writable:
 			_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
 				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, listHostsOff(st))
 			return err
-		case clock.Sleep(waiting, writablePollInterval) != nil:
+		case st.Writable && clock.Sleep(ctx, writablePollInterval) == nil: // The timeout does not cut the confirmation off.
+		case clock.Sleep(waiting, writablePollInterval) == nil:
+		case !st.Broken:
+			return fmt.Errorf("break glass is no longer in force, because the witness or the partner has responded, and the "+
+				"database does not accept writes; see witnessctl pair show %s", st.Pair)
+		default:
 			return fmt.Errorf("the host may now run standalone, but its database does not accept writes yet: %s; the agent "+
 				"keeps trying, see its log", cmp.Or(st.Problem, "it is starting, or completes no commit"))
 		}

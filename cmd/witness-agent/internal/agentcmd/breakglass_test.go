@@ -22,6 +22,7 @@ func TestAwaitWritable(t *testing.T) {
 	}{
 		"standalone":              {[]status{pending, {Broken: true, Writable: true}}, true},
 		"recorded while starting": {[]status{pending, {MayWrite: true}, writable}, true},
+		"writable for a moment":   {[]status{writable, {MayWrite: true}, {Primary: true}}, false},
 		"canceled":                {[]status{pending, {Primary: true}, writable}, false},
 	} {
 		dir := t.TempDir()
@@ -30,13 +31,13 @@ func TestAwaitWritable(t *testing.T) {
 			t.Fatal(err)
 		}
 		go func() {
-			for _, answer := range c.answers {
+			for i := 0; ; i++ {
 				conn, err := listener.Accept()
 				if err != nil {
 					return
 				}
 				_ = json.NewDecoder(conn).Decode(new(agent.BreakGlassRequest))
-				_ = json.NewEncoder(conn).Encode(answer)
+				_ = json.NewEncoder(conn).Encode(c.answers[min(i, len(c.answers)-1)])
 				_ = conn.Close()
 			}
 		}()

@@ -215,4 +215,8 @@ func TestWitnessInitJoin(t *testing.T) {
 	if err != nil || !c.Join || len(c.Nodes) > 0 {
 		t.Errorf("the new node would not wait to be added: %v, %+v", err, c)
 	}
+	o.mustRun("revoke --dir @ca @ca/nodes/w1/tls.crt")
+	if code, out := o.runInit("w1 --join"); code == exitDone || !strings.Contains(out, "revoked") {
+		t.Errorf("exit code %d for a revoked name\n%s", code, out)
+	}
 }

@@ -124,6 +124,15 @@ func (i *Installer) installCertificate(who identity.Identity, days int, folder s
 			break
 		}
 	}
+	if i.Join && who.Kind == identity.Node {
+		found, err := i.Dir.Inspect([]string{filepath.Join(from, certs.CertFile)})
+		if err != nil {
+			return err
+		}
+		if len(found) > 0 && !found[0].Revoked.IsZero() {
+			return fmt.Errorf("%s cannot join, because its certificate is revoked: give the new node another name", who.Name)
+		}
+	}
 	for _, name := range []string{certs.CertFile, certs.KeyFile, certs.CAFile} {
 		raw, err := textfile.ReadRaw(filepath.Join(from, name))
 		if err != nil {

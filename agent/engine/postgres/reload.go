@@ -91,6 +91,7 @@ func (e *Engine) rewriteRunFile(ctx context.Context, r *postmaster.Run, s pgconf
 		_, invalid := e.plainCommits(ctx)
 		// If this write fails, the short file below makes an earlier frozen file the spare for repairReload.
 		if errors.Is(invalid, errCannotStart) && e.writeRunFileWith(s, e.validSettings(r)) == nil {
+			e.logFrozen(ctx)
 			return nil
 		}
 	}
@@ -231,9 +232,13 @@ func (e *Engine) freezeRunFile(ctx context.Context, r *postmaster.Run) error {
 	if valid == "" {
 		return fmt.Errorf("%w: its last valid settings are unknown", sqlconn.ErrUnloadable)
 	}
+	e.logFrozen(ctx)
+	return e.editRunFile(func(text string) string { return e.freezeText(text, valid) })
+}
+
+func (e *Engine) logFrozen(ctx context.Context) {
 	e.log.WarnContext(ctx, "the configuration has errors; the server is reloaded with its last valid settings",
 		slog.String("config", e.inst.AdminFile()))
-	return e.editRunFile(func(text string) string { return e.freezeText(text, valid) })
 }
 
 func (e *Engine) freezeText(text, valid string) string {

@@ -120,7 +120,7 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 
 // addVerdicts adds the leader's verdicts and the actions that they allow. It returns the pair as of those verdicts.
 func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*requestTimeout) // the witness may wait 2.5 s for a lost host
 	defer cancel()
 	a, err := c.adminClient().ExplainPair(ctx, &witnessv1.ExplainPairRequest{Pair: e.GetId()})
 	if err != nil {

@@ -30,7 +30,7 @@ func rankingMutants() []mutant {
 			oneEdit("agent/hold/continuity.go", "caughtUp := !s.IsReplica() ||", "caughtUp := true ||"),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"site-failover-leaves-no-mark", "R27", "The standby keeps its data until its promotion ends.",
-			oneEdit(markFile, "r.SiteLeasesWithheld() && !end.IsZero()", "false"),
+			oneEdit("witnessd/pair/mark.go", "r.SiteLeasesWithheld() && !end.IsZero()", "false"),
 			[]command{scenario("TestFaultDuringSitePromotion")}},
 		{"lower-bound-taken-as-exact", "R29", "A stopped server's data ends at its last checkpoint.",
 			oneEdit(rankFile, ` && !e.Stopped`, ""),

@@ -157,8 +157,8 @@ func TestReleaseOnFullDiskWithTypo(t *testing.T) {
 	a.becomePrimary(b)
 	a.awaitPairReady()
 	waiting := a.startWaitingCommit("create table t (n int)")
-	a.appendConfig("wrok_mem = 1MB\n")
-	a.awaitWarning("restart_impossible", "wrok_mem")
+	a.appendConfig("work_memory = 1MB\n")
+	a.awaitWarning("restart_impossible", "work_memory")
 	defer fill()()
 
 	ctx, cancel := context.WithTimeout(t.Context(), eventTimeout)

@@ -213,9 +213,12 @@ func TestReportOfPromotedReplicas(t *testing.T) {
 	report := view.DrillReportOf(nodetest.Now().AddDate(0, -1, 0), nodetest.Now(), []*witnessv1.Pair{withReplicas()}, events)
 	nodetest.Golden(t, "replicas-report.txt", plain(0).DrillReport(report))
 
-	events = []*witnessv1.Event{ended("site failover to db3 done", `"loss_more":true`)}
+	events = []*witnessv1.Event{
+		ended("site failover to db3 done", `"loss_more":true`),
+		ended("forced failover to db2 done", `"loss_ms":6400,"loss_more":true`),
+	}
 	report = view.DrillReportOf(nodetest.Now().AddDate(0, -1, 0), nodetest.Now(), []*witnessv1.Pair{withReplicas()}, events)
-	if got := plain(0).DrillReport(report); strings.Contains(got, "at most") {
-		t.Errorf("an unknown loss is shown as an upper bound:\n%s", got)
+	if got := plain(0).DrillReport(report); strings.Contains(got, "at most") || !strings.Contains(got, "at least 6.4s") {
+		t.Errorf("a loss without an upper bound is shown with one:\n%s", got)
 	}
 }

@@ -133,11 +133,10 @@ func (v View) renderOutages(list []output.Incident) string {
 			result.Style = table.Bad
 		}
 		lost := ms(i.LossMs, i.LossMore)
-		switch {
-		case i.Kind == output.IncidentBreakGlass, i.Kind == output.IncidentForcedPromotion && i.LossMs == 0,
-			i.Kind == output.IncidentSiteFailover && i.LossMore:
+		switch more := i.LossMore || i.Kind == output.IncidentForcedPromotion; {
+		case i.Kind == output.IncidentBreakGlass, more && i.LossMs == 0:
 			lost.Text = "not known"
-		case i.Kind == output.IncidentForcedPromotion:
+		case more:
 			lost.Text = "at least " + lost.Text
 		case i.Kind == output.IncidentSiteFailover && i.Measured:
 			lost.Text = "at most " + lost.Text

@@ -97,7 +97,7 @@ func (e *Engine) Close() error { return e.Instance.Close(e.memory.Save) }
 func (e *Engine) recordExit(run string) {
 	at := clock.Now()
 	e.mu.Lock()
-	last := e.last
+	last, maxAge := e.last, e.maxProofAge
 	if run != "" && last.run != run {
 		last = pollSummary{}
 	}
@@ -108,7 +108,7 @@ func (e *Engine) recordExit(run string) {
 		if len(m.Opened) == 0 {
 			return // no client had access, so the record of an earlier exit still holds
 		}
-		end := newExitRecord(last, at.Sub(last.began), e.maxProofAge)
+		end := newExitRecord(last, at.Sub(last.began), maxAge)
 		if last.began.IsZero() {
 			end.Sequences = map[string]int32{}
 			for guid, o := range m.Opened {

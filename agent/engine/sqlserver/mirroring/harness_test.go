@@ -179,6 +179,13 @@ func newHost(t *testing.T, name string, options sqlservertest.Options) *host {
 	return h
 }
 
+// setMaxProofAge takes the lock, because Open has already begun to watch the process.
+func (e *Engine) setMaxProofAge(age time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.maxProofAge = age
+}
+
 // startEngine starts the engine and polls continuously, as an agent does.
 func (h *host) startEngine(t *testing.T) {
 	t.Helper()
@@ -193,7 +200,7 @@ func (h *host) startEngine(t *testing.T) {
 	}
 	e.Settle = 500 * time.Millisecond
 	e.fenceCheckTimeout = time.Second // The tests check that the query is sent, not how fast a busy machine responds.
-	e.maxProofAge = lease             // TestExitRecord covers the age of the last poll.
+	e.setMaxProofAge(lease)           // TestExitRecord covers the age of the last poll.
 	h.engine = e
 	h.seen, h.err = engine.State{}, errors.New("no poll yet")
 	ctx, stop := context.WithCancel(t.Context())

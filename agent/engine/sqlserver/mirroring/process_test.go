@@ -47,7 +47,7 @@ func newRemote(t *testing.T, name string, databases ...string) *remote {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.maxProofAge = time.Minute // a busy machine polls rarely, and the sessions do not change here
+	e.setMaxProofAge(time.Minute) // a busy machine polls rarely, and the sessions do not change here
 	r.engine, r.service = e, e.Process
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)

@@ -33,6 +33,24 @@ func TestMarkBeyondOpenPrimary(t *testing.T) {
 	}
 }
 
+// TestMarkOfLaterVersion: a primary from before a major upgrade has opened before the mark arrives, so that no
+// promotion checks it.
+func TestMarkOfLaterVersion(t *testing.T) {
+	for series, older := range map[uint64]bool{1: true, 2: false} {
+		a := leasedPrimary(t)
+		a.observeEngine(func(e *hold.Observation) {
+			e.History = &lineage.History{Ends: []lineage.Point{{Series: series, Branch: 2, Offset: 200}}, Exact: true}
+		})
+		a.witnessResponds(func(r *hold.WitnessResponse) {
+			mark := lineage.Mark{Epoch: 1, Revision: 10, Point: lineage.Point{Series: 2, Branch: 2, Offset: 200}}
+			r.Marks = lineage.Marks{Since: 1, Acknowledged: mark}
+		})
+		if r := a.s.Report(a.now); r.LacksMark != older || r.Serving == older {
+			t.Errorf("series %d: lacks the mark: %t, serves: %t", series, r.LacksMark, r.Serving)
+		}
+	}
+}
+
 // TestMarkOfRestoredWitness: a standby keeps its whole branch only if the primary has marked that branch.
 func TestMarkOfRestoredWitness(t *testing.T) {
 	point := lineage.Point{Branch: 2, Offset: 200}

@@ -272,6 +272,10 @@ func TestRevertedMirror(t *testing.T) {
 			w.acceptLoss(w.missingWrites(b.db))
 			w.heal("b", "w")
 			b.boot()
+			w.waitFor(t, 20*time.Second, "b is promoted", func() bool { return w.record.Primary == "b" })
+			if c := w.record.Cost; c.Served || !c.LossMore {
+				t.Errorf("cost at the decision %+v", c)
+			}
 			if w.run(20 * time.Second); len(w.forgiven) == 0 || !w.record.Cost.Served || !w.record.Cost.LossMore {
 				t.Errorf("%d writes were lost; cost %+v", len(w.forgiven), w.record.Cost)
 			}

@@ -46,6 +46,6 @@ func markMutants() []mutant {
 		{"stopped-primary-converted", "R27", "The promotion after an upgrade checks the marks.",
 			oneEdit(operateFile, "s.failUncheckedConversion()", ""), []command{scenario("TestRevertedUpgrade")}},
 		{"old-version-opens", "R27", "A mark of another version proves nothing.",
-			oneEdit(operateFile, "s.checkSeries()", ""), []command{scenario("TestRevertedUpgrade")}},
+			oneEdit(operateFile, "s.checkSeries()", ""), []command{singleTest(holdSuite, "TestMarkOfLaterVersion")}},
 	}
 }

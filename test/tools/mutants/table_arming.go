@@ -32,7 +32,7 @@ func armingMutants() []mutant {
 		{"restart-trusts-sole", "R8", "A restarted agent has no request in flight.",
 			oneEdit(recordFile, `		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 `, ""),
-			[]command{scenario("TestMutantsOfRights")}},
+			[]command{singleTest(holdSuite, "TestNewStartDoesNotBelieveSole")}},
 		{"exposed-before-it-is-recorded", "R8", "The witness will agree; clients should not wait for it.",
 			oneEdit(commitsFile, `	if !s.trustedSole() {
 		return true

@@ -263,7 +263,11 @@ func revertHost(s *schedule, _ *rand.Rand) {
 	s.revert()
 	for _, h := range s.snapshotOf.parts {
 		// An accepted loss voids the marks, and nothing reveals a revert until the new primary's first mark is logged.
-		if m := h.w.record.Marks; h == h.w.primary() && m.Since > 1 && m.Acknowledged.IsZero() {
+		r := &h.w.record
+		if r.Stage == pair.StageRestored {
+			r = &h.w.unrestored
+		}
+		if m := r.Marks; h.id() == r.Primary && m.Since > 1 && m.Acknowledged.IsZero() {
 			h.w.acceptLoss(h.w.missingWrites(h.db))
 		}
 	}

@@ -167,6 +167,9 @@ func (e *env) restoreAll(backup []pair.Record, term pair.Term) {
 		if err != nil {
 			panic(err)
 		}
+		if w.record.Stage != pair.StageRestored {
+			w.unrestored = w.record
+		}
 		w.record, w.proposed = restored, nil
 		w.logf("%s", facts[0])
 	}

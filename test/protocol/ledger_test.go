@@ -23,6 +23,8 @@ type ledger struct {
 	branches      []branch
 	branchOf      []uint64 // for each write
 	reverted      bool     // a host's disks went back, so it may open before a mark reaches it
+
+	unrestored pair.Record // the last record that a restore has replaced, other than a restored one
 }
 
 // grant is a lease with its expiry on the simulation's clock.

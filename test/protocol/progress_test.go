@@ -225,6 +225,9 @@ func (s *schedule) assistAdoption(w *world) {
 			if p != nil && p.Name == "the data of "+h.name+" can be compared" {
 				s.keepOff(h.agent, isRestored)
 			}
+			if p != nil && p.Name == h.name+" is added or given up" {
+				s.submitRequest(w, w.replicaRequest(h.name, false, 0))
+			}
 		}
 		if len(s.off[h.name]) > 0 {
 			s.revive(h.agent)

@@ -217,6 +217,54 @@ func TestRestoredBeforeReplacement(t *testing.T) {
 	})
 }
 
+// TestOnlyUnlistedHostKnows: c has replaced b, which was off. The witness and a then both go back to before that, so only
+// c has the later commits, and no host of the backup knows of c (rule R25).
+func TestOnlyUnlistedHostKnows(t *testing.T) {
+	restore := func(t *testing.T, w *world, failOver bool) {
+		t.Helper()
+		backup, revert := w.record, w.hosts["a"].snapshotDisks()
+		w.loseMirror(t)
+		newHost(w, "c").boot()
+		w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
+		w.armedAgain(t)
+		if revert(); failOver {
+			w.run(10 * time.Second)
+		}
+		w.cut("a", "c")
+		w.restore(backup, 0)
+		w.bootHosts("a")
+		w.run(time.Second)
+		w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "b"})
+		if w.run(20 * time.Second); w.record.Stage != pair.StageRestored {
+			t.Fatalf("adopted although c reports a later epoch: %s", w.summary())
+		}
+		w.heal("a", "c")
+	}
+	runScenarios(t, []scenario{
+		{"it has taken over, and stays the primary", func(t *testing.T, w *world) {
+			restore(t, w, true)
+			w.mustSubmit(t, w.replicaRequest("c", false, 0))
+			w.armedAgain(t)
+			w.wantRoles(t, "c", "a")
+		}},
+		{"it is added, and its mark keeps the reverted primary closed", func(t *testing.T, w *world) {
+			restore(t, w, false)
+			w.mustSubmit(t, w.replicaRequest("c", false, 0))
+			w.wantNoWrites(t, 20*time.Second)
+			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, By: "op"})
+			w.armedAgain(t)
+			w.wantRoles(t, "c", "a")
+		}},
+		{"an operator gives it up", func(t *testing.T, w *world) {
+			restore(t, w, false)
+			w.powerOffHosts("c")
+			w.acceptLoss(w.missingWrites(w.hosts["a"].db))
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "c"})
+			w.waitFor(t, time.Minute, "a serves", w.hosts["a"].db.isOpen)
+		}},
+	})
+}
+
 // TestRestoredWithoutPrimary restores a backup of a and b after c has replaced b and become the primary. The operator
 // names the hosts that the backup lacks (rule R25).
 func TestRestoredWithoutPrimary(t *testing.T) {

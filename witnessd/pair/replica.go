@@ -139,12 +139,12 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 }
 
 // joinedAfterBackup reports whether an epoch file supports the operator's word that a host belongs to a restored pair:
-// the newest file names the host, or the host has the pair's database in a later epoch. The adoption then waits for
+// the newest file names the host, or the host reports the pair in a later epoch. The adoption then waits for
 // that host like for any other, and gives it the role that the newest file names (rule R25).
 func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
 	h, own, newest := req.Replica.Host, req.Report, newestFile(w)
 	primary, _ := r.Member(r.Primary)
-	return newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror) ||
+	return newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror) || w.unlisted.isLater(r, h) ||
 		own != nil && own.Epoch > r.Epoch && own.Engine.SystemID != "" && own.Engine.SystemID == primary.SystemID
 }
 

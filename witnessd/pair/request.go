@@ -99,9 +99,10 @@ func (w *Watch) trackRequest(r *Record, req AdminRequest) {
 	case WaiveEpochFileRequest:
 		if r.hasHost(req.Host) {
 			*w.hostState(r, req.Host).waived = true
-		} else {
+		} else if req.Host == newestFile(w).EpochMirror {
 			w.waivedMirror = req.Host
 		}
+		w.unlisted.waived = w.unlisted.waived || req.Host == w.unlisted.host
 	}
 }
 

@@ -72,7 +72,7 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	if !r.hasHost(e.Report.Host) || r.Stage == StageRemoved {
 		if r.Stage != StageReady {
-			w.unlistedEpoch = max(w.unlistedEpoch, e.Report.Epoch)
+			w.unlisted.track(&r, &e.Report)
 		}
 		return w, nil
 	}

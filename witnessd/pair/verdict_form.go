@@ -112,6 +112,10 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) {
 		q.checkUnlistedMirror(rep, w.Fresh(r, rep.Host, now), w.waivedMirror == rep.EpochMirror)
 	}
+	if u := w.unlisted; u.epoch > epoch && !r.hasHost(u.host) {
+		q.checkUnlistedFile(&r, u)
+		gap = waivedEpochGap
+	}
 	q.checkWaivedCopies(r, &w, primary, now)
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
 	a := Adopt{Epoch: epoch + gap + 1, Primary: primary, Cause: cause}
@@ -128,7 +132,8 @@ func (WaiveEpochFileRequest) claim(*Record) claim { return claim{ignoresReports:
 // plan returns no command, because a waiver holds only for this leader; see trackRequest.
 func (req WaiveEpochFileRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
 	switch rep := newestFile(&w); {
-	case !r.hasHost(req.Host) && !(namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror):
+	case !r.hasHost(req.Host) && !w.unlisted.isLater(&r, req.Host) &&
+		!(namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror):
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host),
 			"%s is not a host of pair %s", req.Host, r.Name)
 	case !awaitsAdoption(r, w):
@@ -152,6 +157,34 @@ func (q *checklist) checkUnlistedMirror(primary *Report, fresh, waived bool) {
 		return fmt.Sprintf("%s became the mirror after the backup", primary.EpochMirror) + either(ok, "", fmt.Sprintf(
 			", and %s cannot reach it; bring it back, or keep it off and run witnessctl pair adopt NAME --host %s",
 			primary.Host, primary.EpochMirror))
+	})
+}
+
+// unlistedFile is the highest epoch that a host outside the restored record reports. It holds up an adoption, but is
+// never adopted without an operator: any host could join any pair on its own word (rule R25).
+type unlistedFile struct {
+	host   HostID
+	epoch  Epoch
+	waived bool
+}
+
+func (u *unlistedFile) track(r *Record, rep *Report) {
+	settled := u.waived || r.hasHost(u.host)
+	if rep.Epoch > u.epoch || rep.Epoch == u.epoch && settled && rep.Host != u.host {
+		*u = unlistedFile{host: rep.Host, epoch: rep.Epoch}
+	}
+}
+
+// isLater reports whether the file is that host's, and from after the backup.
+func (u *unlistedFile) isLater(r *Record, h HostID) bool { return h == u.host && u.epoch > r.Epoch }
+
+// checkUnlistedFile waits for an operator if no host of the record knows that epoch, as when one was off and the other
+// was reverted. The unlisted host may then have the only copy of acknowledged commits, or even accept writes.
+func (q *checklist) checkUnlistedFile(r *Record, u unlistedFile) {
+	q.require(u.waived, string(u.host)+" is added or given up", ReasonHostConflict, func() string {
+		return fmt.Sprintf("%s joined after the backup, and may have newer data (epoch %d)", u.host, u.epoch) +
+			either(u.waived, "", fmt.Sprintf("; run witnessctl replica add %s --host %s, or switch it off and run "+
+				"witnessctl pair adopt %[1]s --host %[2]s", r.Name, u.host))
 	})
 }
 

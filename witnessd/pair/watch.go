@@ -105,9 +105,7 @@ type Watch struct {
 	waived     [2]bool // an operator has waived this host's epoch file (R15)
 	// waivedMirror is a mirror that the restored record lacks, and that an operator has given up.
 	waivedMirror HostID
-	// unlistedEpoch is the highest epoch reported by a host that the restored record lacks. It only casts doubt on a
-	// break glass, and is never adopted (rule R25).
-	unlistedEpoch Epoch
+	unlisted     unlistedFile
 	// hooks is nil until a hook is reported. It is never changed in place.
 	hooks *hookProgress
 

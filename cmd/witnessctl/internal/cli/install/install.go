@@ -112,9 +112,14 @@ func (i *Installer) loadOrCreateCA() (*authority.Authority, error) {
 	return a, nil
 }
 
+// issuedDir returns where the CA keeps an identity's certificate and key.
+func (i *Installer) issuedDir(who identity.Identity) string {
+	return i.Dir.Path(filepath.Join(string(who.Kind)+"s", who.Name))
+}
+
 // installCertificate issues a certificate unless one exists, and copies it with its key and ca.crt to folder.
 func (i *Installer) installCertificate(who identity.Identity, days int, folder string, addresses ...string) error {
-	from := i.Dir.Path(filepath.Join(string(who.Kind)+"s", who.Name))
+	from := i.issuedDir(who)
 	for _, name := range []string{certs.CertFile, certs.KeyFile} {
 		if _, err := os.Stat(filepath.Join(from, name)); errors.Is(err, fs.ErrNotExist) {
 			// A certificate whose key was moved away must be reissued too.
@@ -122,15 +127,6 @@ func (i *Installer) installCertificate(who identity.Identity, days int, folder s
 				return err
 			}
 			break
-		}
-	}
-	if i.Join && who.Kind == identity.Node {
-		found, err := i.Dir.Inspect([]string{filepath.Join(from, certs.CertFile)})
-		if err != nil {
-			return err
-		}
-		if len(found) > 0 && !found[0].Revoked.IsZero() {
-			return fmt.Errorf("%s cannot join, because its certificate is revoked: give the new node another name", who.Name)
 		}
 	}
 	for _, name := range []string{certs.CertFile, certs.KeyFile, certs.CAFile} {
@@ -154,12 +150,30 @@ func modeOf(name string) os.FileMode {
 	return 0o644
 }
 
+// checkNotRevoked refuses a joining node whose name already has a revoked certificate.
+func (i *Installer) checkNotRevoked(who identity.Identity) error {
+	path := filepath.Join(i.issuedDir(who), certs.CertFile)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	found, err := i.Dir.Inspect([]string{path})
+	if len(found) > 0 && !found[0].Revoked.IsZero() {
+		return fmt.Errorf("%s cannot join, because its certificate is revoked: give the new node another name", who.Name)
+	}
+	return err
+}
+
 func (i *Installer) writeNode(a *authority.Authority, n node) error {
+	who := identity.Identity{Kind: identity.Node, Name: n.name}
+	if i.Join {
+		if err := i.checkNotRevoked(who); err != nil {
+			return err
+		}
+	}
 	folder, own := i.stagingDir(n), i.selectTLSDir(n.name)
 	if err := i.moveStagedTLS(n, own); err != nil {
 		return err
 	}
-	who := identity.Identity{Kind: identity.Node, Name: n.name}
 	if err := i.installCertificate(who, certs.MachineDays, filepath.Join(folder, string(own)), n.address); err != nil {
 		return err
 	}

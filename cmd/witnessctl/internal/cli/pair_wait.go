@@ -77,6 +77,7 @@ type pairWaiter struct {
 	shown                       string // view.Change of the last line of progress
 	// isOutdated selects the states that are not printed as progress; nil: none.
 	isOutdated func(*witnessv1.Pair) bool
+	elapsed    time.Duration // the part of the limit that was used before the wait
 }
 
 // waitTimeoutError means that a pair did not reach a state in time.
@@ -89,7 +90,7 @@ func (w *pairWaiter) wait(ctx context.Context, name string, limit time.Duration)
 	if err != nil {
 		return err
 	}
-	until, cancel := context.WithTimeout(ctx, limit)
+	until, cancel := context.WithTimeout(ctx, max(limit-w.elapsed, min(limit, time.Second))) // time for one response
 	defer cancel()
 	err = client.Watch(until, nodes, client.WatchOptions{IdleTimeout: pairsIdleTimeout},
 		client.Stream[witnessv1.WatchPairsResponse]{

@@ -11,9 +11,14 @@ import (
 
 	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
+
+// firstReportTimeout limits how long replica add --wait waits for the host's agent, so that a mistyped host name does
+// not take the hours that are allowed for a clone.
+const firstReportTimeout = 30 * time.Second
 
 // replicaOptions holds the flags of replica add.
 type replicaOptions struct {
@@ -77,9 +82,10 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 	if replica.GetSpare() && replica.GetDelay().AsDuration() > 0 {
 		return &usage.Error{Text: "a delayed replica cannot be a spare", Remedy: "use --spare=false or --delay 0"}
 	}
-	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.SetReplica, &witnessv1.SetReplicaRequest{
+	start := clock.Now()
+	a, err := r.setReplica(ctx, o, &witnessv1.SetReplicaRequest{
 		Pair: p.GetId(), Replica: replica, ExpectedRevision: uint64(o.expected.revision), By: r.globals.by,
-	}, o.expected.retryReasons()...)
+	})
 	if err != nil {
 		return err
 	}
@@ -89,7 +95,7 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 		}
 	}
 	if !o.noWait {
-		return (&pairWaiter{run: r, replica: host}).wait(ctx, p.GetId(), r.waitTimeout)
+		return (&pairWaiter{run: r, replica: host, elapsed: clock.Since(start)}).wait(ctx, p.GetId(), r.waitTimeout)
 	}
 	return r.printResponse(a, func(view.View) string {
 		text := view.ReplicaLine(a.GetPair(), host) + "\n"
@@ -98,6 +104,20 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 		}
 		return text
 	})
+}
+
+// setReplica sends the request. With --wait it allows for an agent that has just started and has yet to report.
+func (r *runner) setReplica(
+	ctx context.Context, o *replicaOptions, q *witnessv1.SetReplicaRequest,
+) (*witnessv1.SetReplicaResponse, error) {
+	call := func() (*witnessv1.SetReplicaResponse, error) {
+		return callAdmin(ctx, r, witnessv1.AdminServiceClient.SetReplica, q, o.expected.retryReasons()...)
+	}
+	if o.noWait {
+		return call()
+	}
+	defer r.progress.Start(func() string { return "waiting for the agents to report" })()
+	return retryWhileRefused(ctx, "HOST_SILENT", min(r.waitTimeout, firstReportTimeout), call)
 }
 
 // toReplica applies the given flags to a replica's present options; known is nil for a new replica. An omitted

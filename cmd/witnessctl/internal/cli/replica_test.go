@@ -105,6 +105,38 @@ func TestReplicaWait(t *testing.T) {
 	})
 }
 
+func TestReplicaAddRightAfterSetup(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.changePairAfter(time.Hour, nodetest.Pair("sales", justAdded), withReplicas())
+		var reports time.Time
+		c.Do("SetReplica", func(_ nodetest.Call, send func(proto.Message) error) error {
+			if time.Now().Before(reports) {
+				return nodetest.Refusal(codes.FailedPrecondition, "HOST_SILENT", "no agent on db3 reports", "")
+			}
+			return send(&witnessv1.SetReplicaResponse{Pair: nodetest.Pair("sales", justAdded)})
+		})
+		for _, tt := range []struct {
+			flag, want   string
+			delay, takes time.Duration
+		}{
+			{"", "HOST_SILENT", time.Second, 0},
+			{"--wait=5s", "HOST_SILENT", time.Minute, 5 * time.Second},
+			{"--wait=8h", "HOST_SILENT", time.Minute, 30 * time.Second},
+			{"--wait=5s", "not caught up within 5.0s", 3 * time.Second, 5 * time.Second},
+			{"--wait=5s", "not caught up within 5.0s", 5 * time.Second, 6 * time.Second},
+		} {
+			start := time.Now()
+			reports = start.Add(tt.delay)
+			c.expect("replica add sales --host db3 "+tt.flag, exitRefused, tt.want)
+			if took := time.Since(start).Round(time.Second); took != tt.takes {
+				t.Errorf("%+v: took %v", tt, took)
+			}
+		}
+		reports = time.Now().Add(20 * time.Second)
+		c.expect("replica add sales --host db3 --wait=8h", exitDone, "is replicating")
+	})
+}
+
 func TestWarningDoesNotHideBlockedSiteFailover(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		p := withReplicas(nodetest.SiteArmed)

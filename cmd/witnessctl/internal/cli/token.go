@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,9 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
-	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/clustertoken"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
@@ -102,18 +99,11 @@ func (r *runner) bindToken(ctx context.Context, token, cluster, host string) (st
 func (r *runner) createToken(
 	ctx context.Context, q *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
-	const timeout, interval = 10 * time.Second, 250 * time.Millisecond
+	const timeout = 10 * time.Second
 	defer r.progress.Start(func() string { return "waiting until all nodes are up" })()
-	for deadline := clock.Now().Add(timeout); ; {
-		a, err := callEnroll(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
-		refusal, refused := errors.AsType[*client.RefusalError](err)
-		if !refused || refusal.Reason != "NODE_BEHIND" || clock.Now().After(deadline) {
-			return a, err
-		}
-		if clock.Sleep(ctx, interval) != nil {
-			return nil, &client.CanceledError{}
-		}
-	}
+	return retryWhileRefused(ctx, "NODE_BEHIND", timeout, func() (*witnessv1.CreateTokenResponse, error) {
+		return callEnroll(ctx, r, witnessv1.EnrollServiceClient.CreateToken, q)
+	})
 }
 
 func (r *runner) tokenList() *cobra.Command {

@@ -49,7 +49,7 @@ const (
 	ReasonTooManyCalls      pair.Reason = "TOO_MANY_CALLS"
 	ReasonInternal          pair.Reason = "INTERNAL"
 
-	ReasonNodeBehind      pair.Reason = "NODE_BEHIND"      // a node lacks entries; nothing was changed
+	ReasonNodeBehind      pair.Reason = "NODE_BEHIND"      // a node lacks entries or a feature; nothing was changed
 	ReasonNodeUnreachable pair.Reason = "NODE_UNREACHABLE" // a new node does not answer; nothing was changed
 )
 

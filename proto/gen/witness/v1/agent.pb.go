@@ -1016,8 +1016,9 @@ type PairReport struct {
 	LacksMark bool `protobuf:"varint,71,opt,name=lacks_mark,json=lacksMark,proto3" json:"lacks_mark,omitempty"`
 	// Standby: it has acknowledged commits that the primary lacks, and does not rejoin until an operator decides.
 	KeepsCommits bool `protobuf:"varint,72,opt,name=keeps_commits,json=keepsCommits,proto3" json:"keeps_commits,omitempty"`
-	// Standby: it has not replicated since its agent started or its server stopped, so only the marks show whether its
-	// data went back. It outlasts a promotion.
+	// Standby: it has not caught up since its agent started or its server stopped, so only the marks show whether its
+	// data went back. A mirror counts as caught up once it replicates; a replica must also reach a position that the
+	// primary has sent since. It outlasts a promotion.
 	OnlyMarksChecked bool `protobuf:"varint,73,opt,name=only_marks_checked,json=onlyMarksChecked,proto3" json:"only_marks_checked,omitempty"`
 	// Where clients reach the instance's built-in TCP proxy; empty: it has none, or the agent is older.
 	GateAddress string `protobuf:"bytes,80,opt,name=gate_address,json=gateAddress,proto3" json:"gate_address,omitempty"`

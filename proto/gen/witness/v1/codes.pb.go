@@ -472,7 +472,7 @@ const (
 	Reason_REASON_GROUP_CHANGE Reason = 89
 	// No node has this name.
 	Reason_REASON_UNKNOWN_NODE Reason = 90
-	// A node has not caught up with the Raft log. Nothing was changed.
+	// A node lags in the Raft log, runs a release without the feature, or is unfit for a drill. Nothing was changed.
 	Reason_REASON_NODE_BEHIND Reason = 91
 	// A node does not respond. Nothing was changed.
 	Reason_REASON_NODE_UNREACHABLE Reason = 92

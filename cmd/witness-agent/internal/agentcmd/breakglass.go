@@ -134,36 +134,51 @@ func readLine(ctx context.Context, in io.Reader) string {
 // its test commit does not complete.
 const writablePolls = 25
 
+// awaitWritable waits for the result of a break glass, and returns an error unless clients can commit.
 func awaitWritable(ctx context.Context, out io.Writer, runDir, instance string, timeout time.Duration) error {
+	st, writable, err := pollWritable(ctx, runDir, instance, timeout)
+	switch {
+	case err != nil:
+		return err
+	case writable && !st.Broken:
+		_, err := fmt.Fprintf(out, "%s accepts writes on this host. The witness or the partner has responded meanwhile; "+
+			"check witnessctl pair show %[1]s before you start %s.\n", st.Pair, listHostsOff(st))
+		return err
+	case writable:
+		_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
+			"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, listHostsOff(st))
+		return err
+	case st.Broken:
+		return fmt.Errorf("the host may now run standalone, but its database does not accept writes yet: %s; the agent "+
+			"keeps trying, see its log", cmp.Or(st.Problem, "it is starting, or completes no commit"))
+	case st.MayWrite:
+		return fmt.Errorf("break glass is no longer in force, because the witness or the partner has responded, and the "+
+			"database does not accept writes; see witnessctl pair show %s", st.Pair)
+	default:
+		return fmt.Errorf("break glass is no longer in force: %s", cmp.Or(st.Refusal,
+			"the agent restarted before it took effect, or the witness or the partner responded; run this command again"))
+	}
+}
+
+// pollWritable polls the agent until the database stays writable, the host may no longer write, or the timeout
+// expires. It returns the last status.
+func pollWritable(
+	ctx context.Context, runDir, instance string, timeout time.Duration,
+) (st agent.BreakGlassStatus, writable bool, err error) {
 	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for polls := 0; ; {
-		st, err := agent.BreakGlass(ctx, runDir, agent.BreakGlassRequest{Instance: instance})
-		if polls++; !st.Writable {
-			polls = 0
+		if st, err = agent.BreakGlass(ctx, runDir, agent.BreakGlassRequest{Instance: instance}); err != nil {
+			return st, false, err
 		}
-		switch writable := polls >= writablePolls; {
-		case err != nil:
-			return err
-		case writable && !st.Broken:
-			_, err := fmt.Fprintf(out, "%s accepts writes on this host. The witness or the partner has responded meanwhile; "+
-				"check witnessctl pair show %[1]s before you start %s.\n", st.Pair, listHostsOff(st))
-			return err
-		case !st.Broken && !st.MayWrite: // The witness may record the break glass before the database is up.
-			return fmt.Errorf("break glass is no longer in force: %s", cmp.Or(st.Refusal,
-				"the agent restarted before it took effect, or the witness or the partner responded; run this command again"))
-		case writable:
-			_, err := fmt.Fprintf(out, "%s accepts writes on this host, without a standby.\nKeep %s off until the witness is "+
-				"back and witnessctl events shows BREAK_GLASS for %[1]s.\n", st.Pair, listHostsOff(st))
-			return err
-		case st.Writable && clock.Sleep(ctx, writablePollInterval) == nil: // The timeout does not cut the confirmation off.
-		case clock.Sleep(waiting, writablePollInterval) == nil:
-		case !st.Broken:
-			return fmt.Errorf("break glass is no longer in force, because the witness or the partner has responded, and the "+
-				"database does not accept writes; see witnessctl pair show %s", st.Pair)
-		default:
-			return fmt.Errorf("the host may now run standalone, but its database does not accept writes yet: %s; the agent "+
-				"keeps trying, see its log", cmp.Or(st.Problem, "it is starting, or completes no commit"))
+		until := ctx // The timeout does not cut the confirmation off.
+		if polls++; !st.Writable {
+			polls, until = 0, waiting
+		}
+		writable = polls >= writablePolls
+		canceled := !st.Broken && !st.MayWrite // The witness may record the break glass before the database is up.
+		if writable || canceled || clock.Sleep(until, writablePollInterval) != nil {
+			return st, writable, nil
 		}
 	}
 }

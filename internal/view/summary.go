@@ -104,7 +104,8 @@ func (l *factList) addHostNotes(p *witnessv1.Pair, h *witnessv1.HostState, shown
 		add("settings", "", c)
 	}
 	add("settings", "restart pending for ", pendingRestartCell(p, h))
-	add("fencing", "", table.Cell{Text: h.GetReport().GetFenceNote()})
+	add("fencing", "level "+cmp.Or(h.GetReport().GetFenceLevel(), "none")+"; why not stronger: ",
+		table.Cell{Text: h.GetReport().GetFenceNote()})
 	add("virtual IP", "", virtualIPCell(p, h))
 }
 

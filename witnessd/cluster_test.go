@@ -164,6 +164,23 @@ func TestClusterReports(t *testing.T) {
 	})
 }
 
+func TestAdviceAfterClusterLeave(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1")
+		a, _ := w.formCluster(w.startAgent("a", w.waitLeader()), w.startAgent("b", "n1"))
+		for left, want := range map[bool]string{false: "start corosync-qdevice", true: "witnessctl cluster remove pve"} {
+			a.editReports(func(r *witnessv1.ClusterReport) {
+				r.Qdevice, r.Ring, r.Members, r.Unused = witnessv1.QdeviceState_QDEVICE_STATE_DOWN, nil, nil, left
+			})
+			list := w.getCluster().GetCluster().GetWarnings()
+			if len(list) != 1 || !strings.Contains(list[0].GetRemedy(), want) {
+				t.Errorf("got %v, want the advice %q", list, want)
+			}
+		}
+	})
+}
+
 // TestClusterPredictions: neither host has a database, and the second also runs the witness.
 func TestClusterPredictions(t *testing.T) {
 	t.Parallel()

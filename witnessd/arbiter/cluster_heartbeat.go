@@ -13,6 +13,7 @@ type ClusterReport struct {
 	// host's pairs.
 	Invalid  string
 	NotReady string // the agent's first warning that makes the node not ready
+	Unused   bool   // see [cluster.Report]
 	Place    pair.Place
 	Shown    any // the original message, for display
 }
@@ -43,7 +44,7 @@ func reportForCluster(b *receivedHeartbeat) cluster.Report {
 		Host: agent.Host, Incarnation: agent.Incarnation, Start: agent.Start, Sequence: b.Sequence, Receipt: b.receipt,
 	}
 	if b.Cluster != nil {
-		report.Report = b.Cluster.Report
+		report.Report, report.Unused = b.Cluster.Report, b.Cluster.Unused
 	}
 	return report
 }

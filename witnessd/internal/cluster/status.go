@@ -104,6 +104,9 @@ func (m *moment) explainReason(i int, reason pair.Reason) *pair.Refusal {
 		return refuse(reason, "check the host and its witness-agent service", "%s is not reporting", host)
 	case reason == ReasonClientDown && rep.Client == vote.ClientStalled:
 		return refuse(reason, "check whether it or corosync hangs", "corosync-qdevice on %s is not responding", host)
+	case reason == ReasonClientDown && rep.Unused:
+		return refuse(reason, "run witness-agent cluster join on both nodes; or, once both have left, witnessctl cluster "+
+			"remove "+m.Name, "corosync.conf on %s does not use the witness", host)
 	case reason == ReasonClientDown:
 		return refuse(reason, "start corosync-qdevice there", "corosync-qdevice on %s is not connected to its agent", host)
 	case reason == pair.ReasonHostConflict:

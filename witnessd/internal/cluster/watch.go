@@ -15,6 +15,7 @@ type Report struct {
 	Start       string // this run of the agent
 	Sequence    uint64 // rises within a run
 	Receipt     pair.Instant
+	Unused      bool // corosync.conf does not name the agent as its quorum device; no vote depends on this
 }
 
 // Watch is what one leader knows about a cluster. A copy is a snapshot.

@@ -48,7 +48,9 @@ func toClusterReport(m *witnessv1.ClusterReport) *arbiter.ClusterReport {
 		displayTrimmer().Trim(w.ProtoReflect())
 	}
 	m.Timeout = durationpb.New(time.Duration(report.Timeout)) // JSON has no form for a denormalized duration
-	return &arbiter.ClusterReport{Report: report, Place: ToPlace(m.GetPlace()), Shown: m, NotReady: explainNotReady(m)}
+	return &arbiter.ClusterReport{
+		Report: report, Place: ToPlace(m.GetPlace()), Shown: m, NotReady: explainNotReady(m), Unused: m.GetUnused(),
+	}
 }
 
 func fromClusterAnswer(a *arbiter.ClusterAnswer) *witnessv1.ClusterAnswer {

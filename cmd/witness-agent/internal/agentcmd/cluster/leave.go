@@ -43,10 +43,10 @@ func (n *node) leave(ctx context.Context, dryRun bool) error {
 		return err
 	}
 	if len(c.Nodes) == 1 {
-		n.printf("next: witnessctl cluster remove")
+		n.printf("next: witnessctl cluster remove NAME")
 		return nil
 	}
-	n.printf("next: run this command on the other node at once, if you have not yet; then witnessctl cluster remove")
+	n.printf("next: run this command on the other node at once, if you have not yet; then witnessctl cluster remove NAME")
 	return nil
 }
 

@@ -116,7 +116,7 @@ func (n *node) startQdevice(ctx context.Context, verb string) error {
 	if err := n.controlUnit(ctx, qdeviceUnit, verbs...); err != nil {
 		return err
 	}
-	n.printf("corosync-qdevice: running, and %s", boot)
+	n.printf("corosync-qdevice: started, and %s", boot)
 	return nil
 }
 

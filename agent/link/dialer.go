@@ -30,6 +30,8 @@ const (
 	// them refuses is reported before that node is needed. Probes are spread over probeIntervals report intervals.
 	probeDelay     = 30 * time.Second
 	probeIntervals = 400
+	// failureTimeout is how long a node counts as down after its session has failed.
+	failureTimeout = time.Minute
 )
 
 var errElsewhere = errors.New("the node is reached at another address")
@@ -148,6 +150,25 @@ func (w *Witness) dialIfUnansweredLocked(needsLease bool) {
 			w.dialAllLocked()
 		}
 	})
+	if needsLease {
+		// In a large fleet that delay outlasts the lease, which matters if the witness can work without the nodes in use.
+		w.scheduleWithLock(jitter(dialInterval), func() {
+			if w.missed > 0 && w.answered == answered && w.hasUnusedMajorityLocked() {
+				w.dialOneLocked()
+			}
+		})
+	}
+}
+
+// hasUnusedMajorityLocked reports whether most nodes are neither in use nor known to be down.
+func (w *Witness) hasUnusedMajorityLocked() bool {
+	unused := 0
+	for _, s := range w.sessions {
+		if s.paused != nil && clock.Since(s.failed) > failureTimeout {
+			unused++
+		}
+	}
+	return unused > len(w.sessions)/2
 }
 
 // redialSilentLocked replaces one connection, unless another node can give this host a new one (rule R31). All

@@ -14,12 +14,12 @@ import (
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
-// newLargeFleet returns a world in which the agent is one of 10,000 hosts, and n2 is the leader.
-func newLargeFleet(t *testing.T) *world {
+// newLargeFleet returns a world in which the agent is one of 10,000 hosts, and n2 is the leader of three or more nodes.
+func newLargeFleet(t *testing.T, moreNodes ...string) *world {
 	t.Helper()
 	w := &world{net: newNetwork(), nodes: map[string]*node{}}
 	var endpoints []string
-	for _, name := range []string{"n1", "n2", "n3"} {
+	for _, name := range append([]string{"n1", "n2", "n3"}, moreNodes...) {
 		n := newNode(w.net, name)
 		n.leader, n.interval = "n2", durationpb.New(15*time.Second)
 		n.answer = func(h *witnessv1.Heartbeat) *witnessv1.SessionResponse {
@@ -116,6 +116,30 @@ func TestDialWhenUnanswered(t *testing.T) {
 			if took := time.Since(begun); took < test.from || took > test.to {
 				t.Errorf("%s: another node is dialed after %v, want %v to %v", name, took, test.from, test.to)
 			}
+		})
+	}
+}
+
+// TestBothNodesVanish: a lost site can take the mirror and two of five nodes, and the witness still has its quorum.
+// Three nodes would have none, so they are more likely busy, and are spared the handshakes.
+func TestBothNodesVanish(t *testing.T) {
+	for wantDials, moreNodes := range [][]string{nil, {"n4", "n5"}} {
+		virtualtime.Test(t, func(t *testing.T) {
+			w := newLargeFleet(t, moreNodes...)
+			defer w.close()
+			next := w.sendHeartbeats(1, 2*time.Hour)
+			for _, n := range w.nodes {
+				if n.sessions() > 0 {
+					w.net.cut(n.address)
+				}
+			}
+			before := w.countDials()
+			for i := range uint64(3) {
+				w.Send(link.Heartbeat{Sequence: next + i, Pairs: primaryNeedingLease()}, i > 0)
+				time.Sleep(510 * time.Millisecond)
+			}
+			expect(t, "dials", w.countDials()-before, wantDials)
+			expect(t, "nodes that got the last heartbeat", len(strings.Fields(w.receiversOf(next+2))), wantDials)
 		})
 	}
 }

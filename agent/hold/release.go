@@ -185,9 +185,12 @@ func (s *State) cancelHandOver(why string, o *out) {
 	o.note(true, "keeping epoch %d, and the database keeps running: %s", s.File.Epoch, why)
 }
 
-// targetIsMissing reports whether both the mirror's agent and its database have stopped responding. The primary then
-// keeps running, so that it can expose as after any loss of the mirror.
+// targetIsMissing reports whether both the mirror's agent and its database have stopped responding, or commits have
+// waited for the mirror timeout. The primary then keeps running, so that it can expose as after any loss of the mirror.
 func (s *State) targetIsMissing() bool {
+	if !s.strict && s.engine.Commits == CommitsHeld && s.mirrorLost() {
+		return true
+	}
 	const minTimeout = 500 * time.Millisecond // a target that returns makes the handover begin again, hooks included
 	return s.engine.Began.Sub(max(s.partnerSeen, s.mirrorCaughtUpAt)) > max(s.File.Timing.Lease/3, minTimeout)
 }

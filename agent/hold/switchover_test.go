@@ -37,9 +37,30 @@ func TestPrimaryIsNotStoppedForAMissingTarget(t *testing.T) {
 	}
 }
 
+func TestPrimaryExposesIfOnlyTheTargetsDatabaseIsLost(t *testing.T) {
+	for name, attached := range map[string]bool{"crashed": false, "frozen": true} {
+		a := preparingPrimary(t)
+		a.engine.MirrorAttached = attached
+		a.writeUntil(defaultTiming().MirrorTimeout+200*ms, func(a *agent) { a.partnerGrants(a.now) })
+		if r := a.report(); a.do.Op != hold.OpNone || a.fences != 0 || !r.Serving || r.Request != hold.RequestExpose {
+			t.Fatalf("%s: operation %v, fenced %d times, request %v; want it exposing", name, a.do.Op, a.fences, r.Request)
+		}
+		a.witnessResponds(nextRevision, withOrder(hold.OrderHandOver), func(r *hold.WitnessResponse) {
+			r.Right = hold.RightSole
+		})
+		if a.do.Op != hold.OpReleaseCommits {
+			t.Errorf("%s: operation %v once exposed, want commits to be released", name, a.do.Op)
+		}
+	}
+}
+
 func TestHandOverContinuesWhileTheTargetResponds(t *testing.T) {
 	for name, respond := range map[string]func(*agent){
-		"only its agent":    func(a *agent) { a.partnerGrants(a.now) },
+		"its database lags": func(a *agent) {
+			if a.partnerGrants(a.now); a.now.Sub(a.base)%(1500*ms) == 0 {
+				mirrorAttached(&a.engine)
+			}
+		},
 		"only its database": func(a *agent) { mirrorAttached(&a.engine) },
 	} {
 		a := preparingPrimary(t)

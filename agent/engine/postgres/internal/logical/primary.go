@@ -24,13 +24,16 @@ type Checker struct {
 // Warnings checks a primary or a standby. On a server that the agent controls, it also speeds up slot synchronization.
 func (c Checker) Warnings(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
 	rows, err := ask(ctx, "select pg_is_in_recovery()")
+	synchronizes := HasFailoverSlots(c.Instance) && r.Governed()
 	switch {
+	case err != nil && synchronizes && c.mayNeedSlots(ctx):
+		return c.warnUnread(err)
 	case err != nil:
 		return nil, err
 	case !rows[0].Bool(0):
 		return c.checkPrimary(ctx, r, ask)
-	case HasFailoverSlots(c.Instance) && r.Governed():
-		return c.checkStandby(ctx, ask)
+	case synchronizes && c.mayNeedSlots(ctx):
+		return c.compareSlots(ctx, ask)
 	}
 	return nil, nil
 }

@@ -50,24 +50,28 @@ func readStandby(ctx context.Context, ask sqlconn.QueryFunc) (standby, error) {
 	return s, err
 }
 
-// checkStandby reports the primary's failover slots of which this standby has no usable copy.
-func (c Checker) checkStandby(ctx context.Context, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
-	control, err := c.ReadControl(ctx, c.Cfg.DataDir)
-	if err != nil || !control.Logical {
-		return nil, err
-	}
-	return c.compareSlots(ctx, ask)
+// mayNeedSlots is false if pg_control shows that the server is no standby of a primary with wal_level = logical.
+func (c Checker) mayNeedSlots(ctx context.Context) bool {
+	// Earlier checks may have used up the round's time. ReadControl has its own timeout.
+	control, err := c.ReadControl(context.WithoutCancel(ctx), c.Cfg.DataDir)
+	return err != nil || control.Logical && control.State != "in production"
 }
 
-// compareSlots is checkStandby for a primary with wal_level = logical.
+// warnUnread turns a failed query into a warning, because an ordinary failed check would not stop a switchover.
+func (c Checker) warnUnread(err error) ([]engine.Warning, error) {
+	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, sqlconn.ErrRefused) || errors.Is(err, context.Canceled) {
+		return nil, err // The health check reports the server's state.
+	}
+	return c.warnUnsynchronized("this host's logical slots could not be read: "+engine.OneLine(err.Error()),
+		"see the server log; the check is repeated"), nil
+}
+
+// compareSlots reports the primary's failover slots of which this standby has no usable copy.
 func (c Checker) compareSlots(ctx context.Context, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
 	s, err := readStandby(ctx, ask)
 	switch {
-	case errors.Is(err, sqlconn.ErrNotReady), errors.Is(err, sqlconn.ErrRefused), errors.Is(err, context.Canceled):
-		return nil, err // The health check reports the server's state.
-	case err != nil: // An ordinary failed check would not stop a switchover.
-		return c.warnUnsynchronized("this host's logical slots could not be read: "+engine.OneLine(err.Error()),
-			"see the server log; the check is repeated"), nil
+	case err != nil:
+		return c.warnUnread(err)
 	case s.primary == "" && s.enabled && !c.IsReplica:
 		// The pair may be armed before the next check, and a switchover must not rely on this one.
 		return []engine.Warning{warning.LogicalSlotsUnchecked.With(

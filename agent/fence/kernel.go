@@ -135,6 +135,8 @@ var (
 	ErrTryingOn = errors.New("not applied by the kernel yet, retrying")
 	errTokenOut = errors.New("the kernel was too slow: the token ran out, so nothing was opened")
 	errLost     = errors.New("another program changed or removed the fence's rules")
+	// errNoAnswer can also mean that this process has stalled, or that the kernel is loading its modules.
+	errNoAnswer = errors.New("no answer from the kernel")
 )
 
 const (

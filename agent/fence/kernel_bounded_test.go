@@ -106,3 +106,65 @@ func TestKernelShutsDespiteFailedInstall(t *testing.T) {
 		}
 	})
 }
+
+// An installation that fails slowly must not look healthy between its attempts.
+func TestKernelIsUnhealthyUntilInstalled(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
+		synctest.Wait()
+		b.Kernel.mu.Lock()
+		b.Kernel.rules = &stalledRules{fakeRules: b.rules, installs: 2}
+		b.Kernel.mu.Unlock()
+		if err := b.Guard(Service{Name: "other", Port: 3}, Right{}); !errors.Is(err, ErrTryingOn) {
+			t.Errorf("%v, want %v", err, ErrTryingOn)
+		}
+		for ; time.Since(b.start) < 2*time.Second; time.Sleep(100 * time.Millisecond) {
+			if b.Healthy() == nil {
+				t.Errorf("healthy without rules after %v", time.Since(b.start))
+			}
+		}
+		time.Sleep(time.Second)
+		if err := b.Healthy(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// stalledRules lets the given numbers of calls time out, as on an overloaded host.
+type stalledRules struct {
+	*fakeRules
+	lists, installs int
+}
+
+func (r *stalledRules) listInstances() ([]Shown, error) {
+	if r.lists--; r.lists >= 0 {
+		return nil, errNoAnswer
+	}
+	return nil, nil
+}
+
+func (r *stalledRules) installRules(makePlan func() plan) error {
+	if r.installs--; r.installs >= 0 {
+		time.Sleep(time.Second)
+		return errNoAnswer
+	}
+	return r.fakeRules.installRules(makePlan)
+}
+
+func TestKernelOpensOnAStalledHost(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *kernelFixture) {
+		for stalls, want := range map[int]error{2: nil, startTries: errNoAnswer} {
+			o := b.o
+			o.Alarm = nil
+			o.dial = func(KernelOptions) (ruleset, error) {
+				return &stalledRules{fakeRules: b.rules, lists: 1, installs: stalls}, nil
+			}
+			k, err := OpenKernel(t.Context(), o)
+			if err == nil {
+				err = k.Close()
+			}
+			if !errors.Is(err, want) {
+				t.Errorf("after %d stalls: %v, want %v", stalls, err, want)
+			}
+		}
+	})
+}

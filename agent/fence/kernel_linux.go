@@ -30,9 +30,6 @@ const (
 	netlinkTimeout = time.Second
 )
 
-// errNoAnswer can also mean that the first request has made the kernel load its modules.
-var errNoAnswer = errors.New("no answer from the kernel")
-
 // netRules implements ruleset on nf_tables. It is not safe for concurrent use.
 type netRules struct {
 	table  *nftables.Table

@@ -101,7 +101,7 @@ func (k *Kernel) finishPass(err error) {
 		}
 		k.warned = false
 	case k.err == nil:
-		k.failingSince = now
+		k.failingSince = k.busySince // a slow failure must not restart the grace period of Healthy
 	case !k.warned && now.Sub(k.failingSince) >= hold.FenceTime:
 		k.warned = true
 		k.o.Logger.ErrorContext(k.ctx, "cannot update the kernel fence; retrying", "error", err)

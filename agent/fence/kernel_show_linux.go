@@ -15,7 +15,9 @@ import (
 // restores its table.
 func RemoveTable(table string) error { return newNetRules(table, 0).removeTable() }
 
-func (r *netRules) removeTable() error {
+func (r *netRules) removeTable() error { return retryTransient(r.tryRemoveTable) }
+
+func (r *netRules) tryRemoveTable() error {
 	_, ours, err := r.readContent()
 	there := ours
 	if err == nil && !ours {

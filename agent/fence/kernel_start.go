@@ -35,21 +35,32 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 	if k.rules, err = o.dial(o); err != nil {
 		return nil, fmt.Errorf("kernel fence: %w", err)
 	}
-	left, err := k.rules.listInstances()
+	var left []Shown
+	err = retryTransient(func() (err error) {
+		left, err = k.rules.listInstances()
+		return err
+	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("kernel fence: read the installed rules: %w", err), k.rules.close())
 	}
 	k.initTargets(own, left)
-	err = k.installRules()
-	for try := 1; try < startTries && (errors.Is(err, errTokenOut) || errors.Is(err, errLost)); try++ {
-		err = k.installRules()
-	}
-	if err != nil {
+	if err = retryTransient(k.installRules); err != nil {
 		return nil, errors.Join(fmt.Errorf("kernel fence: install the rules: %w", err), k.rules.close())
 	}
 	k.checked = o.Clock()
 	k.ended.Go(k.run)
 	return k, nil
+}
+
+// retryTransient repeats a step that has failed only because the host was slow, or another program was changing rules.
+func retryTransient(step func() error) error {
+	for try := 1; ; try++ {
+		err := step()
+		transient := errors.Is(err, errTokenOut) || errors.Is(err, errNoAnswer) || errors.Is(err, errLost)
+		if !transient || try == startTries {
+			return err
+		}
+	}
 }
 
 // withDefaults fills in unset options.

@@ -106,7 +106,14 @@ func (k *fakeKernel) LetGo(string) error {
 	return nil
 }
 
-func (k *fakeKernel) Healthy() error { return nil }
+func (k *fakeKernel) Healthy() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if errors.Is(k.refuses, fence.ErrTryingOn) {
+		return k.refuses
+	}
+	return nil
+}
 
 func (k *fakeKernel) Stats() fence.KernelStats { return fence.KernelStats{} }
 

@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -260,6 +262,30 @@ func TestRulesThatComeLate(t *testing.T) {
 		}
 		h.stop()
 	})
+}
+
+func TestFenceIsActiveOnlyOnceInstalled(t *testing.T) {
+	t.Parallel()
+	for want, outcome := range []error{fence.ErrTryingOn, nil} {
+		inBubble(t, 1, func(t *testing.T, w *world) {
+			w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
+			h := w.newFencedHost("db1")
+			var log strings.Builder
+			h.log = slog.New(slog.NewTextHandler(&log, nil))
+			h.kernel.refuses = fence.ErrTryingOn
+			h.start()
+			time.Sleep(4 * time.Second)
+			h.kernel.set(func() { h.kernel.refuses = outcome })
+			time.Sleep(2 * time.Second)
+			if level, _ := h.fenceLevel(); (level == string(fence.LevelKernel)) != (outcome == nil) {
+				t.Errorf("level %s after %v", level, outcome)
+			}
+			h.stop()
+			if got := strings.Count(log.String(), "kernel fence active"); got != want {
+				t.Errorf("logged as active %d times after %v", got, outcome)
+			}
+		})
+	}
 }
 
 func (h *testHost) fenceLevel() (level, note string) {

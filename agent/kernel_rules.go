@@ -37,6 +37,7 @@ type kernelRules struct {
 	fence   kernelFence // nil: not used
 	service fence.Service
 	on      atomic.Bool  // the rules are installed, or the kernel fence is retrying to install them
+	pending bool         // the first installation is not confirmed yet
 	err     error        // why the rules are missing or outdated
 	retryAt hold.Instant // when to retry after err
 	endless bool         // the port was last opened without expiry
@@ -72,8 +73,20 @@ func (k *kernelRules) installRules(ctx context.Context, s fence.Service, st *hol
 	k.on.Store(true)
 	k.endless = k.endless || !before && right.Endless
 	if !before {
-		k.former = true
-		k.log.InfoContext(ctx, "kernel fence active", "table", k.table, "port", s.Port)
+		k.former, k.pending = true, true
+		if err != nil {
+			k.log.WarnContext(ctx, "the kernel fence is not installed yet; using a weaker level meanwhile", "error", err)
+			return
+		}
+		k.logOnceActive(ctx)
+	}
+}
+
+// logOnceActive logs the end of the first installation.
+func (k *kernelRules) logOnceActive(ctx context.Context) {
+	if k.pending && k.on.Load() && k.fence.Healthy() == nil {
+		k.pending = false
+		k.log.InfoContext(ctx, "kernel fence active", "table", k.table, "port", k.service.Port)
 	}
 }
 

@@ -376,6 +376,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		if i.kernel.err != nil && now >= i.kernel.retryAt {
 			a.updateKernelRules(ctx, i)
 		}
+		i.kernel.logOnceActive(ctx)
 		st := i.state.Status(now)
 		if !i.managed {
 			st = hold.Status{}

@@ -154,10 +154,13 @@ func (h *hookNotifier) newDivergenceRecorder(file *hold.File, replica bool) func
 // describeDivergence returns a clause whose subject is the host.
 func describeDivergence(d engine.Divergence) string {
 	commits := fmt.Sprintf("%d commits", d.Commits)
-	size := fmt.Sprintf("%d bytes over %.1f s", d.Bytes, d.Span.Seconds())
+	size := fmt.Sprintf("%d bytes", d.Bytes)
+	if d.Commits >= 0 && d.Span >= 100*time.Millisecond {
+		size += fmt.Sprintf(" over %.1f s", d.Span.Seconds())
+	}
 	switch {
 	case d.Commits < 0:
-		commits, size = "an unknown number of commits", fmt.Sprintf("%d bytes", d.Bytes)
+		commits = "an unknown number of commits"
 	case d.Commits == 1:
 		commits = "1 commit"
 	}

@@ -190,3 +190,10 @@ func TestTopologyHasOnlyReportsOfItsEpoch(t *testing.T) {
 		t.Error("a delayed message has replaced a newer one")
 	}
 }
+
+func TestDivergenceWithoutASpan(t *testing.T) {
+	got := describeDivergence(engine.Divergence{Commits: 1, Bytes: 512, SavedIn: "/kept"})
+	if want := "saved 1 commit that the primary lacks (512 bytes) in /kept"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

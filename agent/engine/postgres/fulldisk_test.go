@@ -41,6 +41,15 @@ func onSmallDisk(t *testing.T, dir string, megabytes int) (fill func() (free fun
 	}
 }
 
+// onSmallDataDisk is onSmallDisk for a host's data directory. The WAL stays on a disk with free space.
+func onSmallDataDisk(t *testing.T, h *host) (fill func() (free func())) {
+	t.Helper()
+	fill = onSmallDisk(t, h.cfg.DataDir, 64)
+	runTool(t, "cp", "-a", templateDir(t, "one")+"/.", h.cfg.DataDir)
+	h.moveWAL(filepath.Dir(h.cfg.DataDir))
+	return fill
+}
+
 // moveWAL moves a host's WAL to another directory, as for a dedicated WAL disk.
 func (h *host) moveWAL(dir string) {
 	h.t.Helper()
@@ -54,9 +63,7 @@ func (h *host) moveWAL(dir string) {
 func TestDataDiskFull(t *testing.T) {
 	startLongTest(t)
 	a, b := newHosts(t)
-	fill := onSmallDisk(t, a.cfg.DataDir, 64)
-	runTool(t, "cp", "-a", templateDir(t, "one")+"/.", a.cfg.DataDir)
-	a.moveWAL(filepath.Dir(a.cfg.DataDir))
+	fill := onSmallDataDisk(t, a)
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	c := a.newClient()
@@ -150,9 +157,7 @@ func TestMirrorDiskFull(t *testing.T) {
 func TestReleaseOnFullDiskWithTypo(t *testing.T) {
 	startLongTest(t)
 	a, b := newHosts(t)
-	fill := onSmallDisk(t, a.cfg.DataDir, 64)
-	runTool(t, "cp", "-a", templateDir(t, "one")+"/.", a.cfg.DataDir)
-	a.moveWAL(filepath.Dir(a.cfg.DataDir))
+	fill := onSmallDataDisk(t, a)
 	check(t, appendText(a.inst.AdminFile(), "app.note = '"+strings.Repeat("x", 10_000)+"'\n"))
 	a.becomePrimary(b)
 	a.awaitPairReady()

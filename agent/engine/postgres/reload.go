@@ -89,8 +89,9 @@ func (e *Engine) writeRunFileWith(s pgconf.RunSettings, valid string) error {
 func (e *Engine) rewriteRunFile(ctx context.Context, r *postmaster.Run, s pgconf.RunSettings) error {
 	if owner.CheckFreeSpace(e.cfg.DataDir, spareSize) != nil {
 		_, invalid := e.plainCommits(ctx)
+		valid := e.validSettings(r)
 		// If this write fails, the short file below makes an earlier frozen file the spare for repairReload.
-		if errors.Is(invalid, errCannotStart) && e.writeRunFileWith(s, e.validSettings(r)) == nil {
+		if errors.Is(invalid, errCannotStart) && valid != "" && e.writeRunFileWith(s, valid) == nil {
 			e.logFrozen(ctx)
 			return nil
 		}

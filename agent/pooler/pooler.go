@@ -313,15 +313,13 @@ func (t target) sendCommand(ctx context.Context, command string) error {
 
 // Check verifies that this host can pause a PgBouncer. It changes nothing.
 func (c Config) Check(ctx context.Context, console string) error {
-	results, err := pgbouncer.Exec(ctx, console, "SHOW DATABASES")
+	rows, err := pgbouncer.Query(ctx, console, "SHOW DATABASES")
 	if err != nil {
 		return err
 	}
 	known := map[string]bool{}
-	for _, r := range results {
-		for _, row := range r.Rows {
-			known[string(row[0])] = true // the name, in every version
-		}
+	for _, row := range rows {
+		known[row["name"]] = true
 	}
 	for _, name := range c.Databases {
 		if !known[name] {

@@ -19,7 +19,7 @@ func (w *world) wantNoPromise(t *testing.T, mirror string, epoch pair.Epoch, lim
 	}
 }
 
-// deliverLateReport delivers a long-delayed report from b, which no newer report replaces.
+// deliverLateReport delivers a long-delayed report, which no newer report replaces.
 func (w *world) deliverLateReport(r pair.Report) {
 	r.Sequence += 1 << 20
 	w.step(w.leader, &pair.ReportReceived{Report: r, Receipt: w.witnessNow()})

@@ -107,6 +107,22 @@ func TestMutantsOfRights(t *testing.T) {
 			w.hosts["b"].boot()
 			w.armedAgain(t)
 		}},
+		{"request to arm that arrives again after an expose", func(t *testing.T, w *world) {
+			w.loseMirror(t)
+			a := w.hosts["a"]
+			w.hosts["b"].boot()
+			if !w.runUntil(20*time.Second, func() bool { return a.report().Request == hold.RequestArm }) {
+				t.Fatal("a does not ask to arm")
+			}
+			late := a.convertReport(a.report())
+			w.armedAgain(t)
+			w.loseMirror(t)
+			w.isolateHosts("a")
+			w.deliverLateReport(late)
+			if w.run(time.Second); w.record.Right != pair.RightSole {
+				t.Error("armed, but the mirror lacks acknowledged writes")
+			}
+		}},
 		{"arm that comes twice, the second time after an expose", func(t *testing.T, w *world) {
 			w.hosts["b"].powerOff()
 			w.run(10 * time.Second)

@@ -78,7 +78,7 @@ func armingMutants() []mutant {
 			oneEdit(stepFile,
 				"rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r)",
 				"rep.Epoch != r.Epoch || w.epochReleased(r)"),
-			[]command{scenario("TestHostsOfAPairChange")}},
+			[]command{scenario("TestMutantsOfRights")}},
 		{"resume-arms", "R8", "A pair that is resumed was armed before it was paused.",
 			oneEdit(applyFile, `	if b.Mode != ModeAutomatic {
 		r.Right = RightSole

@@ -243,6 +243,9 @@ func TestOnlyUnlistedHostKnows(t *testing.T) {
 	runScenarios(t, []scenario{
 		{"it has taken over, and stays the primary", func(t *testing.T, w *world) {
 			restore(t, w, true)
+			mistyped := w.replicaRequest("c", false, 0)
+			mistyped.Replica.Instance = "bd"
+			w.mustRefuse(t, mistyped, pair.ReasonForming)
 			w.mustSubmit(t, w.replicaRequest("c", false, 0))
 			w.armedAgain(t)
 			w.wantRoles(t, "c", "a")
@@ -317,6 +320,15 @@ func TestRestoredWithoutPrimary(t *testing.T) {
 			}
 			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "a"})
 			wantAdoption(t, w, "d", "c")
+		}},
+		{"both are new, and giving one up does not give up the other", func(t *testing.T, w *world) {
+			restore(t, w, "c", "d")
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "a"})
+			w.powerOffHosts("c")
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "c"})
+			if w.run(20 * time.Second); w.record.Stage != pair.StageRestored {
+				t.Errorf("adopted without d: %s", w.summary())
+			}
 		}},
 		{"it is lost, and the pair can be removed", func(t *testing.T, w *world) {
 			restore(t, w, "c")

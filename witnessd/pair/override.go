@@ -16,7 +16,7 @@ func overrideOf(r Record, w *Watch) *Report {
 	}
 	// A later epoch shows that the break glass was recorded after the backup. The primary may have changed since, so the
 	// pair is adopted like any other (rules R15 and R25).
-	if best != nil && awaitsAdoption(r, *w) && max(newestFile(w).Epoch, w.unlisted.epoch) > best.Epoch {
+	if best != nil && awaitsAdoption(r, *w) && max(newestFile(w).Epoch, w.unlisted.latestEpoch()) > best.Epoch {
 		return nil
 	}
 	return best

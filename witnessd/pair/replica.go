@@ -143,8 +143,11 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 // that host like for any other, and gives it the role that the newest file names (rule R25).
 func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
 	h, own, newest := req.Replica.Host, req.Report, newestFile(w)
+	if f := w.unlisted.find(h); f.epoch > 0 {
+		return f.instance == req.Replica.Instance
+	}
 	primary, _ := r.Member(r.Primary)
-	return newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror) || w.unlisted.isLater(r, h) ||
+	return newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror) ||
 		own != nil && own.Epoch > r.Epoch && own.Engine.SystemID != "" && own.Engine.SystemID == primary.SystemID
 }
 

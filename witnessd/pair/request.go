@@ -102,7 +102,10 @@ func (w *Watch) trackRequest(r *Record, req AdminRequest) {
 		} else if req.Host == newestFile(w).EpochMirror {
 			w.waivedMirror = req.Host
 		}
-		w.unlisted.waived = w.unlisted.waived || req.Host == w.unlisted.host
+		if f := w.unlisted.find(req.Host); f.epoch > 0 {
+			f.waived = true
+			w.unlisted = w.unlisted.with(f)
+		}
 	}
 }
 

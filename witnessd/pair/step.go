@@ -71,9 +71,7 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 // lacks, only the epoch is kept, and only until the pair is ready.
 func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	if !r.hasHost(e.Report.Host) || r.Stage == StageRemoved {
-		if r.Stage != StageReady {
-			w.unlisted.track(&r, &e.Report)
-		}
+		w.trackUnlisted(&r, &e.Report)
 		return w, nil
 	}
 	if !Admits(r, &w, &e.Report, e.Receipt) {

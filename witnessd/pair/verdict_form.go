@@ -86,7 +86,7 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 			string(m.Host)+" has reported its epoch file", ReasonFileMissing, func() string {
 				return fmt.Sprintf("%s: %s", m.Host, fileText(s, waived))
 			})
-		if waived && (now < w.arrivalDue(&r, m.Host) || !s.Heard && now < w.Since.Add(w.InitialInterval)) {
+		if waived && now < w.arrivalDue(&r, m.Host) {
 			q.require(false, string(m.Host)+" has had time to report its data", ReasonGrace, func() string {
 				return fmt.Sprintf("the agent of %s or the leader has just started, and %[1]s may have newer data", m.Host)
 			})
@@ -104,6 +104,11 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	q.require(waited >= longest, "one longest lease has passed", ReasonGrace, func() string {
 		return fmt.Sprintf("%v of %v passed", round(waited), longest)
 	})
+	if waited < w.InitialInterval {
+		q.require(false, "every host has had time to report", ReasonGrace, func() string {
+			return "the leader has just started, and a host that joined after the backup may have newer data"
+		})
+	}
 	q.require(r.hasHost(primary), "the primary is a member of the pair", ReasonHostConflict, func() string {
 		return fmt.Sprintf("the primary of epoch %d is %s", epoch, primary) + either(r.hasHost(primary), "", fmt.Sprintf(
 			", which joined after the backup; run witnessctl replica add %s --host %s, and it stays the primary",
@@ -112,9 +117,11 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	if rep := newestFile(&w); namesUnlistedMirror(&r, rep) {
 		q.checkUnlistedMirror(rep, w.Fresh(r, rep.Host, now), w.waivedMirror == rep.EpochMirror)
 	}
-	if u := w.unlisted; u.epoch > epoch && !r.hasHost(u.host) {
-		q.checkUnlistedFile(&r, u)
-		gap = waivedEpochGap
+	for _, u := range w.unlisted {
+		if u.epoch > epoch && !r.hasHost(u.host) {
+			q.checkUnlistedFile(&r, u)
+			gap = waivedEpochGap // the epoch that it reports is not trusted
+		}
 	}
 	q.checkWaivedCopies(r, &w, primary, now)
 	cause := fmt.Sprintf("highest epoch reported is %d of %s", epoch, primary)
@@ -132,7 +139,7 @@ func (WaiveEpochFileRequest) claim(*Record) claim { return claim{ignoresReports:
 // plan returns no command, because a waiver holds only for this leader; see trackRequest.
 func (req WaiveEpochFileRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
 	switch rep := newestFile(&w); {
-	case !r.hasHost(req.Host) && !w.unlisted.isLater(&r, req.Host) &&
+	case !r.hasHost(req.Host) && w.unlisted.find(req.Host).epoch == 0 &&
 		!(namesUnlistedMirror(&r, rep) && req.Host == rep.EpochMirror):
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("name %s or %s", r.Members[0].Host, r.Members[1].Host),
 			"%s is not a host of pair %s", req.Host, r.Name)
@@ -157,34 +164,6 @@ func (q *checklist) checkUnlistedMirror(primary *Report, fresh, waived bool) {
 		return fmt.Sprintf("%s became the mirror after the backup", primary.EpochMirror) + either(ok, "", fmt.Sprintf(
 			", and %s cannot reach it; bring it back, or keep it off and run witnessctl pair adopt NAME --host %s",
 			primary.Host, primary.EpochMirror))
-	})
-}
-
-// unlistedFile is the highest epoch that a host outside the restored record reports. It holds up an adoption, but is
-// never adopted without an operator: any host could join any pair on its own word (rule R25).
-type unlistedFile struct {
-	host   HostID
-	epoch  Epoch
-	waived bool
-}
-
-func (u *unlistedFile) track(r *Record, rep *Report) {
-	settled := u.waived || r.hasHost(u.host)
-	if rep.Epoch > u.epoch || rep.Epoch == u.epoch && settled && rep.Host != u.host {
-		*u = unlistedFile{host: rep.Host, epoch: rep.Epoch}
-	}
-}
-
-// isLater reports whether the file is that host's, and from after the backup.
-func (u *unlistedFile) isLater(r *Record, h HostID) bool { return h == u.host && u.epoch > r.Epoch }
-
-// checkUnlistedFile waits for an operator if no host of the record knows that epoch, as when one was off and the other
-// was reverted. The unlisted host may then have the only copy of acknowledged commits, or even accept writes.
-func (q *checklist) checkUnlistedFile(r *Record, u unlistedFile) {
-	q.require(u.waived, string(u.host)+" is added or given up", ReasonHostConflict, func() string {
-		return fmt.Sprintf("%s joined after the backup, and may have newer data (epoch %d)", u.host, u.epoch) +
-			either(u.waived, "", fmt.Sprintf("; run witnessctl replica add %s --host %s, or switch it off and run "+
-				"witnessctl pair adopt %[1]s --host %[2]s", r.Name, u.host))
 	})
 }
 

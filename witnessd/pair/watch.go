@@ -105,7 +105,7 @@ type Watch struct {
 	waived     [2]bool // an operator has waived this host's epoch file (R15)
 	// waivedMirror is a mirror that the restored record lacks, and that an operator has given up.
 	waivedMirror HostID
-	unlisted     unlistedFile
+	unlisted     unlistedFiles
 	// hooks is nil until a hook is reported. It is never changed in place.
 	hooks *hookProgress
 

@@ -45,7 +45,7 @@ func restoreMutants() []mutant {
 			oneEdit("witnessd/pair/verdict_form.go", "u.epoch > epoch && !r.hasHost(u.host)", "false"),
 			[]command{scenario("TestOnlyUnlistedHostKnows")}},
 		{"superseded-break-glass-adopted", "R15 R18", "A break glass that the record lacks is the latest event.",
-			oneEdit("witnessd/pair/override.go", "max(newestFile(w).Epoch, w.unlisted.epoch) > best.Epoch {", "false {"),
+			oneEdit("witnessd/pair/override.go", "max(newestFile(w).Epoch, w.unlisted.latestEpoch()) > best.Epoch {", "false {"),
 			[]command{scenario("TestRestoredBeforeBreakGlass")}},
 		{"break-glass-beats-stuck-primary", "R18", "A primary that completes no commit has nothing to lose.",
 			oneEdit("witnessd/pair/override.go", "&& rep.Sole &&", "&& false &&"),

@@ -16,6 +16,7 @@ type release struct {
 	noHandOver bool   // a handover failed, so use a plain stop
 	prepares   uint64 // id of the handover, while it has stopped nothing yet
 	switchover bool   // the handover was started with Do.Switchover
+	lostTarget bool   // an earlier handover of this order was canceled while commits waited for the mirror
 }
 
 // considerRelease begins, withdraws or finishes a release.
@@ -34,10 +35,13 @@ func (s *State) considerRelease(now Instant, o *out) {
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
 	asked := s.orderEpoch == s.File.Epoch && now.Sub(s.orderAt) <= s.File.Timing.Lease &&
 		(s.order == OrderHandOver || s.order == OrderRelease || s.order == OrderWithhold)
+	s.release.lostTarget = s.release.lostTarget && s.order == OrderHandOver
 	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
 	switch {
 	case asked && s.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
+	case asked && s.wantsSwitchover() && s.release.lostTarget && s.engine.Commits == CommitsAlone:
+		// The mirror has fallen behind since the order. Some engines would notice that only after the stop.
 	case asked && s.wantsSwitchover() && s.failedOp == OpHandOver && now < s.retryAt:
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)
@@ -142,6 +146,7 @@ func (s *State) finishRelease(now Instant, o *out) {
 		s.cancelHandOver("the request to step down was withdrawn before it was stopped", o)
 	case untouched && s.order == OrderHandOver && s.targetIsMissing():
 		s.cancelHandOver(s.File.Mirror+" does not respond", o)
+		s.release.lostTarget = s.engine.Commits == CommitsHeld
 	case s.order == OrderNone:
 		// The database may be stopped or stopping. Starting it again requires a new response (R10).
 		s.release = release{}

@@ -49,7 +49,11 @@ func TestPrimaryExposesIfOnlyTheTargetsDatabaseIsLost(t *testing.T) {
 			r.Right = hold.RightSole
 		})
 		if a.do.Op != hold.OpReleaseCommits {
-			t.Errorf("%s: operation %v once exposed, want commits to be released", name, a.do.Op)
+			t.Fatalf("%s: operation %v once exposed, want commits to be released", name, a.do.Op)
+		}
+		a.finishOp()
+		if a.do.Op != hold.OpNone {
+			t.Errorf("%s: operation %v although the mirror still lags", name, a.do.Op)
 		}
 	}
 }

@@ -152,7 +152,7 @@ func (r *stalledRules) installRules(makePlan func() plan) error {
 
 func TestKernelOpensOnAStalledHost(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *kernelFixture) {
-		for stalls, want := range map[int]error{2: nil, startTries: errNoAnswer} {
+		for stalls, want := range map[int]error{1: nil, 2: errNoAnswer} {
 			o := b.o
 			o.Alarm = nil
 			o.dial = func(KernelOptions) (ruleset, error) {

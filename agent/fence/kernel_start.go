@@ -53,13 +53,16 @@ func OpenKernel(ctx context.Context, o KernelOptions) (_ *Kernel, err error) {
 }
 
 // retryTransient repeats a step that has failed only because the host was slow, or another program was changing rules.
+// A timeout is retried only once, so that the agent can fall back to a weaker level within its start timeout.
 func retryTransient(step func() error) error {
+	timedOut := false
 	for try := 1; ; try++ {
 		err := step()
-		transient := errors.Is(err, errTokenOut) || errors.Is(err, errNoAnswer) || errors.Is(err, errLost)
+		transient := errors.Is(err, errTokenOut) || errors.Is(err, errLost) || errors.Is(err, errNoAnswer) && !timedOut
 		if !transient || try == startTries {
 			return err
 		}
+		timedOut = timedOut || errors.Is(err, errNoAnswer)
 	}
 }
 

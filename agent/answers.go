@@ -281,8 +281,10 @@ func (a *Agent) listProblems() []string {
 	var list []string
 	for endpoint, reason := range a.heartbeat.refused {
 		switch {
-		case isUnreachable(reason):
-			list = append(list, endpoint+" is unreachable: "+reason)
+		case reason == link.ReasonNotReached:
+			list = append(list, endpoint+" is unreachable")
+		case reason == reasonStopping:
+			list = append(list, endpoint+" is shutting down")
 		case reason == link.ReasonOlderGeneration:
 			list = append(list, endpoint+" belongs to a witness that has been replaced: "+reason)
 		case reason != "":

@@ -8,8 +8,8 @@ import (
 // maxUnlisted bounds what hosts outside a pair can make the leader store. It is more than the hosts of any pair.
 const maxUnlisted = 32
 
-// unlistedFile is an epoch file from after the backup, as reported by a host that the restored record lacks. It holds up
-// the adoption, but is never adopted without an operator: any host could join any pair on its own word (rule R25).
+// unlistedFile is an epoch file from after the backup, as reported by a host that the restored record lacks. It holds
+// up the adoption, but is never adopted without an operator: any host could join any pair on its own word (rule R25).
 type unlistedFile struct {
 	host     HostID
 	instance string

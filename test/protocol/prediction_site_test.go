@@ -26,3 +26,19 @@ func TestSitePredictionWithoutMirror(t *testing.T) {
 		}},
 	})
 }
+
+func TestPredictionWithDrainedSiteStandby(t *testing.T) {
+	runSiteScenarios(t, pair.Protection{SiteLimit: siteLimit}, []scenario{
+		{"it still keeps the primary open without the witness", func(t *testing.T, w *world) {
+			w.drain(t, string(w.record.SiteStandby))
+			w.run(5 * time.Second)
+			p := pair.Predict(w.record, w.leader.watch, w.witnessNow(), pair.Lost{Witness: true})
+			if p.Fate != pair.FateServes {
+				t.Errorf("predicted %+v, want no outage", p)
+			}
+			w.loseWitness()
+			w.run(time.Minute)
+			w.servedBy(t, "a", w.now-time.Second, time.Second)
+		}},
+	})
+}

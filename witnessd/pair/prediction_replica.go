@@ -42,12 +42,19 @@ func predictSiteLoss(r Record, w Watch, now Instant, l Lost) Prediction {
 	return down
 }
 
+// grantsSiteLeases reports whether the site standby can keep the primary open. A drain does not prevent that.
+func grantsSiteLeases(r Record, w *Watch, h HostID, now Instant) bool {
+	q := checklist{brief: true}
+	q.checkCurrentReplica(r, w, h, now)
+	return !q.failed
+}
+
 // predictWithReplicas corrects a prediction for what a site lease, a strict policy and a spare change.
 func predictWithReplicas(r Record, w Watch, now Instant, l Lost, p Prediction) Prediction {
 	if p.Fate != FateServes && p.Fate != FateMoves {
 		return p
 	}
-	if h := r.SiteStandby; l.Witness && h != "" && (l.Hosts[h] || !ReplicaUsable(r, w, h, now)) {
+	if h := r.SiteStandby; l.Witness && h != "" && (l.Hosts[h] || !grantsSiteLeases(r, &w, h, now)) {
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost, Detail: fmt.Sprintf(
 			"%s stops within %v: site failover makes it need %s or the witness", r.Primary, r.Policy.SiteLimit, h)}
 	}

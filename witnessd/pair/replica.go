@@ -228,8 +228,19 @@ func ReplicaUsable(r Record, w Watch, h HostID, now Instant) bool {
 }
 
 func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
-	if !q.checkPromotableReplica(r, w, h, now) {
+	if !q.checkCurrentReplica(r, w, h, now) {
 		return
+	}
+	rep := &w.lastKnown(r, h).Report
+	q.require(!rep.Drained || w.repairsWith(&r, h, now), "replica is not drained", ReasonNotPromotable, func() string {
+		return fmt.Sprintf("%s is %s", h, either(rep.Drained, "drained", "not drained"))
+	})
+}
+
+// checkCurrentReplica requires that a replica keeps up with the primary, and returns whether its report is fresh.
+func (q *checklist) checkCurrentReplica(r Record, w *Watch, h HostID, now Instant) bool {
+	if !q.checkPromotableReplica(r, w, h, now) {
+		return false
 	}
 	rep := &w.lastKnown(r, h).Report
 	follows := rep.Engine.Following && rep.Followed == r.Epoch
@@ -254,9 +265,7 @@ func (q *checklist) checkReplica(r Record, w *Watch, h HostID, now Instant) {
 	if r.worksOn(h) {
 		q.require(false, "replica is free", ReasonProcedureUnderWay, func() string { return underWay(r, *w) })
 	}
-	q.require(!rep.Drained || w.repairsWith(&r, h, now), "replica is not drained", ReasonNotPromotable, func() string {
-		return fmt.Sprintf("%s is %s", h, either(rep.Drained, "drained", "not drained"))
-	})
+	return true
 }
 
 // checkPromotableReplica adds what every use of a replica requires, and returns whether its report is fresh.

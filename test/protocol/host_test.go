@@ -22,6 +22,8 @@ type host struct {
 	// managed means that the agent knows of a pair for its instance.
 	managed bool
 	letGo   bool // the pair was removed, along with its kernel rule
+	// missedUpgrade means that the pair was upgraded while this host was not part of it.
+	missedUpgrade bool
 
 	file  hold.File // on disk
 	known bool

@@ -105,6 +105,12 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if w.sites {
 		w.checkReplicaCommand(&before, body)
 	}
+	if p := after.Procedure; p != nil && p.Kind == pair.KindUpgrade {
+		for _, h := range w.parts {
+			_, listed := after.Host(h.id())
+			h.missedUpgrade = h.missedUpgrade || !listed
+		}
+	}
 	if after.Epoch < before.Epoch || after.Revision < before.Revision {
 		w.violate("epoch or revision went back")
 	}
@@ -133,6 +139,9 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			w.counts[before.Procedure.Kind.String()+" done"]++
 		}
 	case pair.Adopt:
+		if w.lease.epoch >= after.Epoch { // its holder was reverted, so the number of that epoch is used again
+			w.lease = grant{}
+		}
 		for _, m := range after.Hosts() {
 			if w.reverted && !w.hosts[string(m.Host)].known { // a restore voids the marks if an epoch file is lost
 				w.acceptLoss(w.missingWrites(w.primary().db))

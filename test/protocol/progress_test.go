@@ -203,12 +203,14 @@ func (w *world) membersLackData() bool {
 	return w.primary().lacksData() && w.hosts[string(w.record.Mirror)].lacksData()
 }
 
+func (h *host) knowsLaterEpoch() bool { return h.known && pair.Epoch(h.file.Epoch) > h.w.record.Epoch }
+
 // assistAdoption follows docs/guides/recovery.md for a restored pair.
 func (s *schedule) assistAdoption(w *world) {
 	isRestored := func() bool { return w.record.Stage == pair.StageRestored }
 	for _, h := range w.parts {
 		_, listed := w.record.Host(pair.HostID(h.file.Primary))
-		if isRestored() && h.known && !listed && h.file.Hosts == nil && pair.Epoch(h.file.Epoch) > w.record.Epoch {
+		if isRestored() && h.knowsLaterEpoch() && !listed && h.file.Hosts == nil {
 			s.submitRequest(w, w.replicaRequest(h.file.Primary, false, 0))
 			return
 		}
@@ -216,6 +218,10 @@ func (s *schedule) assistAdoption(w *world) {
 	for _, h := range w.parts {
 		if _, listed := w.record.Host(h.id()); isRestored() && !h.known && !listed && h.db.primary {
 			s.submitRequest(w, w.replicaRequest(h.name, false, 0)) // naming it in pair adopt would state that it is off
+			if !slices.ContainsFunc(w.parts, (*host).knowsLaterEpoch) {
+				h.db.kill() // only the operator knows of this primary
+				w.acceptLoss(w.missingWrites(w.primary().db))
+			}
 		} else if isRestored() && !h.known {
 			w.reverted = true // the files that are left may name a primary with older data
 			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})
@@ -247,8 +253,8 @@ func (s *schedule) actAsOperator(w *world) {
 		switch intact = intact || promotable; {
 		case w.membersLackData() && promotable:
 			s.submitRequest(w, promotionRequest(m.Host))
-		case (w.reverted || s.group > 0) && p.db.isOpen() && h.db.isForeign(p.db):
-			h.wipe() // a host or the witness went back to before an upgrade
+		case (w.reverted || s.group > 0 || h.missedUpgrade) && p.db.isOpen() && h.db.isForeign(p.db):
+			h.wipe() // its data is from before an upgrade
 			h.restart()
 		case h.keepsRevertedWrites() && p.db.isOpen() && !slices.ContainsFunc(w.missingWrites(p.db), h.db.hasWrite):
 			s.submitRequest(w, pair.RecloneRequest{Host: m.Host})

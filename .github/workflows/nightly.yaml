@@ -47,7 +47,7 @@ jobs:
           fetch-depth: 0 # compat builds the releases
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
-      - if: matrix.job == 'versions' # PostgreSQL 16 comes from conda-forge
+      - if: matrix.job == 'versions' || matrix.job == 'upgrades' # PostgreSQL 16 comes from conda-forge
         uses: mamba-org/setup-micromamba@v2
       - run: make tools FOR="$JOB"
       - run: make nightly RUN="$JOB"

@@ -16,13 +16,23 @@ import (
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
+// TestSecondUpgrade ends at the version of Debian stable, whose minor release is current. Debian's 18 can lag behind,
+// and pg_upgrade may reject the schema of a more recent minor release.
 func TestSecondUpgrade(t *testing.T) {
-	l := upgradeDebianLayout(t)
+	l := startPair(t, debianLayout())
+	l.Check(os.Symlink(postgrestest.RequireMajor(t, "16"), l.dir+"/bin-16"))
+	l.StartWriters()
+	l.Ctl("pair upgrade sales --to 16")
+	l.awaitVersion("16")
 	// The agents' configurations still name version 15, of which nothing is left.
 	l.Check(os.Remove(l.dir + "/bin-15"))
-	l.wantFailure("pair upgrade sales --to 17", "choose a later version")
-	l.Ctl("pair upgrade sales --to 18")
-	l.awaitVersion("18")
+	for _, h := range l.Pair.Hosts {
+		l.Check(os.RemoveAll(h.Path(fleet.DataDir) + "/postgresql/15"))
+		l.Check(os.RemoveAll(h.Path(fleet.ConfigDir) + "/postgresql/15"))
+	}
+	l.wantFailure("pair upgrade sales --to 16", "choose a later version")
+	l.Ctl("pair upgrade sales --to 17")
+	l.awaitVersion("17")
 	l.FailOver(l.a, l.b)
 	l.Verify()
 }

@@ -13,14 +13,6 @@ import (
 )
 
 func TestDebianLayout(t *testing.T) {
-	l := upgradeDebianLayout(t)
-	l.cleanUp(l.b)
-	l.awaitFiles(l.b.Path(fleet.DataDir)+"/postgresql/17/main.before-upgrade", 0)
-	l.Verify()
-}
-
-// upgradeDebianLayout takes a new pair to version 17, and leaves its writers running.
-func upgradeDebianLayout(t *testing.T) *pairLab {
 	spec := debianLayout()
 	spec.Setup.Lines = [2][]string{{"cluster_name = '15/main'", "work_mem = 5MB"}, {"work_mem = 6MB"}}
 	l := startPair(t, spec)
@@ -49,5 +41,7 @@ func upgradeDebianLayout(t *testing.T) *pairLab {
 		}
 		l.Check(errors.Join(os.RemoveAll(data+"/15"), os.RemoveAll(config+"/15")))
 	}
-	return l
+	l.cleanUp(l.b)
+	l.awaitFiles(l.b.Path(fleet.DataDir)+"/postgresql/17/main.before-upgrade", 0)
+	l.Verify()
 }

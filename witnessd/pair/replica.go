@@ -111,6 +111,10 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 		By: req.By}
 	missed := awaitsAdoption(r, w) && req.joinedAfterBackup(&r, &w)
 	if r.Stage != StageReady && !missed {
+		if f := w.unlisted.find(c.Host); f.epoch > 0 && f.instance != c.Instance {
+			return nil, refuse(ReasonForming, fmt.Sprintf("use --host %s=%s", c.Host, f.instance),
+				"%s reports pair %s on instance %s, not on %s", c.Host, r.Name, f.instance, c.Instance)
+		}
 		return nil, refuse(ReasonForming, "wait until it is ready", "pair %s is %v", r.Name, r.Stage)
 	}
 	next := r

@@ -68,7 +68,7 @@ func handleEvent(r Record, w Watch, ev Event, now Instant) (Watch, []Action) {
 }
 
 // handleReport stores a host's report and proposes the change that it requests. Of a host that the record
-// lacks, only the epoch is kept, and only until the pair is ready.
+// lacks, only the epoch and instance are kept, and only until the pair is ready.
 func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	if !r.hasHost(e.Report.Host) || r.Stage == StageRemoved {
 		w.trackUnlisted(&r, &e.Report)

@@ -51,8 +51,8 @@ func (w *Watch) trackUnlisted(r *Record, rep *Report) {
 	}
 }
 
-// checkUnlistedFile waits for an operator, because no host of the record knows that file's epoch, as when one was off
-// and the other was reverted. Its host may have the only copy of acknowledged commits, or even accept writes.
+// checkUnlistedFile requires that an operator adds or gives up a host whose epoch no listed host knows. That host may
+// have the only copy of acknowledged commits, or even accept writes.
 func (q *checklist) checkUnlistedFile(r *Record, f unlistedFile) {
 	q.require(f.waived, string(f.host)+" is added or given up", ReasonHostConflict, func() string {
 		return fmt.Sprintf("%s joined after the backup, and may have newer data (epoch %d)", f.host, f.epoch) +

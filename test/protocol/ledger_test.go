@@ -108,7 +108,7 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if p := after.Procedure; p != nil && p.Kind == pair.KindUpgrade {
 		for _, h := range w.parts {
 			_, listed := after.Host(h.id())
-			h.missedUpgrade = h.missedUpgrade || !listed
+			h.missedUpgrade = !listed || h.missedUpgrade && h.db.isForeign(w.primary().db)
 		}
 	}
 	if after.Epoch < before.Epoch || after.Revision < before.Revision {
@@ -139,7 +139,7 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			w.counts[before.Procedure.Kind.String()+" done"]++
 		}
 	case pair.Adopt:
-		if w.lease.epoch >= after.Epoch { // its holder was reverted, so the number of that epoch is used again
+		if w.reverted && w.lease.epoch >= after.Epoch { // its holder has forgotten it, and the epoch is used again
 			w.lease = grant{}
 		}
 		for _, m := range after.Hosts() {

@@ -205,6 +205,11 @@ func (w *world) membersLackData() bool {
 
 func (h *host) knowsLaterEpoch() bool { return h.known && pair.Epoch(h.file.Epoch) > h.w.record.Epoch }
 
+func (w *world) isOnListedHost(id int) bool {
+	hasWrite := func(m pair.Member) bool { return w.hosts[string(m.Host)].db.hasWrite(id) }
+	return slices.ContainsFunc(w.record.Hosts(), hasWrite)
+}
+
 // assistAdoption follows docs/guides/recovery.md for a restored pair.
 func (s *schedule) assistAdoption(w *world) {
 	isRestored := func() bool { return w.record.Stage == pair.StageRestored }
@@ -217,11 +222,11 @@ func (s *schedule) assistAdoption(w *world) {
 	}
 	for _, h := range w.parts {
 		if _, listed := w.record.Host(h.id()); isRestored() && !h.known && !listed && h.db.primary {
-			s.submitRequest(w, w.replicaRequest(h.name, false, 0)) // naming it in pair adopt would state that it is off
 			if !slices.ContainsFunc(w.parts, (*host).knowsLaterEpoch) {
 				h.db.kill() // only the operator knows of this primary
-				w.acceptLoss(w.missingWrites(w.primary().db))
+				w.acceptLoss(slices.DeleteFunc(w.missingWrites(w.primary().db), w.isOnListedHost))
 			}
+			s.submitRequest(w, w.replicaRequest(h.name, false, 0)) // naming it in pair adopt would state that it is off
 		} else if isRestored() && !h.known {
 			w.reverted = true // the files that are left may name a primary with older data
 			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})

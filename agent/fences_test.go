@@ -266,7 +266,7 @@ func TestRulesThatComeLate(t *testing.T) {
 
 func TestFenceIsActiveOnlyOnceInstalled(t *testing.T) {
 	t.Parallel()
-	for want, outcome := range []error{fence.ErrTryingOn, nil} {
+	for want, outcome := range map[int]error{0: fence.ErrTryingOn, 1: nil} {
 		inBubble(t, 1, func(t *testing.T, w *world) {
 			w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })
 			h := w.newFencedHost("db1")

@@ -39,7 +39,7 @@ func tryKernel(ctx context.Context, r *netRules) error {
 	local := netip.MustParseAddrPort(listener.Addr().String())
 	s := Service{Name: "trial", Addresses: []netip.Addr{local.Addr()}, Port: local.Port()}
 	err = r.runSelfTest(ctx, s, local.String())
-	for try := 1; try < startTries && isTransient(err); try++ {
+	for try := 1; try < startTries && shouldRepeatSelfTest(err); try++ {
 		err = r.runSelfTest(ctx, s, local.String())
 	}
 	if errors.Is(err, ErrNoTables) || errors.Is(err, ErrNotPermitted) {
@@ -48,7 +48,7 @@ func tryKernel(ctx context.Context, r *netRules) error {
 	return errors.Join(err, r.removeTable())
 }
 
-func isTransient(err error) bool {
+func shouldRepeatSelfTest(err error) bool {
 	return errors.Is(err, errTokenOut) || errors.Is(err, errBusy) || errors.Is(err, errNoAnswer)
 }
 

@@ -123,7 +123,7 @@ func TestDialWhenUnanswered(t *testing.T) {
 // TestBothNodesVanish: a lost site can take the mirror and two of five nodes, and the witness still has its quorum.
 // Three nodes would have none, so they are more likely busy, and are spared the handshakes.
 func TestBothNodesVanish(t *testing.T) {
-	for wantDials, moreNodes := range [][]string{nil, {"n4", "n5"}} {
+	for wantDials, moreNodes := range map[int][]string{0: nil, 1: {"n4", "n5"}} {
 		virtualtime.Test(t, func(t *testing.T) {
 			w := newLargeFleet(t, moreNodes...)
 			defer w.close()

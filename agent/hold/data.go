@@ -123,19 +123,22 @@ func (d *dataState) compareAwaited(h *lineage.History) {
 	d.missing = h.Lacks(d.awaited.Point) && !h.LossAccepted
 }
 
-// advanceMarks adds what this host's own database shows.
+// advanceMarks adds what this host's own database shows. A host that may be a clone adds nothing, but saves the marks
+// that it gets: it saves their epoch too, and after a reboot would name a primary without knowing what that must hold.
 func (s *State) advanceMarks(now Instant, o *out) {
 	switch {
-	case s.data.marks.Since == 0 || s.mayBeCopy():
+	case s.data.marks.Since == 0:
 		return
 	case s.File.Data.Keeps:
 	case s.File.Primary != s.Self:
 		s.saveFormerMark(o)
 		s.markReceived(o)
-	case s.isServing(now):
+	case s.isServing(now) && !s.mayBeCopy():
 		s.markAcknowledged()
 	}
-	s.announceTimeline()
+	if !s.mayBeCopy() {
+		s.announceTimeline()
+	}
 }
 
 // markAcknowledged makes the primary's mark. While a failover is possible, it covers only what the mirror has
@@ -186,7 +189,7 @@ func (s *State) markReceived(o *out) {
 		*received = *mark
 		s.saveFile(o)
 	}
-	if mark.IsFromPrimary() && end.SameBranch(received.Point) && !s.IsReplica() {
+	if mark.IsFromPrimary() && end.SameBranch(received.Point) && !s.IsReplica() && !s.mayBeCopy() {
 		mark.Offset = max(mark.Offset, end.Offset)
 	}
 }

@@ -80,6 +80,24 @@ func TestRevertedPrimary(t *testing.T) {
 			b.boot()
 			w.wantClosed(t, "b")
 		}},
+		{"its partner saves the mark while it may still be a clone", func(t *testing.T, w *world) {
+			a, b, revert := w.hosts["a"], w.hosts["b"], w.snapshotAfterBatch("b")
+			w.mustSubmit(t, pair.SwitchoverRequest{})
+			w.waitFor(t, 10*time.Second, "a hands over", func() bool { return a.op.Op == hold.OpHandOver })
+			w.cut("b", "w")
+			w.electLeader(0) // it hears this boot of a, and cannot promote b yet
+			w.run(time.Second)
+			a.powerOff()
+			a.boot()
+			w.heal("b", "w")
+			w.waitFor(t, 10*time.Second, "a knows the new epoch", func() bool { return a.file.Primary == "b" })
+			a.powerOff()
+			revert()
+			w.loseWitness()
+			a.boot()
+			b.boot()
+			w.wantClosed(t, "b")
+		}},
 		{"the witness is restored too: it adopts the mirror's mark", func(t *testing.T, w *world) {
 			backup := w.record
 			w.snapshotAfterBatch("a")()

@@ -291,6 +291,9 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
 						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
+						if h.replies.Lease > 0 {
+							h.promisedTo = a.name
+						}
 					}
 				}
 			}

@@ -31,16 +31,17 @@ type host struct {
 	// answered means that the witness has answered in this boot. Like the mark, it survives a restart of the agent.
 	answered bool
 
-	db        *database
-	fenceAt   hold.Instant // 0: none
-	endless   bool
-	timed     bool // the fence's timer runs
-	replies   *hold.PartnerMessage
-	promise   grant // the longest lease that it has granted as a mirror
-	part      part
-	meter     lagMeter
-	settings  pair.Revision // of the shared settings that it has applied
-	idleUntil hold.Instant  // see checkNext
+	db         *database
+	fenceAt    hold.Instant // 0: none
+	endless    bool
+	timed      bool // the fence's timer runs
+	replies    *hold.PartnerMessage
+	promise    grant // the longest lease that it has granted as a mirror
+	promisedTo string
+	part       part
+	meter      lagMeter
+	settings   pair.Revision // of the shared settings that it has applied
+	idleUntil  hold.Instant  // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
@@ -216,6 +217,11 @@ func (h *host) saveFile(f hold.File) {
 	}
 	if f.Released > 0 {
 		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)
+		for _, p := range h.w.parts {
+			if p.promisedTo == h.name && p.promise.epoch < pair.Epoch(f.Released) {
+				p.promise.until = 0 // a release also ends the host's leases of earlier epochs
+			}
+		}
 	}
 	h.file, h.known = f, true
 }

@@ -116,7 +116,7 @@ func (h *host) wasReplaced() bool {
 func (h *host) hasUnrecordedOverride() bool {
 	recorded := pair.Epoch(h.file.Epoch) <= h.w.record.Epoch || // or before a restore:
 		slices.ContainsFunc(h.w.parts, func(o *host) bool { return !o.file.Override && o.file.Epoch > h.file.Epoch })
-	return h.alive && h.state.OverridePending() || h.file.Override && !recorded
+	return h.alive && h.managed && h.state.OverridePending() || h.file.Override && !recorded
 }
 
 func changeProfile(s *schedule, r *rand.Rand) {

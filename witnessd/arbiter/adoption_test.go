@@ -69,3 +69,22 @@ func TestStalledPrimaryIsStoppedOnlyForAReadyMirror(t *testing.T) {
 		})
 	}
 }
+
+func TestAdoptionWithoutAnyReport(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c, _, _, _ := newArmedPair(t)
+		runAndSettle(func() { c.mustCommit(ledger.EncodeRestore(1, 1)) })
+		c.endTerm()
+		o := c.startTerm()
+		time.Sleep(time.Hour)
+		for _, host := range []pair.HostID{"a", "b"} {
+			if err := c.askSales(pair.WaiveEpochFileRequest{Host: host}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Second)
+		if stage := c.readPair(o, "sales").Record.Stage; stage != pair.StageReady {
+			t.Errorf("the pair is %v after both hosts were given up, want ready", stage)
+		}
+	})
+}

@@ -205,7 +205,10 @@ func (t *Term) stepPair(ps *pairState, ev pair.Event) (answer pair.Answer) {
 		}
 	}
 	switch ev.(type) {
-	case pair.Confirmed, pair.AdminCall: // these evaluate only the request, so an expired deadline is still due
+	case pair.Confirmed: // this evaluates only the request, so an expired deadline is still due
+	case pair.AdminCall: // so does this, but even without a command it may permit a decision, and no report may follow
+		ps.decisionDue = t.now
+		t.scheduleTimer(ps)
 	default:
 		ps.decisionDue = pair.Due(*ps.record, ps.watch, t.now)
 		t.scheduleTimer(ps)

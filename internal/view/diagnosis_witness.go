@@ -90,8 +90,14 @@ func nodeFaults(s *witnessv1.GetStatusResponse) (text string) {
 
 // nodeSteps returns the steps for nodeFaults.
 func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
-	if down := strings.Join(downNodes(s), " and "); down != "" {
-		steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd), which loses nothing",
+	if names := downNodes(s); len(names) > 0 {
+		down, effect := strings.Join(names, " and "), ", which loses nothing"
+		for _, n := range s.GetNodes() {
+			if !n.GetVoter() && s.GetLeader() != "" && slices.Contains(names, n.GetId()) { // as a restore leaves former nodes
+				effect = ", but after a restore or recovery only with an empty data directory (docs/guides/recovery.md)"
+			}
+		}
+		steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd)" + effect,
 			Command: startNodeCommand, Host: down})
 	}
 	for _, n := range s.GetNodes() {

@@ -105,13 +105,17 @@ func formingSteps(p *witnessv1.Pair) []NextStep {
 		case h.GetArrival().GetDo() != "":
 			return []NextStep{agentStep(p, name, "doctor", h.GetArrival().GetDo())}
 		case !h.GetFresh() && p.GetStage() == witnessv1.Stage_STAGE_RESTORED:
-			return []NextStep{bringBackStep(p, name, ", which loses nothing"), {
+			return []NextStep{bringBackStep(p, name, "; if its disks were reverted, read docs/guides/recovery.md first"), {
 				Text:    "only if " + name + " is gone for good and stays off, continue without it",
 				Command: pairCommand(p, "adopt", "--host", name), Loses: true,
 			}}
 		case !h.GetFresh():
 			return []NextStep{bringBackStep(p, name, "")}
 		}
+	}
+	if p.GetStage() == witnessv1.Stage_STAGE_RESTORED {
+		return []NextStep{{Command: pairCommand(p, "explain"), Text: "if this lasts, do what the failed checks say; " +
+			"see docs/guides/recovery.md, After a recovery or a restore"}}
 	}
 	return nil
 }

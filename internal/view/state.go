@@ -70,8 +70,8 @@ func stateOf(p *witnessv1.Pair) State {
 		return State{"forming", Attention,
 			cmp.Or(firstHostError(p), silent, p.GetFailoverBlocked().GetDetail(), "waiting for both agents")}
 	case witnessv1.Stage_STAGE_RESTORED:
-		return State{"restored", Problem,
-			cmp.Or(firstOverdueHost(p), "waiting for the epoch files of "+bothOrAll(p)+" agents")}
+		return State{"restored", Problem, cmp.Or(firstOverdueHost(p), p.GetFailoverBlocked().GetDetail(),
+			"waiting for the epoch files of "+bothOrAll(p)+" agents")}
 	case witnessv1.Stage_STAGE_REMOVED:
 		return State{"removed", Attention, oldtext.Plain(p.GetLast().GetDetail())}
 	default:

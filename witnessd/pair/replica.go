@@ -111,11 +111,7 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 		By: req.By}
 	missed := awaitsAdoption(r, w) && req.joinedAfterBackup(&r, &w)
 	if r.Stage != StageReady && !missed {
-		if f := w.unlisted.find(c.Host); f.epoch > 0 && f.instance != c.Instance {
-			return nil, refuse(ReasonForming, fmt.Sprintf("use --host %s=%s", c.Host, f.instance),
-				"%s reports pair %s on instance %s, not on %s", c.Host, r.Name, f.instance, c.Instance)
-		}
-		return nil, refuse(ReasonForming, "wait until it is ready", "pair %s is %v", r.Name, r.Stage)
+		return nil, refuseEarlyReplica(&r, &w, c)
 	}
 	next := r
 	if _, bad := next.setReplica(b); bad != nil || r.IsReplica(c.Host) || missed {
@@ -140,6 +136,20 @@ func (req AddReplicaRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal)
 			"%s holds another database (%s); nothing was touched", c.Host, rep.Engine.SystemID)
 	}
 	return b, nil
+}
+
+// refuseEarlyReplica explains why a pair that is not ready does not accept a host.
+func refuseEarlyReplica(r *Record, w *Watch, c Replica) *Refusal {
+	switch f := w.unlisted.find(c.Host); {
+	case f.epoch > 0 && f.instance != c.Instance:
+		return refuse(ReasonForming, fmt.Sprintf("use --host %s=%s", c.Host, f.instance),
+			"%s reports pair %s on instance %s, not on %s", c.Host, r.Name, f.instance, c.Instance)
+	case r.Stage == StageRestored:
+		return refuse(ReasonForming, "if it has the newest data, follow docs/guides/recovery.md, No epoch file knows the "+
+			"primary; otherwise wait until the pair is ready",
+			"pair %s is restored, and no epoch file shows that %s has joined it", r.Name, c.Host)
+	}
+	return refuse(ReasonForming, "wait until it is ready", "pair %s is %v", r.Name, r.Stage)
 }
 
 // joinedAfterBackup reports whether an epoch file supports the operator's word that a host belongs to a restored pair:

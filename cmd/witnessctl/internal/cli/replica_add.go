@@ -89,7 +89,8 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 	if err != nil {
 		return err
 	}
-	if len(p.GetReplicas()) == 0 {
+	restored := p.GetStage() == witnessv1.Stage_STAGE_RESTORED // the host may be the primary or the mirror
+	if len(p.GetReplicas()) == 0 && !restored {
 		if err := r.printInfo("%s", r.newView().FirstReplicaCost(p)); err != nil {
 			return err
 		}
@@ -98,6 +99,9 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 		return (&pairWaiter{run: r, replica: host, elapsed: clock.Since(start)}).wait(ctx, p.GetId(), r.waitTimeout)
 	}
 	return r.printResponse(a, func(view.View) string {
+		if restored {
+			return p.GetName() + ": " + host + " is added, and keeps the role that it had before the restore\n"
+		}
 		text := view.ReplicaLine(a.GetPair(), host) + "\n"
 		if !view.CaughtUp(a.GetPair(), host) {
 			text += "watch it: witnessctl pair wait " + p.GetName() + " --host " + host + "\n"

@@ -39,9 +39,6 @@ command for each lost host.`,
 		if err != nil {
 			return err
 		}
-		if err := r.printInfo("%s no longer waits for the epoch file of %s\n", args[0], q.GetHost()); err != nil {
-			return err
-		}
 		return r.printChangedPair(a)
 	})
 	cmd.Flags().StringVar(&q.Host, "host", "", "`host` whose epoch file is permanently lost")

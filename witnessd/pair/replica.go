@@ -144,8 +144,8 @@ func refuseEarlyReplica(r *Record, w *Watch, c Replica) *Refusal {
 	case f.epoch > 0 && f.instance != c.Instance:
 		return refuse(ReasonForming, fmt.Sprintf("use --host %s=%s", c.Host, f.instance),
 			"%s reports pair %s on instance %s, not on %s", c.Host, r.Name, f.instance, c.Instance)
-	case r.Stage == StageRestored:
-		return refuse(ReasonForming, "if it has the newest data, follow docs/guides/recovery.md, No epoch file knows the "+
+	case r.Stage == StageRestored && !r.hasHost(c.Host):
+		return refuse(ReasonForming, "if it was the last primary, follow docs/guides/recovery.md, No epoch file knows the "+
 			"primary; otherwise wait until the pair is ready",
 			"pair %s is restored, and no epoch file shows that %s has joined it", r.Name, c.Host)
 	}

@@ -90,16 +90,25 @@ func nodeFaults(s *witnessv1.GetStatusResponse) (text string) {
 
 // nodeSteps returns the steps for nodeFaults.
 func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
-	if names := downNodes(s); len(names) > 0 {
-		down, effect := strings.Join(names, " and "), ", which loses nothing"
-		for _, n := range s.GetNodes() {
-			if !n.GetVoter() && s.GetLeader() != "" && slices.Contains(names, n.GetId()) { // as a restore leaves former nodes
-				effect = ", but after a restore or recovery only with an empty data directory (docs/guides/recovery.md)"
-			}
+	bringBack := func(names []string, effect string) {
+		if down := strings.Join(names, " and "); down != "" {
+			steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd), " + effect,
+				Command: startNodeCommand, Host: down})
 		}
-		steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd)" + effect,
-			Command: startNodeCommand, Host: down})
 	}
+	var voters, others []string
+	down := downNodes(s)
+	for _, n := range s.GetNodes() {
+		switch {
+		case !slices.Contains(down, n.GetId()):
+		case n.GetVoter() || s.GetLeader() == "":
+			voters = append(voters, n.GetId())
+		default: // a restore leaves the former nodes without a vote
+			others = append(others, n.GetId())
+		}
+	}
+	bringBack(voters, "which loses nothing")
+	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/guides/recovery.md)")
 	for _, n := range s.GetNodes() {
 		if participationWarning(s, n) != "" {
 			steps = append(steps, NextStep{Text: "restart no other node, and read the log of " + n.GetId(),

@@ -83,6 +83,18 @@ func (s *State) keepPromotionMark(primary string, m lineage.Marks) {
 	}
 }
 
+// addDataToEarlierSaves puts the marks into every save of this epoch that the step has emitted. After a power cut
+// between two saves, a standby would otherwise know its new primary, but not what that primary must hold. The rest of
+// the file must wait for the actions in between, such as a fence.
+func (s *State) addDataToEarlierSaves(o *out) {
+	for i, a := range o.actions {
+		if save, ok := a.(Save); ok && save.File.Epoch == s.File.Epoch {
+			save.File.Data, save.File.Followed = s.File.Data, s.File.Followed // an accepted loss changes both
+			o.actions[i] = save
+		}
+	}
+}
+
 // leaveEpochData drops what held only for the epoch that ends. If another host was the primary, a standby may be ahead
 // of the pair with commits that were never acknowledged.
 func (s *State) leaveEpochData(epoch Epoch, primary string) {

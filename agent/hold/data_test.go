@@ -1,6 +1,7 @@
 package hold_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -62,6 +63,35 @@ func TestMarkOfRestoredWitness(t *testing.T) {
 		a.observeEngine()
 		if a.do.Op != hold.OpFollow || a.do.Keep[2] != want {
 			t.Errorf("revision %d: %v keeps %v, want %v", revision, a.do.Op, a.do.Keep, want)
+		}
+	}
+}
+
+// TestEpochIsSavedWithItsMark cuts the power after the first write of a step that also cancels an operation. The host
+// knows its new primary from then on, and must know what that primary has to hold.
+func TestEpochIsSavedWithItsMark(t *testing.T) {
+	for _, epoch := range []uint64{1, 2} {
+		a := leasedPrimary(t)
+		a.witnessResponds(withOrder(hold.OrderRelease), func(r *hold.WitnessResponse) { r.Marks.Since = 1 })
+		a.at(lease)
+		a.step(hold.Tick{})
+		if a.observeEngine(); a.do.Op != hold.OpStop {
+			t.Fatalf("the operation is %v, want a stop", a.do.Op)
+		}
+		mark := lineage.Mark{Epoch: epoch, Revision: 10, Point: lineage.Point{Branch: 2, Offset: 200}}
+		actions := a.witnessResponds(newEpoch("b"), func(r *hold.WitnessResponse) {
+			r.Marks = lineage.Marks{Since: 1, Acknowledged: mark}
+		})
+		var file hold.File
+		for _, action := range slices.Backward(actions) {
+			if save, ok := action.(hold.Save); ok {
+				file = save.File
+			}
+		}
+
+		a = startAgent(t, "a", file, hold.Mark{})
+		if a.observeEngine(); a.do.Op != hold.OpFollow || a.do.Keep[0] != mark.Point {
+			t.Errorf("mark of epoch %d: %v keeps %v, want a rejoin that keeps %v", epoch, a.do.Op, a.do.Keep, mark.Point)
 		}
 	}
 }

@@ -234,6 +234,7 @@ func (s *State) isPrimary() bool {
 // saveFile emits a Save, so that the epoch file is on disk before any later action (rule R7).
 func (s *State) saveFile(o *out) {
 	s.Known = true
+	s.addDataToEarlierSaves(o)
 	for i, a := range slices.Backward(o.actions) {
 		if _, ok := a.(Save); ok { // nothing has acted on it yet, so one sync covers both
 			o.actions[i] = Save{File: s.File}

@@ -25,6 +25,31 @@ func TestRestoredBeforeReplacementAndBreakGlass(t *testing.T) {
 		w.run(5 * time.Second)
 		return backup
 	}
+	takeOver := func(t *testing.T, w *world) pair.Record {
+		t.Helper()
+		backup, a := prepare(t, w), w.hosts["a"]
+		w.electLeader(0)
+		file := a.file
+		w.run(5 * time.Second)
+		a.powerOff()
+		a.file = file // as if the answer had not arrived
+		w.bootHosts("c")
+		w.run(10 * time.Second)
+		w.acceptLoss(w.missingWrites(w.hosts["c"].db))
+		w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", Target: "c"})
+		w.run(15 * time.Second)
+		w.wantRoles(t, "c", "a")
+		return backup
+	}
+	restore := func(w *world, backup pair.Record) {
+		a := w.hosts["a"]
+		w.cut("a", "c")
+		w.restore(backup, 0)
+		// No witness can keep a from resuming its break glass, so only its reports show that here.
+		a.hang[hold.OpPromote] = true
+		a.editReport = func(r *pair.Report) { r.Serving = r.Override }
+		w.bootHosts("a", "b")
+	}
 	runScenarios(t, []scenario{
 		{"c is off: recorded without a waiver", func(t *testing.T, w *world) {
 			w.restore(prepare(t, w), 0)
@@ -32,30 +57,27 @@ func TestRestoredBeforeReplacementAndBreakGlass(t *testing.T) {
 			w.wantRoles(t, "a", "b")
 		}},
 		{"c has taken over since, and stays the primary", func(t *testing.T, w *world) {
-			backup, a := prepare(t, w), w.hosts["a"]
-			w.electLeader(0)
-			file := a.file
-			w.run(5 * time.Second)
-			a.powerOff()
-			a.file = file // as if the answer had not arrived
-			w.bootHosts("c")
-			w.run(10 * time.Second)
-			w.acceptLoss(w.missingWrites(w.hosts["c"].db))
-			w.mustSubmit(t, pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a", Target: "c"})
-			w.run(15 * time.Second)
-			w.wantRoles(t, "c", "a")
-			w.cut("a", "c")
-			w.restore(backup, 0)
-			// No witness can keep a from resuming its break glass, so only its reports show that here.
-			a.hang[hold.OpPromote] = true
-			a.editReport = func(r *pair.Report) { r.Serving = r.Override }
-			w.bootHosts("a", "b")
+			restore(w, takeOver(t, w))
 			if w.run(30 * time.Second); w.record.Stage != pair.StageRestored {
 				t.Fatalf("adopted without c: %s", w.summary())
 			}
 			w.mustSubmit(t, w.replicaRequest("c", false, 0))
 			w.run(10 * time.Second)
 			w.wantRoles(t, "c", "a")
+		}},
+		{"c is unreachable, and giving up its new mirror does not give up c", func(t *testing.T, w *world) {
+			backup := takeOver(t, w)
+			newHost(w, "d").boot()
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "d", Instance: "db"}}})
+			w.armedAgain(t)
+			w.cut("c", "w")
+			restore(w, backup)
+			w.run(10 * time.Second)
+			w.powerOffHosts("d")
+			w.mustSubmit(t, pair.WaiveEpochFileRequest{Host: "d"})
+			if w.run(30 * time.Second); w.record.Stage != pair.StageRestored {
+				t.Fatalf("adopted without c: %s", w.summary())
+			}
 		}},
 	})
 }

@@ -84,14 +84,19 @@ var (
 // addHelp adds the command and the flags in a help text, and returns its subcommands.
 func (f features) addHelp(command, help string) (subcommands []string) {
 	f.add(command)
+	inCommands := false // groups of commands may have any title, but stand between the usage and the flags
 	for section := range strings.SplitSeq(help, "\n\n") {
 		title, body, _ := strings.Cut(section, "\n")
-		if strings.HasSuffix(title, "Commands:") {
+		isFlags := strings.HasSuffix(title, "Flags:")
+		switch {
+		case title == "Usage:" || isFlags:
+			inCommands = !isFlags && strings.Contains(body, "[command]")
+		case inCommands && strings.HasSuffix(title, ":") && title != "Aliases:" && title != "Examples:":
 			for _, m := range commandLine.FindAllStringSubmatch(body, -1) {
 				subcommands = append(subcommands, m[1])
 			}
 		}
-		if !strings.HasSuffix(title, "Flags:") {
+		if !isFlags {
 			continue
 		}
 		for _, m := range flagLine.FindAllStringSubmatch(body, -1) {

@@ -36,6 +36,7 @@ func TestCompare(t *testing.T) {
 	}
 	for _, tt := range []struct{ old, next, want string }{
 		{"do it anyway", "reworded\n      --new   added", ""},
+		{"Available Commands:", "Examples:\n  tool run\n\nRun things:", ""},
 		{"armed", "exposed", ""},
 		{"  run ", "  start ", "tool run"},
 		{"--force ", "--force when ", "tool --force"},

@@ -39,6 +39,10 @@ func (s *schedule) loseDuringOperations() {
 		if s.run(time.Second + s.reportInterval); !w.isSettled() || slices.ContainsFunc(w.parts, (*host).isLeaving) {
 			continue
 		}
+		// The database of an agent that has lost its epoch file runs out its lease, which is an outage of its own.
+		if !w.primary().report().Serving {
+			continue
+		}
 		s.target = w
 		lost := pick(s.r, s.anyMember, s.anyPart)(s.r)
 		pick(s.r, plannedOperations()...)(s, s.r)

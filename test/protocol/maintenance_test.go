@@ -335,3 +335,29 @@ func TestRevertedAfterUpgrade(t *testing.T) {
 	w.armedAgain(t)
 	w.wantRoles(t, "b", "a")
 }
+
+// TestBreakGlassDuringUpgrade starts the old version on the mirror. The former primary has the only copy of the new
+// version's commits, and must keep them until an operator moves them away.
+func TestBreakGlassDuringUpgrade(t *testing.T) {
+	w := armedWorld(t)
+	a, b := w.hosts["a"], w.hosts["b"]
+	w.mustSubmit(t, upgradeRequest(false))
+	w.waitForStep(t, pair.StepOpen)
+	w.cut("b", "w")
+	w.run(2 * time.Second)
+	a.powerOff()
+	w.acceptLoss(w.missingWrites(b.db))
+	w.run(10 * time.Second)
+	b.step(hold.Override{})
+	w.run(5 * time.Second)
+	w.heal("b", "w")
+	w.run(10 * time.Second)
+	a.boot()
+	w.run(30 * time.Second)
+	if w.wantRoles(t, "b", "a"); a.db.system != upgradedSystem || !b.db.isOpen() {
+		t.Errorf("a has system %q; %s", a.db.system, w.summary())
+	}
+	a.wipe()
+	a.restart()
+	w.wantUpgraded(t, false)
+}

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -54,11 +55,18 @@ func (w *world) mustSubmit(t *testing.T, req pair.AdminRequest) {
 	}
 }
 
-// mustRefuse submits a request that must be refused for the given reason.
-func (w *world) mustRefuse(t *testing.T, req pair.AdminRequest, reason pair.Reason) {
+// mustRefuse submits a request that must be refused for the given reason, with the advice in its remedy.
+func (w *world) mustRefuse(t *testing.T, req pair.AdminRequest, reason pair.Reason, advice ...string) {
 	t.Helper()
-	if r := w.submitRequest(req); r == nil || r.Reason != reason {
+	r := w.submitRequest(req)
+	if r == nil || r.Reason != reason {
 		t.Errorf("%T: %v, want reason %s", req, r, reason)
+		return
+	}
+	for _, text := range advice {
+		if !strings.Contains(r.Do, text) {
+			t.Errorf("%T: the remedy %q lacks %q", req, r.Do, text)
+		}
 	}
 }
 

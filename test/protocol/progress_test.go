@@ -258,8 +258,9 @@ func (s *schedule) actAsOperator(w *world) {
 		switch intact = intact || promotable; {
 		case w.membersLackData() && promotable:
 			s.submitRequest(w, promotionRequest(m.Host))
-		case (w.reverted || s.group > 0 || h.missedUpgrade) && p.db.isOpen() && h.db.isForeign(p.db):
-			h.wipe() // its data is from before an upgrade
+		case (w.reverted || s.group > 0 || h.missedUpgrade || w.record.IsOutdated(p.id())) && p.db.isOpen() &&
+			h.db.isForeign(p.db):
+			h.wipe() // its data is from before an upgrade, or from one that a break glass has undone
 			h.restart()
 		case h.keepsRevertedWrites() && p.db.isOpen() && !slices.ContainsFunc(w.missingWrites(p.db), h.db.hasWrite):
 			s.submitRequest(w, pair.RecloneRequest{Host: m.Host})

@@ -245,7 +245,7 @@ func TestOnlyUnlistedHostKnows(t *testing.T) {
 			restore(t, w, true)
 			mistyped := w.replicaRequest("c", false, 0)
 			mistyped.Replica.Instance = "bd"
-			w.mustRefuse(t, mistyped, pair.ReasonForming)
+			w.mustRefuse(t, mistyped, pair.ReasonForming, "--host c=db")
 			w.mustSubmit(t, w.replicaRequest("c", false, 0))
 			w.armedAgain(t)
 			w.wantRoles(t, "c", "a")
@@ -308,7 +308,7 @@ func TestRestoredWithoutPrimary(t *testing.T) {
 		{"it keeps serving", func(t *testing.T, w *world) {
 			restore(t, w, "c")
 			newHost(w, "d").boot()
-			w.mustRefuse(t, w.replicaRequest("d", false, 0), pair.ReasonForming)
+			w.mustRefuse(t, w.replicaRequest("d", false, 0), pair.ReasonForming, "if it was the last primary")
 			w.mustSubmit(t, w.replicaRequest("c", false, 0))
 			wantAdoption(t, w, "c", "a")
 		}},

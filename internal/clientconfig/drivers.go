@@ -73,8 +73,11 @@ func Driver(p Pair, driver string, route Route) (string, error) {
 		return fmt.Sprintf("MySQLdb.connect(host=%q, port=%d, database=%q, connect_timeout=%d, read_timeout=%d, "+
 			"write_timeout=%[5]d)", c.formatMariaDBHost(), c.targets[0].Port, c.database, c.Connect, c.Read), nil
 	}
-	return "", fmt.Errorf("there are no %s settings for engine %q; use %s", driver, p.Engine,
-		strings.Join(append(Drivers(p.Engine), "haproxy"), ", "))
+	clients := append(Drivers(p.Engine), "haproxy")
+	if p.Engine == Postgres {
+		clients = append(clients, "pgbouncer")
+	}
+	return "", fmt.Errorf("there are no %s settings for engine %q; use %s", driver, p.Engine, strings.Join(clients, ", "))
 }
 
 // formatConninfo returns the parameters that libpq and pgx share.

@@ -70,6 +70,7 @@ The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachabl
 type pairWaiter struct {
 	run                         *runner
 	replica                     string
+	mayBePrimary                bool // the awaited host may turn out to be the primary, which then has to accept writes
 	armed, serving, siteArmed   bool
 	last                        *witnessv1.Pair // nil until the first response
 	firstResponse, lastResponse time.Time       // times of the first and the latest response
@@ -142,7 +143,7 @@ func (w *pairWaiter) describeState() string {
 func (w *pairWaiter) findObstacle() string {
 	switch {
 	case w.last.GetAsOf().GetStale():
-	case w.replica != "" && (!hasHost(w.last, w.replica) || w.replica == w.last.GetPrimary()):
+	case w.replica != "" && (!hasHost(w.last, w.replica) || w.replica == w.last.GetPrimary() && !w.mayBePrimary):
 		return w.replica + " is not a replica of " + w.last.GetName()
 	case w.siteArmed && w.last.GetPolicy().GetSiteFailover().AsDuration() == 0:
 		return "site failover is off"
@@ -202,7 +203,8 @@ func (w *pairWaiter) confirmState(ctx context.Context) bool {
 func (w *pairWaiter) hasWantedState() bool {
 	return (!w.armed || view.Settled(w.last)) && (!w.serving || view.Serves(w.last)) &&
 		(!w.siteArmed || w.last.GetSiteFailoverReady() && view.Serves(w.last)) &&
-		(w.replica == "" || view.CaughtUp(w.last, w.replica))
+		(w.replica == "" || view.CaughtUp(w.last, w.replica) ||
+			w.mayBePrimary && w.replica == w.last.GetPrimary() && view.Serves(w.last))
 }
 
 // predatesWait reports whether a report that the wanted state rests on is older than the wait.

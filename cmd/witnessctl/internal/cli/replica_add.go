@@ -96,7 +96,8 @@ func (r *runner) addReplica(ctx context.Context, name string, o *replicaOptions)
 		}
 	}
 	if !o.noWait {
-		return (&pairWaiter{run: r, replica: host, elapsed: clock.Since(start)}).wait(ctx, p.GetId(), r.waitTimeout)
+		waiter := pairWaiter{run: r, replica: host, mayBePrimary: restored, elapsed: clock.Since(start)}
+		return waiter.wait(ctx, p.GetId(), r.waitTimeout)
 	}
 	return r.printResponse(a, func(view.View) string {
 		if restored {

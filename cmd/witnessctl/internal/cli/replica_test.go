@@ -137,6 +137,18 @@ func TestReplicaAddRightAfterSetup(t *testing.T) {
 	})
 }
 
+func TestReplicaAddOfRestoredPrimary(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		restored := nodetest.Pair("sales", func(p *witnessv1.Pair) {
+			p.Stage, p.Primary, p.Mirror = witnessv1.Stage_STAGE_RESTORED, "db2", "db1"
+		})
+		c.Say("SetReplica", &witnessv1.SetReplicaResponse{Pair: restored})
+		c.changePairAfter(time.Minute, restored, nodetest.Pair("sales"))
+		c.expect("replica add sales --host db1 --wait=1h", exitDone)
+		c.expect("pair wait sales --host db1", exitRefused, "db1 is not a replica")
+	})
+}
+
 func TestWarningDoesNotHideBlockedSiteFailover(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		p := withReplicas(nodetest.SiteArmed)

@@ -55,8 +55,9 @@ func checkRestoredNode(t *testing.T, c witnessd.Config) {
 		t.Errorf("explain: %v, %v", why, err)
 	}
 	speak := &witnessv1.AdoptPairRequest{Pair: "sales", Host: "b", By: "me"}
-	if _, err := w.adminClient("n1").AdoptPair(t.Context(), speak); err != nil {
-		t.Errorf("adopt: %v", err)
+	waived, err := w.adminClient("n1").AdoptPair(t.Context(), speak)
+	if h := waived.GetPair().GetHosts(); err != nil || h[0].GetEpochFileWaived() || !h[1].GetEpochFileWaived() {
+		t.Errorf("adopt: %v, %v", waived, err)
 	}
 	w.waitUntil("the pair is adopted", 2*time.Second, func() bool {
 		return w.getPair("n1").GetStage() == witnessv1.Stage_STAGE_READY

@@ -135,3 +135,25 @@ func TestNoRestartIsAdvisedThatWouldFail(t *testing.T) {
 		t.Errorf("got %+v", d)
 	}
 }
+
+// A voter that starts with an empty data directory forgets its votes, so only a node without a vote gets that advice.
+func TestAdviceForStoppedNode(t *testing.T) {
+	for _, voter := range []bool{true, false} {
+		s := nodetest.Status()
+		s.Nodes[2] = &witnessv1.NodeStatus{Id: "w3", Voter: voter}
+		steps := view.DiagnoseWitness(s).Steps
+		if len(steps) != 1 || strings.Contains(steps[0].Text, "empty data directory") == voter {
+			t.Errorf("voter: %t, steps: %+v", voter, steps)
+		}
+	}
+}
+
+func TestWaivedHostIsNoBlocker(t *testing.T) {
+	p := nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db1", time.Hour),
+		nodetest.Silent("db2", time.Hour))
+	p.Hosts[0].EpochFileWaived = true
+	d := view.Diagnose(p, nil)
+	if text := fmt.Sprint(d.Why, d.Steps); strings.Contains(text, "db1") || !strings.Contains(text, "adopt sales --host db2") {
+		t.Errorf("want advice for db2 alone: %s", text)
+	}
+}

@@ -102,6 +102,7 @@ func resumeStep(p *witnessv1.Pair) NextStep {
 func formingSteps(p *witnessv1.Pair) []NextStep {
 	for _, h := range AllHosts(p) {
 		switch name := h.GetHost(); {
+		case h.GetEpochFileWaived():
 		case h.GetArrival().GetDo() != "":
 			return []NextStep{agentStep(p, name, "doctor", h.GetArrival().GetDo())}
 		case !h.GetFresh() && p.GetStage() == witnessv1.Stage_STAGE_RESTORED:

@@ -269,7 +269,7 @@ func firstHostError(p *witnessv1.Pair) string {
 
 func firstOverdueHost(p *witnessv1.Pair) string {
 	for _, h := range AllHosts(p) {
-		if !h.GetFresh() {
+		if !h.GetFresh() && !h.GetEpochFileWaived() {
 			return overdueText(h, h.GetHost())
 		}
 	}

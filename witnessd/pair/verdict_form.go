@@ -134,6 +134,11 @@ func planAdoption(r Record, w Watch, now Instant) (Adopt, Verdict) {
 	return a, q.verdict
 }
 
+// IsWaived reports whether a pending adoption goes on without a host's epoch file.
+func (w *Watch) IsWaived(r *Record, h HostID) bool {
+	return *w.hostState(r, h).waived && awaitsAdoption(*r, *w)
+}
+
 func (WaiveEpochFileRequest) claim(*Record) claim { return claim{ignoresReports: true} }
 
 // plan returns no command, because a waiver holds only for this leader; see trackRequest.

@@ -114,6 +114,11 @@ func TestAdopt(t *testing.T) {
 		})
 	}
 	withHarness(t, func(c *harness) {
+		c.setPair(restored)
+		c.Say("AdoptPair", &witnessv1.AdoptPairResponse{Pair: restored})
+		c.expect("pair adopt sales --host db2", exitDone, "sales no longer waits for the epoch file of db2")
+	})
+	withHarness(t, func(c *harness) {
 		c.setPair(nodetest.Pair("sales", nodetest.NeverHeard))
 		c.useTerminal("db2")
 		c.expect("pair adopt sales", exitUsage, "2 hosts of sales have reported no epoch file", "--host HOST")

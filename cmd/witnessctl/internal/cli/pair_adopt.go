@@ -39,6 +39,7 @@ command for each lost host.`,
 		if err != nil {
 			return err
 		}
+		r.progress.PrintNote(args[0] + " no longer waits for the epoch file of " + q.GetHost())
 		return r.printChangedPair(a)
 	})
 	cmd.Flags().StringVar(&q.Host, "host", "", "`host` whose epoch file is permanently lost")

@@ -1123,9 +1123,11 @@ type HostState struct {
 	// several pairs, and in stale responses.
 	Arrival *Arrival `protobuf:"bytes,7,opt,name=arrival,proto3" json:"arrival,omitempty"`
 	// A second machine that runs under the host's name; absent: none.
-	Duplicate     *DuplicateHost `protobuf:"bytes,40,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Duplicate *DuplicateHost `protobuf:"bytes,40,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// The restored pair does not wait for this host's epoch file, because of AdoptPair. A new leader forgets that.
+	EpochFileWaived bool `protobuf:"varint,41,opt,name=epoch_file_waived,json=epochFileWaived,proto3" json:"epoch_file_waived,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HostState) Reset() {
@@ -1212,6 +1214,13 @@ func (x *HostState) GetDuplicate() *DuplicateHost {
 		return x.Duplicate
 	}
 	return nil
+}
+
+func (x *HostState) GetEpochFileWaived() bool {
+	if x != nil {
+		return x.EpochFileWaived
+	}
+	return false
 }
 
 // DuplicateHost is a copy of a host that runs beside it, such as a cloned virtual machine. It is fenced.
@@ -7189,7 +7198,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\"3\n" +
 	"\tPauseNote\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb9\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe5\x02\n" +
 	"\tHostState\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05heard\x18\x02 \x01(\bR\x05heard\x12\x14\n" +
@@ -7198,7 +7207,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x06report\x18\x05 \x01(\v2\x16.witness.v1.PairReportR\x06report\x12'\n" +
 	"\x05agent\x18\x06 \x01(\v2\x11.witness.v1.HelloR\x05agent\x12-\n" +
 	"\aarrival\x18\a \x01(\v2\x13.witness.v1.ArrivalR\aarrival\x127\n" +
-	"\tduplicate\x18( \x01(\v2\x19.witness.v1.DuplicateHostR\tduplicate\"V\n" +
+	"\tduplicate\x18( \x01(\v2\x19.witness.v1.DuplicateHostR\tduplicate\x12*\n" +
+	"\x11epoch_file_waived\x18) \x01(\bR\x0fepochFileWaived\"V\n" +
 	"\rDuplicateHost\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12+\n" +
 	"\x11incumbent_address\x18\x02 \x01(\tR\x10incumbentAddress\"\xde\x01\n" +

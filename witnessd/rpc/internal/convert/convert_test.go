@@ -135,10 +135,10 @@ func TestEveryFieldIsConverted(t *testing.T) {
 	}{
 		// Labels and drains come from the ledger, not the record. A blocked pair is not ready. Reports omit fields
 		// that the host state has. Only hosts that have never reported have arrivals. Only earlier releases use
-		// short messages.
+		// short messages. A waiver needs a restore; see TestBackupAndRestore in package witnessd.
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
-			"HostState.duplicate", "Pair.scheduled",
+			"HostState.duplicate", "HostState.epoch_file_waived", "Pair.scheduled",
 			"Prediction.host", "Prediction.outage", "Pair.condition",
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},

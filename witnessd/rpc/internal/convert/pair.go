@@ -246,7 +246,7 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 }
 
 func fromSeen(l arbiter.PairSnapshot, host pair.HostID, agent arbiter.Agent) *witnessv1.HostState {
-	m := &witnessv1.HostState{Host: string(host)}
+	m := &witnessv1.HostState{Host: string(host), EpochFileWaived: l.Watch.IsWaived(&l.Record, host)}
 	report, age, reported := l.Watch.SeenOf(l.Record, host, l.Now)
 	if reported {
 		m.Heard, m.Fresh, m.Age = true, l.Watch.Fresh(l.Record, host, l.Now), durationpb.New(age)

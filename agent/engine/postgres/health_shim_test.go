@@ -62,30 +62,38 @@ type shim struct {
 // newShim creates a directory of wrappers for each host, which run PostgreSQL's binaries under that host's shim.
 func newShim(t *testing.T) *shim {
 	t.Helper()
-	installed := postgrestest.Require(t)
-	dir, err := os.MkdirTemp("/tmp", "shim") //nolint:usetesting // The server's user must be let in.
-	check(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	check(t, os.Chmod(dir, 0o755))
+	dir := wrapProgram(t, "postgres", `SHIM=$dir LD_PRELOAD=$dir/shim.so exec $real "$@"`)
 	source, library := filepath.Join(dir, "shim.c"), filepath.Join(dir, "shim.so")
 	check(t, os.WriteFile(source, []byte(shimSource), 0o600))
 	out, err := exec.CommandContext(t.Context(), "gcc", "-shared", "-fPIC", "-o", library, source, "-ldl").CombinedOutput()
 	if err != nil {
 		t.Fatalf("build the shim: %v: %s", err, out)
 	}
+	return &shim{t, dir}
+}
+
+// wrapProgram returns a directory whose bin has PostgreSQL's programs, with a shell command in place of one. The command
+// finds that directory in $dir, and the program in $real.
+func wrapProgram(t *testing.T, name, command string) string {
+	t.Helper()
+	installed := postgrestest.Require(t)
+	dir, err := os.MkdirTemp("/tmp", "shim") //nolint:usetesting // The server's user must be let in.
+	check(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	check(t, os.Chmod(dir, 0o755))
 	programs, err := filepath.Glob(filepath.Join(installed, "*"))
 	check(t, err)
 	check(t, os.Mkdir(filepath.Join(dir, "bin"), 0o755))
 	for _, program := range programs {
 		link := filepath.Join(dir, "bin", filepath.Base(program))
-		if filepath.Base(program) != "postgres" {
+		if filepath.Base(program) != name {
 			check(t, os.Symlink(program, link))
 			continue
 		}
-		script := "#!/bin/sh\nSHIM=" + dir + " LD_PRELOAD=" + library + " exec " + program + ` "$@"` + "\n"
+		script := "#!/bin/sh\ndir=" + dir + " real=" + program + "\n" + command + "\n"
 		check(t, os.WriteFile(link, []byte(script), 0o755))
 	}
-	return &shim{t, dir}
+	return dir
 }
 
 // wrapConfig makes the first host configured run under the shim.

@@ -134,6 +134,9 @@ func TestOwnFilesKept(t *testing.T) {
 	b.rejoin(a)
 	a.mustExec("truncate t")
 	diverge(t, a, b)
+	// A small database could be rewound before the cancellation takes effect.
+	a.cfg.BinDir = filepath.Join(wrapProgram(t, "pg_rewind", `$real "$@" && exec sleep 600`), "bin")
+	a.reopenEngine()
 	ctx, cancel := context.WithCancel(timeoutContext(t, eventTimeout))
 	defer cancel()
 	err := a.Follow(ctx, b.asPeer(), func(p engine.Progress) {

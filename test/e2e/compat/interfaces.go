@@ -76,7 +76,7 @@ func (f features) addCommand(ctx context.Context, r release, command []string) e
 
 var (
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z][\w-]*) `)
-	flagLine    = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)( \S+)?  +(.*(?:\n {8,}.*)*)`)
+	flagLine    = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)([ =]\S+)?  +(.*(?:\n {8,}.*)*)`)
 	// A default of several words is prose, which may be reworded.
 	flagDefault = regexp.MustCompile(`\(default\s+(\S+)\)$`)
 )
@@ -101,9 +101,13 @@ func (f features) addHelp(command, help string) (subcommands []string) {
 		}
 		for _, m := range flagLine.FindAllStringSubmatch(body, -1) {
 			short, long, value, usage := m[1], m[2], m[3], m[4]
-			if value == "" {
+			switch {
+			case value == "":
 				f.add(command, long)
-			} else {
+			case strings.Contains(value, "="): // an optional value, which only parses after an equals sign
+				f.add(command, long)
+				f.add(command, long+"=VALUE")
+			default:
 				f.add(command, long, "VALUE")
 			}
 			if short != "" {

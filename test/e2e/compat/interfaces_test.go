@@ -16,6 +16,7 @@ Flags:
   -o, --output form   form of the output
                       (default table)
       --force         do it anyway
+      --wait time[=1h]   wait
 
 # TYPE witnessd_pairs gauge
 witnessd_pairs{state="armed",note="a=\"b\""} 1
@@ -40,6 +41,8 @@ func TestCompare(t *testing.T) {
 		{"armed", "exposed", ""},
 		{"  run ", "  start ", "tool run"},
 		{"--force ", "--force when ", "tool --force"},
+		{" time[=1h]", "=TIME", ""},
+		{" time[=1h]", "", "tool --wait=VALUE"},
 		{"-o, ", "    ", "is also -o"},
 		{"default table", "default json", "defaults to table"},
 		{"gauge", "counter", "is a gauge"},

@@ -301,3 +301,56 @@ func TestBreakGlassAndStartingPrimary(t *testing.T) {
 		}
 	}}})
 }
+
+// TestBreakGlassAfterMissedPolicy lengthens the lease without the mirror's knowledge. The primary's last report then
+// outlasts the mirror's wait, and must not pass for proof that the primary runs (rule R18).
+func TestBreakGlassAfterMissedPolicy(t *testing.T) {
+	w := armedWorld(t)
+	w.isolateHosts("b")
+	w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+	w.run(4 * time.Second)
+	w.powerOffHosts("a")
+	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
+	w.hosts["b"].step(hold.Override{})
+	w.run(5 * time.Second)
+	clear(w.cuts)
+	from := w.now
+	w.run(15 * time.Second)
+	w.wantRoles(t, "b", "a")
+	w.wantGap(t, from, 300*time.Millisecond)
+}
+
+// TestBreakGlassAndNewLeader lets a new leader hear of a break glass before it knows whether the primary runs. Whichever
+// host reports first, a running primary must keep its commits (rule R18).
+func TestBreakGlassAndNewLeader(t *testing.T) {
+	play := func(interval, delay time.Duration, off bool) func(*testing.T, *world) {
+		return func(t *testing.T, w *world) {
+			a, b := w.hosts["a"], w.hosts["b"]
+			w.reportInterval = interval
+			w.isolateHosts("b")
+			w.run(time.Minute)
+			b.hang[hold.OpPromote] = true // no rule could prevent a second writer
+			b.step(hold.Override{})
+			w.run(4 * time.Second)
+			w.cut("a", "w")
+			w.electLeader(0)
+			w.heal("b", "w")
+			w.run(delay)
+			w.heal("a", "w")
+			primary, mirror := a.id(), b.id()
+			if off {
+				a.sendHeartbeat()
+				a.powerOff()
+				primary, mirror = mirror, primary
+			}
+			w.waitFor(t, time.Minute, "it is recorded", func() bool { return w.record.Epoch > 1 })
+			w.wantRoles(t, primary, mirror)
+		}
+	}
+	runScenarios(t, []scenario{
+		{"both report at once", play(0, 0, false)},
+		{"the primary reports later", play(0, 2*time.Second, false)},
+		{"in a large fleet", play(15*time.Second, 2*time.Second, false)},
+		{"the primary's last report arrives after it is off", play(0, 2*time.Second, true)},
+	})
+}

@@ -32,12 +32,11 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
-	// A report from before this term may have waited in a relay since the partner was switched off.
-	reported := &w.lastKnown(r, partner).Report
-	if !w.areMembersCurrent(&r, now) || reported.Interval > 0 && reported.TermHeard != w.Term && w.Fresh(r, partner, now) {
-		return w, nil // with a long report interval, neither an old report nor a missing one shows whether it serves
+	v := w.Host(&r, partner, now)
+	if v.Contact == Awaited || !w.areMembersCurrent(&r, now) || w.mustProveService(&r, partner, now) {
+		return w, nil // neither an old report nor a missing one shows whether it serves
 	}
-	serving := isPrimaryInUse(w.Host(&r, partner, now)) && reported.TermHeard == w.Term
+	serving := isPrimaryInUse(v)
 	if r.Stage == StageReady && r.Primary == partner && serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
@@ -47,6 +46,13 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	if r.Stage == StageReady && r.IsReplica(a.Primary) && mirrorInUse {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
 			"what %[2]s committed alone is saved there when it rejoins", partner, host, r.Mirror)
+	}
+	// The host has waited only for the longest lease that it knew. If it has missed a change of policy, a report may
+	// still be fresh, and yet be from before the operator switched its sender off.
+	isRecent := func(h HostID) bool { return now.Sub(w.lastKnown(r, h).At) <= rep.LongestLease }
+	proved := serving && isRecent(partner) || r.IsReplica(host) && mirrorInUse && isRecent(r.Mirror)
+	if a.Primary != host && !proved {
+		return w, nil
 	}
 	// The adoption makes the right sole, which would block the failover of a primary that was lost a moment ago. So it
 	// waits until the primary has reported again, or the mirror may take over.
@@ -61,6 +67,15 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 		}
 	}
 	return propose(r, w, a, 0, nil)
+}
+
+// mustProveService reports whether a primary would overrule a break glass, but has had no answer from this leader. Its
+// report may have waited in a relay since the host was switched off, so it counts neither way. The host gets an answer
+// without a lease, and its next report or its silence decides.
+func (w *Watch) mustProveService(r *Record, h HostID, now Instant) bool {
+	v := w.Host(r, h, now)
+	return r.Stage == StageReady && h == r.Primary && isPrimaryInUse(v) && v.Current().TermHeard != w.Term &&
+		overrideOf(*r, w) != nil
 }
 
 // isPrimaryInUse reports whether a primary overrules a break glass. One that runs without its mirror does so even while

@@ -13,7 +13,5 @@ func intervalMutants() []mutant {
 			oneEdit(freshnessFile, "return s.due == 0 || now.Sub(s.At)", "return true || now.Sub(s.At)"), long},
 		{"poll-not-repeated", "R13", "The change already prompted both hosts to report.",
 			oneEdit(freshnessFile, " || s.Report.Revision < r.Revision {", " {"), long},
-		{"old-report-overrules-break-glass", "R18", "The primary's report has not expired, so it still accepts writes.",
-			oneEdit("witnessd/pair/override.go", "if !w.areMembersCurrent(&r, now) || ", "if "), long},
 	}
 }

@@ -146,7 +146,9 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			if w.reverted && !w.hosts[string(m.Host)].known { // a restore voids the marks if an epoch file is lost
 				w.acceptLoss(w.missingWrites(w.primary().db))
 			}
-			if f := w.hosts[string(m.Host)].file; pair.Epoch(f.Epoch) >= after.Epoch {
+			// A host may have broken glass since its last report. The witness records that once it is reachable again.
+			f := w.hosts[string(m.Host)].file
+			if unreported := f.Override && w.cuts[string(m.Host)+">w"]; pair.Epoch(f.Epoch) >= after.Epoch && !unreported {
 				w.violate("epoch %d was adopted, and %s remembers epoch %d", after.Epoch, m.Host, f.Epoch)
 			}
 		}

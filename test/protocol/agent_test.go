@@ -38,6 +38,8 @@ type agent struct {
 	schedule      reporting.Schedule[hold.Instant]
 	namedInterval time.Duration // as last announced by the witness
 	muted         bool          // the last answer withheld a pair
+	termHeard     uint64        // in the answer to the latest answered heartbeat, which was sent at termSent
+	termSent      hold.Instant
 	lastBeat      time.Duration
 	lastLink      time.Duration
 	due           bool // a heartbeat was asked for
@@ -68,7 +70,7 @@ func (a *agent) boot() {
 	a.start++
 	a.startName, a.linkAddress = fmt.Sprint(a.start), fmt.Sprintf("%s:%d", a.name, a.start)
 	a.alive, a.frozen, a.queued, a.due, a.dueLink = true, false, nil, false, false
-	a.schedule, a.namedInterval = reporting.Schedule[hold.Instant]{}, 0
+	a.schedule, a.namedInterval, a.termHeard, a.termSent = reporting.Schedule[hold.Instant]{}, 0, 0, 0
 	for _, h := range a.parts {
 		h.handleAgentStart()
 	}
@@ -236,6 +238,17 @@ func (a *agent) sendHeartbeat() {
 		}
 	}
 	a.e.deliverHeartbeat(a, reports)
+}
+
+// acknowledgeTerm takes the term of any answer, also of one that withholds every pair, as the real agent does.
+func (a *agent) acknowledgeTerm(term uint64, sent hold.Instant) {
+	if sent < a.termSent {
+		return
+	}
+	if term != a.termHeard {
+		a.scheduleHeartbeat()
+	}
+	a.termHeard, a.termSent = term, sent
 }
 
 func (a *agent) schedulePartnerHeartbeats() {

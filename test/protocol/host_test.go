@@ -327,9 +327,7 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 	from := wire.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
 		Member: pair.Member{Host: pair.HostID(h.name), Instance: "db", Engine: "world", SystemID: r.Engine.SystemID,
 			LinkAddress: h.linkAddress, ServiceAddress: "db"}}
-	if h.managed {
-		from.TermHeard = h.state.TermHeard
-	}
+	from.TermHeard = h.termHeard
 	report := wire.Report(from, r)
 	report.Address, report.Shared.Revision = h.address, h.settings
 	if h.w.fleet != nil && r.Engine.Running { // for restarts

@@ -354,3 +354,53 @@ func TestBreakGlassAndNewLeader(t *testing.T) {
 		{"the primary's last report arrives after it is off", play(0, 2*time.Second, true)},
 	})
 }
+
+// TestOldBreakGlassAndNewLeader brings back b, whose break glass the witness never learned of, during an election. The
+// first report of the primary shows no service, but the pair is in use (rule R18).
+func TestOldBreakGlassAndNewLeader(t *testing.T) {
+	breakGlass := func(w *world) {
+		b := w.hosts["b"]
+		w.loseWitness()
+		w.powerOffHosts("a")
+		w.run(5 * time.Second)
+		b.hang[hold.OpPromote] = true // no rule could prevent a second writer
+		b.step(hold.Override{})
+		w.run(5 * time.Second)
+		w.isolateHosts("b")
+		w.electLeader(0)
+		w.bootHosts("a")
+		w.run(20 * time.Second)
+	}
+	reportFirst := func(w *world) {
+		w.cut("a", "w")
+		w.electLeader(0)
+		w.heal("b", "w")
+		w.run(700 * time.Millisecond)
+		w.heal("a", "w")
+	}
+	t.Run("the primary's agent restarts", func(t *testing.T) {
+		w := armedWorld(t)
+		breakGlass(w)
+		reportFirst(w)
+		w.hosts["a"].kernel = true
+		w.hosts["a"].restart()
+		w.waitFor(t, 5*time.Second, "it is recorded", func() bool { return w.record.Epoch > 1 })
+		w.wantRoles(t, "a", "b")
+	})
+	t.Run("the primary crashes, and its new mirror reports last", func(t *testing.T) {
+		w := sitesWorld(t, "c")
+		w.powerOffHosts("c", "s", "t")
+		breakGlass(w)
+		w.bootHosts("c")
+		w.waitFor(t, 20*time.Minute, "c is the mirror", func() bool { return w.record.Mirror == "c" })
+		w.armedAgain(t)
+		w.cut("c", "w")
+		reportFirst(w)
+		w.hosts["a"].crash()
+		w.run(time.Second)
+		w.heal("c", "w")
+		if w.run(20 * time.Second); w.record.Primary == "b" || !w.primary().db.isOpen() {
+			t.Errorf("want a or c to accept writes: %s", w.summary())
+		}
+	})
+}

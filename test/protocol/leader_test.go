@@ -411,6 +411,7 @@ func (r *leadership) answerHeartbeat(a *agent, reports []hostReport, receipt pai
 			a.receive(func() {
 				a.schedule.Answered(sent)
 				a.namedInterval, a.muted = r.e.reportInterval, muted
+				a.acknowledgeTerm(uint64(r.leaders[0].watch.Term), sent)
 				for i := range answers {
 					answers[i].h.handleAnswer(answers[i])
 				}

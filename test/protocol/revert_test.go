@@ -257,6 +257,7 @@ func TestRevertedMirror(t *testing.T) {
 		t.Helper()
 		w.snapshotAfterBatch("b")()
 		w.hosts["a"].powerOff()
+		w.run(4 * time.Second) // the witness admits the new boot at once, so its first answer has the mark
 		w.hosts["b"].boot()
 		if w.wantClosed(t, "b"); w.record.Epoch > wantEpoch || len(w.branches) > 1 {
 			t.Errorf("epoch %d, want %d; promotions %v, want only the first", w.record.Epoch, wantEpoch, w.branches)
@@ -269,6 +270,16 @@ func TestRevertedMirror(t *testing.T) {
 			w.hosts["a"].boot()
 			w.run(15 * time.Second)
 			w.armedAgain(t)
+		}},
+		{"it reboots at once, and gets the mark only with its promotion, which fails", func(t *testing.T, w *world) {
+			w.snapshotAfterBatch("b")()
+			w.powerOffHosts("a")
+			w.bootHosts("b")
+			w.wantClosed(t, "b")
+			w.bootHosts("a")
+			w.run(15 * time.Second)
+			w.armedAgain(t)
+			w.wantRoles(t, "a", "b")
 		}},
 		{"the failed promotion goes on after all: the loss is stated", func(t *testing.T, w *world) {
 			w.hosts["b"].db.opaque = true

@@ -32,11 +32,16 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
-	v := w.Host(&r, partner, now)
-	if v.Contact == Awaited || !w.areMembersCurrent(&r, now) || w.mustProveService(&r, partner, now) {
-		return w, nil // neither an old report nor a missing one shows whether it serves
+	// A fresh report may still be from before the operator switched its sender off. One from before this term may have
+	// waited in a relay, and the host has waited only for the longest lease that it knew of.
+	isRunning := func(h HostID) bool {
+		s := w.lastKnown(r, h)
+		return s.Report.TermHeard == w.Term && now.Sub(s.At) <= rep.LongestLease
 	}
-	serving := isPrimaryInUse(v)
+	serving := isPrimaryInUse(&r, w.Host(&r, partner, now)) && isRunning(partner)
+	if host != r.Primary && !serving && w.mayYetOverrule(&r, now) {
+		return w, nil
+	}
 	if r.Stage == StageReady && r.Primary == partner && serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
@@ -44,15 +49,11 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	// A host that has become a replica lacks everything since, so a mirror that is in use overrules it too.
 	mirrorInUse := w.Fresh(r, r.Mirror, now) && (r.Right == RightLeased || w.lastKnown(r, r.Mirror).Report.HearsPartner)
 	if r.Stage == StageReady && r.IsReplica(a.Primary) && mirrorInUse {
+		if !isRunning(r.Mirror) {
+			return w, nil
+		}
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
 			"what %[2]s committed alone is saved there when it rejoins", partner, host, r.Mirror)
-	}
-	// The host has waited only for the longest lease that it knew. If it has missed a change of policy, a report may
-	// still be fresh, and yet be from before the operator switched its sender off.
-	isRecent := func(h HostID) bool { return now.Sub(w.lastKnown(r, h).At) <= rep.LongestLease }
-	proved := serving && isRecent(partner) || r.IsReplica(host) && mirrorInUse && isRecent(r.Mirror)
-	if a.Primary != host && !proved {
-		return w, nil
 	}
 	// The adoption makes the right sole, which would block the failover of a primary that was lost a moment ago. So it
 	// waits until the primary has reported again, or the mirror may take over.
@@ -69,21 +70,24 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	return propose(r, w, a, 0, nil)
 }
 
-// mustProveService reports whether a primary would overrule a break glass, but has had no answer from this leader. Its
-// report may have waited in a relay since the host was switched off, so it counts neither way. The host gets an answer
-// without a lease, and its next report or its silence decides.
-func (w *Watch) mustProveService(r *Record, h HostID, now Instant) bool {
-	v := w.Host(r, h, now)
-	return r.Stage == StageReady && h == r.Primary && isPrimaryInUse(v) && v.Current().TermHeard != w.Term &&
-		overrideOf(*r, w) != nil
+// mayYetOverrule reports whether the next report of a member could overrule a break glass.
+func (w *Watch) mayYetOverrule(r *Record, now Instant) bool {
+	primary, mirror := w.Host(r, r.Primary, now), w.Host(r, r.Mirror, now)
+	rep := primary.Current()
+	// An exposed primary keeps running while its agent restarts, but the first reports do not show that.
+	restarted := r.Right == RightSole && rep.Epoch == r.Epoch && !rep.Sole && !rep.Engine.Primary &&
+		now < w.idleSince.Add(r.Policy.PromoteTimeout)
+	return primary.Contact == Awaited || mirror.Contact == Awaited || !w.areMembersCurrent(r, now) ||
+		r.Stage == StageReady && (isPrimaryInUse(r, primary) || restarted)
 }
 
 // isPrimaryInUse reports whether a primary overrules a break glass. One that runs without its mirror does so even while
 // it completes no commit, as with a slow disk, because no other copy has its latest commits. A server that is still
 // starting does not: it may never open, and its data has yet to be checked against the marks, which an adoption voids.
-func isPrimaryInUse(v HostView) bool {
+func isPrimaryInUse(r *Record, v HostView) bool {
 	rep := v.Current()
-	return v.Serves() || rep.Epoch == v.epoch && rep.Sole && rep.Engine.Primary && !rep.LacksMark
+	alone := rep.Sole || r.Right == RightSole && rep.Engine.Commits != "held" // a restarted agent has no record yet
+	return v.Serves() || rep.Epoch == v.epoch && alone && rep.Engine.Primary && !rep.LacksMark
 }
 
 // withoutReplicas drops the replicas' reports, whose break-glass epoch would suspend a failover (rule R15).

@@ -12,7 +12,8 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 		want   pair.HostID
 	}{
 		"has the only copy of its commits": {func(*pair.Report) {}, "a"},
-		"commits wait for the mirror":      {func(r *pair.Report) { r.Sole = false }, "b"},
+		"commits wait for the mirror":      {func(r *pair.Report) { r.Sole, r.Engine.Commits = false, "held" }, "b"},
+		"its agent has restarted":          {func(r *pair.Report) { r.Sole = false }, "a"},
 		"older than the pair":              {func(r *pair.Report) { r.LacksMark = true }, "b"},
 		"stopped or starting":              {func(r *pair.Report) { r.Engine.Primary = false }, "b"},
 	} {

@@ -231,7 +231,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	case awaitsAdoption(r, w):
 		a.Mute, a.Refused = true, ReasonRestored
 	case agentAhead(r, w) != "":
-		a.Mute, a.Refused = !w.mustProveService(&r, e.Host, e.Receipt), ReasonAhead
+		a.Mute, a.Refused = true, ReasonAhead
 	case w.isPresumedOff(&r, e.Host):
 		a.Mute, a.Refused = true, ReasonWithheld
 	case !e.AskLease && !isUninformedPrimary(r, w, e.Host):

@@ -88,7 +88,13 @@ func (s *state) answerReport(i *item) {
 		if refusal, is := wire.Contested(content, i.sent); is && h.start == i.start {
 			s.enqueueItem(&item{kind: answer, host: i.host, start: i.start, refusal: &refusal})
 		}
-		if !ok || content.Mute || h.start != i.start {
+		if !ok || h.start != i.start {
+			continue
+		}
+		if content.Mute { // The agent still takes the term. Its earliest arrival permits the most decisions.
+			if h.alive && !h.frozen {
+				s.mutableHost(i.host).state.TermHeard = uint64(next.term)
+			}
 			continue
 		}
 		msg := wire.Answer(i.host.String(), *record, next.term, content, next.watch.Released)

@@ -40,11 +40,11 @@ func TestPlantedBugs(t *testing.T) {
 			[]edit{{"agent/fences.go", "i.kernel.openForWrites(ctx, r)", "r.Until += 60e9; i.kernel.openForWrites(ctx, r)"}},
 		},
 		{
-			"promotion-before-replay", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s",
+			"promotion-before-replay", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s commits",
 			"safety: lost acknowledged commits",
 			[]edit{
 				{"agent/engine/mariadb/relay.go", "err != nil || len(l.Pending) == 0", "true"},
-				{"agent/operations.go", "Mark: do.Mark, ", ""}, // otherwise the marks prevent the loss
+				{"agent/hold/data.go", "sender > s.File.Epoch", "true"}, // otherwise the marks prevent the loss
 			},
 		},
 		{
@@ -53,7 +53,7 @@ func TestPlantedBugs(t *testing.T) {
 		},
 		{
 			// As in 99bc989, a transaction that spans two files gets its GTID recorded, but not its rows.
-			"relay-log-loss", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s",
+			"relay-log-loss", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s commits",
 			"safety: lost acknowledged commits",
 			[]edit{{"agent/engine/mariadb/relay.go", "	start, end := run[0].Start", `
 				for i, t := range run[:len(run)-1] {

@@ -326,8 +326,7 @@ func (h *host) witnessResponse(r *pair.Record, l *leader, a pair.Answer) hold.Wi
 func (h *host) convertReport(r hold.Report) pair.Report {
 	from := wire.Sender{Host: h.name, Start: h.startName, Incarnation: h.incarnation(), Sequence: h.sequence,
 		Member: pair.Member{Host: pair.HostID(h.name), Instance: "db", Engine: "world", SystemID: r.Engine.SystemID,
-			LinkAddress: h.linkAddress, ServiceAddress: "db"}}
-	from.TermHeard = h.termHeard
+			LinkAddress: h.linkAddress, ServiceAddress: "db"}, TermHeard: h.termHeard}
 	report := wire.Report(from, r)
 	report.Address, report.Shared.Revision = h.address, h.settings
 	if h.w.fleet != nil && r.Engine.Running { // for restarts

@@ -320,6 +320,26 @@ func TestBreakGlassAfterMissedPolicy(t *testing.T) {
 	w.wantGap(t, from, 300*time.Millisecond)
 }
 
+// TestRelayedBreakGlass has a replica report the mirror's break glass. Its own lease says nothing about how long the
+// mirror has waited, so only a later report of the primary could overrule it (rule R18).
+func TestRelayedBreakGlass(t *testing.T) {
+	w := sitesWorld(t, "t")
+	w.isolateHosts("b")
+	w.mustSubmit(t, pair.CommandRequest{Body: pair.SetPolicy{Policy: w.profile("patient")}})
+	w.run(4 * time.Second)
+	w.cut("t", "w")
+	w.run(20 * time.Second)
+	w.powerOffHosts("a")
+	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
+	w.hosts["b"].step(hold.Override{})
+	w.run(4 * time.Second)
+	w.heal("b", "t")
+	w.waitFor(t, 3*time.Second, "t knows of it", func() bool { return w.hosts["t"].file.Override })
+	w.heal("t", "w")
+	w.run(15 * time.Second)
+	w.wantRoles(t, "b", "a")
+}
+
 // TestBreakGlassAndNewLeader lets a new leader hear of a break glass before it knows whether the primary runs. Whichever
 // host reports first, a running primary must keep its commits (rule R18).
 func TestBreakGlassAndNewLeader(t *testing.T) {

@@ -22,9 +22,9 @@ func overrideOf(r Record, w *Watch) *Report {
 	return best
 }
 
-// decideOverride brings the record in line with a break glass. The host already accepts writes, so there is no
-// lease to wait for. But if the partner is serving as the recorded primary, the operator's confirmation was wrong
-// or is outdated, and the partner stays primary: the overridden host may come back from repair weeks later.
+// decideOverride brings the record in line with a break glass. If the partner is serving as the recorded primary, the
+// operator's confirmation was wrong or is outdated, and the partner stays primary: the overridden host may come back
+// from repair weeks later.
 func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action) {
 	if awaitsAdoption(r, w) && now < allReportsDue(r, w) {
 		return w, nil
@@ -32,11 +32,15 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
-	// A fresh report may still be from before the operator switched its sender off. One from before this term may have
-	// waited in a relay, and the host has waited only for the longest lease that it knew of.
+	// A fresh report may predate the power-off. It counts only if it is from this term, because a relay can delay it,
+	// and younger than the lease that the host has waited for. No other host knows how long that lease was.
+	offBefore := w.lastKnown(r, rep.Host).At
+	if rep.Host == host {
+		offBefore = offBefore.Add(-rep.LongestLease)
+	}
 	isRunning := func(h HostID) bool {
 		s := w.lastKnown(r, h)
-		return s.Report.TermHeard == w.Term && now.Sub(s.At) <= rep.LongestLease
+		return s.Report.TermHeard == w.Term && s.At >= offBefore
 	}
 	serving := isPrimaryInUse(&r, w.Host(&r, partner, now)) && isRunning(partner)
 	if host != r.Primary && !serving && w.mayYetOverrule(&r, now) {
@@ -70,7 +74,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	return propose(r, w, a, 0, nil)
 }
 
-// mayYetOverrule reports whether the next report of a member could overrule a break glass.
+// mayYetOverrule reports whether a member has yet to show if the pair is in use, which would overrule a break glass.
 func (w *Watch) mayYetOverrule(r *Record, now Instant) bool {
 	primary, mirror := w.Host(r, r.Primary, now), w.Host(r, r.Mirror, now)
 	rep := primary.Current()
@@ -81,12 +85,13 @@ func (w *Watch) mayYetOverrule(r *Record, now Instant) bool {
 		r.Stage == StageReady && (isPrimaryInUse(r, primary) || restarted)
 }
 
-// isPrimaryInUse reports whether a primary overrules a break glass. One that runs without its mirror does so even while
+// isPrimaryInUse reports whether a report shows a primary in use. One that runs without its mirror is so even while
 // it completes no commit, as with a slow disk, because no other copy has its latest commits. A server that is still
-// starting does not: it may never open, and its data has yet to be checked against the marks, which an adoption voids.
+// starting is not: it may never open, and its data has yet to be checked against the marks, which an adoption voids.
 func isPrimaryInUse(r *Record, v HostView) bool {
 	rep := v.Current()
-	alone := rep.Sole || r.Right == RightSole && rep.Engine.Commits != "held" // a restarted agent has no record yet
+	// A restarted agent does not know its right yet, and may not know whether commits wait.
+	alone := rep.Sole || r.Right == RightSole && rep.Engine.Commits != "held"
 	return v.Serves() || rep.Epoch == v.epoch && alone && rep.Engine.Primary && !rep.LacksMark
 }
 

@@ -27,7 +27,7 @@ func incarnationMutants() []mutant {
 		{"override-with-reachable-partner", "R18", "The operator confirmed that the partner is off.",
 			oneEdit("agent/hold/override.go", "case s.partnerMet && now", "case false && now"), breakGlass},
 		{"longer-lease-overrules-break-glass", "R12 R18", "The host has waited until its partner's report expired.",
-			oneEdit("witnessd/pair/override.go", "<= rep.LongestLease", "<= r.LongestLease"),
+			oneEdit("witnessd/pair/override.go", "-rep.LongestLease", "-r.LongestLease"),
 			[]command{scenario("TestBreakGlassAfterMissedPolicy")}},
 		{"break-glass-beats-awaited-primary", "R18", "A primary that has not reported to this leader is off.",
 			oneEdit("witnessd/pair/override.go", "primary.Contact == Awaited || ", ""),

@@ -142,7 +142,7 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 	}
 	s.claim.established = mark.Epoch > 0
 	s.data = newDataState(file.Data)
-	s.site = newSiteState(self, file, mark, now)
+	s.site = newSiteState(file, mark, now)
 	if s.isOverridden() {
 		s.right = RightSole
 	}

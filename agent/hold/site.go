@@ -55,11 +55,11 @@ func (s siteSample) isReachedBy(e *Observation) bool {
 	return e.Timeline == s.timeline && e.Position >= s.position
 }
 
-// newSiteState assumes that the previous start had just granted a site lease. Its mark never outlasts a site lease
-// that it held.
-func newSiteState(self string, file File, mark Mark, now Instant) siteState {
+// newSiteState assumes that the previous start had just granted a site lease, whatever role the file shows: it may have
+// been reverted. That start's mark never outlasts a site lease that it held.
+func newSiteState(file File, mark Mark, now Instant) siteState {
 	site := siteState{granter: file.Site.Standby}
-	if file.Site.Limit > 0 && file.Primary != self {
+	if file.Site.Limit > 0 {
 		site.promise = now.Add(file.Site.Limit)
 	}
 	if file.Site.Standby != "" && mark.Epoch == file.Epoch && !mark.Endless {

@@ -167,6 +167,19 @@ func TestSiteFailover(t *testing.T) {
 			w.wantRoles(t, "a", "b")
 			w.wantRecovery(t)
 		}},
+		{"standby's epoch file goes back to when it was the primary: its site lease still runs", func(t *testing.T, w *world) {
+			w.mustSubmit(t, pair.SwitchoverRequest{})
+			w.run(10 * time.Second)
+			s := w.hosts["s"]
+			s.file.Epoch, s.file.Followed, s.file.Primary, s.file.Mirror = 1, 1, "s", "t"
+			w.isolateHosts("s")
+			s.restart()
+			if got := s.report().SitePromise; got < siteLimit {
+				t.Errorf("it reports a site lease of %v, want %v", got, siteLimit)
+			}
+			clear(w.cuts)
+			w.wantRecovery(t)
+		}},
 		{"primary returns just before the promotion: nothing is lost", func(t *testing.T, w *world) {
 			w.isolateHosts(north...)
 			waitForProposal[pair.StartProcedure](t, w)

@@ -174,7 +174,7 @@ func whyNoFailover(p *witnessv1.Pair) string {
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
 		return mirror + " was not promoted, because automatic failover is off: " + pausedBy(p) + "; it may lack commits"
 	case p.GetRight() == witnessv1.Right_RIGHT_SOLE && !p.GetPolicy().GetStrict():
-		return mirror + " was not promoted, because " + p.GetPrimary() + " had been committing without it"
+		return mirror + " was not promoted, because " + p.GetPrimary() + " may have committed without it"
 	}
 	return "no failover: " + Blocked(p)
 }

@@ -3,6 +3,7 @@ package hold_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/lineage"
@@ -92,6 +93,16 @@ func TestEpochIsSavedWithItsMark(t *testing.T) {
 		a = startAgent(t, "a", file, hold.Mark{})
 		if a.observeEngine(); a.do.Op != hold.OpFollow || a.do.Keep[0] != mark.Point {
 			t.Errorf("mark of epoch %d: %v keeps %v, want a rejoin that keeps %v", epoch, a.do.Op, a.do.Keep, mark.Point)
+		}
+	}
+}
+
+// TestRevertedToForming: a mirror whose file is from before the first epoch may have granted a lease since.
+func TestRevertedToForming(t *testing.T) {
+	for self, want := range map[string]time.Duration{"a": 0, "b": lease} {
+		a := startAgent(t, self, fileOf(self, 0, "a"), hold.Mark{})
+		if got := a.s.Report(a.now).Promise; got != want {
+			t.Errorf("%s assumes a promise of %v, want %v", self, got, want)
 		}
 	}
 }

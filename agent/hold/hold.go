@@ -135,9 +135,10 @@ type Mark struct {
 // New returns the state of an agent that has just started. known is set if an epoch file was found.
 func New(self string, file File, known bool, mark Mark, now Instant) State {
 	s := State{Self: self, Started: now, File: file, Known: known, gateClosedAt: now, mark: mark, mirrorCaughtUpAt: now}
-	if known && file.Epoch > 0 && !(file.Primary == self && mark.Epoch == file.Epoch) {
+	if known && !(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0)) {
 		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's
 		// epoch, which proves that this host has served that epoch and so has already waited out its promise.
+		// A forming pair's primary must keep running, but its mirror's file may have been reverted to that time.
 		s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch
 	}
 	s.claim.established = mark.Epoch > 0

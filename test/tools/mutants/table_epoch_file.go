@@ -13,7 +13,8 @@ func epochFileMutants() []mutant {
 			oneEdit(holdFile, "now.Add(file.Longest), file.Epoch", "now.Add(file.Timing.Lease), file.Epoch"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"primary-promises-nothing", "R7", "A host that the epoch file names as primary has no outstanding promise.",
-			oneEdit(holdFile, "!(file.Primary == self && mark.Epoch == file.Epoch)", "file.Primary != self"),
+			oneEdit(holdFile, "!(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0))",
+				"file.Primary != self"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"no-file-no-promise", "R7", "A host without an epoch file was never a mirror.",
 			oneEdit(recordFile, `s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch

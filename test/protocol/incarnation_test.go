@@ -402,8 +402,12 @@ func TestOldBreakGlassAndNewLeader(t *testing.T) {
 		w := armedWorld(t)
 		breakGlass(w)
 		reportFirst(w)
-		w.hosts["a"].kernel = true
-		w.hosts["a"].restart()
+		a := w.hosts["a"]
+		a.kernel = true
+		a.editReport = func(r *pair.Report) { r.Engine = pair.Engine{} } // its first health check is slow
+		a.restart()
+		w.run(time.Second)
+		a.editReport = nil
 		w.waitFor(t, 5*time.Second, "it is recorded", func() bool { return w.record.Epoch > 1 })
 		w.wantRoles(t, "a", "b")
 	})

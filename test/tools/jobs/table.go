@@ -98,7 +98,7 @@ var nightlyJobs = []job{
 	{"scale-rest", 20 * minute, once, "GOGC=100 run bench/scale -agents 10000 -steady 2m " +
 		"-without return,screens,storm,storm-kill,site,site-kill,return-kill"},
 	{"idle", 5 * minute, inTurn, "run bench idle -engine $ENGINE -for 40s"},
-	{"armed-cost", 35 * minute, once, "run e2e/movein -throughput -runs 110 -seconds 3"},
+	{"armed-cost", 70 * minute, once, "run e2e/movein -throughput -runs 230 -seconds 3"},
 
 	{"model", 50 * minute, once, "run sim/model"},
 	{"sim", 30 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \

@@ -64,9 +64,12 @@ func (ch *Checker) ListenerWarnings(
 
 // omitCovered returns those of the listen_addresses that a start by the agent lacks.
 func (ch *Checker) omitCovered(ctx context.Context, addresses string) []string {
-	return slices.DeleteFunc(pgconf.SplitList(addresses), func(host string) bool {
-		return coversHost(ctx, ch.ListenAddresses(), host)
-	})
+	isCovered := func(host string) bool { return coversHost(ctx, ch.ListenAddresses(), host) }
+	hosts := pgconf.SplitList(addresses)
+	if i := slices.Index(hosts, "*"); i >= 0 && isCovered("0.0.0.0") {
+		hosts[i] = "::" // Only IPv6 can be missing, and "*" would read as if no client could connect.
+	}
+	return slices.DeleteFunc(hosts, isCovered)
 }
 
 func isForeignAddress(host string) bool {

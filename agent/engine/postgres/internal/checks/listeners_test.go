@@ -5,6 +5,7 @@ package checks
 import (
 	"context"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,5 +28,14 @@ func TestListenerWarningsWhileDNSHangs(t *testing.T) {
 	}
 	if found, err := ch.ListenerWarnings(round, &postmaster.Run{}, ask); err == nil || round.Err() != nil {
 		t.Errorf("got %v, %v, want an error before the round ends", found, err)
+	}
+}
+
+func TestMissingPartOfWildcard(t *testing.T) {
+	for listen, want := range map[string]string{"127.0.0.1:5432": "*", "0.0.0.0:5432": "::", "*:5432": ""} {
+		ch := Checker{Instance: &instance.Instance{Cfg: instance.Config{Listen: listen}}}
+		if got := strings.Join(ch.omitCovered(t.Context(), "*"), ","); got != want {
+			t.Errorf("with listen %s, %q is missing, want %q", listen, got, want)
+		}
 	}
 }

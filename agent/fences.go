@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/timing"
 )
 
@@ -219,6 +220,20 @@ func (a *Agent) fenceLevel(i *instance) (fence.Level, string) {
 		note += "; a watchdog process fences the database if the agent fails to"
 	}
 	return fence.LevelWatchdog, note
+}
+
+// fenceWarnings makes the pair not ready if a former primary would accept writes while it rejoins. Stopping the server
+// does not prevent that; only a fence in front of its port does.
+func (a *Agent) fenceWarnings(i *instance) []hold.Warning {
+	if !i.wantsExclusiveGate || i.config.Gate.Exclusive {
+		return nil
+	}
+	if level, _ := a.fenceLevel(i); level == fence.LevelKernel {
+		return nil
+	}
+	return []hold.Warning{warning.FenceTooWeak.With(
+		"if this host rejoins after a failover, it accepts writes until it reaches its partner, and they are lost",
+		"bind the server to 127.0.0.1 and set gate.exclusive: true; witness-agent doctor prints the steps")}
 }
 
 func (a *Agent) hasGuard() bool { return a.opts.StartGuard != nil && a.guarded.Load() }

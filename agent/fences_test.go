@@ -264,6 +264,30 @@ func TestRulesThatComeLate(t *testing.T) {
 	})
 }
 
+func TestUnfencedMirroringIsNotReady(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, w *world) {
+		h := w.fencedMirror()
+		h.customize = func(c *config.Config, _ *Options) {
+			c.Instances = []config.Instance{{Name: "main", Engine: config.EngineMirroring}}
+			c.Instances[0].SQLServer.Listen = "192.0.2.1:1433"
+		}
+		h.kernel.refuses = errors.New("no descriptors left")
+		h.start()
+		defer h.stop()
+		for _, want := range []bool{true, false} {
+			time.Sleep(4 * time.Second)
+			all := w.lastReport("db2").GetWarnings()
+			if want != slices.ContainsFunc(all, func(w *witnessv1.Warning) bool {
+				return w.GetCode() == "fence_too_weak" && w.GetNotReady()
+			}) {
+				t.Errorf("got %v, want fence_too_weak: %t", all, want)
+			}
+			h.kernel.set(func() { h.kernel.refuses = nil })
+		}
+	})
+}
+
 func TestFenceIsActiveOnlyOnceInstalled(t *testing.T) {
 	t.Parallel()
 	for want, outcome := range map[int]error{0: fence.ErrTryingOn, 1: nil} {

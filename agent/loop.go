@@ -385,6 +385,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		i.routeClients(st, now)
 		i.hooks.notifyChanges(i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))
+		i.warnings.fence = a.fenceWarnings(i)
 		if i.warnings.refreshWarnings(i.withTimeouts(ctx), i.managed, &i.lastSeen, i.state.Started, now) {
 			a.heartbeat.sendNow = true // the next report may be many seconds away
 		}

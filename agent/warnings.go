@@ -26,6 +26,7 @@ type hostWarnings struct {
 	stateDisk   *stateDisk
 
 	list        []hold.Warning
+	fence       []hold.Warning
 	healthError string         // of the latest health check, if it failed
 	logged      []hold.Warning // all warnings, as of the last change that was logged
 }
@@ -42,6 +43,7 @@ func (h *hostWarnings) refreshWarnings(
 	if managed {
 		h.list = append(h.list, h.healthWarnings(ctx, now.Sub(max(seen.Began, started)))...)
 		h.list = append(h.list, h.stateDisk.pollWarnings(ctx)...)
+		h.list = append(h.list, h.fence...)
 	}
 
 	all := h.withWarnings(*seen).Warnings

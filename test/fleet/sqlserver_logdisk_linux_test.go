@@ -11,7 +11,7 @@ import (
 // The fake's instance keeps running while one of its databases can no longer write its transaction log. With real
 // agents, the primary must step down and the mirror take over.
 func TestSQLServerLogDiskFails(t *testing.T) {
-	l, ctx := startLab(t, Spec{Options: Options{Engine: "sqlserver-mirroring"}}), t.Context()
+	l, ctx := startLab(t, Spec{Options: Options{Engine: "sqlserver-mirroring", Namespaces: true}}), t.Context()
 	primary, mirror, clients := l.Pair.Hosts[0], l.Pair.Hosts[1], startWriters(t, l)
 	pid, err := primary.engine.serverPID()
 	must(t, err)

@@ -10,6 +10,8 @@ var (
 		"mirroring: the check of the step `hand_back` fails")
 	FenceUnavailable = sqlserver.declare("fence_unavailable", critical|notReady|noSwitchover,
 		"the agent could not kill the server")
+	FenceTooWeak = sqlserver.declare("fence_too_weak", warning|notReady,
+		"mirroring: there is neither a kernel fence nor an exclusive gate")
 	EditionEvaluation = sqlserver.declare("edition_evaluation", warning,
 		"the edition does not start after 180 days")
 	EditionUnsupported = sqlserver.declare("edition_unsupported", critical|notReady|noSwitchover,

@@ -54,6 +54,7 @@ type Engine struct {
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
 	promoting    atomic.Bool
+	serverID     atomic.Pointer[serverID]
 	lossAccepted atomic.Pointer[process.Run] // the run that an operator has had promoted although it lacks the mark
 	promoted     atomic.Pointer[process.Run] // the run that this agent has made the primary; nil in any other role
 

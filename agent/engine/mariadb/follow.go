@@ -19,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -277,10 +276,13 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	if err != nil {
 		return err
 	}
+	if err := f.adminConn.ExecAll(ctx, "set global read_only = on"); err != nil {
+		return err
+	}
+	if _, err := f.assignServerID(ctx, r); err != nil { // An ID that no primary has used identifies local writes.
+		return err
+	}
 	if err := f.adminConn.ExecAll(ctx,
-		"set global read_only = on",
-		// A server ID that no primary has used identifies local writes.
-		"set global server_id = "+conf.NewServerID(),
 		"set global rpl_semi_sync_master_enabled = off",
 		"set global rpl_semi_sync_slave_enabled = "+strconv.FormatBool(!f.peer.Async),
 		applierSettings,

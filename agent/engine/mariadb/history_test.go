@@ -82,6 +82,25 @@ func TestResetMasterWithoutAgent(t *testing.T) {
 	a.awaitState("has the mark again", func(s engine.State) bool { return s.History.Contains(mark) })
 }
 
+// TestServerIDIsRestored: configuration management cannot start another branch.
+func TestServerIDIsRestored(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	term := a.mustObserve().Position.Timeline
+	a.restartAgent()
+	for _, h := range []*host{a, b} {
+		h.mustObserve()
+		want := h.queryValue("select @@global.server_id")
+		h.mustExec("set global server_id = 1")
+		if got := h.mustObserve().Position.Timeline; got != term {
+			t.Errorf("timeline %d, want %d", got, term)
+		}
+		if got := h.queryValue("select @@global.server_id"); got != want {
+			t.Errorf("server_id %s, want %s", got, want)
+		}
+	}
+}
+
 // TestOtherDatabase: an unrelated database does not pass the mark by having higher sequence numbers.
 func TestOtherDatabase(t *testing.T) {
 	t.Parallel()

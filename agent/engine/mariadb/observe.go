@@ -108,6 +108,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
 	}
+	id := e.serverID.Load()
 	found, err := e.pollConn.QueryRow(ctx, observeSQL+", "+sqlconn.FilterColumns())
 	switch {
 	case errors.Is(err, sqlconn.ErrRefused):
@@ -131,6 +132,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	case err != nil:
 		return err
 	}
+	e.restoreServerID(ctx, r, id, found, state)
 	e.addresses.Store(conf.BoundAddresses(found["bound"]))
 	e.inst.SetLogError(found["log_error"])
 	if state.SystemID = e.inst.ReadMeta().SystemID; state.SystemID == "" {

@@ -13,7 +13,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
@@ -235,9 +234,11 @@ func (e *Engine) checkTermSettings(ctx context.Context, _ *promotion) error {
 
 func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 	if !p.serving {
-		// The server ID distinguishes this term's commits. Open sessions keep the ID that they started with.
-		id := conf.NewServerID()
-		if err := e.adminConn.ExecAll(ctx, "set global server_id = "+id+", session server_id = "+id,
+		id, err := e.assignServerID(ctx, p.run) // It distinguishes this term's commits.
+		if err != nil {
+			return err
+		}
+		if err := e.adminConn.ExecAll(ctx, "set session server_id = "+id,
 			"set global rpl_semi_sync_slave_enabled = off"); err != nil {
 			return err
 		}

@@ -192,7 +192,8 @@ func (w *world) checkLiveness() {
 }
 
 func (w *world) isReady() bool {
-	return w.a.counts && w.b.counts && w.a.joined && w.leader != nil && w.status().Ready
+	return w.a.counts && w.b.counts && w.a.joined && w.leader != nil &&
+		w.status().Ready == (w.a.timeout == w.b.timeout)
 }
 
 // process runs the events of a program that can be frozen or killed.

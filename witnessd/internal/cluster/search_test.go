@@ -123,7 +123,7 @@ func checkSettled(w *world) {
 	}
 	w.run(w.settleDelay())
 	w.checkQuiet()
-	if ready := w.a.counts && w.b.counts; w.status().Ready != ready {
+	if ready := w.a.counts && w.b.counts && w.a.timeout == w.b.timeout; w.status().Ready != ready {
 		w.fail("status is %+v, want ready: %t", w.status(), ready)
 	}
 	w.checkElectionIsFree()

@@ -135,6 +135,15 @@ func (m *moment) explainReason(i int, reason pair.Reason) *pair.Refusal {
 // slowTimeout is the timeout above which a decision takes noticeably longer than corosync's own.
 const slowTimeout = vote.Timeout(5 * time.Second)
 
+// hasShorterTimeout reports whether corosync on a node may stop waiting before its partner's lease ends. Its agent
+// checks sync_timeout only against the node's own timeout.
+func (m *moment) hasShorterTimeout(i int) bool { return m.isUp(i) && m.reportOf(i).Timeout < m.Timeout }
+
+func (m *moment) explainShorterTimeout(i int) string {
+	return fmt.Sprintf("quorum.device.timeout is %s on %s, but the cluster uses %s, so %[2]s may lose quorum while it "+
+		"waits for the vote", m.reportOf(i).Timeout, m.hostOf(i), m.Timeout)
+}
+
 func (m *moment) listWarnings() (list []Warning) {
 	for i, n := range m.Nodes {
 		if !m.isUp(i) {
@@ -144,6 +153,10 @@ func (m *moment) listWarnings() (list []Warning) {
 		if m.now < m.watch.nodes[i].copyUntil {
 			list = append(list, Warning{"duplicate_host", n.Host, fmt.Sprintf("a second machine reports as %s", n.Host),
 				"stop the copy; after a quick reboot this clears by itself", true})
+		}
+		if m.hasShorterTimeout(i) {
+			list = append(list, Warning{"timeout_differs", n.Host, m.explainShorterTimeout(i),
+				"use the same corosync.conf on both nodes, and restart corosync-qdevice", true})
 		}
 		if size := m.reportOf(i).Configured; m.isUp(i) && size != 2 {
 			list = append(list, Warning{"cluster_size", n.Host, fmt.Sprintf("corosync.conf lists %d nodes, not two", size),

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/internal/vote"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
@@ -14,6 +15,14 @@ import (
 func configureB(change func(*vote.View)) step {
 	return func(w *world) {
 		change(&w.b.client.view)
+		settle(w)
+	}
+}
+
+func setTimeouts(a, b time.Duration) step {
+	return func(w *world) {
+		w.a.setTimeout(a)
+		w.b.setTimeout(b)
 		settle(w)
 	}
 }
@@ -44,7 +53,8 @@ func TestStatus(t *testing.T) {
 		{"forming, also after a restore", []step{cutOffA, addAgain, (*world).takeBackup, restoreBackup, settle},
 			cluster.StateForming, false, down, "a has not confirmed ring"},
 		{"a clone", []step{func(w *world) { w.a.clone() }, settle}, cluster.StateWhole, false, "duplicate_host", ""},
-		{"slow", []step{func(w *world) { w.a.setTimeout(10 * second) }, settle}, cluster.StateWhole, true, "cluster_slow", ""},
+		{"slow", []step{setTimeouts(10*second, 10*second)}, cluster.StateWhole, true, "cluster_slow", ""},
+		{"two timeouts", []step{setTimeouts(10*second, 2*second)}, cluster.StateWhole, false, "timeout_differs cluster_slow", ""},
 		{"two tie breakers", []step{configureB(func(v *vote.View) { v.Preferred = 2 })},
 			cluster.StateWhole, true, "tie_breaker_differs", ""},
 		{"two clusters", []step{configureB(func(v *vote.View) { v.ClusterName = "other" })},
@@ -91,6 +101,8 @@ func TestPredict(t *testing.T) {
 		{"a node while forming", []step{stopClientB, addAgain, settle}, pair.Lost{Hosts: a}, pair.FateUnknown},
 		{"the leader, without any qdevice", []step{stopClientA, stopClientB}, pair.Lost{Leader: true}, pair.FateUnknown},
 		{"the leader, with a silent holder", []step{splitNodes, cutOffA, restoreBackup, settle}, pair.Lost{Leader: true}, pair.FateUnknown},
+		{"the node with the longer timeout", []step{setTimeouts(10*second, 2*second)}, pair.Lost{Hosts: a}, pair.FateUnknown},
+		{"the node with the shorter timeout", []step{setTimeouts(10*second, 2*second)}, pair.Lost{Hosts: b}, pair.FateServes},
 		{"manual: the holder", []step{splitNodes}, pair.Lost{Hosts: a}, pair.FateDown},
 		{"manual: all but the holder", []step{splitNodes}, pair.Lost{Hosts: b, Witness: true}, pair.FateServes},
 		{"auto: the holder", []step{setAuto, splitNodes}, pair.Lost{Hosts: a}, pair.FateMoves},

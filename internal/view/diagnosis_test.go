@@ -142,7 +142,8 @@ func TestAdviceForStoppedNode(t *testing.T) {
 		s := nodetest.Status()
 		s.Nodes[2] = &witnessv1.NodeStatus{Id: "w3", Voter: voter}
 		steps := view.DiagnoseWitness(s).Steps
-		if len(steps) != 1 || strings.Contains(steps[0].Text, "empty data directory") == voter {
+		if len(steps) != 1 || strings.Contains(steps[0].Text, "empty data directory") == voter ||
+			strings.Contains(steps[0].Command, "start") != voter {
 			t.Errorf("voter: %t, steps: %+v", voter, steps)
 		}
 	}

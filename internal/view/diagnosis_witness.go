@@ -90,10 +90,10 @@ func nodeFaults(s *witnessv1.GetStatusResponse) (text string) {
 
 // nodeSteps returns the steps for nodeFaults.
 func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
-	bringBack := func(names []string, effect string) {
+	bringBack := func(names []string, effect, command string) {
 		if down := strings.Join(names, " and "); down != "" {
 			steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd), " + effect,
-				Command: startNodeCommand, Host: down})
+				Command: command, Host: down})
 		}
 	}
 	var voters, others []string
@@ -107,8 +107,10 @@ func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
 			others = append(others, n.GetId())
 		}
 	}
-	bringBack(voters, "which loses nothing")
-	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/guides/recovery.md)")
+	bringBack(voters, "which loses nothing", startNodeCommand)
+	// Former nodes that are started with their data continue as a second witness, so the command must not start them.
+	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/guides/recovery.md); "+
+		"to see why it is down", nodeLogCommand)
 	for _, n := range s.GetNodes() {
 		if participationWarning(s, n) != "" {
 			steps = append(steps, NextStep{Text: "restart no other node, and read the log of " + n.GetId(),

@@ -58,12 +58,13 @@ type Engine struct {
 	lossAccepted atomic.Pointer[process.Run] // the run that an operator has had promoted although it lacks the mark
 	promoted     atomic.Pointer[process.Run] // the run that this agent has made the primary; nil in any other role
 
-	runMu     sync.Mutex        // held while a server becomes the current run
-	syncMu    sync.Mutex        // serializes syncStoppedFiles
-	polls     turn.HealthChecks // serializes Observe
-	tasks     background.Tasks
-	logFrom   atomic.Int64 // offset in the server log at the last start
-	addresses atomic.Value // []netip.Addr; see ListenAddresses
+	runMu      sync.Mutex        // held while a server becomes the current run
+	serverIDMu sync.Mutex        // held while server_id is being set
+	syncMu     sync.Mutex        // serializes syncStoppedFiles
+	polls      turn.HealthChecks // serializes Observe
+	tasks      background.Tasks
+	logFrom    atomic.Int64 // offset in the server log at the last start
+	addresses  atomic.Value // []netip.Addr; see ListenAddresses
 
 	mu       sync.Mutex // guards what follows; never held while waiting
 	current  *process.Run

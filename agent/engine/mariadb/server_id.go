@@ -16,13 +16,14 @@ import (
 // serverID is the server_id that a run of the server must keep.
 type serverID struct {
 	run   *process.Run // nil: the next health check takes the value from the server
-	value string       // empty while the agent changes it
+	value string
 }
 
 // assignServerID gives the server a new ID. Open sessions keep the ID that they started with.
 func (e *Engine) assignServerID(ctx context.Context, r *process.Run) (string, error) {
+	e.serverIDMu.Lock()
+	defer e.serverIDMu.Unlock()
 	id := conf.NewServerID()
-	e.serverID.Store(&serverID{run: r})
 	if err := e.adminConn.ExecAll(ctx, "set global server_id = "+id); err != nil {
 		e.serverID.Store(&serverID{})
 		return "", err
@@ -36,11 +37,15 @@ func (e *Engine) assignServerID(ctx context.Context, r *process.Run) (string, er
 func (e *Engine) restoreServerID(
 	ctx context.Context, r *process.Run, want *serverID, found sqlconn.Row, state *engine.State,
 ) {
+	if !e.serverIDMu.TryLock() {
+		return
+	}
+	defer e.serverIDMu.Unlock()
 	switch have := found["server_id"]; {
-	case want != nil && want.run == r && want.value == "":
+	case e.serverID.Load() != want: // The agent has assigned an ID meanwhile.
 	case want == nil || want.run != r || e.unpaired.Load() || e.inst.ReadMeta().Role == "":
-		e.serverID.CompareAndSwap(want, &serverID{r, have})
-	case want.value != have && e.serverID.Load() == want:
+		e.serverID.Store(&serverID{r, have})
+	case want.value != have:
 		found["server_id"] = want.value
 		if err := e.pollConn.ExecAll(ctx, "set global server_id = "+want.value); err != nil {
 			warn(state, warning.SettingsChanged.With("server_id was changed, and cannot be restored: "+err.Error(),

@@ -233,7 +233,8 @@ func (a *Agent) fenceWarnings(i *instance) []hold.Warning {
 	}
 	return []hold.Warning{warning.FenceTooWeak.With(
 		"if this host rejoins after a failover, it accepts writes until it reaches its partner, and they are lost",
-		"bind the server to 127.0.0.1 and set gate.exclusive: true; witness-agent doctor prints the steps")}
+		"enable the kernel fence (Linux), or bind the server to 127.0.0.1 and set gate.exclusive: true; "+
+			"run witness-agent doctor on this host")}
 }
 
 func (a *Agent) hasGuard() bool { return a.opts.StartGuard != nil && a.guarded.Load() }

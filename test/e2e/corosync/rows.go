@@ -93,9 +93,11 @@ func repeatOnSurvivor(fault string) string {
 }
 
 // changeTimeout stops the loser's qdevice first, or handover auto would move the vote during the restart.
+// In the end both nodes get the timeout, because only then is the cluster ready.
 func changeTimeout(timeout string) string {
 	return decideSplit + "stop loser qdevice, stop holder qdevice corosync, set-timeout holder " + timeout +
-		", start holder corosync qdevice, await-vote holder, start loser qdevice; handover-to loser: freeze holder agent"
+		", start holder corosync qdevice, await-vote holder, start loser qdevice; handover-to loser: freeze holder agent; " +
+		"set-timeout c1 " + timeout + ", set-timeout c2 " + timeout + ", power-off c1, power-off c2"
 }
 
 // rows is the matrix. A wait of 10 s is more than twice the lease.

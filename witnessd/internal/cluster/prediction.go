@@ -68,7 +68,7 @@ func (m *moment) predictAlone(i int, lost pair.Lost) pair.Prediction {
 			Outage: m.Timeout.Lease() + m.Timeout.Guard() + m.Timeout.Overrun()}
 	case !m.countsVote(i), next != vote.Yes:
 		return fail(pair.FateUnknown, pair.ReasonChangeUndecided)
-	case m.hasShorterTimeout(i) && !m.isHolder(i):
+	case m.hasShorterTimeout(i):
 		return predictUnknown(pair.ReasonLeaseOutstanding, m.explainShorterTimeout(i))
 	}
 	return keeps

@@ -137,7 +137,9 @@ const slowTimeout = vote.Timeout(5 * time.Second)
 
 // hasShorterTimeout reports whether corosync on a node may stop waiting before its partner's lease ends. Its agent
 // checks sync_timeout only against the node's own timeout.
-func (m *moment) hasShorterTimeout(i int) bool { return m.isUp(i) && m.reportOf(i).Timeout < m.Timeout }
+func (m *moment) hasShorterTimeout(i int) bool {
+	return m.Holder == "" && m.isUp(i) && m.reportOf(i).Timeout < m.Timeout
+}
 
 func (m *moment) explainShorterTimeout(i int) string {
 	return fmt.Sprintf("quorum.device.timeout is %s on %s, but the cluster uses %s, so %[2]s may lose quorum while it "+

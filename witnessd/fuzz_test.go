@@ -10,6 +10,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
@@ -24,6 +25,7 @@ func FuzzConfig(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(example)
+	f.Add([]byte("!0000\nnode:"))
 	const one = "node: n1\nnodes:\n- {id: n1, raft: 'n1:7400', api: 'n1:7401'}\n"
 	for _, more := range []string{
 		"", "fencing: {command: [fence], timeout: 1m}\n", "fencing: {timeout: -1s}\n", "fencing: {timeout: 9999999h}\n",
@@ -38,7 +40,8 @@ func FuzzConfig(f *testing.F) {
 		c, err := witnessd.ParseConfig(raw)
 		if err != nil {
 			var into witnessd.Config
-			inText := yaml.Unmarshal(raw, &into) != nil
+			// Our decoder reads some text that the library refuses, and then the error is about a value.
+			inText := yaml.Unmarshal(raw, &into) != nil && textfile.DecodeYAML(raw, &into) != nil
 			if strings.TrimSpace(err.Error()) == "" || inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}

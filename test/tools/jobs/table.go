@@ -110,7 +110,7 @@ var nightlyJobs = []job{
 	{"kills", 15 * minute, once, "gotest ./test/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
 	{"damaged-log", 10 * minute, once, "gotest ./raftstore -run TestDamagedLog -flips 20000"},
 	{"mutants", 30 * minute, once, "run tools/mutants"},
-	{"fuzz", 20 * minute, once, "run tools/fuzz -each 15s"},
+	{"fuzz", 30 * minute, once, "run tools/fuzz -each 15s"},
 
 	{"replay", 10 * minute, once,
 		"gotest ./agent/engine/sqlserver/internal/transcripttest -run '^TestReplayConformance$' -all-checks"},

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
+
+	"github.com/witnessd/witnessd/internal/textfile"
 )
 
 // position matches the line and column in a decoder error.
@@ -33,7 +35,8 @@ func FuzzConfig(f *testing.F) {
 		c, err := Parse(raw)
 		if err != nil {
 			var into Config
-			if inText := yaml.Unmarshal(raw, &into) != nil; err.Error() == "" || inText && !position.MatchString(err.Error()) {
+			inText := yaml.Unmarshal(raw, &into) != nil && textfile.DecodeYAML(raw, &into) != nil
+			if err.Error() == "" || inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}
 			return

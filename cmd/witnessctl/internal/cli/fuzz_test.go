@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/witnessd/witnessd/client"
+	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/internal/view"
 )
 
@@ -38,7 +39,8 @@ func FuzzSettings(f *testing.F) {
 		s, err := r.loadSettings()
 		if err != nil {
 			var into Settings
-			if inText := yaml.Unmarshal(raw, &into) != nil; inText && !position.MatchString(err.Error()) {
+			inText := yaml.Unmarshal(raw, &into) != nil && textfile.DecodeYAML(raw, &into) != nil
+			if inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}
 			return

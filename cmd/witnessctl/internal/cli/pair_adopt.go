@@ -20,7 +20,7 @@ func (r *runner) pairAdopt() *cobra.Command {
 record the last known primary. Use this command if a host or its file is permanently lost. You confirm that
 the host accepts no writes, and will not come back as primary with its old state. Name it with --host, or type
 its name at the prompt. Replicas count too, because one may have been promoted since the backup. Repeat the
-command for each lost host.`,
+command for each lost host, and again if the witness elects a leader while the pair still waits.`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {

@@ -232,7 +232,7 @@ func (a *Agent) fenceWarnings(i *instance) []hold.Warning {
 		return nil
 	}
 	return []hold.Warning{warning.FenceTooWeak.With(
-		"if this host rejoins after a failover, it accepts writes until it reaches its partner, and they are lost",
+		"if this host rejoins after a failover, it accepts writes until it reaches its partner, and those writes are lost",
 		"enable the kernel fence (Linux), or bind the server to 127.0.0.1 and set gate.exclusive: true; "+
 			"run witness-agent doctor on this host")}
 }

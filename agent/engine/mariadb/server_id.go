@@ -25,7 +25,7 @@ func (e *Engine) assignServerID(ctx context.Context, r *process.Run) (string, er
 	defer e.serverIDMu.Unlock()
 	id := conf.NewServerID()
 	if err := e.adminConn.ExecAll(ctx, "set global server_id = "+id); err != nil {
-		e.serverID.Store(&serverID{})
+		e.serverID.Store(&serverID{}) // The statement may have succeeded.
 		return "", err
 	}
 	e.serverID.Store(&serverID{r, id})
@@ -52,6 +52,6 @@ func (e *Engine) restoreServerID(
 				"run SET GLOBAL server_id = "+want.value))
 			return
 		}
-		e.log.WarnContext(ctx, "restored server_id, which only the agent may change", slog.String("was", have))
+		e.log.WarnContext(ctx, "restored server_id, which only the agent may change", slog.String("found", have))
 	}
 }

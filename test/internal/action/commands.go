@@ -262,7 +262,7 @@ func witnessCommands() []Action {
 				c.snapshot = nil
 				c.Defer(c.holdOff(c.Site))
 				c.Must(c.Host.DeleteEpochFile())
-				c.Defer(func() { undoWith("pair adopt sales --host HOST")(c) }) // A new leader has forgotten it.
+				c.Defer(func() { undoWith("pair adopt sales --host HOST")(c) }) // An election discards the waiver.
 				restoreWitness(c)
 				c.Retry("the host is given up", func() error { ctl("pair adopt sales --host HOST")(c); return c.Err })
 			},

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/place"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
@@ -142,6 +143,21 @@ func (l *Lab) WaitHealthy(ctx context.Context, timeout time.Duration) (p *witnes
 	return p, err
 }
 
+// hasMemberInEverySite reports whether primary and mirror are in different sites, and no replica is in a third.
+// No site is then left to fail over to.
+func hasMemberInEverySite(p *witnessv1.Pair) bool {
+	sites := map[string]bool{}
+	for _, m := range p.GetMembers() {
+		sites[place.SiteOf(m)] = true
+	}
+	for _, r := range p.GetReplicas() {
+		if !sites[place.SiteOf(r.GetReplica().GetMember())] {
+			return false
+		}
+	}
+	return len(sites) == 2
+}
+
 // CheckHealth returns nil if all replicas replicate, and the pair is ready for every failover that its policy allows.
 func CheckHealth(p *witnessv1.Pair) error {
 	for _, r := range p.GetReplicas() {
@@ -155,7 +171,7 @@ func CheckHealth(p *witnessv1.Pair) error {
 	case p.GetPause() != nil: // a paused pair is never armed
 	case !Armed(p):
 		return fmt.Errorf("the pair is not armed: right %v, %s", p.GetRight(), p.GetFailoverBlocked().GetDetail())
-	case !p.GetSiteFailoverReady() && p.GetPolicy().GetSiteFailover().AsDuration() > 0:
+	case !p.GetSiteFailoverReady() && p.GetPolicy().GetSiteFailover().AsDuration() > 0 && !hasMemberInEverySite(p):
 		return fmt.Errorf("the pair is not ready for a site failover: %v", p.GetSiteFailoverBlocked())
 	}
 	return nil

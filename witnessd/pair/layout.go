@@ -132,6 +132,8 @@ func (r *Record) checkSites(findObstacle func(HostID) string) []Warning {
 	var obstacle string
 	if w.Command, obstacle = r.adviseMove(w.Host, site, findObstacle); w.Command == "" {
 		w.Remedy = obstacle + "; " + w.Remedy
+	} else { // The command is shown right after the remedy.
+		w.Remedy += "; or else return to site " + site
 	}
 	return []Warning{w}
 }

@@ -22,7 +22,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 )
 
 func TestHolds(t *testing.T) {
@@ -454,7 +453,7 @@ func TestHighWaterUnknownTimeline(t *testing.T) {
 				b.fillSenders()
 			}
 			b.awaitState("promotable", func(s engine.State) bool { return s.Promotable })
-			b.Engine.walEnd = walend.Tracker{Log: b.log, Go: b.goCancelable} // As if there had been no Observe call in between.
+			b.reopenEngine() // As if there had been no Observe call in between.
 			b.becomePrimary(a)
 		})
 	}

@@ -70,11 +70,13 @@ func (in *Instance) ReadControl(ctx context.Context, dataDir string) (pgwal.Cont
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, 5*time.Second))
 	defer cancel()
-	out, err := in.Output(ctx, "pg_controldata", "-D", dataDir)
+	// A wrong checksum is only a warning, which PostgreSQL 17 and later print to standard error.
+	var out strings.Builder
+	err = in.StreamTool(ctx, func(line string) { out.WriteString(line + "\n") }, "pg_controldata", "-D", dataDir)
 	if err != nil {
 		return pgwal.Control{}, fmt.Errorf("read pg_control: %w", err)
 	}
-	c, err := pgwal.ParseControl(out)
+	c, err := pgwal.ParseControl(out.String())
 	if err != nil {
 		return pgwal.Control{}, fmt.Errorf("read pg_control of %s: %w", dataDir, err)
 	}

@@ -40,7 +40,7 @@ func (in *Instance) Command(ctx context.Context, program string, args ...string)
 	return cmd
 }
 
-// Output runs a short-lived program and returns its output.
+// Output runs a short-lived program and returns its standard output.
 func (in *Instance) Output(ctx context.Context, program string, args ...string) (string, error) {
 	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
@@ -54,7 +54,7 @@ func (in *Instance) Output(ctx context.Context, program string, args ...string) 
 	return string(out), nil
 }
 
-// StreamTool runs a long-running program and passes each line of its output to line.
+// StreamTool runs a program and passes each line of its standard output and standard error to line.
 func (in *Instance) StreamTool(
 	ctx context.Context, line func(string), program string, args ...string,
 ) error {

@@ -52,7 +52,7 @@ func (c Control) LastPrimary() bool {
 	}
 }
 
-// ParseControl parses the output of pg_controldata.
+// ParseControl parses the output of pg_controldata, including its standard error.
 func ParseControl(text string) (Control, error) {
 	fields := map[string]string{}
 	for line := range strings.Lines(text) {

@@ -140,6 +140,16 @@ func TestDoctorFinds(t *testing.T) {
 	pending("")
 }
 
+// disableChecksums makes a new database depend on wal_log_hints for pg_rewind. PostgreSQL 18 has checksums by default.
+func (h *host) disableChecksums() {
+	h.t.Helper()
+	control, err := h.inst.ReadControl(h.t.Context(), h.cfg.DataDir)
+	if err == nil && control.Rewindable {
+		_, err = h.inst.Output(h.t.Context(), "pg_checksums", "--disable", "--no-sync", h.cfg.DataDir)
+	}
+	check(h.t, err)
+}
+
 // TestDoctorFindsSettings breaks the settings that a server reads at startup.
 func TestDoctorFindsSettings(t *testing.T) {
 	startLongTest(t)
@@ -164,6 +174,7 @@ func TestDoctorFindsSettings(t *testing.T) {
 		},
 	} {
 		a, _ := newHosts(t)
+		a.disableChecksums()
 		check(t, appendText(a.inst.Path("postgresql.conf"), settings+"\n"))
 		for _, runs := range []bool{false, true} {
 			if runs {
@@ -314,6 +325,7 @@ func TestDoctorTwice(t *testing.T) {
 func TestDoctorAdopted(t *testing.T) {
 	startLongTest(t)
 	a, b := newHosts(t)
+	a.disableChecksums()
 	a.startedByHand()
 	if did := a.applyFixes(b.cfg.Listen, false); len(did) == 0 {
 		t.Error("no setting needed a fix")

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -81,8 +80,7 @@ func (e *Engine) removeWAL(dataDir string) error {
 		return nil
 	}
 	for _, entry := range entries {
-		name := entry.Name()
-		if _, isLog := pgwal.SegmentStart(name, 1); isLog || name == "archive_status" || strings.HasSuffix(name, ".history") {
+		if name := entry.Name(); pgwal.IsDirEntry(name) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
 		}
 	}

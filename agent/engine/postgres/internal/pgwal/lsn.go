@@ -2,6 +2,7 @@ package pgwal
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -102,3 +103,9 @@ func SegmentStart(name string, segmentSize uint64) (at LSN, ok bool) {
 	low, errLow := strconv.ParseUint(name[16:24], 16, 32)
 	return LSN(high<<32 + low*segmentSize), err == nil && errHigh == nil && errLow == nil
 }
+
+var dirEntry = regexp.MustCompile(
+	`^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history|archive_status|summaries)$`)
+
+// IsDirEntry reports whether PostgreSQL creates a file or directory of that name in pg_wal.
+func IsDirEntry(name string) bool { return dirEntry.MatchString(name) }

@@ -89,3 +89,15 @@ func TestRelate(t *testing.T) {
 		t.Errorf("spans of %v", l)
 	}
 }
+
+func TestIsDirEntry(t *testing.T) {
+	const segment = "00000002000000000000000A"
+	for name, want := range map[string]bool{
+		segment: true, segment + ".partial": true, segment + ".00000028.backup": true, "00000002.history": true,
+		"archive_status": true, "summaries": true, segment + ".saved": false, "notes.history": false, "lost+found": false,
+	} {
+		if got := IsDirEntry(name); got != want {
+			t.Errorf("IsDirEntry(%q) = %t", name, got)
+		}
+	}
+}

@@ -9,13 +9,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -69,16 +69,12 @@ func tablespaceDirs(dataDir string, version int) []string {
 	return glob(dataDir, fmt.Sprintf("pg_tblspc/*/PG_%d_*", version))
 }
 
-// walEntry matches the names that PostgreSQL creates in pg_wal.
-var walEntry = regexp.MustCompile(
-	`^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history|archive_status|summaries)$`)
-
 // removeCluster deletes a data directory with its tablespaces and its WAL. A linked WAL directory may contain the other
 // version's, so only WAL is deleted from it.
 func removeCluster(dataDir string, version int) error {
 	names := tablespaceDirs(dataDir, version)
 	for _, name := range glob(dataDir, "pg_wal/*") {
-		if walEntry.MatchString(filepath.Base(name)) {
+		if pgwal.IsDirEntry(filepath.Base(name)) {
 			names = append(names, name)
 		}
 	}

@@ -22,15 +22,15 @@ func servingSettings() []string {
 		"bytea_output", "check_function_bodies", "client_connection_check_interval", "datestyle", "db_user_namespace",
 		"default_table_access_method", "default_tablespace", "default_text_search_config", "default_toast_compression",
 		"default_transaction_deferrable", "default_transaction_isolation", "default_transaction_read_only",
-		"dynamic_library_path", "event_triggers", "extra_float_digits", "gss_accept_delegation",
+		"dynamic_library_path", "event_triggers", "extension_control_path", "extra_float_digits", "gss_accept_delegation",
 		"idle_in_transaction_session_timeout", "idle_session_timeout", "intervalstyle", "krb_caseins_users", "lc_monetary",
 		"lc_numeric", "lc_time", "lo_compat_privileges", "local_preload_libraries", "lock_timeout",
 		"max_pred_locks_per_transaction", "password_encryption", "quote_all_identifiers", "reserved_connections",
 		"row_security", "search_path", "session_preload_libraries", "session_replication_role", "shared_preload_libraries",
 		"ssl", "ssl_ciphers", "ssl_ecdh_curve", "ssl_groups", "ssl_max_protocol_version", "ssl_min_protocol_version",
-		"standard_conforming_strings", "statement_timeout", "superuser_reserved_connections", "synchronize_seqscans",
-		"synchronous_commit", "temp_file_limit", "temp_tablespaces", "timezone", "timezone_abbreviations",
-		"transaction_timeout", "transform_null_equals", "wal_level", "xmlbinary", "xmloption",
+		"ssl_tls13_ciphers", "standard_conforming_strings", "statement_timeout", "superuser_reserved_connections",
+		"synchronize_seqscans", "synchronous_commit", "temp_file_limit", "temp_tablespaces", "timezone",
+		"timezone_abbreviations", "transaction_timeout", "transform_null_equals", "wal_level", "xmlbinary", "xmloption",
 	}
 }
 

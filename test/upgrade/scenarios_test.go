@@ -81,6 +81,20 @@ func TestPlainLayoutWithTablespaceAndWALDisk(t *testing.T) {
 	l.Verify()
 }
 
+// TestAnalyzeOutlastsTimeouts checks that the upgrade finishes although ANALYZE takes longer than clients may.
+func TestAnalyzeOutlastsTimeouts(t *testing.T) {
+	l := startPair(t, fleet.Spec{})
+	l.Query(l.a, `create function slow(int) returns int immutable language sql as 'select $1 from pg_sleep(1.5)';
+		create table t as select 1 n; create index on t (slow(n))`)
+	l.Ctl("pair upgrade sales --to 17 --hold")
+	// Version 15 would reject the setting. The new version inherits this file.
+	saved := l.a.Path(fleet.DataDir) + "/data.before-upgrade"
+	l.Check(os.WriteFile(saved+"/postgresql.auto.conf", []byte("transaction_timeout = 1s\n"), 0o600))
+	l.Ctl("pair upgrade sales --continue")
+	l.AwaitValue(l.a, "show transaction_timeout", "1s")
+	l.awaitFiles(saved, 0)
+}
+
 func TestFailedChecks(t *testing.T) {
 	l := startPair(t, debianLayout())
 	l.StartWriters()

@@ -126,12 +126,20 @@ const maxJobs = 8
 // serverOptions configures a server of pg_upgrade: the instance's libraries and limits, but no effects outside its
 // directory, no timeouts, and little memory, because the check runs beside the real server.
 func (j *job) serverOptions(more ...string) string {
-	return formatOptions(append(more,
+	return formatOptions(append(append(more, noTimeouts(j.From)...),
 		"config_file="+j.workPath(settingsFile), "hba_file="+j.workPath(hbaFile), "ident_file="+os.DevNull,
 		"archive_command=", "archive_library=", "synchronous_standby_names=", "ssl=off",
 		"logging_collector=off", "log_destination=stderr", "log_statement=none", "lc_messages=C",
-		"statement_timeout=0", "idle_session_timeout=0", "default_transaction_read_only=off",
-		"shared_buffers=128MB", "huge_pages=off", "max_slot_wal_keep_size=-1")...)
+		"default_transaction_read_only=off", "shared_buffers=128MB", "huge_pages=off", "max_slot_wal_keep_size=-1")...)
+}
+
+// noTimeouts returns the settings that disable a version's timeouts, which are meant for clients.
+func noTimeouts(major int) []string {
+	settings := []string{"statement_timeout=0", "lock_timeout=0", "idle_session_timeout=0"}
+	if major >= 17 {
+		settings = append(settings, "transaction_timeout=0")
+	}
+	return settings
 }
 
 // formatOptions quotes settings for two shells: pg_upgrade puts them in double quotes for the shell that runs pg_ctl,

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -111,7 +112,7 @@ func (j *job) analyze(ctx context.Context) error {
 		"--all", "--no-password", "--host=" + in.Cfg.SocketDir, "--port=" + in.ListenPort(),
 		"--username=" + in.Cfg.Superuser, fmt.Sprint("--jobs=", min(max(1, runtime.NumCPU()/2), maxJobs)),
 		"--maintenance-db=" + sqlconn.DSN(map[string]string{
-			"dbname": in.Cfg.Database, "options": "-c statement_timeout=0 -c lock_timeout=0 -c synchronous_commit=local",
+			"dbname": in.Cfg.Database, "options": "-c synchronous_commit=local -c " + strings.Join(noTimeouts(j.To), " -c "),
 		}),
 	}
 	passes := [][]string{{"--analyze-in-stages"}}

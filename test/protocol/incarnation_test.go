@@ -320,6 +320,20 @@ func TestBreakGlassAfterMissedPolicy(t *testing.T) {
 	w.wantGap(t, from, 300*time.Millisecond)
 }
 
+// TestBreakGlassAndFrozenLeader delivers the primary's last report long after its power-off, in the same term.
+func TestBreakGlassAndFrozenLeader(t *testing.T) {
+	w := armedWorld(t)
+	w.leadership.frozen = true
+	w.run(time.Second)
+	w.powerOffHosts("a")
+	w.run(5 * time.Second)
+	w.hosts["b"].step(hold.Override{})
+	w.run(10 * time.Second)
+	w.leadership.resume()
+	w.run(15 * time.Second)
+	w.wantRoles(t, "b", "a")
+}
+
 // TestRelayedBreakGlass has a replica report the mirror's break glass. Its own lease says nothing about how long the
 // mirror has waited, so only a later report of the primary could overrule it (rule R18).
 func TestRelayedBreakGlass(t *testing.T) {

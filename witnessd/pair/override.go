@@ -32,7 +32,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
-	// A fresh report may predate the power-off. It counts only if it is from this term, because a relay can delay it,
+	// A fresh report may predate the power-off. It counts only if it is from this term, not part of a backlog,
 	// and younger than the lease that the host has waited for. No other host knows how long that lease was.
 	offBefore := w.lastKnown(r, rep.Host).At
 	if rep.Host == host {
@@ -40,7 +40,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	}
 	isRunning := func(h HostID) bool {
 		s := w.lastKnown(r, h)
-		return s.Report.TermHeard == w.Term && s.At >= offBefore
+		return s.Report.TermHeard == w.Term && s.backlogUntil == 0 && s.At >= offBefore
 	}
 	serving := isPrimaryInUse(&r, w.Host(&r, partner, now)) && isRunning(partner)
 	if host != r.Primary && !serving && w.mayYetOverrule(&r, now) {

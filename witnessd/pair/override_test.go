@@ -2,6 +2,7 @@ package pair_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -19,6 +20,7 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := formedLeader(t)
+			l.after(time.Second) // past the backlog
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Engine.Primary = false, true, true }, test.change)
 			l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
 			l.wantEpoch(test.want, 1001)

@@ -206,6 +206,9 @@ func TestOldBreakGlassOfAReplicaIsOverruled(t *testing.T) {
 	l.after(4 * time.Second)
 	l.sendReport("b", withReplicaFields)
 	l.sendReport("c", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "c" })
+	l.wantEpoch("a", 1) // the mirror's first report after the gap may be an old one
+	l.after(time.Second)
+	l.sendReport("b", withReplicaFields)
 	l.wantEpoch("a", 1001)
 }
 

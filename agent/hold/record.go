@@ -121,7 +121,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	}
 	if e.Peer.Host != "" {
 		if e.Peer.Host != f.Peer.Host {
-			s.claim.partner = "" // that incarnation belonged to the former mirror
+			s.claim.partner, s.claim.partnerAlive = "", 0 // that incarnation belonged to the former mirror
 		}
 		f.Peer = e.Peer
 	}

@@ -214,7 +214,7 @@ func operate(c *Call) {
 	for _, command := range c.listLeftovers(p) {
 		c.Ctl("%s", command)
 	}
-	c.upgradeStuckAgents(p)
+	c.upgradeStuckPrograms(p)
 	if view.IsCloneBlocked(p) {
 		c.Ctl("pair set sales --strict=false")
 		c.AwaitPair("the mirror is cloned", fleet.Armed)
@@ -248,8 +248,14 @@ func operate(c *Call) {
 	}
 }
 
-// upgradeStuckAgents replaces the agents of earlier releases that fail on a master.info which a power loss has torn.
-func (c *Call) upgradeStuckAgents(p *witnessv1.Pair) {
+// upgradeStuckPrograms replaces an earlier release that is stuck on one of its two known bugs with MariaDB. Its witness
+// orders the random timelines of a re-created pair, and its agents fail on a master.info that a power loss has torn.
+func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
+	if c.Config.Engine == "mariadb" && c.Lab.Program(p.GetPrimary(), "") == c.Config.Release &&
+		p.GetFailoverBlocked().GetReason() == "PRIMARY_DATA_NOT_USABLE" {
+		c.Logf("upgrade all nodes and agents")
+		upgradeInTurn(c)
+	}
 	for _, h := range c.Lab.Pair.AllHosts() {
 		state, _ := sample{Pair: p}.findHost(h.Name)
 		isEarlier := c.Lab.Program(h.Name, "") == c.Config.Release

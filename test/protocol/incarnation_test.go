@@ -334,8 +334,7 @@ func TestBreakGlassAndFrozenLeader(t *testing.T) {
 	w.wantRoles(t, "b", "a")
 }
 
-// TestRelayedBreakGlass has a replica report the mirror's break glass. Its own lease says nothing about how long the
-// mirror has waited, so only a later report of the primary could overrule it (rule R18).
+// TestRelayedBreakGlass has a replica report the mirror's break glass while the primary's last report is still fresh.
 func TestRelayedBreakGlass(t *testing.T) {
 	w := sitesWorld(t, "t")
 	w.isolateHosts("b")

@@ -44,7 +44,7 @@ func (w *Watch) Repeat(a Repeated) bool {
 	s := &w.Seen[a.Member]
 	polled := w.Seen[0].due != 0 || w.Seen[1].due != 0 // a host with a long report interval
 	if polled || a.Sequence <= s.Report.Sequence || a.TermHeard != s.Report.TermHeard || a.Slower != s.Slower ||
-		a.Receipt < s.At || s.backlogUntil != 0 || (a.Promise > 0) != (s.Report.Promise > 0) {
+		a.Receipt < s.At || (a.Promise > 0) != (s.Report.Promise > 0) {
 		return false
 	}
 	s.At, s.Report.Sequence = a.Receipt, a.Sequence

@@ -2,6 +2,12 @@ package pair
 
 import "fmt"
 
+// overrideWatch is the latest break glass that this leader has learned of.
+type overrideWatch struct {
+	epoch        Epoch
+	backlogUntil Instant // reports that arrive earlier may have been queued since before it
+}
+
 // overrideOf returns the report with the highest break-glass epoch (rule R18) that the record lacks, or nil.
 // Either host may report that epoch.
 func overrideOf(r Record, w *Watch) *Report {
@@ -32,18 +38,17 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
-	// A fresh report may predate the power-off. It counts only if it is from this term, not part of a backlog,
-	// and younger than the lease that the host has waited for. No other host knows how long that lease was.
-	offBefore := w.lastKnown(r, rep.Host).At
-	if rep.Host == host {
-		offBefore = offBefore.Add(-rep.LongestLease)
+	// A fresh report may predate the power-off, because a stalled leader or relay delays reports for any time and in any
+	// order. So a report counts only if it is from this term, and arrives a heartbeat after the first of the break glass.
+	if w.override.epoch != rep.Epoch {
+		w.override = overrideWatch{epoch: rep.Epoch, backlogUntil: now.Add(r.Policy.Heartbeat)}
 	}
 	isRunning := func(h HostID) bool {
 		s := w.lastKnown(r, h)
-		return s.Report.TermHeard == w.Term && s.backlogUntil == 0 && s.At >= offBefore
+		return s.Report.TermHeard == w.Term && s.At >= w.override.backlogUntil
 	}
 	serving := isPrimaryInUse(&r, w.Host(&r, partner, now)) && isRunning(partner)
-	if host != r.Primary && !serving && w.mayYetOverrule(&r, now) {
+	if host != r.Primary && !serving && (now < w.override.backlogUntil || w.mayYetOverrule(&r, now)) {
 		return w, nil
 	}
 	if r.Stage == StageReady && r.Primary == partner && serving {

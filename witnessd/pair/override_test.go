@@ -20,10 +20,22 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := formedLeader(t)
-			l.after(time.Second) // past the backlog
-			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Engine.Primary = false, true, true }, test.change)
 			l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
+			l.after(time.Second)
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Engine.Primary = false, true, true }, test.change)
 			l.wantEpoch(test.want, 1001)
 		})
 	}
+}
+
+// TestBreakGlassHeadsABacklog resumes a stalled leader, which reads of an old break glass before the primary's reports.
+func TestBreakGlassHeadsABacklog(t *testing.T) {
+	l := formedLeader(t)
+	l.after(time.Minute)
+	l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
+	l.sendReport("a")
+	l.wantEpoch("a", 1)
+	l.after(time.Second)
+	l.sendReport("a")
+	l.wantEpoch("a", 1001)
 }

@@ -206,7 +206,7 @@ func TestOldBreakGlassOfAReplicaIsOverruled(t *testing.T) {
 	l.after(4 * time.Second)
 	l.sendReport("b", withReplicaFields)
 	l.sendReport("c", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "c" })
-	l.wantEpoch("a", 1) // the mirror's first report after the gap may be an old one
+	l.wantEpoch("a", 1) // the mirror's report may be an old one
 	l.after(time.Second)
 	l.sendReport("b", withReplicaFields)
 	l.wantEpoch("a", 1001)

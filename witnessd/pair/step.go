@@ -91,7 +91,6 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	}
 	latest.trackReplication(seen.replicatedAt)
 	latest.trackOlderNote(seen.olderNoted)
-	latest.trackBacklog(seen, &r.Policy)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest
 		return announceReplica(r, w, &e.Report)

@@ -19,17 +19,6 @@ type LastReport struct {
 
 	replicatedAt Instant // of the last report in which the host replicated; for display only
 	olderNoted   Epoch   // in which olderDue has returned a note about this host; 0: none since it last replicated
-	backlogUntil Instant // not 0 if the report may be much older than At; see trackBacklog
-}
-
-// trackBacklog marks the reports that arrive within one heartbeat after a gap. They may have been waiting in a stalled
-// leader or relay, so only a report after them shows that the host still runs.
-func (s *LastReport) trackBacklog(previous *LastReport, p *Policy) {
-	if previous.Heard && s.At.Sub(previous.At) > p.Lease {
-		s.backlogUntil = s.At.Add(p.Heartbeat)
-	} else if s.At < previous.backlogUntil {
-		s.backlogUntil = previous.backlogUntil
-	}
 }
 
 // trackReplication sets replicatedAt from the report, or else from its previous value.
@@ -81,6 +70,8 @@ type Watch struct {
 	challenges [2]challenge
 	refusedAt  [2]Instant // when a newcomer was last refused; only predictions use it
 	arrivals   [2]arrival
+
+	override overrideWatch
 
 	epochSince Instant // when this leader applied the current epoch; 0: an earlier one did. For display only.
 

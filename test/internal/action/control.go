@@ -251,15 +251,15 @@ func operate(c *Call) {
 // upgradeStuckPrograms replaces an earlier release that is stuck on one of its two known bugs with MariaDB. Its witness
 // orders the random timelines of a re-created pair, and its agents fail on a master.info that a power loss has torn.
 func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
-	if c.Config.Engine == "mariadb" && c.Lab.Program(p.GetPrimary(), "") == c.Config.Release &&
+	isEarlier := func(machine string) bool { return c.Lab.Program(machine, "") == c.Config.Release }
+	if c.Config.Engine == "mariadb" && (isEarlier(c.Lab.Nodes[0].ID) || isEarlier(p.GetPrimary())) &&
 		p.GetFailoverBlocked().GetReason() == "PRIMARY_DATA_NOT_USABLE" {
 		c.Logf("upgrade all nodes and agents")
 		upgradeInTurn(c)
 	}
 	for _, h := range c.Lab.Pair.AllHosts() {
 		state, _ := sample{Pair: p}.findHost(h.Name)
-		isEarlier := c.Lab.Program(h.Name, "") == c.Config.Release
-		if isEarlier && strings.Contains(state.GetReport().GetComplaint(), "Error 1201") {
+		if isEarlier(h.Name) && strings.Contains(state.GetReport().GetComplaint(), "Error 1201") {
 			c.Logf("upgrade the agent on %s", h.Name)
 			c.Lab.SetPrograms(h.Name, "")
 			h.RestartAgent()

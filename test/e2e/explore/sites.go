@@ -157,7 +157,7 @@ func replicaRows() []row {
 		// 500 ms are less than the mirror timeout, so the commit still waits.
 		newSiteRow("replica-ahead", "A replica has a commit that the new primary lacks. It saves it and rejoins.",
 			"+sites=spare drop=north2@north1 500ms power-cut@north1 takes-back@north3 saved@north3"),
-		newSiteRow("replica-delayed", "A replica with `--delay 8s` shows no commit early, also after a switchover.",
+		newSiteRow("replica-delayed", "A replica with `--delay 8s` keeps it within 2 s, also after a switchover.",
 			"+sites delay-replica@south2 done delayed@south2/8s switchover done stays-delayed@south2/8s not-cloned@south2"),
 		newSiteRow("read-endpoint", "A replica is cut off. `/replica?lag=5s` returns 200 only while that is true.",
 			"+sites status=200@south1 isolate-site@south true-lag@south1 status=503@south1 repair status=200@south1"),

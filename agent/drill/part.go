@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -44,6 +45,8 @@ type State struct {
 const (
 	openTimeout  = 2 * time.Minute // databases run a checkpoint first
 	countTimeout = 3 * time.Minute
+	// findTimeout is short, because a drill that was aborted at its start has no table, and blocks planned work meanwhile.
+	findTimeout = 20 * time.Second
 )
 
 // Part is one instance's part in drills. It is safe for concurrent use.
@@ -150,7 +153,7 @@ func (p *Part) Run(ctx context.Context) {
 				p.finishWriter(ctx, of, writer)
 				writer = nil
 			} else if current := p.State(); current.Drill != want.Drill || !current.Counted {
-				p.dropLeftovers(ctx, want.Drill, hosts)
+				p.dropLeftovers(ctx, want.Drill, p.openTables(want.Drill, hosts))
 			}
 		case None, Fall:
 		}
@@ -176,22 +179,35 @@ func (p *Part) createTable(ctx context.Context, drill string) {
 }
 
 func (p *Part) finishWriter(ctx context.Context, drill string, w *Writer) {
+	if w.countAcks() == 0 {
+		w.stop()
+		w.ended.Wait()
+		p.dropLeftovers(ctx, drill, w.tables)
+		return
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, countTimeout, errors.New("no host accepts writes"))
 	defer cancel()
 	result, err := w.Count(ctx)
 	p.reportResult(ctx, State{Drill: drill, Result: result}, err)
 }
 
-// dropLeftovers drops the table of a writer that was lost in an agent restart.
-func (p *Part) dropLeftovers(ctx context.Context, drill string, hosts map[string]string) {
+// dropLeftovers drops the table of a writer that has committed nothing, or was lost in an agent restart.
+func (p *Part) dropLeftovers(ctx context.Context, drill string, tables map[string]engine.DrillTable) {
 	ctx, cancel := context.WithTimeoutCause(ctx, openTimeout, errors.New("no host accepts writes"))
 	defer cancel()
-	tables := p.openTables(drill, hosts)
-	err := Drop(ctx, tables, 0)
+	finding, stop := context.WithTimeout(ctx, findTimeout)
+	defer stop()
+	_, err := atPrimary(finding, tables, 0, engine.DrillTable.Rows)
+	if err == nil {
+		err = Drop(ctx, tables, 0)
+	} else {
+		err = fmt.Errorf("find the drill's table: %w", err)
+	}
 	for _, table := range tables {
 		table.Close(ctx)
 	}
-	p.reportResult(ctx, State{Drill: drill, Trouble: "nothing was measured: the agent was restarted"}, err)
+	const trouble = "nothing was measured: the agent was restarted, or its writer had not begun"
+	p.reportResult(ctx, State{Drill: drill, Trouble: trouble}, err)
 }
 
 func (p *Part) reportResult(ctx context.Context, s State, err error) {

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -134,6 +135,10 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 		if db := w.hosts[string(after.Primary)].db; b.Forced || accepted && db.strict {
 			w.acceptLoss(w.missingWrites(db))
 		}
+	case pair.Reinstate:
+		if strings.Contains(b.Cause, "accepted the loss") { // an operator keeps an older primary; no field records that
+			w.acceptLoss(w.missingWrites(w.primary().db))
+		}
 	case pair.EndProcedure:
 		if b.Done && before.Procedure != nil {
 			w.counts[before.Procedure.Kind.String()+" done"]++
@@ -148,7 +153,10 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			}
 			// A host may have broken glass since its last report. The witness records that once it is reachable again.
 			f := w.hosts[string(m.Host)].file
-			if unreported := f.Override && w.cuts[string(m.Host)+">w"]; pair.Epoch(f.Epoch) >= after.Epoch && !unreported {
+			unreported := f.Override && w.cuts[string(m.Host)+">w"]
+			// A restored witness may record a break glass a second time, with the same result.
+			repeated := b.Override && pair.Epoch(f.Epoch) == after.Epoch && f.Primary == string(after.Primary)
+			if pair.Epoch(f.Epoch) >= after.Epoch && !unreported && !repeated {
 				w.violate("epoch %d was adopted, and %s remembers epoch %d", after.Epoch, m.Host, f.Epoch)
 			}
 		}

@@ -75,7 +75,8 @@ func (s *State) startOp(op Op, o *out) {
 		do.Task = s.beginTask(o)
 	}
 	if (op == OpFollow || op == OpTask) && (s.File.Hosts != nil || s.IsReplica()) {
-		do.Async, do.Delay, do.Verify = s.IsReplica(), s.File.delayOf(s.Self), s.File.Followed != s.File.Epoch
+		do.Async, do.Delay = s.IsReplica(), s.File.delayOf(s.Self)
+		do.Verify = s.File.Followed != s.File.Epoch || do.Async && s.followedEpoch != s.File.Epoch
 	}
 	s.addMarks(&do)
 	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async

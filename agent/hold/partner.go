@@ -91,6 +91,9 @@ func (s *State) leaseRefusal(e PartnerRequest) string {
 func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.partnerSeen, s.partnerMet = now, true
 	if msg.Incarnation != s.claim.partner {
+		if s.IsReplica() && s.claim.partner != "" {
+			s.followedEpoch = 0 // R19: the primary may have booted from a disk that is behind this copy
+		}
 		s.claim.partner, s.claim.partnerAlive = msg.Incarnation, 0
 	}
 	if msg.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {

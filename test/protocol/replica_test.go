@@ -74,6 +74,15 @@ func TestReplica(t *testing.T) {
 			w.wantRecovery(t)
 			w.wantRebuilt(t, "c", true)
 		}},
+		{"ahead of a reverted primary: it is compared again in the same epoch", func(t *testing.T, w *world) {
+			w.mustSubmit(t, w.protectionRequest(pair.Protection{Strict: true}))
+			w.run(5 * time.Second)
+			w.powerOffHosts("b")
+			w.run(5 * time.Second)
+			w.snapshotAfterBatch("a")()
+			w.bootHosts("a")
+			w.waitFor(t, time.Minute, "c notices", func() bool { return w.hosts["c"].report().KeepsCommits })
+		}},
 		{"diverged but streaming: no spare before it was compared", func(t *testing.T, w *world) {
 			c := w.hosts["c"]
 			c.freeze()

@@ -87,6 +87,8 @@ type State struct {
 	retryAt          Instant // earliest time to retry failedOp
 	backoff          backoff // consecutive failures with the same cause
 	failures         int     // failures of OpPromote in this epoch
+	// primaryRebooted is set on a replica until OpFollow has compared it with its primary's new incarnation.
+	primaryRebooted bool
 	// followedEpoch is the epoch in which OpFollow last succeeded. followSeen is when replication was last
 	// observed.
 	followedEpoch Epoch

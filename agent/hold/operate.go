@@ -76,7 +76,7 @@ func (s *State) startOp(op Op, o *out) {
 	}
 	if (op == OpFollow || op == OpTask) && (s.File.Hosts != nil || s.IsReplica()) {
 		do.Async, do.Delay = s.IsReplica(), s.File.delayOf(s.Self)
-		do.Verify = s.File.Followed != s.File.Epoch || do.Async && s.followedEpoch != s.File.Epoch
+		do.Verify = s.File.Followed != s.File.Epoch || s.primaryRebooted
 	}
 	s.addMarks(&do)
 	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async
@@ -284,7 +284,7 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		}
 	case OpFollow:
 		if s.File.Hosts == nil && !s.opAsync || s.opEpoch == s.File.Epoch { // otherwise the role may have changed
-			s.followedEpoch = s.File.Epoch
+			s.followedEpoch, s.primaryRebooted = s.File.Epoch, false
 		}
 	case OpLetGo:
 		s.unmanaged = true

@@ -92,7 +92,8 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.partnerSeen, s.partnerMet = now, true
 	if msg.Incarnation != s.claim.partner {
 		if s.IsReplica() && s.claim.partner != "" {
-			s.followedEpoch = 0 // R19: the primary may have booted from a disk that is behind this copy
+			// R19: the primary may have booted from a disk that is behind this copy.
+			s.followedEpoch, s.opEpoch, s.primaryRebooted = 0, 0, true
 		}
 		s.claim.partner, s.claim.partnerAlive = msg.Incarnation, 0
 	}

@@ -9,7 +9,7 @@ const (
 func replicaMutants() []mutant {
 	return []mutant{
 		{"streaming-replica-not-compared", "R19", "A standby that streams has not diverged.",
-			oneEdit(operateFile, "s.File.Followed != s.File.Epoch || do.Async && s.followedEpoch != s.File.Epoch", "false"),
+			oneEdit(operateFile, "s.File.Followed != s.File.Epoch || s.primaryRebooted", "false"),
 			[]command{scenario("TestReplica")}},
 		{"same-primary-same-history", "R19", "If the primary is the same host, no other has written.",
 			oneEdit(agentReplicaFile, " && epoch == f.Epoch+1", ""),

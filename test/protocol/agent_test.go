@@ -305,7 +305,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
 						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
 						if h.replies.Lease > 0 {
-							h.promisedTo, h.longestPromise = a.name, max(h.longestPromise, h.replies.Lease)
+							h.promisedTo, h.promisedAt = a.name, a.e.now
 						}
 					}
 				}

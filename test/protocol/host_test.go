@@ -31,18 +31,18 @@ type host struct {
 	// answered means that the witness has answered in this boot. Like the mark, it survives a restart of the agent.
 	answered bool
 
-	db             *database
-	fenceAt        hold.Instant // 0: none
-	endless        bool
-	timed          bool // the fence's timer runs
-	replies        *hold.PartnerMessage
-	promise        grant // the longest lease that it has granted as a mirror
-	promisedTo     string
-	longestPromise time.Duration
-	part           part
-	meter          lagMeter
-	settings       pair.Revision // of the shared settings that it has applied
-	idleUntil      hold.Instant  // see checkNext
+	db         *database
+	fenceAt    hold.Instant // 0: none
+	endless    bool
+	timed      bool // the fence's timer runs
+	replies    *hold.PartnerMessage
+	promise    grant // the longest lease that it has granted as a mirror
+	promisedTo string
+	promisedAt time.Duration
+	part       part
+	meter      lagMeter
+	settings   pair.Revision // of the shared settings that it has applied
+	idleUntil  hold.Instant  // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 

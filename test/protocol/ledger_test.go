@@ -200,7 +200,7 @@ func (w *world) acceptBoundedLoss(d *database) {
 
 // checkPromiseKept checks, when a database becomes the primary, that its host's promise as a mirror has expired.
 func (w *world) checkPromiseKept(h *host) {
-	if h.file.Override && h.reverts > 0 && h.longestPromise > h.file.Longest {
+	if h.file.Override && h.reverts > 0 && w.now >= h.promisedAt+h.file.Longest {
 		return // a reverted host cannot know of a longer lease, and the operator has confirmed that its holder is off
 	}
 	if g := h.promise; g.epoch < pair.Epoch(h.file.Epoch) && !w.grantExpired(g) {

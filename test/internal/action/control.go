@@ -248,8 +248,9 @@ func operate(c *Call) {
 	}
 }
 
-// upgradeStuckPrograms replaces an earlier release that is stuck on one of its two known bugs with MariaDB. Its witness
-// orders the random timelines of a re-created pair, and its agents fail on a master.info that a power loss has torn.
+// upgradeStuckPrograms replaces an earlier release that is stuck on one of its known bugs. Its witness orders the
+// random timelines of a re-created MariaDB pair. Its agents fail on a master.info that a power loss has torn, and wait
+// for minutes for the table of an aborted drill.
 func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
 	isEarlier := func(machine string) bool { return c.Lab.Program(machine, "") == c.Config.Release }
 	if c.Config.Engine == "mariadb" && (isEarlier(c.Lab.Nodes[0].ID) || isEarlier(p.GetPrimary())) &&
@@ -257,9 +258,10 @@ func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
 		c.Logf("upgrade all nodes and agents")
 		upgradeInTurn(c)
 	}
+	drillStuck := p.GetDrill().GetTrouble() != "" && time.Since(c.Repaired) > operatorDelay
 	for _, h := range c.Lab.Pair.AllHosts() {
 		state, _ := sample{Pair: p}.findHost(h.Name)
-		if isEarlier(h.Name) && strings.Contains(state.GetReport().GetComplaint(), "Error 1201") {
+		if isEarlier(h.Name) && (drillStuck || strings.Contains(state.GetReport().GetComplaint(), "Error 1201")) {
 			c.Logf("upgrade the agent on %s", h.Name)
 			c.Lab.SetPrograms(h.Name, "")
 			h.RestartAgent()

@@ -3,7 +3,6 @@ package drill
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -201,13 +200,13 @@ func (p *Part) dropLeftovers(ctx context.Context, drill string, tables map[strin
 	if err == nil {
 		err = Drop(ctx, tables, 0)
 	} else {
-		err = fmt.Errorf("find the drill's table: %w", err)
+		p.log.InfoContext(ctx, "could not find the drill's table", "drill", drill, "error", err)
+		err = errors.New("nothing was measured: no host accepted a test row; the next drill drops any leftover table")
 	}
 	for _, table := range tables {
 		table.Close(ctx)
 	}
-	const trouble = "nothing was measured: the agent was restarted, or its writer had not begun"
-	p.reportResult(ctx, State{Drill: drill, Trouble: trouble}, err)
+	p.reportResult(ctx, State{Drill: drill, Trouble: "nothing was measured: the writer was not running"}, err)
 }
 
 func (p *Part) reportResult(ctx context.Context, s State, err error) {

@@ -54,6 +54,12 @@ func (s *script) loseThree(permitted bool) {
 	s.commit("b")
 }
 
+// readAfterLossOf12 permits the loss of a's last commit, and then of all that b does. The copies keep that commit.
+func (s *script) readAfterLossOf12(seen int64) {
+	s.Permits = []Permit{{From: at(1150), Until: at(1250)}, {From: at(1250), Until: at(1350)}}
+	s.send(workload.Read, "b", seen)
+}
+
 func newScript() *script {
 	s := &script{History: History{Engine: "postgres", First: 1, Primaries: []string{"a", "b"}}}
 	for _, host := range []string{"b", "a"} {
@@ -153,6 +159,8 @@ func TestJudge(t *testing.T) {
 		{"lost update", "safety: list 0 on b breaks", func(s *script) { s.Copies[0].Heads[0] = 11; s.commit("a") }},
 
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
+		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},
+		{"the same, older than the loss", "not linearizable", func(s *script) { s.readAfterLossOf12(10) }},
 		{"aborted read", "not committed", func(s *script) { s.send(workload.Rollback, "a", 12); s.send(workload.Read, "a", 13) }},
 		{"waiting commit is read and vanishes", "not committed", func(s *script) { unansweredRead(s, 0) }},
 		{"the same after a restart", "", func(s *script) { unansweredRead(s, 2000) }},

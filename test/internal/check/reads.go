@@ -66,8 +66,22 @@ func (j *judge) accessOf(op workload.Op, i int) (access, bool) {
 	case j.final.Has(op.ID):
 		return access{j.final.Effects[op.ID].Prior[op.Keys[i]], op.ID}, true
 	default:
-		return access{seen: op.Seen[i]}, isRead(op) && !op.Standby && !permit.StaleReads && !j.hasVanished(op.Seen[i])
+		return access{seen: op.Seen[i]}, isRead(op) && !op.Standby && !permit.StaleReads && !j.hasVanished(op.Seen[i]) &&
+			!j.followsUndoneLoss(op, i)
 	}
+}
+
+// followsUndoneLoss reports whether a read may lack a commit to its list i that one forced failover gave up, and that
+// came back when a second one gave up the reader's host.
+func (j *judge) followsUndoneLoss(read workload.Op, i int) bool {
+	_, permitted := j.permitFor(read)
+	return permitted && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
+		return w.Keys[i] == read.Keys[i] && w.Host != read.Host && j.final.Has(w.ID) &&
+			j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i] &&
+			slices.ContainsFunc(j.Permits, func(p Permit) bool {
+				return (p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until)) && p.Until.Before(read.End)
+			})
+	})
 }
 
 // isRead reports whether a transaction has read its lists without changing them.

@@ -261,10 +261,13 @@ func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
 	drillStuck := p.GetDrill().GetTrouble() != "" && time.Since(c.Repaired) > operatorDelay
 	for _, h := range c.Lab.Pair.AllHosts() {
 		state, _ := sample{Pair: p}.findHost(h.Name)
-		if isEarlier(h.Name) && (drillStuck || strings.Contains(state.GetReport().GetComplaint(), "Error 1201")) {
+		torn := strings.Contains(state.GetReport().GetComplaint(), "Error 1201")
+		if isEarlier(h.Name) && (drillStuck || torn) {
 			c.Logf("upgrade the agent on %s", h.Name)
 			c.Lab.SetPrograms(h.Name, "")
-			h.RestartAgent()
+			if h.RestartAgent(); torn { // the file is repaired before a start
+				c.stopServer(h)
+			}
 		}
 	}
 }

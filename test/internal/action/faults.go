@@ -179,9 +179,7 @@ func processFaults() []Action {
 			Start: tryOnHosts((*fleet.Host).StopDatabaseMain), Repair: thaw,
 		},
 		{Name: "stop-server", Form: "%" + anyHost, Uses: partProcess, Can: hasServers, Start: func(c *Call) {
-			ctx, cancel := context.WithTimeout(c.Ctx, c.Scale(5*time.Second))
-			defer cancel()
-			c.Logf("error: %v", c.Host.StopServer(ctx)) // the agent may interfere
+			c.stopServer(c.Host)
 		}},
 		{
 			Name: "hold-replay", Form: "%" + anyStandby + " {1s|2s} {|crash@primary|crash@both|power-cut@primary/*}",
@@ -344,4 +342,10 @@ func stepClocks(c *Call, sign int64) {
 	for _, n := range c.Nodes {
 		c.Must(n.StepClock(step * time.Duration(sign)))
 	}
+}
+
+func (c *Call) stopServer(h *fleet.Host) {
+	ctx, cancel := context.WithTimeout(c.Ctx, c.Scale(5*time.Second))
+	defer cancel()
+	c.Logf("error: %v", h.StopServer(ctx)) // the agent may interfere
 }

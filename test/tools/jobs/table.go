@@ -101,7 +101,7 @@ var nightlyJobs = []job{
 	{"armed-cost", 70 * minute, once, "run e2e/movein -throughput -runs 230 -seconds 3"},
 
 	{"model", 50 * minute, once, "run sim/model"},
-	{"sim", 30 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \
+	{"sim", 50 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \
 		-run '^Test(Explore|Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'`},
 	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
 	{"whole", 30 * minute, once, "gotest ./test/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},

@@ -294,7 +294,6 @@ func TestBreakGlassAndStartingPrimary(t *testing.T) {
 		a.db.data = false // it never opens
 		a.boot()
 		w.run(5 * time.Second)
-		a.powerOff() // its last report is still fresh
 		w.heal("b", "w")
 		if w.run(5 * time.Second); w.record.Primary != "b" {
 			t.Errorf("the serving host was displaced: %s", w.summary())
@@ -323,9 +322,12 @@ func TestBreakGlassAfterMissedPolicy(t *testing.T) {
 // TestBreakGlassAndFrozenLeader delivers the primary's last report long after its power-off, in the same term.
 func TestBreakGlassAndFrozenLeader(t *testing.T) {
 	w := armedWorld(t)
+	w.setMode(t, pair.ModeManual) // or the mirror's queued reports would cause an ordinary failover
+	w.run(time.Second)
 	w.leadership.frozen = true
 	w.run(time.Second)
 	w.powerOffHosts("a")
+	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
 	w.run(5 * time.Second)
 	w.hosts["b"].step(hold.Override{})
 	w.run(10 * time.Second)

@@ -243,7 +243,7 @@ func TestBreakGlass(t *testing.T) {
 			from := w.now
 			w.cut("b", "w") // it learns of this from the partner
 			w.electLeader(0)
-			w.run(5 * time.Second)
+			w.run(8 * time.Second)
 			if gap := w.longestGap(from); w.record.Primary != "b" || gap > 50*time.Millisecond {
 				t.Errorf("after the witness's return: %s, longest time without a write %v", w.summary(), gap)
 			}
@@ -314,7 +314,7 @@ func TestBreakGlassAfterMissedPolicy(t *testing.T) {
 	w.run(5 * time.Second)
 	clear(w.cuts)
 	from := w.now
-	w.run(15 * time.Second)
+	w.run(30 * time.Second)
 	w.wantRoles(t, "b", "a")
 	w.wantGap(t, from, 300*time.Millisecond)
 }
@@ -351,7 +351,7 @@ func TestRelayedBreakGlass(t *testing.T) {
 	w.heal("b", "t")
 	w.waitFor(t, 3*time.Second, "t knows of it", func() bool { return w.hosts["t"].file.Override })
 	w.heal("t", "w")
-	w.run(15 * time.Second)
+	w.run(30 * time.Second)
 	w.wantRoles(t, "b", "a")
 }
 

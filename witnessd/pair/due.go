@@ -20,7 +20,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.ReleasedAt.Add(r.LongestLease),
 		w.idleSince.Add(r.Policy.PromoteTimeout),
 		w.agreedSince.Add(r.LongestLease),
-		w.trialSince.Add(trialTimeout), w.override.backlogUntil,
+		w.trialSince.Add(trialTimeout), w.override.nextCheck,
 		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepDeadline(r), w.drillDeadline(r), w.earliestFailback(r),
 		adoptionDue(r, w), w.downDue(r), w.idleSince.Add(r.Policy.Lease),
 		w.unservedSince(r).Add(r.Policy.RTO), w.rtoDeadline(r), w.risks[0].nextDeadline(), w.risks[1].nextDeadline(),

@@ -19,8 +19,8 @@ type Duplicate struct {
 }
 
 // challenge obtains proof that an incumbent still runs. A report alone is no proof, because it may have been
-// delayed in the network. The leader sends the instant at which it refused another incarnation, and the incumbent
-// echoes it.
+// delayed in the network. The leader sends the instant at which it refused another incarnation or learned of a break
+// glass, and the incumbent echoes it.
 type challenge struct{ sent, answered Instant }
 
 // trackChallenge records the echo in an admitted report. It must run before the report is stored.

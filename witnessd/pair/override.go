@@ -2,10 +2,16 @@ package pair
 
 import "fmt"
 
+// overrideChecks is how many checks in a row must find a break glass uncontested before it replaces the primary. They
+// are counted, not timed, because a leader that resumes after a stall has yet to read the members' reports.
+const overrideChecks = 3
+
 // overrideWatch is the latest break glass that this leader has learned of.
 type overrideWatch struct {
-	epoch        Epoch
-	backlogUntil Instant // reports that arrive earlier may have been queued since before it
+	epoch       Epoch
+	since       Instant // when the leader learned of it
+	nextCheck   Instant
+	uncontested int // checks in a row, up to overrideChecks
 }
 
 // overrideOf returns the report with the highest break-glass epoch (rule R18) that the record lacks, or nil.
@@ -38,27 +44,17 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	host, partner := rep.EpochPrimary, r.PeerOf(rep.EpochPrimary)
 	a := Adopt{Epoch: rep.Epoch + 1, Primary: host, Override: true, Cause: fmt.Sprintf(
 		"%s is primary: it served alone after an operator confirmed that %s was off", host, partner)}
-	// A fresh report may predate the power-off, because a stalled leader or relay delays reports for any time and in any
-	// order. So a report counts only if it is from this term, and arrives a heartbeat after the first of the break glass.
-	if w.override.epoch != rep.Epoch {
-		w.override = overrideWatch{epoch: rep.Epoch, backlogUntil: now.Add(r.Policy.Heartbeat)}
-	}
-	isRunning := func(h HostID) bool {
-		s := w.lastKnown(r, h)
-		return s.Report.TermHeard == w.Term && s.At >= w.override.backlogUntil
-	}
-	serving := isPrimaryInUse(&r, w.Host(&r, partner, now)) && isRunning(partner)
-	if host != r.Primary && !serving && (now < w.override.backlogUntil || w.mayYetOverrule(&r, now)) {
+	w.trackOverride(&r, &rep, now)
+	serving := w.contestsOverride(&r, partner, now) && w.ranSinceOverride(&r, partner)
+	if host != r.Primary && !serving && w.mayYetOverrule(&r, now) {
 		return w, nil
 	}
-	if r.Stage == StageReady && r.Primary == partner && serving {
+	if serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
 	}
-	// A host that has become a replica lacks everything since, so a mirror that is in use overrules it too.
-	mirrorInUse := w.Fresh(r, r.Mirror, now) && (r.Right == RightLeased || w.lastKnown(r, r.Mirror).Report.HearsPartner)
-	if r.Stage == StageReady && r.IsReplica(a.Primary) && mirrorInUse {
-		if !isRunning(r.Mirror) {
+	if !serving && w.contestsOverride(&r, r.Mirror, now) {
+		if !w.ranSinceOverride(&r, r.Mirror) {
 			return w, nil
 		}
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: %s has been replaced, and mirror %s is running; "+
@@ -76,7 +72,52 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 			return w, nil // after that, the primary is evidently running on its mirror's leases
 		}
 	}
+	if a.Primary == host && host != r.Primary && w.override.uncontested < overrideChecks {
+		return w, nil
+	}
 	return propose(r, w, a, 0, nil)
+}
+
+// trackOverride challenges the members that contest a break glass, and counts the checks at which none does.
+func (w *Watch) trackOverride(r *Record, rep *Report, now Instant) {
+	o, nextCheck := &w.override, now.Add(pollInterval(&r.Policy))
+	if o.epoch != rep.Epoch {
+		*o = overrideWatch{epoch: rep.Epoch, since: now, nextCheck: nextCheck}
+	}
+	if now >= o.nextCheck {
+		o.nextCheck, o.uncontested = nextCheck, min(o.uncontested+1, overrideChecks)
+	}
+	for i, m := range r.Members {
+		if !w.contestsOverride(r, m.Host, now) {
+			continue
+		}
+		o.uncontested = 0
+		w.challenges[i].sent = later(w.challenges[i].sent, o.since)
+	}
+}
+
+// contestsOverride reports whether a member's report shows the pair in use, despite an undecided break glass. The
+// mirror counts only against a host that has become a replica, and so lacks everything since.
+func (w *Watch) contestsOverride(r *Record, h HostID, now Instant) bool {
+	rep, v := overrideOf(*r, w), w.Host(r, h, now)
+	switch {
+	case rep == nil || rep.EpochPrimary == h || r.Stage != StageReady || w.Pending.MovesEpoch:
+		return false
+	case h == r.Primary:
+		return isPrimaryInUse(r, v)
+	}
+	return h == r.Mirror && r.IsReplica(rep.EpochPrimary) && v.Contact == Reporting &&
+		(r.Right == RightLeased || v.Current().HearsPartner)
+}
+
+// ranSinceOverride reports whether a member has answered a challenge since the leader learned of the break glass. A
+// fresh report is no proof, because a stalled leader or relay delays reports for any time and in any order.
+func (w *Watch) ranSinceOverride(r *Record, h HostID) bool {
+	if s := w.lastKnown(*r, h); s.Report.Incarnation == "" || w.isPresumedOff(r, h) {
+		// This agent does not support challenges, or must get no answer. A heartbeat outlasts most backlogs.
+		return s.Report.TermHeard == w.Term && s.At >= w.override.since.Add(r.Policy.Heartbeat)
+	}
+	return w.challengeOf(*r, h).answered >= w.override.since
 }
 
 // mayYetOverrule reports whether a member has yet to show if the pair is in use, which would overrule a break glass.

@@ -20,9 +20,10 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := formedLeader(t)
-			l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
+			l.sendReport("b", brokeGlass)
 			l.after(time.Second)
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Engine.Primary = false, true, true }, test.change)
+			l.tickFor(l.r.Policy.Lease)
 			l.wantEpoch(test.want, 1001)
 		})
 	}
@@ -32,10 +33,64 @@ func TestBreakGlassAgainstAStuckPrimary(t *testing.T) {
 func TestBreakGlassHeadsABacklog(t *testing.T) {
 	l := formedLeader(t)
 	l.after(time.Minute)
-	l.sendReport("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "b" })
+	l.sendReport("b", brokeGlass)
 	l.sendReport("a")
 	l.wantEpoch("a", 1)
 	l.after(time.Second)
 	l.sendReport("a")
 	l.wantEpoch("a", 1001)
+}
+
+func brokeGlass(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, r.Host }
+
+// echoing makes a report that of an agent that supports challenges, and has last received this one.
+func echoing(challenge pair.Instant) func(*pair.Report) {
+	return func(r *pair.Report) { r.Incarnation, r.Challenge = "boot", challenge }
+}
+
+// tickFor lets time pass on a leader that is not stalled.
+func (l *leader) tickFor(d time.Duration) {
+	for end := l.now.Add(d); l.now < end; l.tick() {
+		l.after(10 * ms)
+	}
+}
+
+// TestBreakGlassAndSlowBacklog reads the queued reports of a lost primary for much longer than a lease.
+func TestBreakGlassAndSlowBacklog(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("b", brokeGlass)
+	for range 20 {
+		l.tickFor(time.Second)
+		l.sendReport("a", echoing(0))
+	}
+	l.tickFor(2 * l.r.Policy.Lease)
+	l.wantEpoch("b", 1001)
+}
+
+// TestBreakGlassAndStalledLeader resumes a leader whose timers fire before it reads the running primary's reports.
+func TestBreakGlassAndStalledLeader(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("b", brokeGlass)
+	for range 5 {
+		l.after(time.Minute)
+		l.tickFor(time.Second)
+		l.sendReport("a", echoing(0))
+	}
+	l.wantEpoch("a", 1)
+	answer := l.confirmHeartbeat("a", l.now)
+	if answer.Mute || answer.Lease > 0 {
+		t.Fatalf("the primary needs the challenge, and must get no lease: %+v", answer)
+	}
+	l.sendReport("a", echoing(answer.Challenge))
+	l.wantEpoch("a", 1001)
+}
+
+// TestBreakGlassKeepsStoppedPrimaryClosed boots the exposed primary early. An answer would open its database.
+func TestBreakGlassKeepsStoppedPrimaryClosed(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("b", brokeGlass)
+	l.sendReport("a", echoing(0), func(r *pair.Report) { r.Serving = false })
+	if answer := l.confirmHeartbeat("a", l.now); !answer.Mute {
+		t.Fatalf("answered with %+v", answer)
+	}
 }

@@ -205,7 +205,7 @@ func TestOldBreakGlassOfAReplicaIsOverruled(t *testing.T) {
 	l := leaderWithSpare(t, "c")
 	l.after(4 * time.Second)
 	l.sendReport("b", withReplicaFields)
-	l.sendReport("c", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, "c" })
+	l.sendReport("c", brokeGlass)
 	l.wantEpoch("a", 1) // the mirror's report may be an old one
 	l.after(time.Second)
 	l.sendReport("b", withReplicaFields)

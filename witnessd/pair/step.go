@@ -231,7 +231,8 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 	case awaitsAdoption(r, w):
 		a.Mute, a.Refused = true, ReasonRestored
 	case agentAhead(r, w) != "":
-		a.Mute, a.Refused = true, ReasonAhead
+		// R18: a member that contests a break glass needs the challenge, which a mute answer does not carry.
+		a.Mute, a.Refused = w.isPresumedOff(&r, e.Host) || !w.contestsOverride(&r, e.Host, e.Receipt), ReasonAhead
 	case w.isPresumedOff(&r, e.Host):
 		a.Mute, a.Refused = true, ReasonWithheld
 	case !e.AskLease && !isUninformedPrimary(r, w, e.Host):

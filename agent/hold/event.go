@@ -55,6 +55,8 @@ type WitnessLease struct {
 	Sent  Instant
 	Epoch Epoch
 	Lease time.Duration
+	// Challenge is echoed even so, or a primary whose state disk is full could not overrule a break glass (rule R18).
+	Challenge uint64
 }
 
 // Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.

@@ -332,6 +332,9 @@ func TestLeaseWithoutItsRecord(t *testing.T) {
 	if a.step(hold.WitnessLease{Sent: a.base.Add(400 * ms), Epoch: 1, Lease: lease}); a.fence.Until != before.Add(400*ms) {
 		t.Errorf("the lease was extended by %v, want 400ms", a.fence.Until.Sub(before))
 	}
+	if a.step(hold.WitnessLease{Sent: a.now, Epoch: 1, Challenge: 7}); a.s.Report(a.now).Challenge != 7 {
+		t.Error("the challenge is not echoed")
+	}
 	a.step(hold.Fenced{Why: "test"})
 	if a.step(hold.WitnessLease{Sent: a.now, Epoch: 1, Lease: lease}); hasAction[hold.Renew](a) {
 		t.Error("it opened a fenced database")

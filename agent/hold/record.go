@@ -63,6 +63,9 @@ func (s State) NextRevision(e WitnessResponse, now Instant) (File, bool) {
 // have been an order to step down.
 func (s *State) handleWitnessLease(e WitnessLease) {
 	s.revisionUnsaved = true
+	if e.Sent >= s.termSent {
+		s.claim.challenge = e.Challenge
+	}
 	if s.allowed && e.Epoch == s.File.Epoch && e.Lease > 0 {
 		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
 	}

@@ -72,7 +72,7 @@ func (r *Run) listHandovers() (list []handover) {
 // permitHandover covers the commits that the new primary was not known to have.
 func (r *Run) permitHandover(why string, h handover) check.Permit {
 	has, _ := r.findProgress(h.after.GetPrimary(), h.after.asked)
-	return check.Permit{Why: why, From: has, Until: h.after.answered}
+	return check.Permit{Why: why, From: has, Until: h.after.answered, Primary: h.after.GetPrimary()}
 }
 
 // listPermits returns the permits of the actions, and those of the pair's settings.

@@ -56,7 +56,7 @@ func (s *script) loseThree(permitted bool) {
 
 // readAfterLossOf12 permits the loss of a's last commit, and then of all that b does. The copies keep that commit.
 func (s *script) readAfterLossOf12(seen int64) {
-	s.Permits = []Permit{{From: at(1150), Until: at(1250)}, {From: at(1250), Until: at(1350)}}
+	s.Permits = []Permit{{From: at(1150), Until: at(1250), Primary: "b"}, {From: at(1250), Until: at(1350), Primary: "a"}}
 	s.send(workload.Read, "b", seen)
 }
 
@@ -161,6 +161,15 @@ func TestJudge(t *testing.T) {
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
 		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},
 		{"the same, older than the loss", "not linearizable", func(s *script) { s.readAfterLossOf12(10) }},
+		{"the same, on a host that the first did not promote", "not linearizable", func(s *script) {
+			s.readAfterLossOf12(11)
+			s.Permits[0].Primary = "a"
+		}},
+		{"the same, on a host that had the commit", "not linearizable", func(s *script) {
+			s.commit("b")
+			s.readAfterLossOf12(11)
+			s.Permits[1].Until = at(1450)
+		}},
 		{"aborted read", "not committed", func(s *script) { s.send(workload.Rollback, "a", 12); s.send(workload.Read, "a", 13) }},
 		{"waiting commit is read and vanishes", "not committed", func(s *script) { unansweredRead(s, 0) }},
 		{"the same after a restart", "", func(s *script) { unansweredRead(s, 2000) }},

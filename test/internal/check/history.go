@@ -41,6 +41,8 @@ type Permit struct {
 	Why   string    `json:"why"`
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
+	// Primary is the new primary, if the period ends with a change of primary.
+	Primary string `json:"primary,omitempty"`
 	// Unstated is set if the product cannot know of the loss, as when the only copy is destroyed.
 	Unstated bool `json:"unstated,omitempty"`
 	// StaleReads is set if the primary may have opened on older data.

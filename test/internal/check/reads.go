@@ -74,12 +74,20 @@ func (j *judge) accessOf(op workload.Op, i int) (access, bool) {
 // followsUndoneLoss reports whether a read may lack a commit to its list i that one forced failover gave up, and that
 // came back when a second one gave up the reader's host.
 func (j *judge) followsUndoneLoss(read workload.Op, i int) bool {
-	_, permitted := j.permitFor(read)
-	return permitted && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
+	givenUp := slices.ContainsFunc(j.Permits, func(p Permit) bool {
+		return p.covers(read) && p.Primary != "" && p.Primary != read.Host
+	})
+	return givenUp && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
 		return w.Keys[i] == read.Keys[i] && w.Host != read.Host && j.final.Has(w.ID) &&
 			j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i] &&
 			slices.ContainsFunc(j.Permits, func(p Permit) bool {
-				return (p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until)) && p.Until.Before(read.End)
+				return p.Primary == read.Host && p.Until.Before(read.End) &&
+					(p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until))
+			}) &&
+			// A commit that was kept shows that the reader's host had all earlier ones.
+			!slices.ContainsFunc(j.ops, func(c workload.Op) bool {
+				return c.Host == read.Host && c.IsAcknowledged() && j.final.Has(c.ID) &&
+					c.Start.After(w.End) && c.End.Before(read.Start)
 			})
 	})
 }

@@ -379,7 +379,7 @@ func drillAbortReason(r Record, w Watch) *Refusal {
 	moves := d.Step == DrillAway || d.Step == DrillHome
 	switch {
 	case r.Mode != ModeAutomatic:
-		return refuse(ReasonNotAutomatic, "", "mode is now %v", r.Mode)
+		return refuse(ReasonNotAutomatic, "", "automatic failover was switched off")
 	case r.Epoch == d.Epoch:
 	case !moves || r.Epoch != d.Epoch+1 || (r.Primary == d.Home) != (d.Step == DrillHome):
 		return refuse(ReasonStaleEpoch, "", "%s became primary of epoch %d, which was not part of the drill", r.Primary,

@@ -178,7 +178,7 @@ func TestDrillGivenUp(t *testing.T) {
 		{"stopped by a person", func(l *leader) { l.mustSubmit(pair.StopDrillRequest{By: "ops"}) }, "stopped by ops",
 			pair.ReasonAborted},
 		{"paused", func(l *leader) { l.mustSubmit(pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}}) },
-			"mode is now manual", pair.ReasonNotAutomatic},
+			"automatic failover was switched off", pair.ReasonNotAutomatic},
 		{"writer lost", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Drill.Drill, r.Drill.Trouble = l.r.Drill.ID, "the agent was restarted" })
 		}, "the agent was restarted", pair.ReasonDrillPart},

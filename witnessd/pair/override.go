@@ -87,6 +87,9 @@ func (w *Watch) trackOverride(r *Record, rep *Report, now Instant) {
 	if now >= o.nextCheck {
 		o.nextCheck, o.uncontested = nextCheck, min(o.uncontested+1, overrideChecks)
 	}
+	if w.awaitsMember(r, now) {
+		o.uncontested = 0
+	}
 	for i, m := range r.Members {
 		if !w.contestsOverride(r, m.Host, now) {
 			continue
@@ -122,13 +125,18 @@ func (w *Watch) ranSinceOverride(r *Record, h HostID) bool {
 
 // mayYetOverrule reports whether a member has yet to show if the pair is in use, which would overrule a break glass.
 func (w *Watch) mayYetOverrule(r *Record, now Instant) bool {
+	return w.awaitsMember(r, now) || !w.areMembersCurrent(r, now) || w.contestsOverride(r, r.Primary, now)
+}
+
+// awaitsMember reports whether a member may be in use, but has had no time to report that.
+func (w *Watch) awaitsMember(r *Record, now Instant) bool {
 	primary, mirror := w.Host(r, r.Primary, now), w.Host(r, r.Mirror, now)
 	rep := primary.Current()
-	// An exposed primary keeps running while its agent restarts, but the first reports do not show that.
-	restarted := r.Right == RightSole && rep.Epoch == r.Epoch && !rep.Sole && !rep.Engine.Primary &&
-		now < w.idleSince.Add(r.Policy.PromoteTimeout)
-	return primary.Contact == Awaited || mirror.Contact == Awaited || !w.areMembersCurrent(r, now) ||
-		r.Stage == StageReady && (isPrimaryInUse(r, primary) || restarted)
+	// An exposed primary keeps running while its agent restarts, but the first reports do not show that. A
+	// restart procedure stops it only briefly.
+	restarted := r.Right == RightSole && rep.Epoch == r.Epoch && !rep.Engine.Primary &&
+		(!rep.Sole || r.RestartOf(r.Primary) != "") && now < w.idleSince.Add(r.Policy.PromoteTimeout)
+	return primary.Contact == Awaited || mirror.Contact == Awaited || r.Stage == StageReady && restarted
 }
 
 // isPrimaryInUse reports whether a report shows a primary in use. One that runs without its mirror is so even while

@@ -94,3 +94,39 @@ func TestBreakGlassKeepsStoppedPrimaryClosed(t *testing.T) {
 		t.Fatalf("answered with %+v", answer)
 	}
 }
+
+// TestBreakGlassAndStalledNewLeader stalls the leader while the primary's first report is not due yet.
+func TestBreakGlassAndStalledNewLeader(t *testing.T) {
+	l := formedLeader(t)
+	l.w = pair.NewWatchWithInterval(l.r, l.term, l.now, 10*time.Second)
+	l.sendReport("b", brokeGlass)
+	l.tickFor(5 * time.Second)
+	l.after(time.Minute)
+	l.tick()
+	l.wantEpoch("a", 1)
+}
+
+// TestSecondBreakGlassNeedsANewEcho reverts b during its first break glass, so that the second has the same epoch.
+func TestSecondBreakGlassNeedsANewEcho(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("a", echoing(0))
+	l.sendReport("b", brokeGlass)
+	l.sendReport("b")
+	l.sendReport("a", echoing(l.confirmHeartbeat("a", l.now).Challenge))
+	l.after(time.Second)
+	l.sendReport("b", brokeGlass)
+	l.tickFor(2 * l.r.Policy.Lease)
+	l.wantEpoch("b", 1001)
+}
+
+func TestBreakGlassWaitsForARestart(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("b", brokeGlass)
+	l.r.Procedure = &pair.Procedure{Kind: pair.KindRestart, Step: pair.StepRestart, Target: "a", Run: "1"}
+	for range 10 {
+		l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole = false, true })
+		l.tickFor(time.Second)
+	}
+	l.sendReport("a")
+	l.wantEpoch("a", 1001)
+}

@@ -328,6 +328,7 @@ func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
 	if rep := overrideOf(r, &w); rep != nil && r.Stage != StageRemoved {
 		return decideOverride(r, w, *rep, now)
 	}
+	w.override = overrideWatch{} // a reverted host may break glass again, with the same epoch
 	if why := agentAhead(r, w); why != "" {
 		return noteSuspended(r, w, why)
 	}

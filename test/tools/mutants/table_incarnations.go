@@ -43,7 +43,7 @@ func incarnationMutants() []mutant {
 			oneEdit("witnessd/pair/override.go", "mirror.Contact == Awaited", "mirror.Contact == Awaited && false"),
 			[]command{scenario("TestOldBreakGlassAndNewLeader")}},
 		{"break-glass-beats-restarted-agent", "R18", "A primary that reports no database has none running.",
-			oneEdit("witnessd/pair/override.go", "|| restarted)", "|| restarted && false)"),
+			oneEdit("witnessd/pair/override.go", "&& restarted", "&& restarted && false"),
 			[]command{scenario("TestOldBreakGlassAndNewLeader")}},
 		{"override-not-relayed", "R18", "The overriding host notifies the witness itself.",
 			oneEdit(partnerFile, "mirror, msg.Override, now", "mirror, false, now"), breakGlass},

@@ -50,12 +50,13 @@ type WitnessResponse struct {
 	Marks  lineage.Marks
 }
 
-// WitnessLease is only the lease of a WitnessResponse whose revision is still being saved; see [State.NextRevision].
+// WitnessLease is the lease and the challenge of a WitnessResponse whose revision is still being saved; see
+// [State.NextRevision].
 type WitnessLease struct {
 	Sent  Instant
 	Epoch Epoch
 	Lease time.Duration
-	// Challenge is echoed even so, or a primary whose state disk is full could not overrule a break glass (rule R18).
+	// Challenge is echoed at once, or a primary whose state disk is full could not overrule a break glass (rule R18).
 	Challenge uint64
 }
 

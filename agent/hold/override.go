@@ -57,8 +57,8 @@ func (s *State) OverrideHosts() []string {
 	return hosts
 }
 
-// scheduleOverride accepts a break glass. The override starts only after the partner's last report is too old to
-// overrule it. A running witness would otherwise conclude that the partner is up.
+// scheduleOverride accepts a break glass. The override starts only after the partner's last report has expired, so
+// that a running witness no longer counts the partner as in use.
 func (s *State) scheduleOverride(now Instant) {
 	if !s.isOverridden() && s.overrideAt == 0 && s.OverrideRefusal(now) == "" {
 		s.overrideAt = now.Add(s.File.Longest + s.File.Timing.Heartbeat)

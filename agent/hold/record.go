@@ -59,8 +59,8 @@ func (s State) NextRevision(e WitnessResponse, now Instant) (File, bool) {
 	return next.File, next.File == s.File
 }
 
-// handleWitnessLease extends the lease of a primary that serves. It opens nothing, because the rest of the response may
-// have been an order to step down.
+// handleWitnessLease stores the challenge, and extends the lease of a primary that serves. It opens nothing, because
+// the rest of the response may have been an order to step down.
 func (s *State) handleWitnessLease(e WitnessLease) {
 	s.revisionUnsaved = true
 	if e.Sent >= s.termSent {

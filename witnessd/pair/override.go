@@ -10,8 +10,8 @@ const overrideChecks = 3
 type overrideWatch struct {
 	epoch       Epoch
 	since       Instant // when the leader learned of it
-	nextCheck   Instant
-	uncontested int // checks in a row, up to overrideChecks
+	nextCheck   Instant // checks are one pollInterval apart
+	uncontested int     // checks in a row, up to overrideChecks
 }
 
 // overrideOf returns the report with the highest break-glass epoch (rule R18) that the record lacks, or nil.
@@ -52,8 +52,7 @@ func decideOverride(r Record, w Watch, rep Report, now Instant) (Watch, []Action
 	if serving {
 		a.Primary, a.Cause = partner, fmt.Sprintf("%s stays primary: it is running, although an operator on %s stated "+
 			"that it was off; what %[2]s committed alone is saved there when it rejoins", partner, host)
-	}
-	if !serving && w.contestsOverride(&r, r.Mirror, now) {
+	} else if w.contestsOverride(&r, r.Mirror, now) {
 		if !w.ranSinceOverride(&r, r.Mirror) {
 			return w, nil
 		}
@@ -100,7 +99,7 @@ func (w *Watch) trackOverride(r *Record, rep *Report, now Instant) {
 }
 
 // contestsOverride reports whether a member's report shows the pair in use, despite an undecided break glass. The
-// mirror counts only against a host that has become a replica, and so lacks everything since.
+// mirror counts only against a host that has become a replica, and so lacks all commits since it was replaced.
 func (w *Watch) contestsOverride(r *Record, h HostID, now Instant) bool {
 	rep, v := overrideOf(*r, w), w.Host(r, h, now)
 	switch {
@@ -117,7 +116,7 @@ func (w *Watch) contestsOverride(r *Record, h HostID, now Instant) bool {
 // fresh report is no proof, because a stalled leader or relay delays reports for any time and in any order.
 func (w *Watch) ranSinceOverride(r *Record, h HostID) bool {
 	if s := w.lastKnown(*r, h); s.Report.Incarnation == "" || w.isPresumedOff(r, h) {
-		// This agent does not support challenges, or must get no answer. A heartbeat outlasts most backlogs.
+		// This agent does not support challenges, or gets no answer (rule R21). A heartbeat outlasts most backlogs.
 		return s.Report.TermHeard == w.Term && s.At >= w.override.since.Add(r.Policy.Heartbeat)
 	}
 	return w.challengeOf(*r, h).answered >= w.override.since

@@ -2145,8 +2145,8 @@ type PairAnswer struct {
 	IncumbentAge *durationpb.Duration `protobuf:"bytes,40,opt,name=incumbent_age,json=incumbentAge,proto3" json:"incumbent_age,omitempty"`
 	// The incarnation for which the witness reserves the partner's name; empty: none.
 	PartnerIncarnation string `protobuf:"bytes,41,opt,name=partner_incarnation,json=partnerIncarnation,proto3" json:"partner_incarnation,omitempty"`
-	// For the host to repeat in its reports, as proof that it still runs while another machine claims its name; zero:
-	// none.
+	// For the host to repeat in its reports, as proof that it still runs while another machine claims its name or a
+	// break glass is undecided; zero: none.
 	Challenge uint64 `protobuf:"varint,42,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	// All hosts of a pair that has replicas. Primary and mirror count as spares. A replica's partner is the primary.
 	Hosts []*Replica `protobuf:"bytes,43,rep,name=hosts,proto3" json:"hosts,omitempty"`

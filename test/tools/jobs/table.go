@@ -40,6 +40,7 @@ const (
 	explore = `run e2e/explore -engine $ENGINE -slack $SLACK -results "$OUT.jsonl" -logs "$OUT-logs" `
 	sweep   = `run e2e/sweep -engine $ENGINE -slack $SLACK -logs "$OUT-logs" `
 	layouts = `run e2e/layouts -engine $ENGINE -slack $SLACK -seed $SEED -results "$OUT.jsonl" -logs "$OUT-logs" `
+	sim     = "gotest ./test/protocol -v -first $SEED -seeds 10000 -run "
 	e2e     = "run tools/gotest -tier e2e "
 	long    = "run tools/gotest -tier long "
 	minute  = time.Minute
@@ -101,8 +102,8 @@ var nightlyJobs = []job{
 	{"armed-cost", 70 * minute, once, "run e2e/movein -throughput -runs 230 -seconds 3"},
 
 	{"model", 50 * minute, once, "run sim/model"},
-	{"sim", 50 * minute, once, `gotest ./test/protocol -v -first $SEED -seeds 10000 \
-		-run '^Test(Explore|Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'`},
+	{"sim", 60 * minute, once, sim + "'^TestExplore$'"},
+	{"sim-focused", 60 * minute, once, sim + "'^Test(Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'"},
 	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
 	{"whole", 30 * minute, once, "gotest ./test/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},
 	{"histories", 15 * minute, once, `gotest ./witnessd -run TestHistories -histories 200 -history-seed $SEED

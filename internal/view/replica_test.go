@@ -169,6 +169,8 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	expect(p, blocked)
 	mirror.LacksMark, mirror.Engine.NotPromotable = false, "it was rolled back"
 	expect(p, blocked)
+	primary.Engine.Position, mirror.Engine.Position = 616, 975
+	expect(p, "db2 reports more data than db1, so accept no loss on db1; fix what keeps db2 from being promoted: it was")
 	p.Hosts[1].Fresh = false
 	expect(p, "bring db2 back")
 	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE

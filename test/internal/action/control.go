@@ -244,7 +244,9 @@ func operate(c *Call) {
 			c.Ctl("pair failover sales --to %s --force --epoch %d --accept-loss", best.GetHost(), p.GetEpoch())
 		}
 	default:
-		c.deleteMetadata(p.GetPrimary(), view.FailoverRemedy(p))
+		for _, host := range []string{p.GetPrimary(), p.GetMirror()} {
+			c.deleteMetadata(host, view.FailoverRemedy(p))
+		}
 	}
 }
 

@@ -61,6 +61,10 @@ func pairSteps(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) []NextSt
 	case c.GetService() == serviceSplit:
 		return []NextStep{agentStep(p, c.GetSecondWriter(), "status", "cut clients off from "+c.GetSecondWriter()+
 			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")}
+	case slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool {
+		return h.GetReport().GetOverride() && h.GetReport().GetEpoch() > p.GetEpoch()
+	}):
+		return []NextStep{waitStep(p, "wait until the witness has recorded the break glass, and start no host meanwhile")}
 	case c.GetReason() == "AGENT_AHEAD_OF_RECORD":
 		return []NextStep{{Command: "witnessctl status", Text: "leave the databases alone; check that these nodes are " +
 			"the current witness, and follow docs/guides/recovery.md, After a recovery or a restore"}}

@@ -178,6 +178,15 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	expect(p, "fix what keeps db1 from starting: it has rebooted; but if db1 has lost data, db2 may have more")
 }
 
+func TestAdviceAfterBreakGlass(t *testing.T) {
+	p := nodetest.Pair("sales")
+	mirror := p.GetHosts()[1].GetReport()
+	p.FailoverReady, p.Hosts[0].Fresh, mirror.Override, mirror.Epoch = false, false, true, 2000001
+	if got := view.FailoverRemedy(p); !strings.Contains(got, "recorded the break glass") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestConnectionStringWithReplicas(t *testing.T) {
 	p := withReplicas()
 	p.Replicas[1].Replica.Member.ServiceAddress, p.Replicas[2].Replica.Member.ServiceAddress = "", "db5:5433"

@@ -35,7 +35,9 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	}
 	lost, open := estimateLossAt(r, w, now)
 	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
-	if w.keepsCommits(r, &w.lastKnown(r, r.Mirror).Report, now) {
+	if why := agentAhead(r, w); why != "" {
+		e.Loss = DurationEstimate{Open: why}
+	} else if w.keepsCommits(r, &w.lastKnown(r, r.Mirror).Report, now) {
 		e.Loss.Open = fmt.Sprintf("%s lacks everything that %s has committed since the two diverged", r.Mirror, r.Primary)
 	} else if lost == 0 && open == certain {
 		e.Loss.Open = w.mirrorDoubt(r, now)
@@ -176,6 +178,9 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return 0, noPrimaryReport
 	case r.Policy.Strict:
 		return 0, lagNotReported // commits wait even for a new mirror that lacks earlier ones
+	case p.Report.Engine.Commits == "held" &&
+		(m.Timeline != p.Report.Engine.Timeline || m.Position < p.heldFrom || !m.Following && !w.epochReleased(r)):
+		return 0, lagNotReported // the mirror may lack what was committed before commits were held
 	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
 		return 0, w.doubtAboutMirror(&r)
 	case p.Report.Engine.Commits == "held":

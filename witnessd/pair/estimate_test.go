@@ -59,6 +59,8 @@ func TestEstimate(t *testing.T) {
 			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
 			l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })
 		}, 0, 0, [2]string{"the pair is paused", ""}},
+		{"a break glass is undecided", func(l *leader) { l.sendReport("b", brokeGlass) },
+			0, 0, [2]string{"break glass on b", "break glass on b"}},
 		{"a new leader, and the primary is silent", func(l *leader) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.startTerm()
@@ -104,6 +106,25 @@ func TestLossNeedsAFreshReport(t *testing.T) {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
 		})
+	}
+}
+
+// TestHeldCommitsProveNoEarlierOnes promotes an exposed primary again, which holds commits from position 100 on.
+func TestHeldCommitsProveNoEarlierOnes(t *testing.T) {
+	l := formedLeader(t)
+	for _, position := range []uint64{100, 200} {
+		l.sendReport("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Position = "held", position })
+	}
+	for _, mirror := range []struct {
+		timeline, position uint64
+		following, zero    bool
+	}{{0, 99, true, false}, {1, 100, true, false}, {0, 100, false, false}, {0, 100, true, true}} {
+		l.sendReport("b", func(r *pair.Report) {
+			r.Engine.Timeline, r.Engine.Position, r.Engine.Following = mirror.timeline, mirror.position, mirror.following
+		})
+		if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; (got == pair.DurationEstimate{}) != mirror.zero {
+			t.Errorf("mirror %+v: got %+v", mirror, got)
+		}
 	}
 }
 

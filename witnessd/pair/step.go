@@ -90,6 +90,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
 	latest.trackReplication(seen.replicatedAt)
+	latest.trackHeld(seen)
 	latest.trackOlderNote(seen.olderNoted)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest
@@ -188,6 +189,9 @@ func agentAhead(r Record, w Watch) string {
 		s := w.reportAt(i)
 		if !s.Heard {
 			continue
+		}
+		if s.Report.Epoch > r.Epoch && s.Report.Override && r.hasHost(s.Report.EpochPrimary) {
+			return fmt.Sprintf("the witness has yet to record a break glass on %s", s.Report.EpochPrimary)
 		}
 		if s.Report.Epoch > r.Epoch || s.Report.Revision > r.Revision {
 			return fmt.Sprintf("%s remembers epoch %d revision %v, the record holds epoch %d revision %v",

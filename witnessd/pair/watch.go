@@ -18,6 +18,7 @@ type LastReport struct {
 	nudgedAt Instant // when that report was last requested
 
 	replicatedAt Instant // of the last report in which the host replicated; for display only
+	heldFrom     uint64  // a primary's position when it first reported that commits wait; for estimates only
 	olderNoted   Epoch   // in which olderDue has returned a note about this host; 0: none since it last replicated
 }
 
@@ -25,6 +26,19 @@ type LastReport struct {
 func (s *LastReport) trackReplication(previous Instant) {
 	if s.replicatedAt = previous; s.Report.Engine.Following && s.Report.HearsPartner {
 		s.replicatedAt = s.At
+	}
+}
+
+// trackHeld sets heldFrom. A promotion holds commits however far the mirror is behind, so each epoch or run
+// starts over.
+func (s *LastReport) trackHeld(previous *LastReport) {
+	if s.Report.Engine.Commits != "held" {
+		return
+	}
+	s.heldFrom = s.Report.Engine.Position
+	if was := &previous.Report; was.Engine.Commits == "held" && was.Epoch == s.Report.Epoch &&
+		was.Engine.Run == s.Report.Engine.Run {
+		s.heldFrom = previous.heldFrom
 	}
 }
 

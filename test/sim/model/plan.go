@@ -100,6 +100,7 @@ var ignoredFields = map[string]bool{
 	"Report.Address": true, "Watch.duplicates": true, "replicaWatch.duplicate": true,
 	"Watch.refusedAt": true, "replicaWatch.refusedAt": true, // only predictions read these
 	lastReportType + ".replicatedAt": true, // for display
+	lastReportType + ".heldFrom":     true, // for estimates
 	"Report.Urgent":                  true, // no host announces a long interval here
 	// Only the condition reads these.
 	"Watch.epochSince": true, "Policy.Sites": true,

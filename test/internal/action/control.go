@@ -256,7 +256,7 @@ func operate(c *Call) {
 func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
 	isEarlier := func(machine string) bool { return c.Lab.Program(machine, "") == c.Config.Release }
 	if c.Config.Engine == "mariadb" && (isEarlier(c.Lab.Nodes[0].ID) || isEarlier(p.GetPrimary())) &&
-		p.GetFailoverBlocked().GetReason() == "PRIMARY_DATA_NOT_USABLE" {
+		strings.Contains(p.GetFailoverBlocked().GetDetail(), "nothing was touched") { // the reason is just "forming"
 		c.Logf("upgrade all nodes and agents")
 		upgradeInTurn(c)
 	}

@@ -160,6 +160,9 @@ func blockedPrimarySteps(p *witnessv1.Pair) []NextStep {
 	e, standby := primary.GetReport().GetEngine(), m.GetReport().GetEngine()
 	blocked := primary.GetFresh() && !e.GetRunning() && e.GetNotPromotable() != ""
 	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && standby.GetNotPromotable() != ""
+	// A former primary's abandoned commits raise its position, but the ranking still has it behind.
+	mirrorAhead := standby.GetPosition() > e.GetPosition() && standby.GetSystemId() == e.GetSystemId() &&
+		!isOlder(p, p.GetMirror()) && findCopy(p, p.GetMirror()).GetBehind() == ""
 	fix := agentStep(p, p.GetPrimary(), "doctor",
 		fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable()))
 	switch best := bestStandby(p); {
@@ -168,13 +171,16 @@ func blockedPrimarySteps(p *witnessv1.Pair) []NextStep {
 		fix.Text += fmt.Sprintf("; but if %s has lost data, %s may have more", p.GetPrimary(), best)
 		return []NextStep{fix, dryRunStep(p, best, "before you give up any data"),
 			{Text: "promote " + best + ", and give up whatever it lacks", Command: forceCommand(p, best), Loses: true}}
-	case mirrorUnfit && !isOlder(p, p.GetMirror()) && standby.GetPosition() > e.GetPosition() && e.GetPosition() > 0:
+	case mirrorUnfit && mirrorAhead && e.GetPosition() > 0:
 		// The primary's own remedy may be to accept a loss, which would open it on the lesser data.
 		return []NextStep{agentStep(p, p.GetMirror(), "doctor", fmt.Sprintf(
 			"%s reports more data than %s, so accept no loss on %[2]s; fix what keeps %[1]s from being promoted: %[3]s",
 			p.GetMirror(), p.GetPrimary(), standby.GetNotPromotable()))}
 	case mirrorUnfit:
 		fix.Text = p.GetMirror() + " cannot take over, so " + fix.Text
+		if mirrorAhead { // the primary's position is unknown
+			fix.Text += "; but " + p.GetMirror() + " may have more"
+		}
 		return []NextStep{fix}
 	}
 	return nil

@@ -171,6 +171,10 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	expect(p, blocked)
 	primary.Engine.Position, mirror.Engine.Position = 616, 975
 	expect(p, "db2 reports more data than db1, so accept no loss on db1; fix what keeps db2 from being promoted: it was")
+	primary.Engine.Position = 0
+	expect(p, blocked+"; but db2 may have more")
+	primary.Engine.Position, p.Copies = 616, []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Behind: "db1"}}
+	expect(p, blocked)
 	p.Hosts[1].Fresh = false
 	expect(p, "bring db2 back")
 	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE

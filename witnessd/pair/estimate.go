@@ -36,7 +36,7 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	lost, open := estimateLossAt(r, w, now)
 	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
 	if why := agentAhead(r, w); why != "" {
-		e.Loss = DurationEstimate{Open: why}
+		e.Loss.Open = why
 	} else if w.keepsCommits(r, &w.lastKnown(r, r.Mirror).Report, now) {
 		e.Loss.Open = fmt.Sprintf("%s lacks everything that %s has committed since the two diverged", r.Mirror, r.Primary)
 	} else if lost == 0 && open == certain {
@@ -178,8 +178,7 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return 0, noPrimaryReport
 	case r.Policy.Strict:
 		return 0, lagNotReported // commits wait even for a new mirror that lacks earlier ones
-	case p.Report.Engine.Commits == "held" &&
-		(m.Timeline != p.Report.Engine.Timeline || m.Position < p.heldFrom || !m.Following && !w.epochReleased(r)):
+	case p.Report.Engine.Commits == "held" && (p.heldBeyond(&m) || !m.Following && !w.epochReleased(r)):
 		return 0, lagNotReported // the mirror may lack what was committed before commits were held
 	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
 		return 0, w.doubtAboutMirror(&r)
@@ -193,6 +192,13 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return p.Report.Engine.Lacks, staleMark // the primary counts from what the mirror had before its restart
 	}
 	return p.Report.Engine.Lacks, certain
+}
+
+// heldBeyond reports whether a primary began to hold commits at a position that its mirror has not reached. Engines
+// without a history may count positions differently on each host.
+func (s *LastReport) heldBeyond(mirror *Engine) bool {
+	e := &s.Report.Engine
+	return e.History != nil && (mirror.Timeline != e.Timeline || mirror.Position < s.heldFrom)
 }
 
 // estimateLossAt is estimateLoss with the age of the reports taken into account. A standalone primary keeps accepting

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -113,7 +114,9 @@ func TestLossNeedsAFreshReport(t *testing.T) {
 func TestHeldCommitsProveNoEarlierOnes(t *testing.T) {
 	l := formedLeader(t)
 	for _, position := range []uint64{100, 200} {
-		l.sendReport("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Position = "held", position })
+		l.sendReport("a", func(r *pair.Report) {
+			r.Engine.Commits, r.Engine.Position, r.Engine.History = "held", position, &lineage.History{}
+		})
 	}
 	for _, mirror := range []struct {
 		timeline, position uint64

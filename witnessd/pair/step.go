@@ -90,7 +90,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		Report: e.Report, At: e.Receipt, Heard: true, Slower: e.Slower, due: nextReportDue(&e.Report, e.Receipt),
 	}
 	latest.trackReplication(seen.replicatedAt)
-	latest.trackHeld(seen)
+	latest.trackHeld(seen, &r.Policy)
 	latest.trackOlderNote(seen.olderNoted)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest

@@ -30,14 +30,14 @@ func (s *LastReport) trackReplication(previous Instant) {
 }
 
 // trackHeld sets heldFrom. A promotion holds commits however far the mirror is behind, so each epoch or run
-// starts over.
-func (s *LastReport) trackHeld(previous *LastReport) {
+// starts over. So does a gap in the reports, which may hide commits made alone.
+func (s *LastReport) trackHeld(previous *LastReport, p *Policy) {
 	if s.Report.Engine.Commits != "held" {
 		return
 	}
 	s.heldFrom = s.Report.Engine.Position
 	if was := &previous.Report; was.Engine.Commits == "held" && was.Epoch == s.Report.Epoch &&
-		was.Engine.Run == s.Report.Engine.Run {
+		was.Engine.Run == s.Report.Engine.Run && was.Start == s.Report.Start && s.At <= previous.freshUntil(p) {
 		s.heldFrom = previous.heldFrom
 	}
 }

@@ -81,6 +81,9 @@ func (r *Run) listPermits() (permits []check.Permit) {
 		if c.Loss != nil {
 			permits = append(permits, c.Loss(c)...)
 		}
+		if c.Name == "read-only-disk" { // not a Loss, because it voids no marks
+			permits = append(permits, permitFailedSync(c)...)
+		}
 	}
 	for _, h := range r.listHandovers() {
 		host := h.after.GetPrimary()
@@ -122,6 +125,16 @@ func permitBreakGlass(c *Call) []check.Permit {
 		return nil
 	}
 	return c.permitCommits(has, c.returned, func(a fleet.Answer) bool { return a.Host != c.Host.Name })
+}
+
+// permitFailedSync covers the commits that an exposed primary was syncing when its file system failed. If ext4 aborts
+// its journal during an fdatasync, the call can return success for data that is lost.
+func permitFailedSync(c *Call) []check.Permit {
+	exposed := slices.ContainsFunc(c.listSamples(), func(s sample) bool {
+		return s.GetRight() == witnessv1.Right_RIGHT_SOLE && s.GetPrimary() == c.Host.Name &&
+			s.asked.Sub(c.began).Abs() < time.Second
+	})
+	return c.permitCommits(c.began, c.returned, func(a fleet.Answer) bool { return exposed && a.Host == c.Host.Name })
 }
 
 // permitCommits covers the matching commits of a period, whose loss the product cannot measure.

@@ -384,7 +384,7 @@ func TestBreakGlassAndNewLeader(t *testing.T) {
 	}
 	runScenarios(t, []scenario{
 		{"both report at once", play(0, 0, false)},
-		{"the primary reports later", play(0, 2*time.Second, false)},
+		{"the primary reports later", play(0, 4*time.Second, false)},
 		{"in a large fleet", play(15*time.Second, 2*time.Second, false)},
 		{"the primary's last report arrives after it is off", play(0, 2*time.Second, true)},
 	})
@@ -421,7 +421,7 @@ func TestOldBreakGlassAndNewLeader(t *testing.T) {
 		a.kernel = true
 		a.editReport = func(r *pair.Report) { r.Engine = pair.Engine{} } // its first health check is slow
 		a.restart()
-		w.run(time.Second)
+		w.run(7 * time.Second)
 		a.editReport = nil
 		w.waitFor(t, 5*time.Second, "it is recorded", func() bool { return w.record.Epoch > 1 })
 		w.wantRoles(t, "a", "b")
@@ -436,7 +436,7 @@ func TestOldBreakGlassAndNewLeader(t *testing.T) {
 		w.cut("c", "w")
 		reportFirst(w)
 		w.hosts["a"].crash()
-		w.run(time.Second)
+		w.run(3500 * time.Millisecond)
 		w.heal("c", "w")
 		if w.run(20 * time.Second); w.record.Primary == "b" || !w.primary().db.isOpen() {
 			t.Errorf("want a or c to accept writes: %s", w.summary())

@@ -194,11 +194,10 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 	return p.Report.Engine.Lacks, certain
 }
 
-// heldBeyond reports whether a primary began to hold commits at a position that its mirror has not reached. Engines
-// without a history may count positions differently on each host.
+// heldBeyond reports whether a primary began to hold commits at a position that its mirror has not reached. A
+// SQL Server primary may number the same data higher than its mirror, which errs toward an unknown loss.
 func (s *LastReport) heldBeyond(mirror *Engine) bool {
-	e := &s.Report.Engine
-	return e.History != nil && (mirror.Timeline != e.Timeline || mirror.Position < s.heldFrom)
+	return mirror.Timeline != s.Report.Engine.Timeline || mirror.Position < s.heldFrom
 }
 
 // estimateLossAt is estimateLoss with the age of the reports taken into account. A standalone primary keeps accepting

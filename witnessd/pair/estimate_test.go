@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -115,7 +114,7 @@ func TestHeldCommitsProveNoEarlierOnes(t *testing.T) {
 	l := formedLeader(t)
 	for _, position := range []uint64{100, 200} {
 		l.sendReport("a", func(r *pair.Report) {
-			r.Engine.Commits, r.Engine.Position, r.Engine.History = "held", position, &lineage.History{}
+			r.Engine.Commits, r.Engine.Position = "held", position
 		})
 	}
 	for _, mirror := range []struct {

@@ -14,15 +14,17 @@ type overrideWatch struct {
 	uncontested int     // checks in a row, up to overrideChecks
 }
 
+// lacksOverride reports whether a report shows a break glass, on one of the pair's hosts, that the record lacks.
+func (r *Record) lacksOverride(rep *Report) bool {
+	return rep.Override && rep.Epoch > r.Epoch && r.hasHost(rep.EpochPrimary)
+}
+
 // overrideOf returns the report with the highest break-glass epoch (rule R18) that the record lacks, or nil.
 // Either host may report that epoch.
 func overrideOf(r Record, w *Watch) *Report {
 	var best *Report
 	for i := range w.hostCount() {
-		s := w.reportAt(i)
-		rep := &s.Report
-		if rep.Override && rep.Epoch > r.Epoch && r.hasHost(rep.EpochPrimary) &&
-			(best == nil || rep.Epoch > best.Epoch) {
+		if rep := &w.reportAt(i).Report; r.lacksOverride(rep) && (best == nil || rep.Epoch > best.Epoch) {
 			best = rep
 		}
 	}

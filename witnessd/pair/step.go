@@ -190,7 +190,7 @@ func agentAhead(r Record, w Watch) string {
 		if !s.Heard {
 			continue
 		}
-		if s.Report.Epoch > r.Epoch && s.Report.Override && r.hasHost(s.Report.EpochPrimary) {
+		if r.lacksOverride(&s.Report) {
 			return fmt.Sprintf("the witness has yet to record a break glass on %s", s.Report.EpochPrimary)
 		}
 		if s.Report.Epoch > r.Epoch || s.Report.Revision > r.Revision {

@@ -61,9 +61,7 @@ func pairSteps(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) []NextSt
 	case c.GetService() == serviceSplit:
 		return []NextStep{agentStep(p, c.GetSecondWriter(), "status", "cut clients off from "+c.GetSecondWriter()+
 			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")}
-	case slices.ContainsFunc(p.GetHosts(), func(h *witnessv1.HostState) bool {
-		return h.GetReport().GetOverride() && h.GetReport().GetEpoch() > p.GetEpoch()
-	}):
+	case hasUnrecordedBreakGlass(p):
 		return []NextStep{waitStep(p, "wait until the witness has recorded the break glass, and start no host meanwhile")}
 	case c.GetReason() == "AGENT_AHEAD_OF_RECORD":
 		return []NextStep{{Command: "witnessctl status", Text: "leave the databases alone; check that these nodes are " +
@@ -95,6 +93,15 @@ func pairSteps(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) []NextSt
 		return nil
 	}
 	return append(mirrorSteps(p), exchangeSteps(p)...)
+}
+
+// hasUnrecordedBreakGlass reports whether the witness has yet to record a break glass. It never records that of a
+// host outside the pair.
+func hasUnrecordedBreakGlass(p *witnessv1.Pair) bool {
+	return slices.ContainsFunc(AllHosts(p), func(h *witnessv1.HostState) bool {
+		rep := h.GetReport()
+		return rep.GetOverride() && rep.GetEpoch() > p.GetEpoch() && findMember(p, rep.GetEpochPrimary()) != nil
+	})
 }
 
 func resumeStep(p *witnessv1.Pair) NextStep {

@@ -183,11 +183,16 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 }
 
 func TestAdviceAfterBreakGlass(t *testing.T) {
-	p := nodetest.Pair("sales")
-	mirror := p.GetHosts()[1].GetReport()
-	p.FailoverReady, p.Hosts[0].Fresh, mirror.Override, mirror.Epoch = false, false, true, 2000001
-	if got := view.FailoverRemedy(p); !strings.Contains(got, "recorded the break glass") {
-		t.Errorf("got %q", got)
+	for _, reporter := range []int{1, 2} { // the mirror and a replica
+		p := withReplicas()
+		host := view.AllHosts(p)[reporter]
+		p.FailoverReady, p.Hosts[0].Fresh, host.Report.Override, host.Report.Epoch = false, false, true, 2000001
+		for primary, waits := range map[string]bool{host.GetHost(): true, "removed": false} {
+			host.Report.EpochPrimary = primary
+			if got := view.FailoverRemedy(p); strings.Contains(got, "recorded the break glass") != waits {
+				t.Errorf("%s reports a break glass on %s: got %q", host.GetHost(), primary, got)
+			}
+		}
 	}
 }
 

@@ -203,8 +203,8 @@ func (r *Run) listLeftovers(p *witnessv1.Pair) (commands []string) {
 // operatorDelay lets every host report its data before the operator compares the copies.
 const operatorDelay = 8 * time.Second
 
-// operate does what docs/operations.md asks of an operator. It accepts a loss only after a revert, because the pair
-// must recover from every other fault by itself.
+// operate does what docs/operations.md asks of an operator. It accepts a loss only after a revert or a failed forced
+// promotion, because the pair must recover from every other fault by itself.
 func operate(c *Call) {
 	p := c.Seen()
 	if c.removed.Load() {
@@ -221,7 +221,8 @@ func operate(c *Call) {
 		c.Retry("the pair is strict again", func() error { c.Ctl("pair set sales --strict"); return c.Err })
 		return
 	}
-	if !c.hasRun("revert") || time.Since(c.Repaired) < operatorDelay || p.GetProcedure() != nil ||
+	mayRefuse := c.mayRefuseToOpen(p.GetPrimary())
+	if !c.hasRun("revert") && !mayRefuse || time.Since(c.Repaired) < operatorDelay || p.GetProcedure() != nil ||
 		len(p.GetCopies()) == 0 {
 		return
 	}
@@ -233,9 +234,7 @@ func operate(c *Call) {
 		}
 	}
 	switch {
-	case advised != "" && slices.ContainsFunc(c.calls, func(other *Call) bool {
-		return other.reverted != nil && other.Host.Name == p.GetPrimary()
-	}):
+	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
@@ -248,6 +247,20 @@ func operate(c *Call) {
 			c.deleteMetadata(host, view.FailoverRemedy(p))
 		}
 	}
+}
+
+// mayRefuseToOpen reports whether a host has a documented reason to stay closed as the primary: it was reverted, or it
+// lost power with mirror_sync: memory between a forced failover and its first commit.
+func (r *Run) mayRefuseToOpen(host string) bool {
+	return slices.ContainsFunc(r.calls, func(c *Call) bool {
+		if c.Host == nil || c.Host.Name != host {
+			return false
+		}
+		unopened := (c.Name == "force" || c.Name == "promote") && !c.wasRefused() && r.findCommit(c.Host, c.began).IsZero()
+		return c.reverted != nil || unopened && slices.ContainsFunc(r.setbacks, func(s setback) bool {
+			return s.power && s.host == host && s.at.After(c.began)
+		})
+	})
 }
 
 // upgradeStuckPrograms replaces an earlier release that is stuck on one of its known bugs. Its witness orders the

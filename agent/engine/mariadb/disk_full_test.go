@@ -12,16 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/test/need"
 )
 
-// TestLogFull: a server whose binlog disk is full answers queries but blocks commits. The mirror has everything, so it
-// stays attached, and the primary counts as stalled.
-func TestLogFull(t *testing.T) {
-	t.Parallel()
+// newPairWithSmallBinlogDisk returns a primary that commits alone, its mirror, and a function that fills the disk.
+func newPairWithSmallBinlogDisk(t *testing.T) (a, b *host, fill func()) {
+	t.Helper()
 	need.Root(t, "mounts")
-	a, b := newHosts(t)
+	a, b = newHosts(t)
 	dir := filepath.Join(filepath.Dir(a.cfg.DataDir), "logs")
 	check(t, os.Mkdir(dir, 0o755))
 	check(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"))
@@ -31,14 +31,24 @@ func TestLogFull(t *testing.T) {
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	b.becomeMirror(a)
+	return a, b, func() {
+		f, err := os.Create(filepath.Join(dir, "full"))
+		check(t, err)
+		for block := make([]byte, 4096); err == nil; {
+			_, err = f.Write(block)
+		}
+		check(t, f.Close())
+	}
+}
+
+// TestLogFull: a server whose binlog disk is full answers queries but blocks commits. The mirror has everything, so it
+// stays attached, and the primary counts as stalled.
+func TestLogFull(t *testing.T) {
+	t.Parallel()
+	a, b, fill := newPairWithSmallBinlogDisk(t)
 	a.holdFor(b)
 	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20)) engine=InnoDB")
-	f, err := os.Create(filepath.Join(dir, "full"))
-	check(t, err)
-	for block := make([]byte, 4096); err == nil; {
-		_, err = f.Write(block)
-	}
-	check(t, f.Close())
+	fill()
 	w := a.startWriters(2, 0) // A few commits still fit into the last block.
 	last := a.mustObserve()
 	got := a.awaitState("stalled", func(s engine.State) bool {
@@ -61,4 +71,27 @@ func TestLogFull(t *testing.T) {
 	if lost := b.missingRows(acknowledged); len(lost) > 0 {
 		t.Errorf("of %d acknowledged rows these are lost: %v", len(acknowledged), lost)
 	}
+}
+
+// TestLogFullWhileMirrorLags: a full disk must not hide that the mirror lacks commits made alone, or the pair would arm.
+func TestLogFullWhileMirrorLags(t *testing.T) {
+	t.Parallel()
+	a, b, fill := newPairWithSmallBinlogDisk(t)
+	b.mustExec("set global read_binlog_speed_limit = 1") // KB/s
+	a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
+	for range 200 {
+		a.mustExec("insert into shop.t values (repeat('x', 1000))")
+	}
+	acknowledged := a.mustObserve().Position.Offset
+	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
+	fill()
+	a.startWaitingCommit("insert into shop.t values (repeat('x', 10000))")
+	got := a.awaitState("waiting for space", func(s engine.State) bool {
+		return s.Mirror.Attached && a.findSession(sqlconn.Row.WaitsForSpace) != ""
+	})
+	if got.Commits != engine.CommitsHeld || got.Mirror.Flushed.Offset >= acknowledged || got.Position.Offset < acknowledged {
+		t.Errorf("commits are %v at %v with the mirror at %v; want them held, and only the mirror below %d",
+			got.Commits, got.Position, got.Mirror.Flushed, acknowledged)
+	}
+	check(t, a.Fence(timeoutContext(t, eventTimeout)))
 }

@@ -248,6 +248,11 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 	if err := e.observeReceivers(ctx, r, status, all, state); err != nil {
 		return err
 	}
+	if e.trackCatchUp(state) && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
+		// The position includes transactions that the server cannot write. The mirror has every acknowledged
+		// commit, so it must not appear to lag.
+		state.Position.Offset = min(state.Position.Offset, state.Mirror.Flushed.Offset)
+	}
 	state.Mirror.CommitWait, e.lastSemiSync = status.MeanWaitSince(e.lastSemiSync), status
 	return e.observePrimaryHistory(ctx, r, found, all, state)
 }
@@ -296,11 +301,6 @@ func (e *Engine) observeReceivers(
 		state.Mirror.Attached = false
 		warn(state, warning.MirrorNotConfirming.With(
 			"commits wait for a mirror that is connected but receives nothing, as after RESET MASTER", ""))
-	}
-	if state.Commits == engine.CommitsHeld && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
-		// The position includes transactions that the server cannot write. The mirror has every acknowledged
-		// commit, so it must not appear to lag.
-		state.Position.Offset = min(state.Position.Offset, flushed.Offset)
 	}
 	if at.LastError != "" {
 		warn(state, warning.MirrorPositionUnknown.With(

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,8 @@ type proof struct {
 	mirror conf.Accounts // all other mirrors were excluded
 	// abandoned is true if the engine has ended the wait of its own commit.
 	abandoned bool
+	// baseline is the position since which commits have been held with the mirror attached; 0: they are not.
+	baseline uint64
 }
 
 // HoldCommits makes the primary hold commits for the peer.
@@ -127,6 +130,19 @@ func (e *Engine) recordProof(r *process.Run, seen sqlconn.SemiSyncStatus, mirror
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.proof = proof{run: r.ID, alone: seen.Async, mirror: mirror}
+}
+
+// trackCatchUp reports whether the mirror has every acknowledged commit. Held commits alone do not prove that, because
+// the mirror may lack those from before it attached.
+func (e *Engine) trackCatchUp(state *engine.State) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if state.Commits != engine.CommitsHeld || !state.Mirror.Attached {
+		e.proof.baseline = 0
+		return false
+	}
+	e.proof.baseline = cmp.Or(e.proof.baseline, state.Position.Offset)
+	return state.Mirror.Flushed.Offset >= e.proof.baseline
 }
 
 // probe tracks the probe commit. It is left waiting until the mirror connects or commits are released, because

@@ -128,6 +128,7 @@ const (
 	certain           uncertainty = iota
 	noPrimaryReport               // the primary has not reported to this leader
 	lagNotReported                // the primary does not report its mirror's lag
+	notCaughtUp                   // the mirror may lack what was committed before commits were held
 	lagPredatesAgent              // the lag began before the primary's agent started, or the mirror went back
 	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
 	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
@@ -141,6 +142,8 @@ func (d uncertainty) text(r Record) string {
 		return fmt.Sprintf("%s has not reported to this leader", r.Primary)
 	case lagNotReported:
 		return fmt.Sprintf("%s does not report the replication lag of %s", r.Primary, r.Mirror)
+	case notCaughtUp:
+		return fmt.Sprintf("%s is not known to have caught up with %s", r.Mirror, r.Primary)
 	case lagPredatesAgent:
 		return fmt.Sprintf("%s had fallen behind before the agent of %s started, or has lost data since",
 			r.Mirror, r.Primary)
@@ -179,11 +182,11 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 	case r.Policy.Strict:
 		return 0, lagNotReported // commits wait even for a new mirror that lacks earlier ones
 	case p.Report.Engine.Commits == "held" && (p.heldBeyond(&m) || !m.Following && !w.epochReleased(r)):
-		return 0, lagNotReported // the mirror may lack what was committed before commits were held
+		return 0, notCaughtUp
 	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
 		return 0, w.doubtAboutMirror(&r)
 	case p.Report.Engine.Commits == "held":
-		return 0, mayCommitAlone // a standalone primary releases commits without asking the witness
+		return m.LossBound, mayCommitAlone // a standalone primary releases commits without asking the witness
 	case p.Report.Engine.Lacks == 0:
 		return 0, lagNotReported
 	case p.Report.Engine.LacksMore:

@@ -130,6 +130,27 @@ func TestHeldCommitsProveNoEarlierOnes(t *testing.T) {
 	}
 }
 
+func TestLostReportsMayHideCommitsMadeAlone(t *testing.T) {
+	l := formedLeader(t)
+	for _, position := range []uint64{100, 200} {
+		l.seq += 5
+		l.sendReport("a", func(r *pair.Report) { r.Engine.Commits, r.Engine.Position = "held", position })
+	}
+	l.sendReport("b", func(r *pair.Report) { r.Engine.Position = 100 })
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; got.Open != "b is not known to have caught up with a" {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestPausedPairKeepsItsLossBound(t *testing.T) {
+	l := armedLeader(t)
+	l.pauseSynchronous()
+	l.sendReport("b", func(r *pair.Report) { r.Engine.LossBound = 3 * time.Second })
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; got != (pair.DurationEstimate{AtLeast: 3 * time.Second}) {
+		t.Errorf("got %+v", got)
+	}
+}
+
 // pauseSynchronous pauses the pair while commits still wait for the mirror.
 func (l *leader) pauseSynchronous() {
 	l.applyCommand(pair.SetMode{Mode: pair.ModeManual})

@@ -37,7 +37,8 @@ func (s *LastReport) trackHeld(previous *LastReport, p *Policy) {
 	}
 	s.heldFrom = s.Report.Engine.Position
 	if was := &previous.Report; was.Engine.Commits == "held" && was.Epoch == s.Report.Epoch &&
-		was.Engine.Run == s.Report.Engine.Run && was.Start == s.Report.Start && s.At <= previous.freshUntil(p) {
+		was.Engine.Run == s.Report.Engine.Run && was.Start == s.Report.Start &&
+		was.Sequence+1 == s.Report.Sequence && s.At <= previous.freshUntil(p) {
 		s.heldFrom = previous.heldFrom
 	}
 }

@@ -41,6 +41,16 @@ func TestBreakGlassHeadsABacklog(t *testing.T) {
 	l.wantEpoch("a", 1001)
 }
 
+// TestBreakGlassAndEarlierTerm has an agent without challenges, whose reports were queued under an earlier leader.
+func TestBreakGlassAndEarlierTerm(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReport("b", brokeGlass)
+	l.after(time.Second)
+	l.sendReport("a", func(r *pair.Report) { r.TermHeard = l.w.Term - 1 })
+	l.tickFor(3 * l.r.Policy.Lease)
+	l.wantEpoch("b", 1001)
+}
+
 func brokeGlass(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 1000, r.Host }
 
 // echoing makes a report that of an agent that supports challenges, and has last received this one.

@@ -236,6 +236,7 @@ func operate(c *Call) {
 	switch {
 	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)
+	case !c.hasRun("revert"):
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
 	case strings.Contains(text, "--accept-loss"): // the product asks for a decision
@@ -256,7 +257,8 @@ func (r *Run) mayRefuseToOpen(host string) bool {
 		if c.Host == nil || c.Host.Name != host {
 			return false
 		}
-		unopened := (c.Name == "force" || c.Name == "promote") && !c.wasRefused() && r.findCommit(c.Host, c.began).IsZero()
+		unopened := (c.Name == "force" || c.Name == "promote") && permitForced(c) != nil &&
+			r.findCommit(c.Host, c.began).IsZero()
 		return c.reverted != nil || unopened && slices.ContainsFunc(r.setbacks, func(s setback) bool {
 			return s.power && s.host == host && s.at.After(c.began)
 		})

@@ -130,11 +130,25 @@ func permitBreakGlass(c *Call) []check.Permit {
 // permitFailedSync covers the commits that an exposed primary was syncing when its file system failed. If ext4 aborts
 // its journal during an fdatasync, the call can return success for data that is lost.
 func permitFailedSync(c *Call) []check.Permit {
-	exposed := slices.ContainsFunc(c.listSamples(), func(s sample) bool {
-		return s.GetRight() == witnessv1.Right_RIGHT_SOLE && s.GetPrimary() == c.Host.Name &&
-			s.asked.Sub(c.began).Abs() < time.Second
-	})
-	return c.permitCommits(c.began, c.returned, func(a fleet.Answer) bool { return exposed && a.Host == c.Host.Name })
+	if !c.hitExposedPrimary() {
+		return nil
+	}
+	return c.permitCommits(c.began, c.returned, func(a fleet.Answer) bool { return a.Host == c.Host.Name })
+}
+
+// hitExposedPrimary reports whether the call's host was an exposed primary in the last sample before the call, or in
+// one taken during it.
+func (c *Call) hitExposedPrimary() (exposed bool) {
+	for _, s := range c.listSamples() {
+		alone := s.GetRight() == witnessv1.Right_RIGHT_SOLE && s.GetPrimary() == c.Host.Name && !s.GetPolicy().GetStrict()
+		switch {
+		case s.answered.Before(c.began):
+			exposed = alone
+		case s.asked.Before(c.returned):
+			exposed = exposed || alone
+		}
+	}
+	return exposed
 }
 
 // permitCommits covers the matching commits of a period, whose loss the product cannot measure.

@@ -39,6 +39,23 @@ func TestRefusedBreakGlassPermitsNoLoss(t *testing.T) {
 	}
 }
 
+func TestFailedSyncExcusesOnlyAnExposedPrimary(t *testing.T) {
+	exposed := readySample("a", "b", 20)
+	exposed.Right = witnessv1.Right_RIGHT_SOLE
+	r := &Run{watcher: &watcher{samples: []sample{readySample("a", "b", 10), exposed, readySample("a", "b", 22)}}}
+	for _, fault := range []struct {
+		host   string
+		second int64
+		want   bool
+	}{{"a", 19, false}, {"a", 20, true}, {"a", 21, true}, {"b", 21, false}, {"a", 23, false}} {
+		c := &Call{Run: r, Host: &fleet.Host{Name: fault.host}, began: atSecond(fault.second)}
+		c.returned = c.began.Add(100 * time.Millisecond)
+		if got := c.hitExposedPrimary(); got != fault.want {
+			t.Errorf("%+v: got %t", fault, got)
+		}
+	}
+}
+
 func TestRevertWithoutMark(t *testing.T) {
 	r := &Run{watcher: &watcher{samples: []sample{readySample("a", "b", 10)}}}
 	hosts, nodes := []*fleet.Host{{Name: "a"}, {Name: "b"}}, []*fleet.Node{{ID: "w1"}, {ID: "w2"}, {ID: "w3"}}

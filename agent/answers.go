@@ -281,10 +281,10 @@ func (a *Agent) listProblems() []string {
 	var list []string
 	for endpoint, reason := range a.heartbeat.refused {
 		switch {
-		case reason == link.ReasonNotReached:
-			list = append(list, endpoint+" is unreachable")
+		case reason == link.ReasonNotReached: // it is not dialed again while two other nodes are connected
+			list = append(list, endpoint+" is unreachable, as of the last attempt")
 		case reason == reasonStopping:
-			list = append(list, endpoint+" is shutting down")
+			list = append(list, endpoint+" is shutting down, as of the last attempt")
 		case reason == link.ReasonOlderGeneration:
 			list = append(list, endpoint+" belongs to a witness that has been replaced: "+reason)
 		case reason != "":

@@ -276,12 +276,13 @@ func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) erro
 	return nil
 }
 
-// listProblems returns the failed sessions and unknown pairs, for the status page.
+// listProblems returns the failed sessions and unknown pairs, for the status page. A failure can be old, because a
+// node is not dialed again while two others are connected.
 func (a *Agent) listProblems() []string {
 	var list []string
 	for endpoint, reason := range a.heartbeat.refused {
 		switch {
-		case reason == link.ReasonNotReached: // it is not dialed again while two other nodes are connected
+		case reason == link.ReasonNotReached:
 			list = append(list, endpoint+" is unreachable, as of the last attempt")
 		case reason == reasonStopping:
 			list = append(list, endpoint+" is shutting down, as of the last attempt")

@@ -30,7 +30,7 @@ type proof struct {
 	mirror conf.Accounts // all other mirrors were excluded
 	// abandoned is true if the engine has ended the wait of its own commit.
 	abandoned bool
-	// baseline is the position since which commits have been held with the mirror attached; 0: they are not.
+	// baseline is the position since which commits have been held with the mirror attached; 0: not set.
 	baseline uint64
 }
 
@@ -133,7 +133,7 @@ func (e *Engine) recordProof(r *process.Run, seen sqlconn.SemiSyncStatus, mirror
 }
 
 // trackCatchUp reports whether the mirror has every acknowledged commit. Held commits alone do not prove that, because
-// the mirror may lack those from before it attached.
+// the mirror may lack those from before it attached. After a failed poll it may have rebooted and lost some.
 func (e *Engine) trackCatchUp(state *engine.State) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -236,7 +236,7 @@ func operate(c *Call) {
 	switch {
 	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)
-	case !c.hasRun("revert"):
+	case !c.hasRun("revert"): // nothing else is documented for a failed forced promotion
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
 	case strings.Contains(text, "--accept-loss"): // the product asks for a decision
@@ -251,7 +251,7 @@ func operate(c *Call) {
 }
 
 // mayRefuseToOpen reports whether a host has a documented reason to stay closed as the primary: it was reverted, or it
-// lost power with mirror_sync: memory between a forced failover and its first commit.
+// lost power with mirror_sync: memory after a forced failover to it, and has not committed since that failover.
 func (r *Run) mayRefuseToOpen(host string) bool {
 	return slices.ContainsFunc(r.calls, func(c *Call) bool {
 		if c.Host == nil || c.Host.Name != host {

@@ -33,7 +33,7 @@ func (e *Engine) OpenDrill(ctx context.Context, drill string) error {
 	defer s.Close()
 	if err := s.ExecAll(ctx, "drop database if exists "+drillSchema, "create database "+drillSchema,
 		// No key, so that duplicate rows stay visible.
-		"create table "+drillTable(drill)+" (n bigint not null) engine=InnoDB"); err != nil {
+		"create table "+drillTable(drill)+" (n bigint not null)"+tableOptions); err != nil {
 		return err
 	}
 	return s.Exec(ctx, "grant all on "+drillSchema+".* to ?@'%'", e.cfg.ReplicationUser)

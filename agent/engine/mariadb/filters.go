@@ -160,7 +160,8 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 	}
 	found, err := e.checkConn.QueryRow(ctx, "select @@global.binlog_format as format, @@global.slave_exec_mode as mode, "+
 		"@@global.gtid_strict_mode as strict, @@global.sql_select_limit as select_limit, "+
-		"@@global.read_binlog_speed_limit as speed_limit, @@global.encrypt_binlog as encrypted, "+sqlconn.FilterColumns())
+		"@@global.read_binlog_speed_limit as speed_limit, @@global.encrypt_binlog as encrypted, "+
+		tableDefaultsConflict+" as conflict, "+sqlconn.FilterColumns())
 	if err != nil {
 		return append(list, checkFailed(warning.SettingsUnknown, "the server's settings", err))
 	}
@@ -175,12 +176,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 			Command: "SET GLOBAL slave_exec_mode = STRICT, GLOBAL gtid_strict_mode = ON",
 		}))
 	}
-	if found["select_limit"] == "0" {
-		list = append(list, warning.ReplicationImpossible.Fill(engine.Warning{
-			Text:    "no mirror can connect to this server while it has sql_select_limit = 0",
-			Command: "SET GLOBAL sql_select_limit = DEFAULT",
-		}))
-	}
+	list = append(list, replicationBlockers(found)...)
 	if !primary {
 		if found["encrypted"] == "1" {
 			list = append(list, warning.RelayLogEncrypted.With(
@@ -202,6 +198,27 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 			"remove the setting, also from the option files"))
 	}
 	return append(list, e.formatWarnings(ctx, r, found["format"])...)
+}
+
+// tableDefaultsConflict is true on a server that refuses to create an InnoDB table with its default options.
+const tableDefaultsConflict = "(@@global.innodb_compression_default and @@global.innodb_strict_mode and " +
+	"(@@global.innodb_default_row_format = 'redundant' or not @@global.innodb_file_per_table))"
+
+// replicationBlockers reports a setting that stops replication in one of the server's roles.
+func replicationBlockers(settings sqlconn.Row) []engine.Warning {
+	w := warning.ReplicationImpossible.With("", "")
+	switch {
+	case settings["select_limit"] == "0":
+		w.Text = "no mirror can connect to this server while it has sql_select_limit = 0"
+		w.Command = "SET GLOBAL sql_select_limit = DEFAULT"
+	case settings["conflict"] == "1":
+		w.Text = "CREATE TABLE fails on this server, also when replicated: innodb_compression_default = ON needs " +
+			"a file per table and a row format other than REDUNDANT"
+		w.Command = "SET GLOBAL innodb_compression_default = OFF"
+	default:
+		return nil
+	}
+	return []engine.Warning{w}
 }
 
 // formatWarnings reports statement logging on a primary: in force, or kept by sessions that began while it was.

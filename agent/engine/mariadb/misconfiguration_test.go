@@ -24,6 +24,23 @@ func (h *host) addOption(line string) {
 		0o644))
 }
 
+// TestConflictingTableDefaults: a server that cannot create a plain table is still promoted, and names the setting.
+func TestConflictingTableDefaults(t *testing.T) {
+	t.Parallel()
+	for _, option := range []string{"innodb_default_row_format=redundant", "innodb_file_per_table=0"} {
+		a, b := newHosts(t)
+		a.addOption("innodb_compression_default=1\n" + option)
+		a.becomePrimary(b)
+		check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+		const create = "create table " + sqlconn.Schema + ".plain (n int primary key)"
+		if a.openClient("").ExecAll(timeoutContext(t, eventTimeout), create) == nil {
+			t.Errorf("%s does not conflict with compression", option)
+		}
+		a.mustExec(a.awaitWarning("replication_impossible", "innodb_compression_default").Command)
+		a.mustExec(create)
+	}
+}
+
 // TestSameImage: two hosts from one image have the same system ID but different rows if one took writes before pairing.
 func TestSameImage(t *testing.T) {
 	t.Parallel()

@@ -38,16 +38,19 @@ func (e *Engine) prepareSchema(ctx context.Context) error {
 	return e.inst.UpdateMeta(func(n *instance.Meta) { n.SystemID = id })
 }
 
+// tableOptions keep the agent's tables independent of the server's defaults, which may contradict each other.
+const tableOptions = " engine=InnoDB page_compressed=0"
+
 func (e *Engine) createTables(ctx context.Context) error {
 	if err := e.adminConn.ExecAll(ctx,
 		"create database if not exists "+sqlconn.Schema,
-		"create table if not exists "+sqlconn.Schema+".proof (id int primary key, n bigint not null) engine=InnoDB",
+		"create table if not exists "+sqlconn.Schema+".proof (id int primary key, n bigint not null)"+tableOptions,
 		fmt.Sprintf("insert ignore into %s.proof values (%d, 0), (%d, 0), (%d, 0)", sqlconn.Schema, sqlconn.RowHeld,
 			sqlconn.RowReset, sqlconn.RowHealth),
 		"create table if not exists "+sqlconn.Schema+".events_off (event_schema varchar(64), event_name varchar(64), "+
-			"primary key (event_schema, event_name)) engine=InnoDB default charset utf8mb4 collate utf8mb4_bin",
+			"primary key (event_schema, event_name))"+tableOptions+" default charset utf8mb4 collate utf8mb4_bin",
 		"create table if not exists "+sqlconn.Schema+
-			".pair (id int primary key, system_id varchar(64) not null) engine=InnoDB",
+			".pair (id int primary key, system_id varchar(64) not null)"+tableOptions,
 	); err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ var (
 	ReplicationThrottled = mariadb.declare("replication_throttled", warning,
 		"`read_binlog_speed_limit` delays commits")
 	ReplicationImpossible = mariadb.declare("replication_impossible", critical|notReady|noSwitchover,
-		"`sql_select_limit` is 0")
+		"`sql_select_limit` is 0, or `innodb_compression_default` makes `CREATE TABLE` fail")
 	RelayLogEncrypted = mariadb.declare("relay_log_encrypted", warning,
 		"with `encrypt_binlog`, a stopped mirror cannot be promoted")
 	DivergenceHidden = mariadb.declare("divergence_hidden", warning,

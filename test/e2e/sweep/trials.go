@@ -171,6 +171,10 @@ func (r *pairRun) tryDirectory(ctx context.Context) {
 		}
 	}
 	r.loseEachHost(ctx, func() bool { return true })
+	// The applier needs tmpdir only for a large transaction, so a failover may succeed by luck.
+	if r.engine == "mariadb" && f.name() == "tmp" && r.trial.On == onMirror && !r.blocked {
+		r.err = errors.Join(r.err, errors.New("the pair was ready although its mirror had no usable tmpdir"))
+	}
 }
 
 // stepTrials starts a pair to learn from its agents which steps there are. Required steps are tried one by one, because

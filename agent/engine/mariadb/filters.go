@@ -201,7 +201,7 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 }
 
 // tableDefaultsConflict is true on a server that refuses to create an InnoDB table with its default options.
-const tableDefaultsConflict = "(@@global.innodb_compression_default and @@global.innodb_strict_mode and " +
+const tableDefaultsConflict = "(@@global.innodb_compression_default and " +
 	"(@@global.innodb_default_row_format = 'redundant' or not @@global.innodb_file_per_table))"
 
 // replicationBlockers reports a setting that stops replication in one of the server's roles.
@@ -214,7 +214,7 @@ func replicationBlockers(settings sqlconn.Row) []engine.Warning {
 	case settings["conflict"] == "1":
 		w.Text = "CREATE TABLE fails on this server, also when replicated: innodb_compression_default = ON needs " +
 			"a file per table and a row format other than REDUNDANT"
-		w.Command = "SET GLOBAL innodb_compression_default = OFF"
+		w.Remedy = "remove innodb_compression_default from the option files and restart the server"
 	default:
 		return nil
 	}

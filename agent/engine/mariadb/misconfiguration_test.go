@@ -27,7 +27,7 @@ func (h *host) addOption(line string) {
 // TestConflictingTableDefaults: a server that cannot create a plain table is still promoted, and names the setting.
 func TestConflictingTableDefaults(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"innodb_default_row_format=redundant", "innodb_file_per_table=0"} {
+	for _, option := range []string{"innodb_default_row_format=redundant", "innodb_file_per_table=0\ninnodb_strict_mode=0"} {
 		a, b := newHosts(t)
 		a.addOption("innodb_compression_default=1\n" + option)
 		a.becomePrimary(b)
@@ -36,8 +36,8 @@ func TestConflictingTableDefaults(t *testing.T) {
 		if a.openClient("").ExecAll(timeoutContext(t, eventTimeout), create) == nil {
 			t.Errorf("%s does not conflict with compression", option)
 		}
-		a.mustExec(a.awaitWarning("replication_impossible", "innodb_compression_default").Command)
-		a.mustExec(create)
+		a.notReady("replication_impossible", "innodb_compression_default")
+		a.mustExec("set innodb_compression_default = off", create)
 	}
 }
 

@@ -7,12 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
@@ -135,22 +132,9 @@ func (e *Engine) checkDirectories(ctx context.Context) error {
 		if err := e.checkDirectory("tmpdir", e.inst.Resolve(dir)); err != nil {
 			return err
 		}
-		if err := e.user.Do(func() error { return tryTempFile(e.inst.Resolve(dir)) }); err != nil {
+		if err := e.user.ProbeFileSystem(e.inst.Resolve(dir)); err != nil { // Only large transactions use it.
 			return emergency.WithRemedy(fmt.Errorf("tmpdir: %w", err), "repair or remount its file system")
 		}
 	}
 	return nil
-}
-
-// tryTempFile creates an unnamed file. A failed file system still passes a permission check, and only a large
-// transaction would otherwise use tmpdir.
-func tryTempFile(dir string) error {
-	f, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
-	switch {
-	case errors.Is(err, errors.ErrUnsupported): // as on NFS, whose server has answered the other checks
-		return nil
-	case err != nil:
-		return err
-	}
-	return f.Close()
 }

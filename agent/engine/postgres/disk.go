@@ -4,6 +4,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -84,6 +85,12 @@ func (e *Engine) checkStorage(ctx context.Context, a *attempt) error {
 func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
 	if err := e.checkStorage(ctx, a); err != nil {
 		return emergency.WithRemedy(err, storageRemedy)
+	}
+	// Replay does not reveal that the disk of an idle tablespace has failed.
+	for _, dir := range fsutil.Subdirectories(e.inst.Path("pg_tblspc"), "") {
+		if err := e.user.ProbeFileSystem(dir); err != nil && !errors.Is(err, unix.ENOENT) {
+			return emergency.WithRemedy(err, "repair or remount the tablespace's file system")
+		}
 	}
 	return e.checkFunctions("pg_promote(boolean,integer) pg_wal_replay_resume()")(ctx, a)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path"
 	"path/filepath"
 	"sync"
@@ -51,6 +52,21 @@ func (u User) checkWritable(paths []string, optional bool) error {
 			}
 		}
 		return nil
+	})
+}
+
+// ProbeFileSystem creates an unnamed file in dir, because a file system that has failed still passes CheckWritable.
+// Without support for such files, as on NFS, the failure goes undetected. It blocks while the file system is frozen.
+func (u User) ProbeFileSystem(dir string) error {
+	return u.Do(func() error {
+		f, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
+		switch {
+		case errors.Is(err, errors.ErrUnsupported), errors.Is(err, unix.EISDIR), errors.Is(err, unix.EINVAL):
+			return nil
+		case err != nil:
+			return err
+		}
+		return f.Close()
 	})
 }
 

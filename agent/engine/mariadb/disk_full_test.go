@@ -73,7 +73,7 @@ func TestLogFull(t *testing.T) {
 	}
 }
 
-// TestLogFullWhileMirrorLags: a full disk must not hide that the mirror lacks commits made alone, or the pair would arm.
+// TestLogFullWhileMirrorLags: a full disk must not hide that the mirror lacks commits made alone.
 func TestLogFullWhileMirrorLags(t *testing.T) {
 	t.Parallel()
 	a, b, fill := newPairWithSmallBinlogDisk(t)
@@ -89,7 +89,8 @@ func TestLogFullWhileMirrorLags(t *testing.T) {
 	got := a.awaitState("waiting for space", func(s engine.State) bool {
 		return s.Mirror.Attached && a.findSession(sqlconn.Row.WaitsForSpace) != ""
 	})
-	if got.Commits != engine.CommitsHeld || got.Mirror.Flushed.Offset >= acknowledged || got.Position.Offset < acknowledged {
+	if got.Commits != engine.CommitsHeld || got.Mirror.Flushed.Offset >= acknowledged ||
+		got.Position.Offset < acknowledged {
 		t.Errorf("commits are %v at %v with the mirror at %v; want them held, and only the mirror below %d",
 			got.Commits, got.Position, got.Mirror.Flushed, acknowledged)
 	}

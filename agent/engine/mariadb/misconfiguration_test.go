@@ -27,7 +27,9 @@ func (h *host) addOption(line string) {
 // TestConflictingTableDefaults: a server that cannot create a plain table is still promoted, and names the setting.
 func TestConflictingTableDefaults(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"innodb_default_row_format=redundant", "innodb_file_per_table=0\ninnodb_strict_mode=0"} {
+	for _, option := range []string{
+		"innodb_default_row_format=redundant", "innodb_file_per_table=0\ninnodb_strict_mode=0",
+	} {
 		a, b := newHosts(t)
 		a.addOption("innodb_compression_default=1\n" + option)
 		a.becomePrimary(b)

@@ -50,7 +50,7 @@ func TestFenceTakesTheGroupOffline(t *testing.T) {
 		t.Fatal("a restart made the fenced instance writable")
 	}
 	a.promote(b)
-	a.holdCommits(b) // or b may not be synchronized again, and rightly refuses to take over
+	a.holdCommits(b)               // or b may not be synchronized again, and rightly refuses to take over
 	fenceWithin(t, a, time.Minute) // on a connection to the previous run
 	if a.process.killCount() != 0 {
 		t.Fatal("the second fence has killed the instance")

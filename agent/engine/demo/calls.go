@@ -70,7 +70,7 @@ func (e *Engine) Reclone(ctx context.Context, peer engine.Peer, progress func(en
 }
 
 func (e *Engine) followPeer(ctx context.Context, peer engine.Peer, progress func(engine.Progress), reclone bool) error {
-	return e.runCall(ctx, "follow "+peer.Host, func(ctx context.Context) error {
+	return e.turn.Call(ctx, "follow "+peer.Host, func(ctx context.Context) error {
 		if peer.Pair == "" || peer.Address == "" {
 			return errors.New("the peer's pair or address is not known")
 		}
@@ -145,7 +145,7 @@ func stepOf(st kv.Status) string {
 
 // Promote makes demodb the primary, with commits held for the peer from the first one on.
 func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
-	return e.runCall(ctx, "promote", func(ctx context.Context) error {
+	return e.turn.Call(ctx, "promote", func(ctx context.Context) error {
 		if peer.Pair == "" {
 			return errors.New("the pair that commits are held for is not known")
 		}
@@ -164,14 +164,14 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 // HoldCommits makes commits wait for the peer. demodb's response is sufficient proof, because commits read the
 // setting under the lock that guards the change.
 func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
-	return e.runCall(ctx, "hold commits", func(ctx context.Context) error {
+	return e.turn.Call(ctx, "hold commits", func(ctx context.Context) error {
 		return e.sendOrder(ctx, kv.Order{Do: kv.Hold, Receiver: peer.Receiver()})
 	})
 }
 
 // ReleaseCommits lets the primary commit without the mirror until the process exits.
 func (e *Engine) ReleaseCommits(ctx context.Context) error {
-	return e.runCall(ctx, "release commits", func(ctx context.Context) error {
+	return e.turn.Call(ctx, "release commits", func(ctx context.Context) error {
 		return e.sendOrder(ctx, kv.Order{Do: kv.Release})
 	})
 }
@@ -184,7 +184,7 @@ func (e *Engine) sendOrder(ctx context.Context, o kv.Order) error {
 // LetGo lets a primary commit without the mirror for the rest of this run, and leaves a mirror unchanged. The
 // next run cannot start as a primary, because demodb always starts as a mirror.
 func (e *Engine) LetGo(ctx context.Context) error {
-	return e.runCall(ctx, "let go", func(ctx context.Context) error {
+	return e.turn.Call(ctx, "let go", func(ctx context.Context) error {
 		p, err := e.findProcess()
 		if err != nil || p == nil {
 			return err
@@ -200,7 +200,7 @@ func (e *Engine) LetGo(ctx context.Context) error {
 // HandOver stops the primary anyway and reports that the mirror is behind.
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	var h engine.Handover
-	err := e.runCall(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
+	err := e.turn.Call(ctx, "hand over to "+peer.Host, func(ctx context.Context) error {
 		p, err := e.findProcess()
 		if err != nil {
 			return err
@@ -229,7 +229,7 @@ const defaultTimeout = 10 * time.Second
 
 // Stop shuts demodb down, cleanly if possible.
 func (e *Engine) Stop(ctx context.Context) error {
-	return e.runCall(ctx, "stop", func(ctx context.Context) error {
+	return e.turn.Call(ctx, "stop", func(ctx context.Context) error {
 		p, err := e.findProcess()
 		if err != nil || p == nil {
 			return err
@@ -270,12 +270,10 @@ func (e *Engine) killProcess(ctx context.Context, p *serverRun) error {
 // Fence kills demodb and returns nil once the kernel reports the exit, which is after the sockets are closed. The
 // next demodb starts as a mirror.
 func (e *Engine) Fence(ctx context.Context) error {
-	e.mu.Lock()
 	// Cancel the running call first. It checks for cancellation after registering a new process and before
 	// promoting it.
-	if e.cancelCall != nil {
-		e.cancelCall(engine.ErrFenced)
-	}
+	defer e.turn.Fence()()
+	e.mu.Lock()
 	known := e.runningLocked()
 	e.mu.Unlock()
 	var killed error

@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/demo/kv"
+	"github.com/witnessd/witnessd/agent/engine/internal/turn"
 )
 
 // Engine drives one demodb.
@@ -25,11 +26,11 @@ type Engine struct {
 	log     *slog.Logger
 	program string
 	watcher *watcher
+	turn    *turn.Turn
 
-	mu         sync.Mutex              // never held while blocking, because Fence needs it
-	proc       *serverRun              // the latest process, which may have exited, or nil
-	cancelCall context.CancelCauseFunc // cancels the running call; nil if there is none
-	closed     bool
+	mu     sync.Mutex // never held while blocking, because Fence needs it
+	proc   *serverRun // the latest process, which may have exited, or nil
+	closed bool
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -50,7 +51,7 @@ func New(cfg Config, logger *slog.Logger) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{cfg: cfg, log: logger, program: program, watcher: w}
+	e := &Engine{cfg: cfg, log: logger, program: program, watcher: w, turn: turn.New()}
 	p, err := e.findProcess()
 	if err == nil && p != nil {
 		e.log.Info("adopted a running demodb", "pid", p.PID, "dir", cfg.DataDir)
@@ -96,35 +97,11 @@ func (e *Engine) Exits() <-chan engine.Exit { return e.watcher.Exits }
 
 // Close stops watching demodb and leaves it running.
 func (e *Engine) Close() error {
+	e.turn.Close()
 	e.mu.Lock()
 	e.closed = true
 	e.mu.Unlock()
 	return e.watcher.Close()
-}
-
-// runCall runs an engine call so that Fence can cancel it.
-func (e *Engine) runCall(ctx context.Context, what string, do func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	e.mu.Lock()
-	if e.closed {
-		e.mu.Unlock()
-		return fmt.Errorf("%s: the engine is closed", what)
-	}
-	e.cancelCall = cancel
-	e.mu.Unlock()
-	err := do(ctx)
-	e.mu.Lock()
-	e.cancelCall = nil
-	e.mu.Unlock()
-	// The fence has killed the instance, regardless of the call's result.
-	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
-		return fmt.Errorf("%s: %w", what, engine.ErrFenced)
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	return nil
 }
 
 // findProcess returns and watches the process that listens on the admin socket, or nil if there is none. The

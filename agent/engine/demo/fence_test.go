@@ -5,6 +5,7 @@ package demo
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -118,6 +119,26 @@ func TestFenceCancelsCalls(t *testing.T) {
 		t.Errorf("after the fence: %+v", s)
 	}
 	b.expectNoExit()
+}
+
+// onWrite calls a function for each line of a log.
+type onWrite func()
+
+func (f onWrite) Write(line []byte) (int, error) {
+	f()
+	return len(line), nil
+}
+
+func TestPromotionDuringFence(t *testing.T) {
+	h := newHost(t)
+	var err error
+	h.log = slog.New(slog.NewTextHandler(onWrite(func() { // Fence logs before it returns.
+		err = h.Promote(h.ctx(), engine.Peer{Pair: "sales"})
+	}), nil))
+	h.must(h.Fence(h.ctx()))
+	if !errors.Is(err, engine.ErrFenced) {
+		t.Errorf("promote: %v", err)
+	}
 }
 
 // A promotion that a fence interrupts at any point leaves no process running.

@@ -8,7 +8,7 @@ import (
 
 // Retire stops a former mirror.
 func (e *Engine) Retire(ctx context.Context, _ engine.Peer) (stopped bool, err error) {
-	err = e.runCall(ctx, "stop the former mirror", func(ctx context.Context) error {
+	err = e.turn.Call(ctx, "stop the former mirror", func(ctx context.Context) error {
 		p, err := e.findProcess()
 		if err != nil || p == nil {
 			return err

@@ -86,13 +86,29 @@ func TestLogFullWhileMirrorLags(t *testing.T) {
 	check(t, a.HoldCommits(timeoutContext(t, eventTimeout), b.asPeer()))
 	fill()
 	a.startWaitingCommit("insert into shop.t values (repeat('x', 10000))")
-	got := a.awaitState("waiting for space", func(s engine.State) bool {
-		return s.Mirror.Attached && a.findSession(sqlconn.Row.WaitsForSpace) != ""
-	})
+	a.awaitState("waiting for space", func(engine.State) bool { return a.findSession(sqlconn.Row.WaitsForSpace) != "" })
+	got := a.awaitState("attached", func(s engine.State) bool { return s.Mirror.Attached })
 	if got.Commits != engine.CommitsHeld || got.Mirror.Flushed.Offset >= acknowledged ||
 		got.Position.Offset < acknowledged {
 		t.Errorf("commits are %v at %v with the mirror at %v; want them held, and only the mirror below %d",
 			got.Commits, got.Position, got.Mirror.Flushed, acknowledged)
 	}
 	check(t, a.Fence(timeoutContext(t, eventTimeout)))
+}
+
+func TestCatchUpIgnoresPositionFromBeforeProof(t *testing.T) {
+	observed := func(primary, mirror uint64) *engine.State {
+		return &engine.State{
+			Commits: engine.CommitsHeld, Position: engine.Position{Offset: primary},
+			Mirror: engine.MirrorStatus{Attached: true, Flushed: engine.Position{Offset: mirror}},
+		}
+	}
+	// During the first health check, commit 11 completes alone and commits are verified to wait again.
+	e := &Engine{proof: proof{run: "1", alone: sqlconn.AsyncCounters{Transactions: 1}}}
+	if e.trackCatchUp(proof{run: "1"}, observed(10, 10)) || e.trackCatchUp(e.proof, observed(11, 10)) {
+		t.Error("the mirror counts as caught up without commit 11")
+	}
+	if !e.trackCatchUp(e.proof, observed(12, 11)) {
+		t.Error("the mirror does not count as caught up with commit 11")
+	}
 }

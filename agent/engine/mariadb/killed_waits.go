@@ -59,9 +59,7 @@ func (e *Engine) observeKilledWaits(
 		k.count.Store(recorded)
 		k.stall.reset(status, was.Stuck)
 	}
-	e.mu.Lock()
-	proved := e.proof
-	e.mu.Unlock()
+	proved := e.currentProof()
 	if more := k.countNew(status.Async, state.Commits != engine.CommitsAlone, proved); more > 0 {
 		e.log.WarnContext(ctx, "commits succeeded without the mirror, because their wait was killed",
 			slog.Int64("commits", more))

@@ -108,7 +108,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	if p, err := process.Read(r.PID); err == nil && p.Suspended() {
 		return fmt.Errorf("%w: process %d of the server is suspended", engine.ErrHung, r.PID)
 	}
-	id := e.serverID.Load()
+	id, proved := e.serverID.Load(), e.currentProof()
 	found, err := e.pollConn.QueryRow(ctx, observeSQL+", "+sqlconn.FilterColumns())
 	switch {
 	case errors.Is(err, sqlconn.ErrRefused):
@@ -144,7 +144,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	if found["closed"] == "1" {
 		err = e.observeMirror(ctx, r, found, state)
 	} else {
-		err = e.observePrimary(ctx, r, found, state)
+		err = e.observePrimary(ctx, r, proved, found, state)
 	}
 	if err != nil {
 		return err
@@ -211,7 +211,9 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	return e.observeBacklog(ctx, r, at, state)
 }
 
-func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlconn.Row, state *engine.State) error {
+func (e *Engine) observePrimary(
+	ctx context.Context, r *process.Run, proved proof, found sqlconn.Row, state *engine.State,
+) error {
 	state.Role = engine.RolePrimary
 	last, err := binlog.ParsePosition(found["position"])
 	if err != nil {
@@ -248,7 +250,7 @@ func (e *Engine) observePrimary(ctx context.Context, r *process.Run, found sqlco
 	if err := e.observeReceivers(ctx, r, status, all, state); err != nil {
 		return err
 	}
-	if e.trackCatchUp(state) && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
+	if e.trackCatchUp(proved, state) && slices.ContainsFunc(all, sqlconn.Row.WaitsForSpace) {
 		// The position includes transactions that the server cannot write. The mirror has every acknowledged
 		// commit, so it must not appear to lag.
 		state.Position.Offset = min(state.Position.Offset, state.Mirror.Flushed.Offset)
@@ -313,9 +315,7 @@ func warn(state *engine.State, w engine.Warning) { state.Warnings = append(state
 
 // commitMode returns whether the primary's commits wait for the mirror.
 func (e *Engine) commitMode(r *process.Run, found sqlconn.Row, status sqlconn.SemiSyncStatus) engine.Commits {
-	e.mu.Lock()
-	proved := e.proof
-	e.mu.Unlock()
+	proved := e.currentProof()
 	switch {
 	case found["held"] != "1":
 		return engine.CommitsAlone

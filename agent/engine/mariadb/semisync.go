@@ -132,12 +132,19 @@ func (e *Engine) recordProof(r *process.Run, seen sqlconn.SemiSyncStatus, mirror
 	e.proof = proof{run: r.ID, alone: seen.Async, mirror: mirror}
 }
 
-// trackCatchUp reports whether the mirror has every acknowledged commit. Held commits alone do not prove that, because
-// the mirror may lack those from before it attached. After a failed poll it may have rebooted and lost some.
-func (e *Engine) trackCatchUp(state *engine.State) bool {
+func (e *Engine) currentProof() proof {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if state.Commits != engine.CommitsHeld || !state.Mirror.Attached {
+	return e.proof
+}
+
+// trackCatchUp reports whether the mirror has every acknowledged commit. Held commits alone do not prove that, because
+// the mirror may lack those from before it attached. After a failed poll it may have rebooted and lost some.
+// before is the proof from before the position was read: commits may have completed alone until a later proof.
+func (e *Engine) trackCatchUp(before proof, state *engine.State) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.proof != before || state.Commits != engine.CommitsHeld || !state.Mirror.Attached {
 		e.proof.baseline = 0
 		return false
 	}
@@ -155,9 +162,7 @@ func (e *Engine) recordConfirmed(ctx context.Context, r *process.Run) error {
 	if err != nil {
 		return err
 	}
-	e.mu.Lock()
-	proved := e.proof
-	e.mu.Unlock()
+	proved := e.currentProof()
 	if proved.abandoned || proved.run != "" && (proved.run != r.ID || proved.alone != status.Async) {
 		return nil
 	}

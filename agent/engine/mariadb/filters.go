@@ -204,21 +204,20 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 const tableDefaultsConflict = "(@@global.innodb_compression_default and " +
 	"(@@global.innodb_default_row_format = 'redundant' or not @@global.innodb_file_per_table))"
 
-// replicationBlockers reports a setting that stops replication in one of the server's roles.
-func replicationBlockers(settings sqlconn.Row) []engine.Warning {
-	w := warning.ReplicationImpossible.With("", "")
-	switch {
-	case settings["select_limit"] == "0":
-		w.Text = "no mirror can connect to this server while it has sql_select_limit = 0"
+// replicationBlockers reports the settings that stop replication in one of the server's roles.
+func replicationBlockers(settings sqlconn.Row) (found []engine.Warning) {
+	if settings["select_limit"] == "0" {
+		w := warning.ReplicationImpossible.With("no mirror can connect to this server while it has sql_select_limit = 0", "")
 		w.Command = "SET GLOBAL sql_select_limit = DEFAULT"
-	case settings["conflict"] == "1":
-		w.Text = "CREATE TABLE fails on this server, also when replicated: innodb_compression_default = ON needs " +
-			"a file per table and a row format other than REDUNDANT"
-		w.Remedy = "remove innodb_compression_default from the option files and restart the server"
-	default:
-		return nil
+		found = append(found, w)
 	}
-	return []engine.Warning{w}
+	if settings["conflict"] == "1" {
+		found = append(found, warning.ReplicationImpossible.With(
+			"CREATE TABLE fails on this server, also when replicated: innodb_compression_default = ON needs "+
+				"a file per table and a row format other than REDUNDANT",
+			"remove innodb_compression_default from the option files and restart the server"))
+	}
+	return found
 }
 
 // formatWarnings reports statement logging on a primary: in force, or kept by sessions that began while it was.

@@ -129,10 +129,11 @@ func (e *Engine) checkDirectories(ctx context.Context) error {
 		return fmt.Errorf("%w, and %w", err, emergency.ErrCannotStart)
 	}
 	for dir := range strings.SplitSeq(found["tmp"], ":") {
-		if err := e.checkDirectory("tmpdir", e.inst.Resolve(dir)); err != nil {
+		dir = e.inst.Resolve(dir)
+		if err := e.checkDirectory("tmpdir", dir); err != nil {
 			return err
 		}
-		if err := e.user.ProbeFileSystem(e.inst.Resolve(dir)); err != nil { // Only large transactions use it.
+		if err := e.user.ProbeFileSystem(dir); err != nil { // Only large transactions use it.
 			return emergency.WithRemedy(fmt.Errorf("tmpdir: %w", err), "repair or remount its file system")
 		}
 	}

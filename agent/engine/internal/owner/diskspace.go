@@ -3,6 +3,7 @@
 package owner
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -55,19 +56,30 @@ func (u User) checkWritable(paths []string, optional bool) error {
 	})
 }
 
-// ProbeFileSystem creates an unnamed file in dir, because a file system that has failed still passes CheckWritable.
-// Without support for such files, as on NFS, the failure goes undetected. It blocks while the file system is frozen.
+// ProbeFileSystem creates a file in dir, because a file system that has failed still passes CheckWritable. It prefers
+// an unnamed file, which no backup sees and no crash leaves behind. It blocks while the file system is frozen.
 func (u User) ProbeFileSystem(dir string) error {
 	return u.Do(func() error {
 		f, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
 		switch {
 		case errors.Is(err, errors.ErrUnsupported), errors.Is(err, unix.EISDIR), errors.Is(err, unix.EINVAL):
-			return nil
+			return probeWithNamedFile(dir) // as on NFS
 		case err != nil:
 			return err
 		}
 		return f.Close()
 	})
+}
+
+func probeWithNamedFile(dir string) error {
+	f, err := os.CreateTemp(dir, ".witness-probe-")
+	if err == nil {
+		err = cmp.Or(f.Close(), os.Remove(f.Name()))
+	}
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		failed.Path = dir // With the random name, every check would raise a new warning.
+	}
+	return err
 }
 
 func checkAccess(name string) error {

@@ -41,6 +41,20 @@ func TestReadyAgreesWithWhatIf(t *testing.T) {
 	}
 }
 
+func TestDetachedMirrorIsNotReady(t *testing.T) {
+	l := armedLeader(t)
+	l.sendReports("a", "b")
+	l.sendReport("a", func(r *pair.Report) { r.Engine.MirrorDetached = true })
+	c := pair.ConditionOf(l.r, l.w, l.now, nil)
+	if c.Protection != pair.ProtectionUnknown || c.NextFault.Fate != pair.FateUnknown || c.Blocked != nil {
+		t.Errorf("got %+v, want an unknown outcome and a failover that is still allowed", c)
+	}
+	l.sendReports("a")
+	if c := pair.ConditionOf(l.r, l.w, l.now, nil); c.Protection != pair.ProtectionReady {
+		t.Errorf("after the mirror has reconnected: %+v", c)
+	}
+}
+
 func TestSiteReadinessDoubtsUnplacedNodes(t *testing.T) {
 	for place, want := range map[pair.Place]bool{"site=e": true, "site=n": false, "": false} {
 		l, nodes := armedLeader(t), votersOn("x y z")

@@ -159,6 +159,8 @@ func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
 		(blocked == nil || blocked.Reason == ReasonMirrorNotHeardTerm || blocked.Reason == ReasonCheckFailed):
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost,
 			Detail: fmt.Sprintf("too few nodes are left to decide that %s takes over", r.Mirror)}
+	case blocked == nil && w.hasJustLostMirror(&r, now):
+		return unknownFate(ReasonMirrorSilent, fmt.Sprintf("%s is not connected to %s, and may be down", r.Mirror, r.Primary))
 	case blocked == nil:
 		return Prediction{Fate: FateMoves, Outage: estimateOutage(r, w, now)}
 	case blocked.Reason == ReasonMirrorNotHeardTerm:
@@ -168,6 +170,13 @@ func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	default:
 		return Prediction{Fate: FateDown, Reason: blocked.Reason, Detail: blocked.Detail}
 	}
+}
+
+// hasJustLostMirror reports whether a serving primary has no connection from its mirror. It can notice a dead mirror
+// before that host's report is overdue.
+func (w *Watch) hasJustLostMirror(r *Record, now Instant) bool {
+	p := w.Host(r, r.Primary, now)
+	return p.Serves() && p.Current().Engine.MirrorDetached
 }
 
 // predictService handles the case in which the primary survives and serves. With a leased right, it needs a lease

@@ -221,6 +221,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		Run: m.GetRun(), Commits: m.GetCommits(), Lacks: max(0, m.GetLacks().AsDuration()),
 		LacksMore: m.GetLacksMore(), Warning: firstWarning(m, needsFix), Primary: m.GetRole() == "primary",
 		MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: m.GetReplicaLimit(), Stopped: !m.GetRunning(),
+		MirrorDetached:    m.GetCommits() == "held" && !m.GetMirrorAttached(),
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),

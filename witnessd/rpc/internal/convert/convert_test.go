@@ -163,7 +163,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 // unknown fields.
 func TestReports(t *testing.T) {
 	sent := fullReport(t)
-	sent.Engine.Role = "primary"
+	sent.Engine.Role, sent.Engine.Commits, sent.Engine.MirrorAttached = "primary", "held", false
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"})
 	got, bad := toReport(sent)

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
@@ -86,13 +87,27 @@ func (e *Engine) checkEndRecovery(ctx context.Context, a *attempt) error {
 	if err := e.checkStorage(ctx, a); err != nil {
 		return emergency.WithRemedy(err, storageRemedy)
 	}
-	// Replay does not reveal that the disk of an idle tablespace has failed.
-	for _, dir := range fsutil.Subdirectories(e.inst.Path("pg_tblspc"), "") {
-		if err := e.user.ProbeFileSystem(dir); err != nil && !errors.Is(err, unix.ENOENT) {
+	for _, link := range fsutil.Subdirectories(e.inst.Path("pg_tblspc"), "") {
+		if err := e.checkTablespace(link); err != nil {
 			return emergency.WithRemedy(err, "repair or remount the tablespace's file system")
 		}
 	}
 	return e.checkFunctions("pg_promote(boolean,integer) pg_wal_replay_resume()")(ctx, a)
+}
+
+// checkTablespace fails if a tablespace's disk has failed or is unmounted. Replay reveals neither while it is idle.
+func (e *Engine) checkTablespace(link string) error {
+	if err := e.user.ProbeFileSystem(link); err != nil && !errors.Is(err, unix.ENOENT) {
+		return err
+	}
+	return e.user.Do(func() error { // NFS may deny root the access.
+		// Even an empty tablespace has a subdirectory for the version. Without its link, it has just been dropped.
+		versions := fsutil.Subdirectories(link, "PG_"+e.inst.Major()+"_")
+		if target := instance.LinkTarget(link); len(versions) == 0 && target != "" {
+			return fmt.Errorf("the files of the tablespace at %s are missing", target)
+		}
+		return nil
+	})
 }
 
 // diskWarnings reports file systems that are nearly full. On a full data disk statements fail and the server keeps

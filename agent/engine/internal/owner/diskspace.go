@@ -3,7 +3,6 @@
 package owner
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -63,7 +62,7 @@ func (u User) ProbeFileSystem(dir string) error {
 		f, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, 0o600)
 		switch {
 		case errors.Is(err, errors.ErrUnsupported), errors.Is(err, unix.EISDIR), errors.Is(err, unix.EINVAL):
-			return probeWithNamedFile(dir) // as on NFS
+			return probeWithNamedFile(filepath.Join(dir, fmt.Sprint(".witness-probe-", u.UID))) // as on NFS
 		case err != nil:
 			return err
 		}
@@ -71,15 +70,20 @@ func (u User) ProbeFileSystem(dir string) error {
 	})
 }
 
-func probeWithNamedFile(dir string) error {
-	f, err := os.CreateTemp(dir, ".witness-probe-")
+// probeWithNamedFile creates and removes a file. The name is fixed, so that crashes leave at most one behind. Another
+// instance may use the same directory and name at the same time.
+func probeWithNamedFile(name string) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
-		err = cmp.Or(f.Close(), os.Remove(f.Name()))
+		err = f.Close()
 	}
-	if failed, ok := errors.AsType[*fs.PathError](err); ok {
-		failed.Path = dir // With the random name, every check would raise a new warning.
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
 	}
-	return err
+	if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func checkAccess(name string) error {

@@ -146,6 +146,9 @@ func (e *Engine) registerProcess(p *serverRun, child *os.Process) (*serverRun, e
 		}
 		return known, p.Release()
 	}
+	if e.proc != nil && e.proc.ID == p.ID {
+		p.Asked.Store(true) // It has exited already, and that was either requested or reported.
+	}
 	p.SetChild(child)
 	e.proc = p
 	e.watcher.Watch(p, func(string) (string, bool) { return cmp.Or(p.ExitStatus, "process ended"), false }, func() {

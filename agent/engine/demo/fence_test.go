@@ -148,10 +148,10 @@ func TestFenceDuringPromotion(t *testing.T) {
 		t.Fatal(err)
 	}
 	cut := 0
-	for i := range 20 {
+	for i := 0; i < 20 || cut == 0 && i < 1000; i++ { // On a busy machine, a whole sweep can miss.
 		result := make(chan error, 1)
 		go func() { result <- h.Promote(h.ctx(), engine.Peer{Pair: "sales"}) }()
-		<-time.After(time.Duration(i) * time.Millisecond) // Sweep the delay across the startup and beyond.
+		<-time.After(time.Duration(i%20) * time.Millisecond) // Sweep the delay across the startup and beyond.
 		h.must(h.Fence(h.ctx()))
 		err := <-result
 		switch {

@@ -140,11 +140,11 @@ func (e *Engine) currentProof() proof {
 
 // trackCatchUp reports whether the mirror has every acknowledged commit. Held commits alone do not prove that, because
 // the mirror may lack those from before it attached. After a failed poll it may have rebooted and lost some.
-// before is the proof from before the position was read: commits may have completed alone until a later proof.
-func (e *Engine) trackCatchUp(before proof, state *engine.State) bool {
+// proved was read before the position. If the proof has changed since, the position may omit unreplicated commits.
+func (e *Engine) trackCatchUp(proved proof, state *engine.State) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.proof != before || state.Commits != engine.CommitsHeld || !state.Mirror.Attached {
+	if e.proof != proved || state.Commits != engine.CommitsHeld || !state.Mirror.Attached {
 		e.proof.baseline = 0
 		return false
 	}

@@ -47,6 +47,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 			Following: r.Engine.Following, Promotable: r.Engine.Promotable, Primary: r.Engine.Role == hold.RolePrimary,
 			NotPromotable: r.Engine.NotPromotable, LossBound: r.Engine.LossBound, NeedsRelease: r.Engine.NeedsRelease,
 			MaxReplicas: r.Engine.MaxReplicas, History: r.Engine.History.Newest(), Stopped: !r.Engine.Running,
+			MirrorDetached: r.Engine.Commits == hold.CommitsHeld && !r.Engine.MirrorAttached,
 		},
 		Lag:    pair.ReplicaLag{Replayed: time.Millisecond}, // measured outside package hold
 		Member: from.Member,

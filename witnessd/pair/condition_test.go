@@ -49,6 +49,13 @@ func TestDetachedMirrorIsNotReady(t *testing.T) {
 	if c.Protection != pair.ProtectionUnknown || c.NextFault.Fate != pair.FateUnknown || c.Blocked != nil {
 		t.Errorf("got %+v, want an unknown outcome and a failover that is still allowed", c)
 	}
+	strict := l.r
+	strict.Policy.Strict = true
+	l.sendReport("a", withReplicaFields, func(r *pair.Report) { r.Engine.MirrorDetached = true })
+	l.sendReport("b", withReplicaFields)
+	if p := pair.Predict(strict, l.w, l.now, pair.Lost{Hosts: map[pair.HostID]bool{"a": true}}); p.Fate != pair.FateDown {
+		t.Errorf("a strict pair would wait with or without its mirror, but got %+v", p)
+	}
 	l.sendReports("a")
 	if c := pair.ConditionOf(l.r, l.w, l.now, nil); c.Protection != pair.ProtectionReady {
 		t.Errorf("after the mirror has reconnected: %+v", c)

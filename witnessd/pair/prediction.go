@@ -52,6 +52,11 @@ func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 	if (p.Fate == FateDown || p.To != "") && !l.Hosts[r.Mirror] && w.awaitsAdmission(r, r.Mirror, now) {
 		return unknownFate(ReasonGrace, fmt.Sprintf("%s has just rebooted and will be admitted within one lease", r.Mirror))
 	}
+	// The primary can notice a dead mirror before that host's report is overdue.
+	primary := w.Host(&r, r.Primary, now)
+	if p.Fate == FateMoves && p.To == "" && primary.Serves() && primary.Current().Engine.MirrorDetached {
+		return unknownFate(ReasonNotFollowing, fmt.Sprintf("%s does not see %s replicating", r.Primary, r.Mirror))
+	}
 	return p
 }
 
@@ -159,8 +164,6 @@ func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
 		(blocked == nil || blocked.Reason == ReasonMirrorNotHeardTerm || blocked.Reason == ReasonCheckFailed):
 		return Prediction{Fate: FateDown, Reason: ReasonWitnessLost,
 			Detail: fmt.Sprintf("too few nodes are left to decide that %s takes over", r.Mirror)}
-	case blocked == nil && w.hasJustLostMirror(&r, now):
-		return unknownFate(ReasonMirrorSilent, fmt.Sprintf("%s is not connected to %s, and may be down", r.Mirror, r.Primary))
 	case blocked == nil:
 		return Prediction{Fate: FateMoves, Outage: estimateOutage(r, w, now)}
 	case blocked.Reason == ReasonMirrorNotHeardTerm:
@@ -170,13 +173,6 @@ func predictTakeover(r Record, w Watch, now Instant, l Lost) Prediction {
 	default:
 		return Prediction{Fate: FateDown, Reason: blocked.Reason, Detail: blocked.Detail}
 	}
-}
-
-// hasJustLostMirror reports whether a serving primary has no connection from its mirror. It can notice a dead mirror
-// before that host's report is overdue.
-func (w *Watch) hasJustLostMirror(r *Record, now Instant) bool {
-	p := w.Host(r, r.Primary, now)
-	return p.Serves() && p.Current().Engine.MirrorDetached
 }
 
 // predictService handles the case in which the primary survives and serves. With a leased right, it needs a lease

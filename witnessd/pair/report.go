@@ -45,7 +45,8 @@ type Engine struct {
 	Following          bool             // mirror: is replicating now
 	Promotable         bool
 	NotPromotable      string // the reason if Promotable is false
-	// MirrorDetached is set on a primary that holds commits for a mirror that is not connected. Only predictions read it.
+	// MirrorDetached is set on a primary that holds commits for a mirror that receives nothing. It affects
+	// predictions, and thus rolling operations, but never prevents a failover.
 	MirrorDetached bool
 	// LossBound is the longest time span of acknowledged commits that the mirror may lack if the primary stops
 	// without a release; 0 if the engine holds commits.

@@ -99,6 +99,7 @@ var ignoredFields = map[string]bool{
 	"Report.HungFor": true, "Watch.hungFor": true, // likewise
 	"Report.Address": true, "Watch.duplicates": true, "replicaWatch.duplicate": true,
 	"Watch.refusedAt": true, "replicaWatch.refusedAt": true, // only predictions read these
+	"Engine.MirrorDetached":          true, // likewise
 	lastReportType + ".replicatedAt": true, // for display
 	lastReportType + ".heldFrom":     true, // for estimates
 	"Report.Urgent":                  true, // no host announces a long interval here

@@ -49,5 +49,5 @@ var (
 		"a required step of a handover would fail").
 		vary("if the server could not start", warning|noSwitchover|noRestart)
 	DeferredStep = agent.declare("PATH_STEP", warning,
-		"a deferred step has failed and is being retried")
+		"a deferred step has failed and is being retried; the code has the names of the path and the step")
 )

@@ -185,6 +185,8 @@ func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
 		return 0, notCaughtUp
 	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
 		return 0, w.doubtAboutMirror(&r)
+	case p.Report.Engine.Commits == "held" && (p.Report.Engine.MirrorDetached || p.Report.Request == RequestExpose):
+		return m.LossBound, notCaughtUp // the report predates the release of commits
 	case p.Report.Engine.Commits == "held":
 		return m.LossBound, mayCommitAlone // a standalone primary releases commits without asking the witness
 	case p.Report.Engine.Lacks == 0:

@@ -142,6 +142,21 @@ func TestLostReportsMayHideCommitsMadeAlone(t *testing.T) {
 	}
 }
 
+func TestLossIsUnknownWhileCommitsAreBeingReleased(t *testing.T) {
+	for name, change := range map[string]func(*pair.Report){
+		"disconnected mirror": func(r *pair.Report) { r.Engine.MirrorDetached = true },
+		"stalled mirror":      func(r *pair.Report) { r.Request = pair.RequestExpose },
+	} {
+		l := armedLeader(t)
+		l.applyCommand(pair.Expose{Host: "a"})
+		l.sendReport("b")
+		l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" }, change)
+		if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; got.Open == "" {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
 func TestPausedPairKeepsItsLossBound(t *testing.T) {
 	l := armedLeader(t)
 	l.pauseSynchronous()

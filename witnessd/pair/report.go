@@ -46,7 +46,7 @@ type Engine struct {
 	Promotable         bool
 	NotPromotable      string // the reason if Promotable is false
 	// MirrorDetached is set on a primary that holds commits for a mirror that receives nothing. It affects
-	// predictions, and thus rolling operations, but never prevents a failover.
+	// estimates, predictions and rolling operations, but never prevents a failover.
 	MirrorDetached bool
 	// LossBound is the longest time span of acknowledged commits that the mirror may lack if the primary stops
 	// without a release; 0 if the engine holds commits.

@@ -86,7 +86,7 @@ func (c *Console) explainPair(ctx context.Context, d *confirmData, verdictKind s
 	}
 	for _, q := range a.GetVerdicts() {
 		if q.GetAsked() == verdictKind {
-			d.Question = questionOf(q)
+			d.Question = questionOf(a.GetPair(), q)
 		}
 	}
 	c.setPairState(d, a.GetPair())
@@ -100,8 +100,8 @@ func (c *Console) setPairState(d *confirmData, p *witnessv1.Pair) {
 	d.Word, d.Class, d.Target, d.Epoch = s.Word, cssClass(s.Style()), p.GetMirror(), p.GetEpoch()
 }
 
-func questionOf(q *witnessv1.Verdict) question {
-	return question{table.Clean(q.GetQuestion()), view.Answer(q), view.Preconditions(q), failedPreconditions(q),
+func questionOf(p *witnessv1.Pair, q *witnessv1.Verdict) question {
+	return question{table.Clean(q.GetQuestion()), view.AnswerFor(p, q), view.Preconditions(q), failedPreconditions(q),
 		q.GetOk(), view.OnlyCriticalWarning(q)}
 }
 
@@ -141,7 +141,8 @@ func drillAction(name, title string, degree witnessv1.DrillDegree) action {
 			c.setPairState(d, a.GetPair())
 			r := view.RehearsalOf(a)
 			d.Effect, d.Steps = "This is a drill "+r.How+": "+r.Cost+".", r.Steps
-			d.Question, d.May, d.Target = questionOf(a.GetVerdict()), a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
+			d.Question = questionOf(a.GetPair(), a.GetVerdict())
+			d.May, d.Target = a.GetVerdict().GetOk(), a.GetPair().GetPrimary()
 			return nil
 		},
 		do: func(ctx context.Context, a witnessv1.AdminServiceClient, q actionRequest) (actionResult, error) {

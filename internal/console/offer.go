@@ -26,7 +26,7 @@ func (c *Console) offerActions(ctx context.Context, explained *witnessv1.Explain
 	p, switchover := explained.GetPair(), question{}
 	for _, verdict := range explained.GetVerdicts() {
 		if verdict.GetAsked() == "SWITCHOVER" {
-			switchover = questionOf(verdict)
+			switchover = questionOf(p, verdict)
 		}
 	}
 	switch change := view.ModeChange(explained); {
@@ -43,7 +43,7 @@ func (c *Console) offerActions(ctx context.Context, explained *witnessv1.Explain
 	o.Buttons = append(o.Buttons, button{"pause", "Pause"})
 	addDrill := func(degree witnessv1.DrillDegree, b button, refusal string) {
 		a, err := c.adminClient().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: p.GetId(), Degree: degree})
-		o.addIf(err == nil && a.GetVerdict().GetOk(), b, refusal, questionOf(a.GetVerdict()))
+		o.addIf(err == nil && a.GetVerdict().GetOk(), b, refusal, questionOf(p, a.GetVerdict()))
 	}
 	addDrill(witnessv1.DrillDegree_DRILL_DEGREE_SWITCHOVER, button{"drill", "Drill"}, "No drill")
 	addDrill(witnessv1.DrillDegree_DRILL_DEGREE_PLUG, button{"pull-plug", "Drill by pulling the plug"}, "No plug drill")

@@ -128,7 +128,7 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 		return e
 	}
 	for _, verdict := range a.GetVerdicts() {
-		d.Questions = append(d.Questions, questionOf(verdict))
+		d.Questions = append(d.Questions, questionOf(a.GetPair(), verdict))
 	}
 	if c.options.By != "" {
 		d.Offers = c.offerActions(ctx, a)

@@ -52,6 +52,15 @@ func Settled(p *witnessv1.Pair) bool {
 // QuorumAtRisk reports whether a pair is not ready only because the witness needs a member's machine for its quorum.
 func QuorumAtRisk(p *witnessv1.Pair) bool { return conditionOf(p).GetReason() == "WITNESS_LOST" }
 
+// describeDetachment returns a sentence if a serving primary reports that its mirror receives nothing, or else "".
+// That can be more recent than the mirror's own report.
+func describeDetachment(p *witnessv1.Pair) string {
+	if e := currentEngine(p, p.GetPrimary()); e == nil || e.GetMirrorAttached() || !Serves(p) && !CommitsWait(p) {
+		return ""
+	}
+	return p.GetPrimary() + " does not see " + p.GetMirror() + " replicating"
+}
+
 // failsOver reports whether the mirror takes over from a stopped database, as long as the witness has its quorum.
 func failsOver(p *witnessv1.Pair) bool { return p.GetFailoverReady() || QuorumAtRisk(p) }
 

@@ -55,7 +55,7 @@ func (v View) DrillPlan(d *witnessv1.ExplainDrillResponse) string {
 	}
 	v.Verbose = true // a dry run is evidence of what was checked
 	b.WriteString(v.renderParagraph(r.Cost, "", table.Strong) + "\n" +
-		v.renderQuestion(d.GetVerdict().GetQuestion(), d.GetVerdict()))
+		v.renderQuestion(d.GetPair(), d.GetVerdict().GetQuestion(), d.GetVerdict()))
 	return b.String()
 }
 

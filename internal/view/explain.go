@@ -1,6 +1,7 @@
 package view
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/oldtext"
@@ -30,7 +31,7 @@ func (v View) Explain(e *witnessv1.ExplainPairResponse) string {
 		if q.GetAsked() == "FAILOVER" && PrimaryUnreachable(p) {
 			question = "may " + p.GetMirror() + " take over automatically?"
 		}
-		parts = append(parts, v.renderQuestion(question, q))
+		parts = append(parts, v.renderQuestion(p, question, q))
 	}
 	if len(e.GetVerdicts()) == 0 {
 		parts = append(parts, "the witness makes no decisions for a pair that is "+StateOf(p).Word+"\n")
@@ -51,8 +52,8 @@ func failedFirst[T any](list []T, passes func(T) bool) []T {
 	return append(failed, passed...)
 }
 
-func (v View) renderQuestion(question string, q *witnessv1.Verdict) string {
-	answer := Answer(q)
+func (v View) renderQuestion(p *witnessv1.Pair, question string, q *witnessv1.Verdict) string {
+	answer := AnswerFor(p, q)
 	t := table.Table{Columns: []table.Column{{}, {Min: 20, Good: 40, Wrap: true}, {Min: 30, Wrap: true}}}
 	for _, row := range Preconditions(q) {
 		if !v.Verbose && row[0].Style != table.Bad {
@@ -63,6 +64,16 @@ func (v View) renderQuestion(question string, q *witnessv1.Verdict) string {
 	}
 	return table.Wrap(question, v.Screen.Width, "") + " " + v.Screen.Paint(answer.Text, answer.Style) + "\n" +
 		t.Render(v.Screen)
+}
+
+// AnswerFor is [Answer], except that it promises no takeover by a mirror that has just disconnected. A verdict tells
+// only what the witness would allow.
+func AnswerFor(p *witnessv1.Pair, q *witnessv1.Verdict) table.Cell {
+	needsMirror := slices.Contains([]string{"FAILOVER", "SWITCHOVER", "DRILL"}, q.GetAsked())
+	if why := describeDetachment(p); why != "" && needsMirror && (q.GetOk() || q.GetReady()) {
+		return table.Cell{Text: "unknown: " + table.Clean(why), Style: table.Warn}
+	}
+	return Answer(q)
 }
 
 // Answer formats the result of a verdict.

@@ -26,3 +26,18 @@ func TestPreconditionsClaimNoMoreThanTheAnswer(t *testing.T) {
 		}
 	}
 }
+
+func TestNoTakeoverIsPromisedByDisconnectedMirror(t *testing.T) {
+	p := &witnessv1.Pair{
+		Primary: "a", Mirror: "b", Condition: &witnessv1.Condition{Service: witnessv1.ServiceState_SERVICE_STATE_SERVING},
+		Hosts: []*witnessv1.HostState{
+			{Host: "a", Fresh: true, Report: &witnessv1.PairReport{Engine: &witnessv1.EngineState{Running: true}}},
+		},
+	}
+	const unknown = "unknown: a does not see b replicating"
+	for asked, want := range map[string]string{"FAILOVER": unknown, "SWITCHOVER": unknown, "FENCE": "yes"} {
+		if got := view.AnswerFor(p, &witnessv1.Verdict{Asked: asked, Ok: true}).Text; got != want {
+			t.Errorf("%s: got %q, want %q", asked, got, want)
+		}
+	}
+}

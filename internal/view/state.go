@@ -328,6 +328,8 @@ func exposureCause(p *witnessv1.Pair) string {
 		return overdueText(m, p.GetMirror())
 	case !e.GetFollowing():
 		return p.GetMirror() + " is not replicating"
+	case describeDetachment(p) != "":
+		return describeDetachment(p)
 	}
 	lag, isSize := describeLag(p)
 	if isSize {

@@ -127,7 +127,7 @@ func describeRisk(p *witnessv1.Pair) string {
 	case slices.ContainsFunc(HostWarnings(findHost(p, p.GetPrimary())), (*witnessv1.Warning).GetNotReady):
 		return " as far as its agent can tell, but a check fails there, so writes may fail or hang"
 	case p.GetFailoverReady() && describeDetachment(p) != "":
-		return ", but their commits wait until " + p.GetMirror() + " returns or the mirror timeout ends"
+		return ", but their commits may wait until " + p.GetMirror() + " returns or the mirror timeout ends"
 	case checkFailed(p):
 		return "; a failover would be attempted, but may fail"
 	case !p.GetFailoverReady():

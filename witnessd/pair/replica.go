@@ -145,8 +145,8 @@ func refuseEarlyReplica(r *Record, w *Watch, c Replica) *Refusal {
 		return refuse(ReasonForming, fmt.Sprintf("use --host %s=%s", c.Host, f.instance),
 			"%s reports pair %s on instance %s, not on %s", c.Host, r.Name, f.instance, c.Instance)
 	case r.Stage == StageRestored && !r.hasHost(c.Host):
-		return refuse(ReasonForming, "if it was the last primary, follow docs/guides/recovery.md, No epoch file knows the "+
-			"primary; otherwise wait until the pair is ready",
+		return refuse(ReasonForming, "if it was the last primary, follow docs/guides/recovery.md, The last primary cannot "+
+			"be added; otherwise wait until the pair is ready",
 			"pair %s is restored, and no epoch file shows that %s has joined it", r.Name, c.Host)
 	}
 	return refuse(ReasonForming, "wait until it is ready", "pair %s is %v", r.Name, r.Stage)

@@ -126,11 +126,7 @@ func (in *Instance) OwnLog(options map[string]string) string {
 func (in *Instance) OpenLog(options map[string]string) (f *os.File, own bool, err error) {
 	mode := cmp.Or(in.FileMode(), 0o660)
 	if name := in.OwnLog(options); name != "" && in.user.Do(func() error {
-		existed := fsutil.Exists(name)
-		f, err = os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY|unix.O_NONBLOCK, mode)
-		if err == nil && !existed {
-			_ = f.Chmod(mode) // The agent's umask is not the server's. The log works with either.
-		}
+		f, err = openLikeServer(name, mode)
 		return err
 	}) == nil {
 		in.logFile.Store(name)
@@ -139,4 +135,19 @@ func (in *Instance) OpenLog(options map[string]string) (f *os.File, own bool, er
 	in.logFile.Store(in.cfg.LogFile)
 	f, err = in.user.OpenLog(in.cfg.LogFile)
 	return f, false, err
+}
+
+// openLikeServer opens a log. A new one gets the permissions that the server would give it: those of the directory's
+// default ACL, or else mode.
+func openLikeServer(name string, mode os.FileMode) (*os.File, error) {
+	const flags = os.O_CREATE | os.O_APPEND | os.O_WRONLY | unix.O_NONBLOCK
+	existed := fsutil.Exists(name) // also as a link to another directory
+	if size, _ := unix.Getxattr(filepath.Dir(name), "system.posix_acl_default", nil); size > 0 && !existed {
+		return os.OpenFile(name, flags, 0o666) //nolint:gosec // The ACL takes the place of the umask.
+	}
+	f, err := os.OpenFile(name, flags, mode)
+	if err == nil && !existed {
+		_ = f.Chmod(mode) // The agent's umask is not the server's. The log works with either.
+	}
+	return f, err
 }

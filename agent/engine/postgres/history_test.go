@@ -43,19 +43,25 @@ func TestStoppedHistory(t *testing.T) {
 	a, b := newHosts(t, func(c *Config) { c.Settings = map[string]string{"wal_keep_size": "0"} })
 	const long = "select pg_logical_emit_message(true, 'x', repeat('y', 2500000))"
 	for _, test := range []struct {
-		name, sql string
-		torn      bool
+		name, before, sql string
+		torn              bool
 	}{
-		{name: "recycled segments", sql: long + "; checkpoint; create table t as select generate_series(1, 30000)"},
+		{
+			name: "recycled segments", before: long + "; checkpoint; create table t as select generate_series(1, 30000)",
+			sql: "select pg_logical_emit_message(true, 'x', 'y')",
+		},
 		{name: "segment switch", sql: "select pg_switch_wal()"},
 		{name: "record over several segments", sql: long},
 		{name: "torn record", sql: long, torn: true},
 	} {
 		a.takeOver(b)
 		check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
-		a.mustExec(test.sql)
-		flushed := a.queryLSN("select pg_current_wal_flush_lsn()")
-		segment := a.queryValue("select pg_walfile_name(pg_current_wal_flush_lsn() - 1100000)")
+		if test.before != "" {
+			a.mustExec(test.before)
+		}
+		// Not pg_current_wal_flush_lsn(), which can lie within a later record that the crash then cuts off.
+		flushed := a.queryLSN(test.sql)
+		segment := a.queryValue("select pg_walfile_name('" + (flushed - 1100000).String() + "')")
 		a.crashServer()
 		if test.torn {
 			text, err := os.ReadFile(a.inst.Path("pg_wal/" + segment))

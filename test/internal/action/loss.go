@@ -76,7 +76,8 @@ func (r *Run) permitHandover(why string, h handover) check.Permit {
 }
 
 // listPermits returns the permits of the actions, and those of the pair's settings.
-func (r *Run) listPermits() (permits []check.Permit) {
+func (r *Run) listPermits() []check.Permit {
+	permits := slices.Clone(r.accepted)
 	for _, c := range r.calls {
 		if c.Loss != nil {
 			permits = append(permits, c.Loss(c)...)
@@ -109,6 +110,30 @@ func permitForced(c *Call) []check.Permit {
 		if !c.wasRefused() && h.after.answered.After(c.began) && h.before.GetEpoch() <= c.Prior.GetEpoch() &&
 			h.after.GetPrimary() == c.Host.Name {
 			return []check.Permit{c.permitHandover(c.Text, h)}
+		}
+	}
+	return nil
+}
+
+// redoFlushDelay is how long InnoDB may take to flush a commit that is in the binlog: a second, and some tolerance.
+const redoFlushDelay = 2 * time.Second
+
+// permitRollback covers the last commits of a former MariaDB primary, which its rejoin may have rolled back. It applies
+// only if the successor lost data before the host had caught up, and the operator then accepted the host's copy.
+func (r *Run) permitRollback(host string, accepted time.Time, commits []fleet.Answer) []check.Permit {
+	var last time.Time
+	for _, a := range commits {
+		if a.Host == host && a.At.After(last) {
+			last = a.At
+		}
+	}
+	has, _ := r.findProgress(host, accepted)
+	for _, h := range r.listHandovers() {
+		lost := slices.ContainsFunc(r.setbacks, func(s setback) bool {
+			return s.host == h.after.GetPrimary() && !s.power && s.at.After(last) // a promotion syncs what it has
+		})
+		if h.before.GetPrimary() == host && has.Before(h.after.asked) && lost {
+			return []check.Permit{{Why: "accepted a rolled-back copy", From: last.Add(-redoFlushDelay), Until: last}}
 		}
 	}
 	return nil

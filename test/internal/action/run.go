@@ -51,6 +51,7 @@ type Run struct {
 	dropped  map[[2]string]int // by sender and receiver: the number of actions that drop that traffic
 	onBoot   map[string][]func()
 	setbacks []setback
+	accepted []check.Permit // by the operator, on the advice of pair show
 	snapshot *Call
 	backup   string
 }

@@ -46,13 +46,20 @@ func (f *rejoin) applyDurability(ctx context.Context) error {
 		}
 		return f.adminConn.ExecAll(ctx, relay, "set global sync_binlog = 0", "set global innodb_flush_log_at_trx_commit = 2")
 	}
-	was := f.inst.ReadMeta()
 	err := f.adminConn.ExecAll(ctx, relay, "set global sync_binlog = 1", "set global innodb_flush_log_at_trx_commit = 1")
-	if err != nil || was.Boot == "" {
+	if err != nil {
 		return err
 	}
-	// The record stays until what was written without syncing is on disk too.
-	if err := f.adminConn.ExecAll(ctx, "flush local engine logs"); err != nil {
+	return f.syncRelaxedWrites(ctx)
+}
+
+// syncRelaxedWrites syncs what the server wrote with relaxed durability, and then clears the record of that.
+func (e *Engine) syncRelaxedWrites(ctx context.Context) error {
+	was := e.inst.ReadMeta()
+	if was.Boot == "" {
+		return nil
+	}
+	if err := e.adminConn.ExecAll(ctx, "flush local engine logs"); err != nil {
 		return err
 	}
 	logged, errLogged := binlog.Files(was.Binlog)
@@ -65,7 +72,7 @@ func (f *rejoin) applyDurability(ctx context.Context) error {
 			return err
 		}
 	}
-	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
+	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
 }
 
 // recordBoot notes that the server runs during this boot, and whether the last boot ended before its files were

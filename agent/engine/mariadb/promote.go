@@ -57,7 +57,7 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 			e.recordRole),
 		emergency.Required("hold_commits", e.checkHold, e.holdOrWarn),
 		emergency.Required("allow_writes", e.checkWrites, e.allowWrites),
-		// The probe commit has synced all earlier transactions.
+		// The step hold_commits has synced all earlier transactions.
 		emergency.Deferred("record_durable", plain(func(context.Context) error {
 			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
 		})),
@@ -314,7 +314,11 @@ func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	if errors.Is(err, errForeignReplica) || errors.Is(err, errLocked) || errors.Is(err, errFormerMirror) && p.serving ||
 		errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
 		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
-		return nil
+		if p.serving {
+			return nil
+		}
+		// No probe commit has synced the former primary's last commits, which it rolls back once this server opens.
+		return e.syncRelaxedWrites(ctx)
 	}
 	return err
 }

@@ -134,3 +134,28 @@ func TestForeignReplica(t *testing.T) {
 	c.mustExec("stop slave")
 	eventually(t, "held again", func() error { return a.HoldCommits(timeoutContext(t, time.Second), b.asPeer()) })
 }
+
+// TestPromotionSyncsWithoutProbe promotes a mirror whose foreign replica prevents the probe commit.
+func TestPromotionSyncsWithoutProbe(t *testing.T) {
+	t.Parallel()
+	_, a, b, c := newTrio(t, 0)
+	a.mustExec("create user outsider", "grant replication slave on *.* to outsider")
+	b.awaitPosition(a)
+	c.awaitPosition(a)
+	_, port, _ := strings.Cut(b.asPeer().Address, ":")
+	c.mustExec("stop slave", "set global rpl_semi_sync_slave_enabled = on",
+		"change master to master_user = 'outsider', master_password = '', master_port = "+port, "start slave")
+	status := func(name string) string {
+		return b.queryValue("select variable_value from information_schema.global_status where variable_name = '" + name + "'")
+	}
+	b.awaitState("has a foreign replica", func(engine.State) bool { return status("rpl_semi_sync_master_clients") == "1" })
+	a.crash()
+	flushes := status("com_flush")
+	b.becomePrimary(a)
+	if b.currentProof().run != "" {
+		t.Fatal("the probe commit has run")
+	}
+	if status("com_flush") == flushes {
+		t.Error("the server has opened without syncing what it had applied")
+	}
+}

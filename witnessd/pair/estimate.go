@@ -58,7 +58,7 @@ func (w *Watch) lastServed(r Record) Instant {
 // report; otherwise 0. A primary reports a stop immediately, so after a gap in its reports the stop is dated to
 // the start of the gap. A primary that only the mirror can reach has served for as long as it requested leases
 // from the mirror.
-func servedBefore(r Record, last LastReport, e *ReportReceived) Instant {
+func (w *Watch) servedBefore(r Record, last LastReport, e *ReportReceived) Instant {
 	switch {
 	case !last.Heard:
 		return 0
@@ -69,7 +69,11 @@ func servedBefore(r Record, last LastReport, e *ReportReceived) Instant {
 		return min(e.Receipt, last.At.Add(r.Policy.Heartbeat))
 	case e.Report.Host == r.Mirror && last.Report.Promise > 0 && e.Report.Promise <= 0 && last.Report.HearsPartner:
 		// Without HearsPartner, the promise is one that a restarted agent has only assumed.
-		return min(e.Receipt, last.At.Add(last.Report.Promise-r.Policy.Lease))
+		granted := min(e.Receipt, last.At.Add(last.Report.Promise-r.Policy.Lease))
+		if w.idle && w.idleSince <= granted && granted <= w.lastKnown(r, r.Primary).freshUntil(&r.Policy) {
+			return 0 // A primary that cannot start requests leases too.
+		}
+		return granted
 	}
 	return 0
 }

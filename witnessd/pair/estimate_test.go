@@ -188,6 +188,26 @@ func TestCostOfForceWhilePaused(t *testing.T) {
 	}
 }
 
+func TestLeasesOfStoppedPrimaryAreNoService(t *testing.T) {
+	l := formedLeader(t)
+	l.sendReports("a", "b")
+	stopped := func(r *pair.Report) { r.Serving = false }
+	for range 40 {
+		l.after(500 * ms)
+		l.sendReport("a", stopped)
+		l.sendReport("b", func(r *pair.Report) { r.Promise, r.HearsPartner = l.r.Policy.Lease, true })
+	}
+	l.mustSubmit(pair.ForcedFailoverRequest{AcceptLoss: true})
+	l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
+	l.sendReport("a", stopped, func(r *pair.Report) { r.Released = 1 })
+	for range 3 {
+		l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
+	}
+	if c := l.r.Cost; c == nil || c.Outage < 19*time.Second {
+		t.Errorf("cost is %+v, want an outage of about 20s", c)
+	}
+}
+
 // TestCost measures a failover whose new primary serves in time, and one whose procedure was given up before.
 func TestCost(t *testing.T) {
 	for _, test := range []struct {

@@ -96,7 +96,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		*seen = latest
 		return announceReplica(r, w, &e.Report)
 	}
-	w.served = max(w.served, servedBefore(r, *seen, e), w.servedBetweenReports(r, e))
+	w.served = max(w.served, w.servedBefore(r, *seen, e), w.servedBetweenReports(r, e))
 	w = trackOutage(r, w, e)
 	*seen = latest
 	trackMirror(&r, &w, e)

@@ -176,6 +176,9 @@ func blockedPrimarySteps(p *witnessv1.Pair) []NextStep {
 	case !blocked || awaitedProcedure(p) != nil || len(Options(p)) > 0:
 	case best != "" && p.GetRight() == witnessv1.Right_RIGHT_SOLE:
 		fix.Text += fmt.Sprintf("; but if %s has lost data, %s may have more", p.GetPrimary(), best)
+		if mirrorAhead && e.GetPosition() > 0 {
+			fix.Text += fmt.Sprintf("; %s reports more data, so accept no loss on %s", p.GetMirror(), p.GetPrimary())
+		}
 		return []NextStep{fix, dryRunStep(p, best, "before you give up any data"),
 			{Text: "promote " + best + ", and give up whatever it lacks", Command: forceCommand(p, best), Loses: true}}
 	case mirrorUnfit && mirrorAhead && e.GetPosition() > 0:

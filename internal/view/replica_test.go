@@ -179,7 +179,8 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	expect(p, "bring db2 back")
 	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE
 	p.Copies = []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Promotable: true}}
-	expect(p, "fix what keeps db1 from starting: it has rebooted; but if db1 has lost data, db2 may have more")
+	expect(p, "fix what keeps db1 from starting: it has rebooted; but if db1 has lost data, db2 may have more; "+
+		"db2 reports more data, so accept no loss on db1")
 }
 
 func TestAdviceAfterBreakGlass(t *testing.T) {

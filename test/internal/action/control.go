@@ -297,7 +297,7 @@ func (c *Call) deleteMetadata(host, advice string) bool {
 	}
 	c.Logf("$ rm -f %s", path)
 	c.Must(os.RemoveAll(path))
-	c.accepted = append(c.accepted, c.permitRollback(host, time.Now(), c.ListCommits())...)
+	c.accepted = append(c.accepted, c.permitRollback(host, c.ListCommits())...)
 	return true
 }
 

@@ -115,28 +115,32 @@ func permitForced(c *Call) []check.Permit {
 	return nil
 }
 
-// redoFlushDelay is how long InnoDB may take to flush a commit that is in the binlog: a second, and some tolerance.
-const redoFlushDelay = 2 * time.Second
+// rollbackSpan covers a primary's last group commits. InnoDB syncs each one only with the next.
+const rollbackSpan = 500 * time.Millisecond
 
-// permitRollback covers the last commits of a former MariaDB primary, which its rejoin may have rolled back. It applies
-// only if the successor lost data before the host had caught up, and the operator then accepted the host's copy.
-func (r *Run) permitRollback(host string, accepted time.Time, commits []fleet.Answer) []check.Permit {
-	var last time.Time
+// permitRollback covers the last commits of the former MariaDB primary, which its rejoin may have rolled back. It is
+// for an operator who accepts that copy, after the new primary has lost those commits before the pair was ready again.
+func (r *Run) permitRollback(host string, commits []fleet.Answer) []check.Permit {
+	handovers := r.listHandovers()
+	if len(handovers) == 0 {
+		return nil
+	}
+	h, last := handovers[len(handovers)-1], time.Time{}
 	for _, a := range commits {
 		if a.Host == host && a.At.After(last) {
 			last = a.At
 		}
 	}
-	has, _ := r.findProgress(host, accepted)
-	for _, h := range r.listHandovers() {
-		lost := slices.ContainsFunc(r.setbacks, func(s setback) bool {
-			return s.host == h.after.GetPrimary() && !s.power && s.at.After(last) // a promotion syncs what it has
-		})
-		if h.before.GetPrimary() == host && has.Before(h.after.asked) && lost {
-			return []check.Permit{{Why: "accepted a rolled-back copy", From: last.Add(-redoFlushDelay), Until: last}}
-		}
+	caughtUp := slices.ContainsFunc(r.listSamples(), func(s sample) bool {
+		return s.asked.After(h.after.asked) && s.GetFailoverReady()
+	})
+	lost := slices.ContainsFunc(r.setbacks, func(s setback) bool { // A promotion syncs, so a power loss is no excuse.
+		return s.host == h.after.GetPrimary() && !s.power && s.to.Before(last) && s.at.After(last)
+	})
+	if h.before.GetPrimary() != host || caughtUp || !lost {
+		return nil
 	}
-	return nil
+	return []check.Permit{{Why: "accepted a rolled-back copy", From: last.Add(-rollbackSpan), Until: last}}
 }
 
 // permitBreakGlass covers what the lost host may have acknowledged alone. An armed pair loses nothing.

@@ -33,21 +33,21 @@ func TestPowerLossOfBoth(t *testing.T) {
 }
 
 func TestRollbackNeedsTheLossOfTheOtherCopy(t *testing.T) {
-	exposed := readySample("b", "a", 20)
-	exposed.Right = witnessv1.Right_RIGHT_SOLE
-	r := Run{watcher: &watcher{samples: []sample{readySample("a", "b", 10), exposed}}}
+	promoting := readySample("b", "a", 20) // The right stays leased until the new primary has opened.
+	promoting.FailoverReady = false
+	r := Run{watcher: &watcher{samples: []sample{readySample("a", "b", 10), promoting}}}
 	commits := []fleet.Answer{{Host: "a", At: atSecond(15)}, {Host: "b", At: atSecond(21)}}
 	r.setbacks = []setback{{host: "b", at: atSecond(25), power: true}}
-	if got := r.permitRollback("a", atSecond(30), commits); got != nil {
+	if got := r.permitRollback("a", commits); got != nil {
 		t.Errorf("after a mere power loss: %v", got)
 	}
 	r.setbacks[0].power = false
-	got := r.permitRollback("a", atSecond(30), commits)
-	if len(got) != 1 || !got[0].From.Equal(atSecond(13)) || !got[0].Until.Equal(atSecond(15)) || got[0].Unstated {
+	got := r.permitRollback("a", commits)
+	if len(got) != 1 || got[0].From.Before(atSecond(14)) || !got[0].Until.Equal(atSecond(15)) || got[0].Unstated {
 		t.Errorf("after a revert: %v, want a stated loss of the last commits on a", got)
 	}
 	r.samples = append(r.samples, readySample("b", "a", 22))
-	if got := r.permitRollback("a", atSecond(30), commits); got != nil {
+	if got := r.permitRollback("a", commits); got != nil {
 		t.Errorf("after a has caught up: %v", got)
 	}
 }

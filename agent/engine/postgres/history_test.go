@@ -60,21 +60,21 @@ func TestStoppedHistory(t *testing.T) {
 			a.mustExec(test.before)
 		}
 		// Not pg_current_wal_flush_lsn(), which can lie within a later record that the crash then cuts off.
-		flushed := a.queryLSN(test.sql)
-		segment := a.queryValue("select pg_walfile_name('" + (flushed - 1100000).String() + "')")
+		written := a.queryLSN(test.sql)
+		segment := a.queryValue("select pg_walfile_name('" + (written - 1100000).String() + "')")
 		a.crashServer()
 		if test.torn {
 			text, err := os.ReadFile(a.inst.Path("pg_wal/" + segment))
 			check(t, err)
-			text[(flushed-1100000).Page()%(1<<20)+100]++
+			text[(written-1100000).Page()%(1<<20)+100]++
 			check(t, os.WriteFile(a.inst.Path("pg_wal/"+segment), text, 0o600))
 		}
 		stopped := a.awaitExactEnd()
 		check(t, a.becomeStandby(timeoutContext(t, eventTimeout)))
 		check(t, a.awaitReplayEnd(timeoutContext(t, eventTimeout), mustRun(t, a)))
 		want := a.queryLSN("select pg_last_wal_replay_lsn()")
-		if pgwal.LSN(stopped.Position.Offset) != want || want < flushed != test.torn {
-			t.Errorf("%s: the files end at %v, replay at %v, the flushed WAL at %v", test.name, stopped.Position, want, flushed)
+		if pgwal.LSN(stopped.Position.Offset) != want || want < written != test.torn {
+			t.Errorf("%s: the files end at %v, replay at %v, the written WAL at %v", test.name, stopped.Position, want, written)
 		}
 		if running := a.awaitExactEnd(); !reflect.DeepEqual(running.History, stopped.History) {
 			t.Errorf("%s: stopped %+v, running %+v", test.name, stopped.History, running.History)

@@ -32,8 +32,13 @@ func Titled(word string) string { return PascalCase(word) }
 
 // CutShort is the former name of [Instance.CancelCall].
 //
-// Deprecated: use [Instance.CancelCall].
+// Deprecated: use [Instance.BeginFence].
 func (i *Instance) CutShort() { i.CancelCall() }
+
+// CancelCall cancels the running call, as a fence does.
+//
+// Deprecated: use [Instance.BeginFence], which also refuses the calls that begin during the fence.
+func (i *Instance) CancelCall() { i.BeginFence()() }
 
 // Bounded is the former name of [Client.ExecWithTimeout].
 //

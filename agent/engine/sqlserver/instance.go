@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/turn"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/service"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -52,17 +53,17 @@ type Instance struct {
 
 	version atomic.Value // string; see ServerVersion
 
+	turn     *turn.Turn
 	exits    chan engine.Exit
 	done     chan struct{}  // closed by Close
 	work     sync.WaitGroup // background goroutines
 	starting chan struct{}  // semaphore held during a process start; a fence waits for it
 
-	mu         sync.Mutex // never held while blocking, because a fence needs it
-	cancelCall context.CancelCauseFunc
-	closed     bool
-	waits      int       // calls that wait for the instance to accept logins
-	refusal    string    // of the last trial login
-	idle       time.Time // when Stop last found nothing to do
+	mu      sync.Mutex // never held while blocking, because a fence needs it
+	closed  bool
+	waits   int       // calls that wait for the instance to accept logins
+	refusal string    // of the last trial login
+	idle    time.Time // when Stop last found nothing to do
 }
 
 // OpenInstance opens the configured instance. Call Watch next.
@@ -87,6 +88,7 @@ func NewInstance(cfg Config, process service.Service, log *slog.Logger) *Instanc
 	return &Instance{
 		Config: cfg, Log: log, Process: process, Client: client, Health: NewHealth(cfg, client), Settle: 2 * time.Second,
 		exits: make(chan engine.Exit, exitQueue), done: make(chan struct{}), starting: make(chan struct{}, 1),
+		turn: turn.New(),
 	}
 }
 
@@ -133,9 +135,6 @@ func (i *Instance) Close(last func() error) error {
 	}
 	i.closed = true
 	close(i.done)
-	if i.cancelCall != nil {
-		i.cancelCall(ErrClosed)
-	}
 	i.mu.Unlock()
 	i.work.Wait()
 	i.Health.Close()
@@ -151,29 +150,16 @@ func (i *Instance) Spawn(do func()) {
 	}
 }
 
-// Perform runs an engine call so that a fence can cancel it.
+// Perform runs an engine call so that a fence or Close can cancel it.
 func (i *Instance) Perform(ctx context.Context, what string, do func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	i.mu.Lock()
-	if i.closed {
-		i.mu.Unlock()
+	select {
+	case <-i.done:
 		return fmt.Errorf("%s: %w", what, ErrClosed)
+	default:
 	}
-	i.cancelCall = cancel
-	i.mu.Unlock()
-	err := do(ctx)
-	i.mu.Lock()
-	i.cancelCall = nil
-	i.mu.Unlock()
-	// The instance is fenced, regardless of the call's result.
-	if errors.Is(context.Cause(ctx), engine.ErrFenced) {
-		return fmt.Errorf("%s: %w", what, engine.ErrFenced)
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
-	}
-	return nil
+	ctx, cancel := i.untilClosed(ctx)
+	defer cancel()
+	return i.turn.Call(ctx, what, do)
 }
 
 // AssumeRole is Perform for a call that gives the instance its role. Only then may services that depend on it start.
@@ -187,14 +173,8 @@ func (i *Instance) AssumeRole(ctx context.Context, what string, do func(context.
 	return nil
 }
 
-// CancelCall cancels the running call with [engine.ErrFenced].
-func (i *Instance) CancelCall() {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if i.cancelCall != nil {
-		i.cancelCall(engine.ErrFenced)
-	}
-}
+// BeginFence ends the running call, and every new call until done is called, with [engine.ErrFenced].
+func (i *Instance) BeginFence() (done func()) { return i.turn.Fence() }
 
 // Running starts the instance if necessary and polls it until it accepts logins. A refused login is retried only
 // for Settle after startup, when logins can fail despite a valid password.
@@ -283,8 +263,9 @@ func (i *Instance) End(ctx context.Context) error {
 // Kill kills the process and returns nil once the kernel reports the exit. It kills again after a concurrent
 // start, which may have missed the cancellation and created its process after the first kill.
 func (i *Instance) Kill(ctx context.Context) error {
+	starting := i.Starting() // checked first, because the start may finish before the first kill returns
 	err := i.Process.Kill(ctx)
-	if i.Starting() {
+	if starting || i.Starting() {
 		select {
 		case i.starting <- struct{}{}:
 			err = errors.Join(err, i.Process.Kill(ctx))

@@ -90,6 +90,19 @@ func TestFenceKills(t *testing.T) {
 	}
 }
 
+func TestFenceRefusesANewCall(t *testing.T) {
+	t.Parallel()
+	a, b := startHeldPair(t, layout{})
+	a.Knobs().FailNext(groupName, model.Verb(model.GroupOffline), nil)
+	var promoted error
+	a.process.afterKill = func() { promoted = a.engine.Promote(t.Context(), b.asPeer()) }
+	fence(t, a)
+	wantError(t, promoted, engine.ErrFenced, "")
+	if a.process.isRunning() {
+		t.Fatal("the process started during the fence is still running")
+	}
+}
+
 // A failover that timed out may complete after the fence has read the roles.
 func TestFenceDuringPromotion(t *testing.T) {
 	t.Parallel()

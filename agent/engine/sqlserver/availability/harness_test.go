@@ -30,6 +30,7 @@ type process struct {
 	instance   *sqlservertest.Instance
 	exits      chan engine.Exit
 	dependents atomic.Int32 // how often they were started
+	afterKill  func()       // called within Kill, after the instance has ended
 
 	mu     sync.Mutex
 	run    int
@@ -68,6 +69,9 @@ func (p *process) Start(ctx context.Context) error {
 func (p *process) Stop(ctx context.Context) error { return p.Kill(ctx) }
 
 func (p *process) Kill(context.Context) error {
+	if p.afterKill != nil {
+		defer p.afterKill()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isRunning() {

@@ -49,7 +49,7 @@ func (e *Engine) Stop(ctx context.Context) error {
 // until the kernel reports the exit. Only queries sent after the call began count as proof.
 func (e *Engine) Fence(ctx context.Context) error {
 	begun := clock.Now()
-	e.CancelCall()
+	defer e.BeginFence()()
 	e.endTerm()
 	e.lease.setAgentLease(0)
 	if e.tryOffline(ctx) {

@@ -59,10 +59,11 @@ type host struct {
 
 // inProcess is the service of an instance that runs in the test's process.
 type inProcess struct {
-	t        *testing.T
-	instance *sqlservertest.Instance
-	exits    chan engine.Exit
-	starting func() // called within Start, before the instance starts
+	t         *testing.T
+	instance  *sqlservertest.Instance
+	exits     chan engine.Exit
+	starting  func() // called within Start, before the instance starts
+	afterKill func() // called within Kill, after the instance has ended
 
 	mu      sync.Mutex
 	runs    int
@@ -132,6 +133,9 @@ func (p *inProcess) Kill(ctx context.Context) error {
 	p.kills++
 	p.mu.Unlock()
 	p.end()
+	if p.afterKill != nil {
+		p.afterKill()
+	}
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -222,31 +223,51 @@ func TestFenceWhileSomethingElseRuns(t *testing.T) {
 	}
 }
 
-func TestFenceWaitsForAStartThatIsUnderWay(t *testing.T) {
+func TestFenceRefusesANewCall(t *testing.T) {
 	t.Parallel()
-	a, b := startArmedPair(t, "one")
+	_, b := startArmedPair(t, "one")
+	var followed error
+	b.service.afterKill = func() { followed = b.engine.Follow(t.Context(), b.asPeer(), nil) }
 	b.mustCall(t, "fence")
-	inside, goOn := make(chan struct{}), make(chan struct{})
-	b.service.starting = func() {
-		close(inside)
-		<-goOn
+	wantFenced(t, b.service, followed)
+}
+
+func TestFenceKillsAStartThatIsUnderWay(t *testing.T) {
+	t.Parallel()
+	for _, endsDuringKill := range []bool{false, true} {
+		_, b := startArmedPair(t, "one")
+		b.mustCall(t, "fence")
+		inside, resume, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		b.service.starting = func() {
+			close(inside)
+			<-resume
+		}
+		b.service.afterKill = sync.OnceFunc(func() {
+			close(resume)
+			if endsDuringKill {
+				<-ended
+			}
+		})
+		var followed error
+		go func() {
+			defer close(ended)
+			followed = b.engine.Follow(t.Context(), b.asPeer(), nil)
+		}()
+		<-inside
+		b.mustCall(t, "fence")
+		<-ended
+		wantFenced(t, b.service, followed)
 	}
-	followed := make(chan error, 1)
-	go func() { followed <- b.engine.Follow(t.Context(), b.asPeer(), nil) }()
-	<-inside
-	fenced := make(chan error, 1)
-	go func() { fenced <- b.engine.Fence(t.Context()) }()
-	close(goOn)
-	if err := <-fenced; err != nil {
-		t.Fatal(err)
-	}
-	if p, _ := b.service.Look(t.Context()); p.Running {
+}
+
+func wantFenced(t *testing.T, process *inProcess, followed error) {
+	t.Helper()
+	if p, _ := process.Look(t.Context()); p.Running {
 		t.Error("the process started during the fence is still running")
 	}
-	if err := <-followed; !errors.Is(err, engine.ErrFenced) {
-		t.Errorf("Follow returned %v, want %v", err, engine.ErrFenced)
+	if !errors.Is(followed, engine.ErrFenced) {
+		t.Errorf("Follow returned %v, want %v", followed, engine.ErrFenced)
 	}
-	_ = a
 }
 
 func TestPollTimesOutWhenServerHangs(t *testing.T) {

@@ -56,7 +56,7 @@ func (e *Engine) stopProcess(ctx context.Context) error {
 // instance keeps running if a quick poll shows only mirrors, which cannot acknowledge commits.
 func (e *Engine) Fence(ctx context.Context) error {
 	begun := clock.Now()
-	e.CancelCall()
+	defer e.BeginFence()()
 	e.mu.Lock()
 	run := e.last.run
 	e.mu.Unlock()

@@ -204,7 +204,8 @@ func (f *rejoin) backupPosition(ctx context.Context, dir string) (string, error)
 	defer cancel()
 	found, err := s.QueryRow(ctx, "select binlog_gtid_pos(?, ?) as position", filepath.Base(fields[0]), offset)
 	if err == nil && found["position"] == "" {
-		err = fmt.Errorf("the primary no longer has %s; keep binary logs for longer (binlog_expire_logs_seconds)", fields[0])
+		err = fmt.Errorf("the primary cannot read %s: if it has expired, raise binlog_expire_logs_seconds; "+
+			"if it is corrupt, run FLUSH BINARY LOGS on the primary", fields[0])
 	}
 	if err != nil {
 		return "", fmt.Errorf("determine the backup's binlog position: %w", err)

@@ -5,6 +5,7 @@ package mariadb
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -87,4 +88,36 @@ func TestInterruptedShutdown(t *testing.T) {
 	if n := len(preparedMessage.FindAll(log, -1)); n != 2 {
 		t.Errorf("the server refused %d starts, want 2: %v", n, err)
 	}
+}
+
+// A failed fsync can leave a page of zeros in the primary's binlog. The mirror must not skip those transactions.
+func TestHoleInBinlog(t *testing.T) {
+	t.Parallel()
+	const page = 4096
+	a, b := newPair(t)
+	a.mustRelease()
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.mustExec("flush binary logs")
+	for n := range 100 {
+		a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'around the hole')", n))
+	}
+	names, err := binlog.Files(a.inst.ReadMeta().Binlog)
+	check(t, err)
+	file, err := os.OpenFile(names[len(names)-1], os.O_WRONLY, 0)
+	check(t, err)
+	_, err = file.WriteAt(make([]byte, page), page)
+	check(t, errors.Join(err, file.Close()))
+
+	stopPolling := a.startPolling()
+	err = b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
+	stopPolling()
+	if err != nil { // Whether the mirror is cloned without an operator depends on where in an event the hole begins.
+		if b.mustObserve().Following {
+			t.Fatalf("the mirror counts as replicating after %v", err)
+		}
+		a.mustExec("flush binary logs")
+		check(t, b.reclone(a))
+	}
+	a.holdFor(b)
+	awaitSameRows(t, a, b)
 }

@@ -453,7 +453,7 @@ func (f *rejoin) awaitCatchUp(ctx context.Context) error {
 		case proven && at.Receiving && at.Received.Covers(f.up.position):
 			return f.recordCaughtUp(ctx)
 		case !at.Receiving && clock.Now().After(deadline):
-			return fmt.Errorf("the mirror cannot connect to the primary at %s: %s", f.peer.Address, at.LastError)
+			return fmt.Errorf("the mirror cannot replicate from the primary at %s: %s", f.peer.Address, at.LastError)
 		}
 		if left := f.up.position.AheadOf(at.Received); left != before {
 			before = left

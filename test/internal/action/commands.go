@@ -198,8 +198,11 @@ func memberCommands() []Action {
 			Name: "reclone", RPCs: "Reclone", Form: "%" + anyStandby, Aims: "expose|clone|arm",
 			Can: func(c *Call) bool { return c.wasCalm || !c.hasRun("revert") }, // it might give up the only copy
 			Start: func(c *Call) {
-				c.setbacks = append(c.setbacks, setback{host: c.Host.Name, at: time.Now()})
-				ctl("pair reclone sales HOST")(c)
+				wiped := setback{host: c.Host.Name, at: time.Now()}
+				c.setbacks = append(c.setbacks, wiped)
+				if ctl("pair reclone sales HOST")(c); c.wasRefused() {
+					c.setbacks = slices.DeleteFunc(c.setbacks, func(s setback) bool { return s == wiped })
+				}
 			},
 		},
 		{Name: "cancel", RPCs: "CancelOperation", Form: "reclone@mirror {300ms|1s} %", Start: ctl("pair cancel sales")},

@@ -137,7 +137,8 @@ func (r *Run) permitRollback(host string, commits []fleet.Answer) []check.Permit
 	lost := slices.ContainsFunc(r.setbacks, func(s setback) bool { // A promotion syncs, so a power loss is no excuse.
 		return s.host == h.after.GetPrimary() && !s.power && s.to.Before(last) && s.at.After(last)
 	})
-	if h.before.GetPrimary() != host || caughtUp || !lost {
+	planned := h.after.GetCost().GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER // only a crash rolls back
+	if h.before.GetPrimary() != host || planned || caughtUp || !lost {
 		return nil
 	}
 	return []check.Permit{{Why: "accepted a rolled-back copy", From: last.Add(-rollbackSpan), Until: last}}

@@ -46,6 +46,11 @@ func TestRollbackNeedsTheLossOfTheOtherCopy(t *testing.T) {
 	if len(got) != 1 || got[0].From.Before(atSecond(14)) || !got[0].Until.Equal(atSecond(15)) || got[0].Unstated {
 		t.Errorf("after a revert: %v, want a stated loss of the last commits on a", got)
 	}
+	promoting.Cost = &witnessv1.Cost{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_SWITCHOVER}
+	if got := r.permitRollback("a", commits); got != nil {
+		t.Errorf("after a switchover: %v", got)
+	}
+	promoting.Cost = nil
 	r.samples = append(r.samples, readySample("b", "a", 22))
 	if got := r.permitRollback("a", commits); got != nil {
 		t.Errorf("after a has caught up: %v", got)

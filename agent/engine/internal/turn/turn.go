@@ -6,9 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/clock"
 )
+
+// refusalDelay slows the calls that a fence refuses. The agent repeats them immediately, and would otherwise keep a
+// CPU busy for as long as a server on a hung disk cannot be killed.
+const refusalDelay = 10 * time.Millisecond
 
 // Turn is the call lock of one instance. Use [New] to create one.
 type Turn struct {
@@ -47,6 +53,7 @@ func (t *Turn) Call(ctx context.Context, doing string, work func(context.Context
 	case closed:
 		return fmt.Errorf("%s: the engine is closed", doing)
 	case fencing:
+		_ = clock.Sleep(ctx, refusalDelay) // The call is refused even if ctx ends first.
 		return fmt.Errorf("%s: %w", doing, engine.ErrFenced)
 	}
 	err := work(ctx)

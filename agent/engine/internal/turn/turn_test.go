@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -27,8 +28,12 @@ func TestFence(t *testing.T) {
 			t.Errorf("the call that ran: %v", err)
 		}
 		work := func(context.Context) error { return nil }
+		began := time.Now()
 		if err := turn.Call(t.Context(), "work", work); !errors.Is(err, engine.ErrFenced) || !turn.Fencing() {
 			t.Errorf("during the fence: %v", err)
+		}
+		if time.Since(began) == 0 {
+			t.Error("the refusal took no time, so a caller that retries would spin")
 		}
 		done()
 		if err := turn.Call(t.Context(), "work", work); err != nil {

@@ -30,7 +30,7 @@ func Sentence(parts ...string) string { return JoinParts(parts...) }
 // Deprecated: use [PascalCase].
 func Titled(word string) string { return PascalCase(word) }
 
-// CutShort is the former name of [Instance.CancelCall].
+// CutShort cancels the running call.
 //
 // Deprecated: use [Instance.BeginFence].
 func (i *Instance) CutShort() { i.CancelCall() }

@@ -37,6 +37,7 @@ build: ## the programs, into bin/
 # The test lab plays the same faults for the engines that the playground lacks.
 demo: ## the playground's tour of five faults (ENGINE=demo|postgres|mariadb)
 ifeq ($(filter-out demo postgres,$(ENGINE)),)
+	@echo "The first run compiles for up to 3 minutes before the tour begins."
 	go run ./cmd/witnessctl demo --tour $(call flag,-engine,ENGINE) $(call flag,-slack,SLACK)
 else
 	$(EXPLORE) -demo -engine $(ENGINE)

@@ -62,7 +62,7 @@ func (p *playground) playTour(ctx context.Context) error {
 		}
 		p.out.printf("%-8s all %d rows are on %s\n", w.pair, len(rows), joinNames(w.hosts))
 	}
-	p.out.printf("\nEvery guarantee was kept. To try your own faults: witnessctl demo\n")
+	p.out.printf("\nEvery guarantee was kept. To try your own faults, run the demo command without --tour.\n")
 	return nil
 }
 

@@ -135,6 +135,7 @@ func (i *Instance) Close(last func() error) error {
 	}
 	i.closed = true
 	close(i.done)
+	i.turn.Abort(ErrClosed)
 	i.mu.Unlock()
 	i.work.Wait()
 	i.Health.Close()
@@ -152,13 +153,6 @@ func (i *Instance) Spawn(do func()) {
 
 // Perform runs an engine call so that a fence or Close can cancel it.
 func (i *Instance) Perform(ctx context.Context, what string, do func(context.Context) error) error {
-	select {
-	case <-i.done:
-		return fmt.Errorf("%s: %w", what, ErrClosed)
-	default:
-	}
-	ctx, cancel := i.untilClosed(ctx)
-	defer cancel()
 	return i.turn.Call(ctx, what, do)
 }
 

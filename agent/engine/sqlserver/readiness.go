@@ -79,15 +79,15 @@ func (r *Readiness) StartWarnings(ctx context.Context, i *Instance) (list []engi
 
 // untilClosed returns a context that also ends when the instance is closed.
 func (i *Instance) untilClosed(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		select {
 		case <-i.Done():
-			cancel(ErrClosed)
+			cancel()
 		case <-ctx.Done():
 		}
 	}()
-	return ctx, func() { cancel(nil) }
+	return ctx, cancel
 }
 
 // RefusedWarning reports an instance that runs and rejects the agent's login; text is from [Refusal]. A switchover may

@@ -23,7 +23,7 @@ type Turn struct {
 	mu      sync.Mutex // never held while waiting
 	cancel  context.CancelCauseFunc
 	fencing int
-	closed  bool
+	closed  error // why calls are rejected; nil while open
 }
 
 // New returns an unlocked Turn.
@@ -50,8 +50,8 @@ func (t *Turn) Call(ctx context.Context, doing string, work func(context.Context
 		t.mu.Unlock()
 	}()
 	switch {
-	case closed:
-		return fmt.Errorf("%s: the engine is closed", doing)
+	case closed != nil:
+		return fmt.Errorf("%s: %w", doing, closed)
 	case fencing:
 		_ = clock.Sleep(ctx, refusalDelay) // The call is refused even if ctx ends first.
 		return fmt.Errorf("%s: %w", doing, engine.ErrFenced)
@@ -96,5 +96,15 @@ func (t *Turn) Fencing() bool {
 func (t *Turn) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.closed = true
+	t.closed = errors.New("the engine is closed")
+}
+
+// Abort cancels the running call and rejects all further calls, with the given cause.
+func (t *Turn) Abort(cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.closed = cause
+	if t.cancel != nil {
+		t.cancel(cause)
+	}
 }

@@ -50,3 +50,15 @@ func TestFence(t *testing.T) {
 		}
 	})
 }
+
+func TestAbort(t *testing.T) {
+	turn, cause := New(), errors.New("closed")
+	running := turn.Call(t.Context(), "work", func(ctx context.Context) error {
+		turn.Abort(cause)
+		return context.Cause(ctx)
+	})
+	later := turn.Call(t.Context(), "work", func(context.Context) error { return nil })
+	if !errors.Is(running, cause) || !errors.Is(later, cause) {
+		t.Errorf("the running call returned %v and a later one %v, want %v", running, later, cause)
+	}
+}

@@ -215,3 +215,20 @@ func TestSavedHistory(t *testing.T) {
 		t.Error("a history without its last transaction was accepted")
 	}
 }
+
+func TestLostDDLIsTwoCommitsOnMariaDB(t *testing.T) {
+	for _, c := range []struct {
+		engine    string
+		tableKept bool
+		want      int
+	}{{"postgres", false, 1}, {"mariadb", false, 2}, {"mariadb", true, 1}} {
+		s := newScript()
+		s.Engine = c.engine
+		if op := s.send(workload.DDL, "a", s.head()); c.tableKept {
+			s.Copies[0].Effects[op.ID] = &workload.Effect{Table: true}
+		}
+		if got := Judge(&s.History).Lost; got != c.want {
+			t.Errorf("%+v: %d commits are lost", c, got)
+		}
+	}
+}

@@ -26,6 +26,9 @@ func (j *judge) checkLoss() {
 			continue
 		}
 		j.result.Lost++
+		if j.Engine == "mariadb" && op.Kind == workload.DDL && j.final.Effects[op.ID] == nil {
+			j.result.Lost++ // Its table is lost too, which was a commit of its own.
+		}
 		switch permit, permitted := j.permitFor(op); {
 		case !permitted && !j.mayBeCanceled(op):
 			forbidden = append(forbidden, op)

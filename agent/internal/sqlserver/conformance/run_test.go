@@ -133,15 +133,16 @@ func requireAnswers(t *testing.T, recorded transcript.Transcript, behavior model
 	}
 }
 
-// passInParts divides the checks among several sets of instances, to save time.
+// passInParts divides the checks among several sets of instances, to save time. The parts are parallel subtests,
+// so that -parallel limits them: the fakes' leases run in real time, and lapse if too many fakes share a CPU.
 func passInParts(t *testing.T, fake sqlservertest.Options, parts ...[]string) (sent map[string]bool) {
 	t.Helper()
 	sent, answered := map[string]bool{}, map[string]any{}
 	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for i, part := range append(parts, nil) {
-		wg.Go(func() {
-			t.Run(fmt.Sprint("part ", i+1), func(t *testing.T) {
+	t.Run("parts", func(t *testing.T) {
+		for i, part := range append(parts, nil) {
+			t.Run(fmt.Sprint(i+1), func(t *testing.T) {
+				t.Parallel()
 				o, _ := conformancetest.Start(t, 3, fake)
 				o.Only, o.Skip = part, slices.Concat(parts[:i]...)
 				recorded := mustPass(t, o)
@@ -155,9 +156,8 @@ func passInParts(t *testing.T, fake sqlservertest.Options, parts ...[]string) (s
 					}
 				}
 			})
-		})
-	}
-	wg.Wait()
+		}
+	})
 	if len(answered) == 0 {
 		t.Error("no open question was answered")
 	}

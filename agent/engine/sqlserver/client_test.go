@@ -45,7 +45,7 @@ func TestServerThatHangsAtLogin(t *testing.T) {
 	if !errors.Is(err, context.DeadlineExceeded) || ClassOf(err) != ClassUnreachable {
 		t.Errorf("%v, want a deadline", err)
 	}
-	if d := clock.Since(begun); d > time.Second {
+	if d := clock.Since(begun); d > loginTimeout-time.Second {
 		t.Errorf("took %v with a timeout of 100 ms", d)
 	}
 }

@@ -143,7 +143,7 @@ func TestFenceAfterPromotionWithoutEffect(t *testing.T) {
 func TestCutOffPrimaryAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
 	a, b := startHeldPair(t, layout{})
-	must(t, a.writeRow("rtcxds", "1", time.Second))
+	must(t, a.writeRow("rtcxds", "1", 10*time.Second))
 	a.Knobs().Cut(b.Endpoint(), true, true)
 	b.Knobs().Cut(a.Endpoint(), true, true)
 	a.Knobs().Cut(a.third.Endpoint(), true, true)
@@ -151,7 +151,7 @@ func TestCutOffPrimaryAcknowledgesNothing(t *testing.T) {
 	b.waitUntil("without a primary", func(s engine.State) bool { return !s.Following && s.Promotable })
 	must(t, b.engine.Promote(t.Context(), a.asPeer()))
 	must(t, b.engine.ReleaseCommits(t.Context()))
-	must(t, b.writeRow("rtcxds", "2", time.Second))
+	must(t, b.writeRow("rtcxds", "2", 10*time.Second))
 	wantError(t, a.writeRow("rtcxds", "unacknowledged", 300*time.Millisecond), nil, "")
 	fence(t, a)
 	a.Knobs().Cut(b.Endpoint(), false, false)

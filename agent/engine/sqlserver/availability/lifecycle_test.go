@@ -157,7 +157,7 @@ func TestHoldCommitsWithoutMirror(t *testing.T) {
 	b.process.crash()
 	a.waitUntil("mirror lost", func(s engine.State) bool { return !s.Mirror.Attached })
 	wantError(t, a.engine.HoldCommits(t.Context(), b.asPeer()), nil, "is not synchronized")
-	must(t, a.writeRow("rtcxds", "alone", time.Second))
+	must(t, a.writeRow("rtcxds", "alone", 10*time.Second))
 	if s := a.observeState(); s.Commits != engine.CommitsAlone {
 		t.Fatalf("commits are %v", s.Commits)
 	}

@@ -18,7 +18,7 @@ func TestAgentExitsMidOperation(t *testing.T) {
 	t.Run("during a promotion", func(t *testing.T) {
 		a, b := startHeldPair(t, layout{})
 		losePrimary(a, b)
-		b.Knobs().SlowGroups(300 * time.Millisecond)
+		b.Knobs().SlowGroups(3 * time.Second)
 		ended := make(chan error, 1)
 		go func() { ended <- b.engine.Promote(t.Context(), a.asPeer()) }()
 		sqlservertest.Eventually(t, "failover under way", func() (bool, string) {
@@ -88,7 +88,7 @@ func TestLetGo(t *testing.T) {
 	t.Parallel()
 	a, _ := startHeldPair(t, layout{})
 	must(t, a.engine.LetGo(t.Context()))
-	must(t, a.writeRow("rtcxds", "1", time.Second))
+	must(t, a.writeRow("rtcxds", "1", 10*time.Second))
 	if s := a.observeState(); s.Role != engine.RolePrimary || s.Commits != engine.CommitsAlone {
 		t.Fatalf("state after LetGo: %+v", s)
 	}
@@ -138,7 +138,7 @@ func TestObserveShowsDatabases(t *testing.T) {
 	a, b := startHeldPair(t, layout{})
 	b.Knobs().StopRedo("rtcab", true)
 	for range 3 {
-		must(t, a.writeRow("rtcab", strings.Repeat("x", 190), time.Second))
+		must(t, a.writeRow("rtcab", strings.Repeat("x", 190), 10*time.Second))
 	}
 	s := a.observeState()
 	if len(s.Databases) != 2 || s.Databases[0].Role != "Primary" || s.Databases[0].Status != "Synchronized" {

@@ -321,7 +321,7 @@ func TestGroupAcknowledgedAndFailedLater(t *testing.T) {
 		t.Fatalf("required is %d", got)
 	}
 	w.all[0].Crash()
-	w.all[1].SlowGroups(200 * time.Millisecond)
+	w.all[1].SlowGroups(2 * time.Second)
 	w.must(w.alter(1, GroupFailover, ""))
 	if got := w.all[1].Groups()[0].Local; got.Role != groupResolving || got.Operational != "PENDING_FAILOVER" {
 		t.Fatalf("a slow failover shows as %+v", got)

@@ -155,12 +155,10 @@ func TestSafetyOff(t *testing.T) {
 	w := startMirrored(t, false)
 	w.runVerb(w.p, SafetyOff, "")
 	w.expectError(w.p, Failover, 1477)
+	w.runVerb(w.p, Timeout, "30000") // A commit that waited for the mirror would outlast the test.
 	cutLink(w.p, w.m, true)
-	begun := time.Now()
 	w.writeRow(w.p)
-	if took := time.Since(begun); took > testLinkTimeout/2 {
-		t.Fatalf("with SAFETY OFF a commit waited %v", took)
-	}
+	w.runVerb(w.p, Timeout, "5")
 	cutLink(w.p, w.m, false)
 	w.runVerb(w.p, SafetyFull, "")
 	w.awaitSynchronized()

@@ -124,6 +124,10 @@ func TestJudge(t *testing.T) {
 		{"loss understated", "is at most 1ms", func(s *script) { s.loseThree(true); s.Losses = []StatedLoss{{At: later, Span: time.Millisecond}} }},
 		{"loss corrected", "", func(s *script) { s.loseThree(true); s.Saves = []Save{{later, "a", 3}} }},
 		{"loss undercounted", "reports only 2", func(s *script) { s.loseThree(true); s.Saves = []Save{{later, "a", 2}} }},
+		{"lost table not counted", "has lost 2 acknowledged commits, but reports only 1", func(s *script) {
+			s.Engine, s.Permits, s.Saves = "mariadb", []Permit{{From: at(1250), Until: later}}, []Save{{later, "a", 1}}
+			s.send(workload.DDL, "a", 12)
+		}},
 		{"canceled wait unreported", "that no event states", func(s *script) { s.send(workload.Append, "a", 12).Canceled = true }},
 		{"group commit canceled", "", cancelOther(workload.Append, "a", 1350)},
 		{"canceled on an unknown host", "", cancelOther(workload.Append, "", 1350)},

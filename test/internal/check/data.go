@@ -61,8 +61,8 @@ func (j *judge) checkTransactions(c workload.Copy) {
 		e := c.Effects[id]
 		op, sent := j.byID[id]
 		switch op.ID = id; {
-		case j.Engine == "mariadb" && op.Kind == workload.DDL && !e.Row && len(e.Prior) == 0:
-			// Its DDL commits by itself, before the rest.
+		case j.commitsTwice(op) && !e.Row && len(e.Prior) == 0:
+			// Only its table was committed.
 		case !sent || op.Outcome == workload.Refused || op.Kind == workload.Rollback:
 			aborted = append(aborted, op)
 		case !isWhole(op, e):
@@ -121,4 +121,9 @@ func (j *judge) checkLists() (positions, bool) {
 		}
 	}
 	return at, true
+}
+
+// commitsTwice reports whether a request commits its CREATE TABLE by itself, before the rest.
+func (j *judge) commitsTwice(op workload.Op) bool {
+	return j.Engine == "mariadb" && op.Kind == workload.DDL
 }

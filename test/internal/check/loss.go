@@ -25,10 +25,7 @@ func (j *judge) checkLoss() {
 		if kept {
 			continue
 		}
-		j.result.Lost++
-		if j.Engine == "mariadb" && op.Kind == workload.DDL && j.final.Effects[op.ID] == nil {
-			j.result.Lost++ // Its table is lost too, which was a commit of its own.
-		}
+		j.result.Lost += j.countLostCommits(op)
 		switch permit, permitted := j.permitFor(op); {
 		case !permitted && !j.mayBeCanceled(op):
 			forbidden = append(forbidden, op)
@@ -38,6 +35,12 @@ func (j *judge) checkLoss() {
 	}
 	j.checkStatement(tail)
 	j.addOps(Safety, "lost acknowledged commits", forbidden)
+}
+
+// countLostCommits returns how many commits of lost requests the primary lacks.
+func (j *judge) countLostCommits(lost ...workload.Op) int {
+	tables := filterOps(lost, func(op workload.Op) bool { return j.commitsTwice(op) && j.final.Effects[op.ID] == nil })
+	return len(lost) + len(tables)
 }
 
 // mayBeCanceled reports whether a client's timeout may have ended the commit's wait for the mirror. The manual says
@@ -64,8 +67,8 @@ func (j *judge) checkStatement(lost []workload.Op) {
 	j.result.LostSpan = max(j.result.LostSpan, span)
 	later := j.listCommitsAfter(last)
 	saved := j.countSaved(first, later)
-	if saved > 0 && saved < len(lost) {
-		j.add(Safety, "%s has lost %d acknowledged commits, but reports only %d", first.Host, len(lost), saved)
+	if commits := j.countLostCommits(lost...); saved > 0 && saved < commits {
+		j.add(Safety, "%s has lost %d acknowledged commits, but reports only %d", first.Host, commits, saved)
 	}
 	// A rejoin's report corrects a stated loss of nothing, but no stated limit.
 	var stated time.Duration

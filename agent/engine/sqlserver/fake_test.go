@@ -70,7 +70,7 @@ func TestServerThatHangs(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) || sqlserver.ClassOf(err) != sqlserver.ClassUnreachable {
 			t.Errorf("%s: %v, want a deadline", what, err)
 		}
-		if took := time.Since(began); took > 4*time.Second { // The driver alone would wait 5 s for the cancellation.
+		if took := time.Since(began); took > 3*time.Second { // less than the timeouts of a login and a cancellation
 			t.Errorf("%s took %v with a timeout of 150 ms", what, took)
 		}
 	}

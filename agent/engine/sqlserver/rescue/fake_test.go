@@ -252,7 +252,7 @@ func TestObserveOnTheFake(t *testing.T) {
 	if state, err := here.engine.Observe(ctx); err == nil {
 		t.Errorf("it hangs, and the poll returned %+v", state)
 	}
-	if took := time.Since(began); took > 4*time.Second { // The driver alone would wait 5 s for the cancellation.
+	if took := time.Since(began); took > 3*time.Second { // less than the timeouts of a login and a cancellation
 		t.Errorf("the poll took %v with a timeout of 200 ms", took)
 	}
 	p.Knobs().Hang(false)

@@ -126,7 +126,7 @@ func (i *Instance) Watch(before func(run string), after func()) {
 }
 
 // Close releases all resources and leaves the instance running. It calls last after the background work has
-// finished. A running call is canceled but not awaited, and the next agent completes its work.
+// finished. A running call is canceled but not awaited.
 func (i *Instance) Close(last func() error) error {
 	i.mu.Lock()
 	if i.closed {

@@ -123,7 +123,7 @@ func (j *judge) checkLists() (positions, bool) {
 	return at, true
 }
 
-// commitsTwice reports whether a request commits its CREATE TABLE by itself, before the rest.
+// commitsTwice reports whether a request makes two commits. MariaDB commits DDL implicitly, before the rest.
 func (j *judge) commitsTwice(op workload.Op) bool {
 	return j.Engine == "mariadb" && op.Kind == workload.DDL
 }

@@ -110,6 +110,8 @@ func ErrorLines(output string) string {
 	for line := range strings.Lines(output) {
 		if _, text, is := strings.Cut(line, "[ERROR] "); is {
 			found.WriteString(text)
+		} else if strings.HasPrefix(line, "InnoDB: Failing assertion: ") { // The error after it names only the signal.
+			found.WriteString(line)
 		}
 	}
 	return LastLines(found.String())

@@ -53,6 +53,7 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 		return err
 	}
 	f.cloneHistory().Installed()
+	f.aborts.run = nil
 	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", clock.Since(began)))
 	r, err := f.ensureRunning(ctx, false)
 	if err == nil {
@@ -233,6 +234,9 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 			_ = os.RemoveAll(aside) // The clone has the same files. savedDirsNotice reports what is left.
 		}
 		return f.installExternal(ctx, nil) // Logs on another disk may be all that is left of a lost one (rule R28).
+	}
+	if err := f.checkTruncatedFiles(ctx); err != nil {
+		return err
 	}
 	interim, err := f.exportExternalLogs(ctx)
 	if err == nil {

@@ -4,12 +4,17 @@ package mariadb
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
@@ -44,6 +49,72 @@ func TestDamagedFiles(t *testing.T) {
 	})
 	if err == nil || errors.Is(err, errDamaged) || cloned {
 		t.Errorf("with the port in use: cloned %t, error %v", cloned, err)
+	}
+}
+
+// A crash can leave InnoDB's undo logs out of order. Its purge then fails an assertion after every start.
+func TestDamagedUndoLogs(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("insert into shop.t values (0, 'updated')")
+	// The snapshot keeps the undo logs, and each of the 128 rollback segments gets several.
+	check(t, a.openClient("").Exec(t.Context(), "start transaction with consistent snapshot"))
+	a.mustExec(slices.Repeat([]string{"update shop.t set n = n + 1"}, 400)...)
+	b.mustExec("stop slave io_thread")
+	a.startWaitingCommit("insert into shop.t values (-1, 'waits')")
+	a.mustExec("set global innodb_log_checkpoint_now = on") // Crash recovery would rebuild the pages.
+	a.crash()
+	a.reorderUndoLogs()
+	b.becomePrimary(a)
+	b.mustRelease()
+
+	var reports []engine.Divergence
+	peer := b.asPeer()
+	peer.OnDiverged = func(d engine.Divergence) { reports = append(reports, d) }
+	restart := func() {
+		t.Helper()
+		before := a.lastRun()
+		err := a.Follow(timeoutContext(t, eventTimeout), peer, nil) // It may finish before the server aborts.
+		a.awaitGone(a.lastRun())
+		if got := a.startupErrors(); a.lastRun() == before || !strings.Contains(got, "Failing assertion") {
+			t.Fatalf("want a new run that fails an assertion, got %v and the errors %s", err, got)
+		}
+	}
+	restart()
+	restart()
+	a.aborts.started = time.Now().Add(-2 * time.Hour) // A server that has run for long is not replaced.
+	restart()
+	a.aborts.cloned = time.Now() // Neither is a fresh clone.
+	restart()
+	a.aborts.cloned = time.Time{}
+	if steps := a.followWith(b, peer); !strings.Contains(steps, "clone") || a.aborts.cloned.IsZero() {
+		t.Fatalf("rejoined by %q, and recorded a clone at %v", steps, a.aborts.cloned)
+	}
+	awaitSameRows(t, a, b)
+	if len(reports) != 1 || reports[0].Commits != 1 || !reports[0].Unacknowledged {
+		t.Errorf("reported %+v, want one unacknowledged commit", reports)
+	}
+}
+
+// reorderUndoLogs gives the last log of each undo page the lowest commit number, and keeps the page's checksum valid.
+func (h *host) reorderUndoLogs() {
+	const (
+		pageSize, undoPageType                        = 16 << 10, 2
+		typeOffset, lastLogOffset, commitNumberOffset = 24, 58, 8
+		checksumOffset                                = pageSize - 4
+	)
+	names, err := filepath.Glob(h.inst.Path("undo0*"))
+	check(h.t, err)
+	for _, name := range append(names, h.inst.Path("ibdata1")) {
+		data, err := os.ReadFile(name)
+		check(h.t, err)
+		for page := range slices.Chunk(data, pageSize) {
+			if order := binary.BigEndian; order.Uint16(page[typeOffset:]) == undoPageType {
+				order.PutUint64(page[order.Uint16(page[lastLogOffset:])+commitNumberOffset:], 1)
+				order.PutUint32(page[checksumOffset:], crc32.Checksum(page[:checksumOffset], crc32.MakeTable(crc32.Castagnoli)))
+			}
+		}
+		check(h.t, os.WriteFile(name, data, 0o600))
 	}
 }
 

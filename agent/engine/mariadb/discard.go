@@ -196,9 +196,32 @@ func (f *rejoin) checkTruncation(ctx context.Context) error {
 	if first == "" {
 		return nil
 	}
-	server, errServer := f.queryServerState(ctx)
-	all, errList := f.listSavedDirs()
-	if err := cmp.Or(errServer, errList); err != nil {
+	server, err := f.queryServerState(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.settleTail(ctx, first, f.up.tables().HasAll(server.tables.End())); err != nil {
+		return err
+	}
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Tail = "" })
+}
+
+// checkTruncatedFiles is checkTruncation for a stopped copy. A clone replaces its metadata, and with it the pending
+// check, so the saved transactions would never be reported.
+func (f *rejoin) checkTruncatedFiles(ctx context.Context) error {
+	was := f.inst.ReadMeta()
+	if was.Tail == "" {
+		return nil
+	}
+	left, unreadable := f.findLogged(was, f.replaced)
+	return f.settleTail(ctx, was.Tail, len(left.Transactions) == 0 && unreadable == nil && !f.replaced.binlogReverted)
+}
+
+// settleTail selects the transactions that were saved since the directory first for the report. Unless all of them
+// were rolled back, they may have been acknowledged.
+func (f *rejoin) settleTail(ctx context.Context, first string, rolledBack bool) error {
+	all, err := f.listSavedDirs()
+	if err != nil {
 		return err
 	}
 	// Each attempt may have saved a directory. The first has all the transactions, so it is the one to report.
@@ -211,14 +234,14 @@ func (f *rejoin) checkTruncation(ctx context.Context) error {
 			f.tail.Directory, f.tail.clients.Commits = k.path, *k.ClientTransactions
 			f.saved = f.tail
 		}
-		if f.tail.unacknowledged() && !f.up.tables().HasAll(server.tables.End()) {
+		if f.tail.unacknowledged() && !rolledBack {
 			f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
 			if err := f.recordDiscarded(ctx, f.tail); err != nil {
 				return err
 			}
 		}
 	}
-	return f.inst.UpdateMeta(func(n *instance.Meta) { n.Tail = "" })
+	return nil
 }
 
 // permitRelayReset stops replication, and saves the unapplied transactions that the primary could not send again.

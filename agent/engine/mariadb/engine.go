@@ -84,6 +84,7 @@ type Engine struct {
 	keptRelay         keptRelay
 	killed            killedWaits
 	refusal           refusal // used by the call that holds the turn
+	aborts            aborts  // used by the call that holds the turn
 	dump              dumpWatch
 	health            health
 	storage           background.Poller[error]

@@ -127,6 +127,9 @@ func (f *rejoin) follow(ctx context.Context) error {
 	if err := f.inst.CheckStamps(); err != nil {
 		return f.clone(ctx, err.Error())
 	}
+	if f.keepsAborting() {
+		return f.cloneAfterAborts(ctx)
+	}
 	if r, err = f.startReadOnly(ctx, r); err == nil {
 		err = f.inst.CheckStamps() // A backup's binlog is known only once its server runs.
 	}

@@ -290,6 +290,11 @@ func (h *host) crash() {
 		h.t.Fatal("no server runs")
 	}
 	check(h.t, unix.Kill(r.PID, unix.SIGKILL))
+	h.awaitGone(r)
+}
+
+func (h *host) awaitGone(r *process.Run) {
+	h.t.Helper()
 	select {
 	case <-r.Gone:
 	case <-time.After(eventTimeout):

@@ -240,10 +240,12 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 
 // startAndAwait starts the server, and waits until it accepts the agent's login.
 func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run, error) {
+	aborted := e.lastAssertion() != ""
 	r, err := e.startServer(ctx, truncate)
 	if err != nil {
 		return nil, err
 	}
+	e.aborts.run, e.aborts.started, e.aborts.earlier = r, clock.Now(), aborted
 	if err = e.awaitReady(ctx, r); err == nil {
 		e.advanceStamps(ctx)
 	}

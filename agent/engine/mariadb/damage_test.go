@@ -91,7 +91,7 @@ func TestDamagedUndoLogs(t *testing.T) {
 		t.Fatalf("rejoined by %q, and recorded a clone at %v", steps, a.aborts.cloned)
 	}
 	awaitSameRows(t, a, b)
-	if len(reports) != 1 || reports[0].Commits != 1 || !reports[0].Unacknowledged {
+	if len(reports) != 1 || reports[0].Commits != 1 || reports[0].Bytes == 0 || !reports[0].Unacknowledged {
 		t.Errorf("reported %+v, want one unacknowledged commit", reports)
 	}
 }

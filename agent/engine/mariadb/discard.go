@@ -231,7 +231,7 @@ func (f *rejoin) settleTail(ctx context.Context, first string, rolledBack bool) 
 		}
 		if k.path != f.tail.Directory {
 			f.tail = k.summary
-			f.tail.Directory, f.tail.clients.Commits = k.path, *k.ClientTransactions
+			f.tail.Directory, f.tail.clients.Commits, f.tail.clients.Bytes = k.path, *k.ClientTransactions, k.ClientBytes
 			f.saved = f.tail
 		}
 		if f.tail.unacknowledged() && !rolledBack {

@@ -33,7 +33,7 @@ func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict)
 	s := summary{
 		Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Acknowledged: verdict == discard.SaveAndWarn,
 		ClientTransactions: &clients.Commits, CanceledWaits: cmp.Or(was.CanceledWaits, f.tail.CanceledWaits),
-		clients: clients,
+		ClientBytes: clients.Bytes, clients: clients,
 	}
 	if was.Stuck {
 		s.CanceledWaits = cmp.Or(s.CanceledWaits, -1)

@@ -39,6 +39,8 @@ type summary struct {
 	// ClientTransactions is how many of them are not the agent's own. Earlier releases did not record it, and cleared
 	// Acknowledged without proof.
 	ClientTransactions *int64 `json:"client_transactions,omitempty"`
+	// ClientBytes is their size.
+	ClientBytes uint64 `json:"client_bytes,omitempty"`
 	// Acknowledged is true if clients may have seen these commits succeed.
 	Acknowledged bool `json:"acknowledged"`
 	// CanceledWaits counts the commits whose wait for the mirror was killed; -1: unknown.

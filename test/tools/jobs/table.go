@@ -76,7 +76,7 @@ var nightlyJobs = []job{
 	{"layouts", 30 * minute, sideBySide, layouts + "-seeds 30"},
 	{"versions", 20 * minute, postgres,
 		"for v in 16 17 18; do POSTGRES_MAJOR=$v " + e2e + "./agent/engine/postgres; done"},
-	{"versions", 10 * minute, mariadb, "MARIADB_VERSION=11.8 " + e2e + "./agent/engine/mariadb"},
+	{"versions", 20 * minute, mariadb, "MARIADB_VERSION=11.8 " + e2e + "./agent/engine/mariadb"},
 	{"demos", 5 * minute, slices.Concat(inTurn, [][]string{{"sqlserver-mirroring"}, {"sqlserver-ag"}}), "make demo"},
 	{"demo-sites", 5 * minute, [][]string{{"demo"}}, "make demo-sites"},
 	{"drivers", 5 * minute, inTurn, "run e2e/drivers -engine $ENGINE -slack $SLACK"},

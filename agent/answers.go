@@ -91,6 +91,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
 		return a.step(ctx, i, hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
 	}
+	i.saved.confirm(p.HooksRecorded)
 	a.hooks.Confirm(i.name, p.HooksRecorded)
 	if p.Mute || i.state.File.Duplicate {
 		return nil // R11: the witness withheld the pair's state, or this host is a clone

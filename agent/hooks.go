@@ -131,45 +131,6 @@ func (h *hookNotifier) recordRescue(ctx context.Context, file *hold.File, act en
 	})
 }
 
-// divergedEvent marks, in the pair's history, that a rejoin has saved commits which the primary lacks.
-const divergedEvent = "diverged"
-
-// newDivergenceRecorder returns a function that records in the pair's history what a rejoin has saved. A failed result
-// makes the witness withdraw "lost nothing". A replica that was merely ahead of the mirror is no reason for that.
-func (h *hookNotifier) newDivergenceRecorder(file *hold.File, replica bool) func(engine.Divergence) {
-	pair, epoch, hasReplicas := file.Pair, uint64(file.Epoch), file.Hosts != nil
-	return func(d engine.Divergence) {
-		if d.Unacknowledged && !hasReplicas {
-			return // most failovers leave a few commits that were still waiting
-		}
-		detail := describeDivergence(d)
-		h.log.Warn("this copy had diverged", "detail", detail)
-		h.runner.Record(hook.Result{
-			Event: divergedEvent, Epoch: epoch, Instance: h.instance, PairID: pair, Command: "rejoin", Detail: detail,
-			OK: d.Unacknowledged || replica && d.CanceledWaits <= 0,
-		})
-	}
-}
-
-// describeDivergence returns a clause whose subject is the host.
-func describeDivergence(d engine.Divergence) string {
-	commits := fmt.Sprintf("%d commits", d.Commits)
-	size := fmt.Sprintf("%d bytes", d.Bytes)
-	if d.Commits >= 0 && d.Span >= 100*time.Millisecond {
-		size += fmt.Sprintf(" over %.1f s", d.Span.Seconds())
-	}
-	switch {
-	case d.Commits < 0:
-		commits = "an unknown number of commits"
-	case d.Commits == 1:
-		commits = "1 commit"
-	}
-	if d.CanceledWaits > 0 {
-		size += fmt.Sprintf("; canceled commit waits: %d", d.CanceledWaits)
-	}
-	return engine.OneLine(fmt.Sprintf("saved %s that the primary lacks (%s) in %s", commits, size, d.SavedIn))
-}
-
 // beforeRelease returns a function that runs the releasing hooks and waits for them. The loop calls
 // beforeRelease; the operation's goroutine calls the result.
 func (h *hookNotifier) beforeRelease(file *hold.File) func(ctx context.Context) {

@@ -31,14 +31,15 @@ type instance struct {
 	kernel kernelRules
 	barred *barredHosts
 	router gateRouter
-	vip    virtualIPs      // goroutine-safe
-	pools  *pooler.Poolers // goroutine-safe
-	extend *leaseExtender  // goroutine-safe
-	reach  *partnerProbe   // goroutine-safe
-	shared *settingsSync   // goroutine-safe
-	former *formerMirror   // goroutine-safe
-	units  *packageUnits   // goroutine-safe
-	disk   *stateDisk      // goroutine-safe
+	vip    virtualIPs          // goroutine-safe
+	pools  *pooler.Poolers     // goroutine-safe
+	extend *leaseExtender      // goroutine-safe
+	reach  *partnerProbe       // goroutine-safe
+	shared *settingsSync       // goroutine-safe
+	former *formerMirror       // goroutine-safe
+	units  *packageUnits       // goroutine-safe
+	disk   *stateDisk          // goroutine-safe
+	saved  *divergenceReporter // goroutine-safe
 	file   state.EpochFile
 	writer epochWriter // of file
 	mark   state.MarkFile
@@ -167,6 +168,7 @@ func (a *Agent) restoreInstance(ctx context.Context, i *instance, file hold.File
 	i.resume = newResumption(&i.state, now)
 	i.file.Reserve()
 	i.hooks.restoreState(file, mark, now)
+	i.saved.restore(file.Pair)
 	a.updateKernelRules(ctx, i)
 }
 
@@ -187,6 +189,9 @@ func (a *Agent) initComponents(i *instance) {
 	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm, changed: reportNow}
 	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.currentKernel()}
 	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
+	i.saved = &divergenceReporter{
+		instance: i.name, runner: a.hooks, file: a.store.Unconfirmed(i.name), log: i.log, spawn: i.ended.Go,
+	}
 	i.disk = &stateDisk{
 		dir: a.config.StateDir, checkSave: i.file.CheckSave, checkSync: i.file.CheckSync, spawn: i.ended.Go,
 		clock: a.clock,

@@ -76,6 +76,7 @@ func (i *instance) runOperation(op operation, clock func() hold.Instant) hold.En
 		panic(fmt.Sprintf("agent: unknown operation %d", op.op))
 	}
 	i.step.set("")
+	i.saved.finishOperation()
 	switch {
 	case err != nil:
 	case done.Everything: // skip the health check: clients are waiting, and it would show nothing new
@@ -127,10 +128,10 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 		Alone: do.Alone, KeepReleased: do.KeepReleased, Async: do.Async, Delay: do.Delay, Verify: do.Verify,
 		Mark: do.Mark, UsedTimeline: do.UsedTimeline, Keep: do.Keep[:], Joined: do.Joined, LossAccepted: do.LossAccepted,
 		Switchover: do.Switchover,
-		OnDiverged: i.hooks.newDivergenceRecorder(&i.state.File, do.Async),
 		Lease:      max(i.state.File.Longest, i.state.File.Timing.Lease),
 		Password:   func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
 	}
+	peer.OnSaving, peer.OnDiverged = i.saved.newCallbacks(&i.state.File, do.Async)
 	i.ops <- operation{
 		ctx: opCtx, id: do.ID, op: do.Op, epoch: i.state.File.Epoch, task: do.Task, inPlace: do.InPlace, notice: notice,
 		peer: peer,

@@ -199,7 +199,7 @@ func (n *fakeNode) buildAnswer(host string, hb *witnessv1.Heartbeat) *witnessv1.
 			Revision: r.GetRevision(), Epoch: r.GetEpoch(), Primary: r.GetPrimary(), Mirror: r.GetMirror(),
 			Right: r.GetRight(), Mode: r.GetMode(), Policy: n.w.policy,
 			LongestLease: durationpb.New(3 * time.Second), Partner: n.w.partner(host), Procedure: n.w.procedure,
-			Hosts: r.GetHosts(), SiteStandby: r.GetSiteStandby(),
+			Hosts: r.GetHosts(), SiteStandby: r.GetSiteStandby(), HooksRecorded: r.GetHooksRecorded(),
 		})
 		if !n.noLease && r.GetPrimary() == host {
 			a.Pairs[len(a.Pairs)-1].Lease = durationpb.New(3 * time.Second)

@@ -172,6 +172,10 @@ type Peer struct {
 	LossAccepted bool
 	// OnDiverged, if not nil, is called after Follow has saved commits that the primary lacks.
 	OnDiverged func(Divergence)
+	// OnSaving, if not nil, is called before such commits leave the database, with what is known so far. The agent
+	// stores this draft, and reports it if Follow fails or the agent dies. The next OnSaving or OnDiverged replaces
+	// the draft, and a Divergence without commits withdraws it.
+	OnSaving func(Divergence)
 
 	// The remaining fields are for the Follow of a [Replicator].
 

@@ -51,6 +51,7 @@ type Result struct {
 	OK       bool   // exit status 0 within the timeout
 	Detail   string // the exit status and the tail of the output
 	Took     time.Duration
+	Priority bool // if too many results are unconfirmed, others are dropped first
 }
 
 // Options configure a Runner.
@@ -247,8 +248,9 @@ func (r *Runner) storeResult(result Result) {
 	}
 	q.kept = append(q.kept, result)
 	slices.SortFunc(q.kept, func(a, b Result) int { return cmp.Compare(a.Sequence, b.Sequence) })
-	if over := len(q.kept) - keptLimit; over > 0 {
-		q.kept = slices.Delete(q.kept, 0, over)
+	if len(q.kept) > keptLimit {
+		oldest := max(0, slices.IndexFunc(q.kept, func(k Result) bool { return !k.Priority }))
+		q.kept = slices.Delete(q.kept, oldest, oldest+1)
 	}
 }
 

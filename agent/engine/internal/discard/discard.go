@@ -54,3 +54,13 @@ func (e Evidence) Verdict() Verdict {
 	verdict, _ := Decide(engine.Peer{}, e) // It fails only for protected data.
 	return verdict
 }
+
+// DraftReport tells the agent what to report if the rejoin is interrupted; see [engine.Peer.OnSaving].
+func DraftReport(peer engine.Peer, d engine.Divergence) {
+	if peer.OnSaving != nil {
+		peer.OnSaving(d)
+	}
+}
+
+// WithdrawDraft tells the agent that nothing is left to report.
+func WithdrawDraft(peer engine.Peer) { DraftReport(peer, engine.Divergence{}) }

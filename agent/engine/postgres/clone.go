@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
@@ -321,11 +322,13 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 			// This directory has never run as a primary, and diverged WAL is saved before a rewind begins.
 			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
 		}
+		discard.DraftReport(f.peer, f.estimateDivergence(aside))
 		if err := copies.Rename(dir, aside); err != nil {
 			return err
 		}
 		f.moveTablespacesAside(ctx, aside)
 		f.summarizeReplaced(ctx, aside)
+		discard.WithdrawDraft(f.peer)
 	}
 	return nil
 }

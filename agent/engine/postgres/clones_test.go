@@ -133,10 +133,17 @@ func TestOnlyCopy(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t, func(c *Config) { c.Rejoin.KeepDiverged, c.Rejoin.AllowRewind = 0, way == "rewind" })
 			diverge(t, a, b)
-			a.rejoin(b)
+			var draft engine.Divergence
+			peer := b.asPeer()
+			peer.OnSaving = func(d engine.Divergence) {
+				if d.Commits != 0 && fsutil.Exists(a.cfg.DataDir) {
+					draft = d
+				}
+			}
+			eventually(t, "a rejoins", func() error { return a.Follow(timeoutContext(t, eventTimeout), peer, nil) })
 			first := a.savedDirs()
-			if len(first) != 1 {
-				t.Fatalf("kept %v", first)
+			if len(first) != 1 || draft.SavedIn != first[0] || draft.Unacknowledged {
+				t.Fatalf("kept %v, and a crash would have reported %+v", first, draft)
 			}
 			for range 2 {
 				check(t, a.Stop(timeoutContext(t, eventTimeout)))

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,6 +57,18 @@ func (f *follower) saveTail(ctx context.Context) error {
 	}
 	f.recordDiscarded(ctx, "rewind", s)
 	return nil
+}
+
+// estimateDivergence returns what a replaced directory may hold, before its WAL is read.
+func (f *follower) estimateDivergence(dir string) engine.Divergence {
+	known := cmp.Or(f.lost, f.lostInFiles)
+	switch {
+	case known == nil:
+		return engine.Divergence{Commits: -1, SavedIn: dir}
+	case known.Diverged || known.Discard > 0: // The WAL may differ although the histories agree.
+		return engine.Divergence{Commits: -1, SavedIn: dir, CanceledWaits: known.Canceled.Count}
+	}
+	return engine.Divergence{}
 }
 
 // summarizeReplaced writes a summary of the diverged WAL into a replaced directory.

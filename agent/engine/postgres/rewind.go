@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
@@ -70,6 +71,12 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 			return err
 		}
 	}
+	discard.DraftReport(f.peer, f.saved.Divergence())
+	defer func() {
+		if fsutil.Exists(f.cfg.DataDir) { // The commits have been reported, or are still in place.
+			discard.WithdrawDraft(f.peer)
+		}
+	}()
 	if err := copies.Rename(f.cfg.DataDir, dir); err != nil {
 		return err
 	}

@@ -238,7 +238,10 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 	if err := f.checkTruncatedFiles(ctx); err != nil {
 		return err
 	}
-	interim, err := f.exportExternalLogs(ctx)
+	was := f.withLogPaths(f.cfg.DataDir)
+	u := f.findUnique(was, f.replaced)
+	s := f.summarize(u, was, discard.SaveAndWarn)
+	interim, err := f.exportExternalLogs(ctx, was, u, s)
 	if err == nil {
 		err = f.checkStopped() // Again, because an export may take minutes.
 	}
@@ -246,6 +249,9 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 		return err
 	}
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
+	if s.Directory = aside; s.onlyCopy() && !f.saved.outweighs(s) {
+		discard.DraftReport(f.peer, s.divergence())
+	}
 	if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
 		return err
 	}
@@ -276,15 +282,9 @@ func (e *Engine) installExternal(ctx context.Context, obsolete []string) error {
 
 // exportExternalLogs saves the unique transactions if a log is outside the data directory, and returns where, or "".
 // Once the directory has moved, a crash or a failed export would leave them undescribed (rule R28).
-func (f *rejoin) exportExternalLogs(ctx context.Context) (string, error) {
-	was := f.withLogPaths(f.cfg.DataDir)
+func (f *rejoin) exportExternalLogs(ctx context.Context, was instance.Meta, u unique, s summary) (string, error) {
 	isExternal := func(log string) bool { return log != "" && !fsutil.IsWithin(f.cfg.DataDir, log) }
-	if !isExternal(was.Binlog) && !isExternal(was.Relay) {
-		return "", nil
-	}
-	u := f.findUnique(was, f.replaced)
-	s := f.summarize(u, was, discard.SaveAndWarn)
-	if !s.onlyCopy() {
+	if !s.onlyCopy() || !isExternal(was.Binlog) && !isExternal(was.Relay) {
 		return "", nil
 	}
 	err := f.exportToNewDir(ctx, u, &s)

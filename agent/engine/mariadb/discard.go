@@ -232,7 +232,9 @@ func (f *rejoin) settleTail(ctx context.Context, first string, rolledBack bool) 
 		if k.path != f.tail.Directory {
 			f.tail = k.summary
 			f.tail.Directory, f.tail.clients.Commits, f.tail.clients.Bytes = k.path, *k.ClientTransactions, k.ClientBytes
-			f.saved = f.tail
+			if f.tail.Acknowledged || !f.saved.Acknowledged { // A later attempt may have followed another primary.
+				f.saved = f.tail
+			}
 		}
 		if f.tail.unacknowledged() && !rolledBack {
 			f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
@@ -241,6 +243,7 @@ func (f *rejoin) settleTail(ctx context.Context, first string, rolledBack bool) 
 			}
 		}
 	}
+	f.draftReport()
 	return nil
 }
 

@@ -236,12 +236,17 @@ func TestStuckCommits(t *testing.T) {
 		a.crash()
 		b.becomePrimary(a)
 		b.mustRelease()
-		var reported engine.Divergence
+		var draft, reported engine.Divergence
 		peer := b.asPeer()
+		peer.OnSaving = func(d engine.Divergence) {
+			if !a.inst.ReadMeta().Behind { // The truncation has not begun.
+				draft = d
+			}
+		}
 		peer.OnDiverged = func(d engine.Divergence) { reported = d }
 		a.followWith(b, peer)
-		if reported.Commits != 1 || reported.Unacknowledged != watched {
-			t.Fatalf("watched %v: reported %+v", watched, reported)
+		if reported.Commits != 1 || reported.Unacknowledged != watched || draft != reported {
+			t.Fatalf("watched %v: drafted %+v, reported %+v", watched, draft, reported)
 		}
 		b.holdFor(a)
 		b.awaitState("the mirror has confirmed", func(engine.State) bool { return !b.inst.ReadMeta().Alone })
@@ -267,7 +272,16 @@ func TestExternalRelayLog(t *testing.T) {
 	if err := f.saveDataDir(timeoutContext(t, 0)); err == nil || b.inst.ReadMeta().Role != instance.WasMirror {
 		t.Fatalf("the data was replaced without an export: %v", err)
 	}
+	var draft engine.Divergence
+	f.peer.OnSaving = func(d engine.Divergence) {
+		if fsutil.Exists(b.cfg.DataDir) {
+			draft = d
+		}
+	}
 	check(t, f.saveDataDir(t.Context()))
+	if draft.Commits != 1 || draft.Unacknowledged || !fsutil.Exists(draft.SavedIn) {
+		t.Errorf("a crash right after the move would report %+v", draft)
+	}
 	if saved, err := b.listSavedDirs(); err != nil || len(saved) != 1 || saved[0].Rows["shop.t"] != 1 {
 		t.Errorf("saved %+v: %v", saved, err)
 	}

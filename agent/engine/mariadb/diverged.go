@@ -50,6 +50,7 @@ func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict)
 // saveUnique saves transactions in a directory of their own if the verdict requires it, and then returns its summary.
 // After an error, the rejoin must not go on.
 func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdict) (summary, error) {
+	defer f.draftReport()
 	was := f.inst.ReadMeta()
 	s := f.summarize(u, was, verdict)
 	if verdict == discard.Delete {
@@ -95,13 +96,11 @@ func (f *rejoin) reportDiverged() {
 	if s.unacknowledged() && f.inst.ReadMeta().Tail != "" {
 		return // That is not proved before checkTruncation, which a later rejoin runs.
 	}
-	d := s.clients
-	d.SavedIn, d.Unacknowledged, d.CanceledWaits = s.Directory, s.unacknowledged(), s.CanceledWaits
-	if d.Commits == 0 && s.Incomplete != "" {
-		d.Commits = -1
-	}
-	f.peer.OnDiverged(d)
+	f.peer.OnDiverged(s.divergence())
 }
+
+// draftReport keeps the report of the last saved transactions safe from a crash before reportDiverged.
+func (f *rejoin) draftReport() { discard.DraftReport(f.peer, f.saved.divergence()) }
 
 // summarizeReplaced writes the diverged transactions and their summary into a replaced data directory. What no
 // truncation has removed was committed, so it may have been acknowledged.
@@ -115,17 +114,18 @@ func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) (exported bo
 		s.Incomplete = errExport.Error()
 	}
 	earlier := f.saved
+	f.saved = s // Report the directory even if recordDiscarded fails, as on a full disk.
 	err := f.recordDiscarded(ctx, s)
 	if err == nil && f.tail.Directory != "" && f.tail.Incomplete+s.Incomplete == "" &&
 		f.tail.From == s.From && f.tail.clients.Commits == s.clients.Commits {
 		err = os.RemoveAll(f.tail.Directory) // The replaced directory contains the same transactions.
-	} else if earlier.onlyCopy() &&
-		(!s.onlyCopy() || earlier.Acknowledged && earlier.clients.Commits > s.clients.Commits) {
+	} else if earlier.outweighs(s) {
 		f.saved = earlier
 	}
 	if err != nil {
 		f.log.WarnContext(ctx, "failed to summarize the discarded transactions", slog.Any("error", err))
 	}
+	f.draftReport()
 	return errExport == nil && err == nil
 }
 

@@ -67,6 +67,20 @@ func (s summary) onlyCopy() bool {
 // unacknowledged reports whether it was proved that no client saw one of the transactions succeed.
 func (s summary) unacknowledged() bool { return !s.Acknowledged && s.ClientTransactions != nil }
 
+// outweighs reports whether s matters more in the rejoin's one report than a directory that is replaced afterwards.
+func (s summary) outweighs(later summary) bool {
+	return s.onlyCopy() && (!later.onlyCopy() || s.Acknowledged && s.clients.Commits > later.clients.Commits)
+}
+
+func (s summary) divergence() engine.Divergence {
+	d := s.clients
+	d.SavedIn, d.Unacknowledged, d.CanceledWaits = s.Directory, s.unacknowledged(), s.CanceledWaits
+	if d.Commits == 0 && s.Incomplete != "" {
+		d.Commits = -1
+	}
+	return d
+}
+
 func (s summary) describe() string {
 	text := fmt.Sprintf("%d transactions that %s does not have", s.Transactions, s.Primary)
 	var tables []string

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -110,6 +111,8 @@ func siteRows() []row {
 			"+sites pause done "+switches+" paused"),
 		newSiteRow("site-forced", "A site is cut off, then loses power. An operator promotes a replica.",
 			"+sites "+loseNorth).withLoss(exact),
+		newSiteRow("site-rejoin-killed", "As site-forced, but the old primary's agent is killed while it rejoins.",
+			"+sites "+loseNorth+"repair commits-removed@north1 kill-agent@north1").withLoss(exact),
 		// In four leases, a pair without replicas would open.
 		newSiteRow("site-boots", "As site-forced, but the old site boots while still cut off. It stays closed.",
 			"+sites "+loseNorth+"repair=power-cut has-agent@north 12s").withClientsOn(fleet.Commits, 0, 1).withLoss(exact),
@@ -173,6 +176,7 @@ func (t *trial) siteSteps() map[string]func(*action.Call) {
 	return map[string]func(*action.Call){
 		"stays-primary": t.probePrimary, "takes-back": t.checkTakenBack, "delayed": t.awaitDelay, "status": t.awaitStatus,
 		"stays-delayed": t.checkDelay, "true-lag": t.checkLag, "unreachable": await(t.isSiteUnreachable),
+		"commits-removed": t.awaitCommitsRemoved,
 		"pause-from-now":  func(*action.Call) { resumed = t.reached },
 		"pause-until-now": func(*action.Call) { t.addFigure("pause", t.Clients.Gap(resumed, time.Now())) },
 		"resume-clients":  func(*action.Call) { t.Clients.Resume() },
@@ -228,6 +232,18 @@ func (t *trial) siteSteps() map[string]func(*action.Call) {
 			return !replica.GetReplicating() || replica.GetLag().AsDuration() > 3*time.Second
 		}),
 	}
+}
+
+// awaitCommitsRemoved waits for the short time in which a rejoin has taken commits out of the data directory, but has
+// not reported them yet.
+func (t *trial) awaitCommitsRemoved(c *action.Call) {
+	for began := time.Now(); time.Since(began) < t.Scale(time.Minute) && t.Sleep(5*time.Millisecond); {
+		_, cloned := c.Host.LogTime(began, "clone complete")
+		if found, _ := filepath.Glob(c.Host.Path(fleet.DataDir) + "/*.rewinding"); cloned || found != nil {
+			return
+		}
+	}
+	t.Expect(check.Inconclusive, false, "%s was neither rewound nor cloned", c.Host.Name)
 }
 
 // isSiteUnreachable reports whether an operator sees that no host can reach the primary or the mirror.

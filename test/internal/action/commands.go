@@ -13,6 +13,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/check"
 )
 
 // Exit codes of witnessctl.
@@ -324,7 +325,7 @@ func breakGlass(c *Call) {
 			h, _ := sample{Pair: p}.findHost(c.Host.Name)
 			return h.GetFresh() && h.GetReport().GetEpoch() <= p.GetEpoch()
 		})
-		if c.Ctx.Err() == nil {
+		if c.recordErasedTurn(); c.Ctx.Err() == nil {
 			bootHosts()
 		}
 	})
@@ -334,6 +335,28 @@ func breakGlass(c *Call) {
 	})
 	c.Sleep(stablePeriod) // it is refused while the others may still answer
 	c.runOnHost(func(ctx context.Context) error { return c.Host.BreakGlass(ctx, off...) })
+}
+
+// recordErasedTurn tells the checker of a break glass that no event shows, because the host was reverted before the
+// witness could record it. The other hosts are still off, so none has accepted writes meanwhile.
+func (c *Call) recordErasedTurn() {
+	if c.wasGlassRefused() || !slices.ContainsFunc(c.calls, func(other *Call) bool {
+		return other.reverted != nil && other.Host == c.Host && other.began.After(c.began)
+	}) {
+		return
+	}
+	c.Retry("the history is read", func() error { _, err := c.Clients.ReadEvents(c.Ctx); return err })
+	c.Clients.Record(func(h *check.History) {
+		if known := h.Primaries[len(h.Primaries)-1]; known != c.Host.Name {
+			h.Primaries = append(h.Primaries, c.Host.Name, known)
+		}
+	})
+}
+
+// wasGlassRefused reads the message, because the exit code does not tell a refusal from a failure after which the host
+// still opens.
+func (c *Call) wasGlassRefused() bool {
+	return c.Err != nil && strings.Contains(c.Err.Error(), "break glass refused")
 }
 
 // upgradeInTurn installs the release under test on each node and host, and restarts those that are running. The

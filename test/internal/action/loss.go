@@ -3,7 +3,6 @@ package action
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -146,8 +145,7 @@ func (r *Run) permitRollback(host string, commits []fleet.Answer) []check.Permit
 
 // permitBreakGlass covers what the lost host may have acknowledged alone. An armed pair loses nothing.
 func permitBreakGlass(c *Call) []check.Permit {
-	// The exit code does not tell a refusal from a failure after which the host still opens.
-	if c.Err != nil && strings.Contains(c.Err.Error(), "break glass refused") {
+	if c.wasGlassRefused() {
 		return nil
 	}
 	has, setback := c.findProgress(c.Host.Name, c.returned)

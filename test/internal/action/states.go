@@ -161,6 +161,11 @@ func runSQL(role, sql string) func(*Call) {
 
 // mustUnlessExcused lets a state fail for a reported reason: a stopped mirror accepts no readers, for example.
 func (r *Run) mustUnlessExcused(err error) {
+	const tooManyConnections = "SQLSTATE 53300"
+	if err != nil && r.hasRun("connections-taken") && strings.Contains(err.Error(), tooManyConnections) {
+		r.Logf("error: %v", err) // The plan has locked itself out.
+		return
+	}
 	if reasons := formatReasons(r.Seen()); err != nil && !r.isExcused(reasons) {
 		r.Must(fmt.Errorf("%w; %s", err, reasons))
 	}

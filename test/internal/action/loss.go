@@ -103,6 +103,20 @@ func (r *Run) listPermits() []check.Permit {
 	return permits
 }
 
+// hasOldClone reports whether a MariaDB clone began under load, before all agents were upgraded.
+func (r *Run) hasOldClone() bool {
+	if r.Config.Engine != "mariadb" || r.Config.Releases == nil || len(r.calls) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(r.Lab.Pair.AllHosts(), func(h *fleet.Host) bool {
+		at, cloned := h.LogTime(r.calls[0].began, "clone begins")
+		return cloned && !slices.ContainsFunc(r.calls, func(c *Call) bool {
+			// A frozen agent keeps its release until it is restarted.
+			return c.Name == "rolling-upgrade" && c.wasCalm && !c.returned.IsZero() && c.returned.Before(at)
+		})
+	})
+}
+
 // permitForced covers the promotion that a command has forced, if there was one.
 func permitForced(c *Call) []check.Permit {
 	for _, h := range c.listHandovers() {

@@ -67,7 +67,7 @@ func (j *judge) checkTransactions(c workload.Copy) {
 			aborted = append(aborted, op)
 		case !isWhole(op, e):
 			partial = append(partial, op)
-		case e.Number != 0 && numbers[e.Number]:
+		case e.Number != 0 && numbers[e.Number] && !j.OldClone:
 			renumbered = append(renumbered, op)
 		}
 		numbers[e.Number] = true

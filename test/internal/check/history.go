@@ -21,6 +21,8 @@ type History struct {
 	Primaries []string `json:"primaries,omitempty"`
 	// SlowLinks is set if responses may be delayed on their way to the clients.
 	SlowLinks bool `json:"slow_links,omitempty"`
+	// OldClone is set if release 0.3.0 has cloned MariaDB under load. The manual says that sequences can then repeat.
+	OldClone bool `json:"old_clone,omitempty"`
 
 	Permits []Permit     `json:"permits,omitempty"`
 	Losses  []StatedLoss `json:"losses,omitempty"`

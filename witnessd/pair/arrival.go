@@ -16,7 +16,7 @@ const firstCheckTimeout = 5 * time.Second
 // trackArrival begins or ends a host's arrival.
 func (w *Watch) trackArrival(r *Record, e *ReportReceived, admitted bool) {
 	rep := &e.Report
-	showsData := rep.Engine.SystemID != "" || !rep.Engine.History.End().IsZero()
+	showsData := rep.Engine.showsData()
 	switch h := w.hostState(r, rep.Host); {
 	case r.Stage == StageReady || admitted && (rep.FileKnown || showsData):
 		*h.arrival = arrival{}

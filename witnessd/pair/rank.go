@@ -80,7 +80,8 @@ func RankCopies(r Record, w Watch, now Instant) Ranking {
 		}
 	}
 	slices.SortStableFunc(copies, func(a, b *rankedCopy) int {
-		return cmp.Or(compareBools(b.Reachable, a.Reachable), cmp.Compare(a.outranked, b.outranked),
+		return cmp.Or(compareBools(b.Reachable, a.Reachable), compareBools(a.isBlank(), b.isBlank()),
+			cmp.Compare(a.outranked, b.outranked),
 			compareBools(b.report.KeepsCommits, a.report.KeepsCommits), compareBools(a.report.LacksMark, b.report.LacksMark),
 			compareBools(b.primary, a.primary), compareBools(b.mirror, a.mirror),
 			cmp.Compare(b.report.Engine.knownEnd(), a.report.Engine.knownEnd()), compareBools(b.spare, a.spare))
@@ -185,6 +186,12 @@ func (c *rankedCopy) outranks(other *rankedCopy) bool {
 	return c.Complete || c.measureGap(other).excluded || cmp.Or(compareBools(a.KeepsCommits, b.KeepsCommits),
 		compareBools(b.LacksMark, a.LacksMark), cmp.Compare(a.Followed, b.Followed),
 		compareBools(c.primary, other.primary)) >= 0
+}
+
+// isBlank reports whether a reachable host shows no data. That proves no gap, because its disk may only be unmounted,
+// but it must not be offered as the best one.
+func (c *rankedCopy) isBlank() bool {
+	return c.Reachable && !c.Promotable && !c.report.Engine.showsData()
 }
 
 // isGrowing reports whether the copy may have grown since its report, so that even an exact end is a lower bound.

@@ -26,6 +26,7 @@ func with30Extra(r *pair.Report)    { r.Engine.History.Extra = 30 }
 func orMore(r *pair.Report)         { r.Engine.History.Exact = false }
 func stoppedAt10(r *pair.Report)    { r.Engine.Stopped, r.Engine.Position = true, 10 }
 func runningAt10(r *pair.Report)    { r.Engine.Position = 10 }
+func withoutData(r *pair.Report)    { r.Engine = pair.Engine{Stopped: true} }
 func inLaterEpoch(r *pair.Report)   { r.Followed++ }
 func keepingCommits(r *pair.Report) { r.KeepsCommits = true }
 
@@ -60,6 +61,7 @@ func TestRankCopies(t *testing.T) {
 		"no history, running":      {reportChanges{runningAt10}, nil, "c b<c:90 a"},
 		"no history, stopped":      {reportChanges{stoppedAt10}, nil, "b?c c a"},
 		"no history, later epoch":  {nil, reportChanges{runningAt10, inLaterEpoch}, "c b<c:0 a"},
+		"empty mirror":             {reportChanges{withoutData}, reportChanges{holding(1, 90)}, "c?b b?c a"},
 		"one history":              {reportChanges{stoppedAt10, holding(1, 120)}, nil, "b c<b:20 a"},
 		"more in another domain":   {reportChanges{holding(1, 90)}, reportChanges{holding(1, 90), with30Extra}, "c b<c:30 a"},
 		"domains and a position":   {reportChanges{holding(1, 90), with30Extra}, nil, "b c<b:20 a"},

@@ -73,6 +73,9 @@ type Engine struct {
 	ReplicaLimit string
 }
 
+// showsData reports whether the instance is known to hold a database.
+func (e *Engine) showsData() bool { return e.SystemID != "" || !e.History.End().IsZero() }
+
 // isOtherDatabase reports whether both instances know their identity, and the two differ.
 func (e Engine) isOtherDatabase(than *Engine) bool {
 	return e.SystemID != "" && than.SystemID != "" && e.SystemID != than.SystemID

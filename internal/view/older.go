@@ -106,9 +106,16 @@ func Options(p *witnessv1.Pair) []Option {
 	if !findHost(p, p.GetMirror()).GetFresh() {
 		options = append(options, Option{Text: "start " + p.GetMirror() + " and its agent: it may have the commits"})
 	}
-	if copies := p.GetCopies(); len(copies) > 0 && promotionObstacle(p, copies[0]) != "" {
-		options = append(options, Option{Text: fmt.Sprintf("make %s, the best copy, promotable and then promote it; it %s",
-			copies[0].GetHost(), promotionObstacle(p, copies[0]))})
+	for rank, c := range p.GetCopies() {
+		switch host, obstacle := c.GetHost(), promotionObstacle(p, c); {
+		case obstacle == "":
+		case rank == 0:
+			options = append(options,
+				Option{Text: "make " + host + ", the best copy, promotable and then promote it; it " + obstacle})
+		case findHost(p, host).GetReport().GetEngine().GetSystemId() == "":
+			options = append(options,
+				Option{Text: "check the data disk of " + host + ", which shows no database: it may have the commits"})
+		}
 	}
 	if best != "" {
 		text := "promote " + best + ", the best standby, and give up whatever it lacks"

@@ -26,3 +26,12 @@ func TestChoicesIncludeUnpromotableBestCopy(t *testing.T) {
 		t.Errorf("no choice keeps the data of db2: %q", got)
 	}
 }
+
+func TestChoicesIncludeCopyWithoutData(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.OlderPrimary)
+	p.Copies[0].Promotable, p.Hosts[1].Report.Engine.SystemId = false, ""
+	p.Copies[0], p.Copies[1] = p.GetCopies()[1], p.GetCopies()[0]
+	if got := view.Options(p); len(got) != 3 || !strings.HasPrefix(got[1].Text, "check the data disk of db2") {
+		t.Errorf("no choice looks for the data of db2: %q", got)
+	}
+}

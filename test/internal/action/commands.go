@@ -341,7 +341,8 @@ func breakGlass(c *Call) {
 // witness could record it. The other hosts are still off, so none has accepted writes meanwhile.
 func (c *Call) recordErasedTurn() {
 	if c.wasGlassRefused() || !slices.ContainsFunc(c.calls, func(other *Call) bool {
-		return other.reverted != nil && other.Host == c.Host && other.began.After(c.began)
+		return other.reverted != nil && other.Host == c.Host && other.began.After(c.began) &&
+			other.reverted.snapshot.began.Before(c.returned)
 	}) {
 		return
 	}

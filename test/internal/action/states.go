@@ -162,7 +162,8 @@ func runSQL(role, sql string) func(*Call) {
 // mustUnlessExcused lets a state fail for a reported reason: a stopped mirror accepts no readers, for example.
 func (r *Run) mustUnlessExcused(err error) {
 	const tooManyConnections = "SQLSTATE 53300"
-	if err != nil && r.hasRun("connections-taken") && strings.Contains(err.Error(), tooManyConnections) {
+	taken := slices.ContainsFunc(r.listActive(), func(c *Call) bool { return c.Name == "connections-taken" })
+	if err != nil && taken && strings.Contains(err.Error(), tooManyConnections) {
 		r.Logf("error: %v", err) // The plan has locked itself out.
 		return
 	}

@@ -65,8 +65,8 @@ func (g group) Status() rpc.Status {
 
 func (g group) Read(ctx context.Context) error { return groupError(g.store.Read(ctx)) }
 
-// AddNode checks that the node is reachable, advertises it, and then makes it a voter, at which point it serves
-// calls. If it cannot be added, it is no longer advertised.
+// AddNode checks that the node is reachable and can read the log, advertises it, and then makes it a voter, at which
+// point it serves calls. If it cannot be added, it is no longer advertised.
 //
 // ErrNotLeading is returned only if nothing was changed. The rpc server retries such a call on the next leader,
 // which could otherwise bring back a node that was removed in between.
@@ -74,14 +74,22 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 	if g.store.State() != raftstore.Leader {
 		return arbiter.ErrNotLeading
 	}
+	unlock, err := g.lockFormatLevel(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	server := raftstore.Server{ID: n.ID, Address: n.RaftAddress}
 	if err := g.store.Reach(ctx, server); err != nil {
 		return g.addNodeError(ctx, n, err)
 	}
+	if err := g.rpc.CheckLevel(ctx, n); err != nil {
+		return err
+	}
 	if err := g.proposeEntry(ctx, ledger.EncodeSetNode(n)); err != nil {
 		return err
 	}
-	err := g.store.AddServer(ctx, server)
+	err = g.store.AddServer(ctx, server)
 	if err == nil {
 		return nil
 	}

@@ -84,15 +84,15 @@ const (
 )
 
 // raiseFormatLevel enables this release's log entries once every node supports them; an older node would stop at such
-// an entry. After the new level is committed, nodes are not checked again.
+// an entry. After the new level is committed, only nodes that are added are checked.
 func (n *Node) raiseFormatLevel(ctx context.Context) {
 	for checks := 1; n.ledger.Level() < ledger.Level; checks++ {
-		outdated := n.rpc.NodesBelowLevel(ctx, ledger.Level)
+		outdated, err := n.tryRaiseFormatLevel(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case len(outdated) == 0:
-			if _, err := n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level)); err == nil {
+			if err == nil {
 				n.log.InfoContext(ctx, "raft log format upgraded: every node supports it", "log_level", ledger.Level)
 				return
 			}
@@ -105,6 +105,33 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 		case <-ctx.Done():
 		case <-time.After(levelCheckInterval):
 		}
+	}
+}
+
+// tryRaiseFormatLevel raises the level, or returns the nodes that prevent that.
+func (n *Node) tryRaiseFormatLevel(ctx context.Context) (outdated []string, err error) {
+	unlock, err := n.lockFormatLevel(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if outdated = n.rpc.NodesBelowLevel(ctx, ledger.Level); len(outdated) == 0 {
+		_, err = n.store.Propose(ctx, ledger.EncodeRaise(ledger.Level))
+	}
+	return outdated, err
+}
+
+// lockFormatLevel orders raising the level and adding a node. Otherwise a node that was checked against the old level
+// could join after the members were checked against the new one.
+func (n *Node) lockFormatLevel(ctx context.Context) (unlock func(), err error) {
+	if n.ledger.Level() == ledger.Level {
+		return func() {}, nil // the level is final, so additions need not wait for each other
+	}
+	select {
+	case n.levelLock <- struct{}{}:
+		return func() { <-n.levelLock }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 }
 

@@ -87,6 +87,8 @@ type Node struct {
 	// commitLatency is the latency of this node's last commit as the leader, in nanoseconds.
 	commitLatency atomic.Int64
 
+	levelLock chan struct{} // see lockFormatLevel
+
 	lookupNames  func(context.Context) []string // nil: none are reported
 	machineNames atomic.Pointer[[]string]
 
@@ -113,7 +115,7 @@ func New(c Config, o Options) (*Node, error) {
 	o.setDefaults()
 	n := &Node{
 		config: c, log: o.Log, onFault: o.OnFault, ledger: ledger.New(), registry: prometheus.NewRegistry(),
-		api: o.API, http: o.HTTP, wall: o.Wall, lookupNames: o.MachineNames,
+		api: o.API, http: o.HTTP, wall: o.Wall, lookupNames: o.MachineNames, levelLock: make(chan struct{}, 1),
 	}
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err

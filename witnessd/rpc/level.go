@@ -5,12 +5,21 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
 )
+
+// newNodeTimeout limits the query of a new node, which includes a TLS handshake over a link that may be slow.
+const newNodeTimeout = 10 * time.Second
 
 // levelService returns the health service name that advertises support for a format level of the Raft log. Older
 // releases report the service as unknown.
@@ -35,7 +44,7 @@ func (s *Server) NodesBelowLevel(ctx context.Context, level uint32) []string {
 			continue
 		}
 		wg.Go(func() {
-			if s.readsLevel(ctx, m.ID, level) {
+			if conn, err := s.node.Peers.WaitReady(ctx, m.ID); err == nil && queryLevel(ctx, conn, level) == nil {
 				return
 			}
 			mu.Lock()
@@ -48,11 +57,39 @@ func (s *Server) NodesBelowLevel(ctx context.Context, level uint32) []string {
 	return unsupported
 }
 
-func (s *Server) readsLevel(ctx context.Context, node string, level uint32) bool {
-	conn, err := s.node.Peers.WaitReady(ctx, node)
-	if err != nil {
-		return false
+// CheckLevel refuses a new node that cannot read the log. Raft stores entries before it applies them, so that node
+// would get a vote and then exit. Voters are skipped, because a new address may be registered before the node moves.
+func (s *Server) CheckLevel(ctx context.Context, n ledger.Node) error {
+	level := s.node.Ledger.Level()
+	if level == 0 || s.node.IsVoter(n.ID) {
+		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, newNodeTimeout)
+	defer cancel()
+	pool := s.node.NewPeerPool() // the shared pool keeps connections to members only
+	defer pool.Close()
+	conn, err := pool.Open(n.APIAddress)
+	if err == nil {
+		err = queryLevel(ctx, conn, level)
+	}
+	switch status.Code(err) {
+	case codes.OK:
+		return nil
+	case codes.NotFound:
+		return &pair.Refusal{Reason: apierr.ReasonGroupChange,
+			Detail: "node " + n.ID + " runs an older release, which cannot read this witness's Raft log",
+			Do:     "upgrade witnessd on " + n.ID + ", restart it, then retry"}
+	default:
+		s.node.Log.InfoContext(ctx, "new node is unreachable", "node", n.ID, "address", n.APIAddress, "error", err)
+		return apierr.NodeUnreachable(n.ID, n.APIAddress)
+	}
+}
+
+// queryLevel returns nil if a node supports a level, and the status NotFound if its release does not.
+func queryLevel(ctx context.Context, conn *grpc.ClientConn, level uint32) error {
 	response, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: levelService(level)})
-	return err == nil && response.GetStatus() == healthv1.HealthCheckResponse_SERVING
+	if err == nil && response.GetStatus() != healthv1.HealthCheckResponse_SERVING {
+		return status.Error(codes.Unavailable, "the node is stopping")
+	}
+	return err
 }

@@ -130,6 +130,15 @@ func (p *PeerPool) getOrCreate(address string) (*peerConn, error) {
 	return p.conns[address], nil
 }
 
+// Open returns the connection to an address, which is established by its first call.
+func (p *PeerPool) Open(address string) (*grpc.ClientConn, error) {
+	conn, err := p.getOrCreate(address)
+	if err != nil {
+		return nil, err
+	}
+	return conn.ClientConn, nil
+}
+
 // Connect starts connecting to an address in the background. WaitReady reports any error.
 func (p *PeerPool) Connect(address string) {
 	if conn, err := p.getOrCreate(address); err == nil {

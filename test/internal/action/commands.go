@@ -297,7 +297,10 @@ func replaceNode(c *Call) {
 
 func addNode(c *Call, n *fleet.Node) {
 	c.Retry(n.ID+" is added", func() error {
-		if c.Ctl("node add %s --raft %s --api %s", n.ID, n.Raft, n.API); c.wasRefused() { // It may be a member by now.
+		switch out := c.Ctl("node add %s --raft %s --api %s", n.ID, n.Raft, n.API); {
+		case strings.Contains(out, "upgrade witnessd on "+n.ID):
+			upgradeNode(c, n)
+		case c.wasRefused(): // It may be a member by now.
 			c.Ctl("node add %s --raft %s --api %s --moved", n.ID, n.Raft, n.API)
 		}
 		return c.Err
@@ -368,10 +371,7 @@ func upgradeInTurn(c *Call) {
 		interval = time.Second
 	}
 	for _, n := range c.Lab.Nodes {
-		if c.Lab.SetPrograms(n.ID, ""); c.isFree(n.ID, partProcess) {
-			n.Stop()
-			c.Must(n.Start())
-		}
+		upgradeNode(c, n)
 		c.Sleep(interval)
 	}
 	for _, h := range c.resolve("replicas,mirror,primary").Hosts {
@@ -379,5 +379,12 @@ func upgradeInTurn(c *Call) {
 			h.RestartAgent()
 		}
 		c.Sleep(interval)
+	}
+}
+
+func upgradeNode(c *Call, n *fleet.Node) {
+	if c.Lab.SetPrograms(n.ID, ""); c.isFree(n.ID, partProcess) {
+		n.Stop()
+		c.Must(n.Start())
 	}
 }

@@ -74,22 +74,25 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 	if g.store.State() != raftstore.Leader {
 		return arbiter.ErrNotLeading
 	}
-	unlock, err := g.lockFormatLevel(ctx)
-	if err != nil {
-		return err
-	}
-	defer unlock()
 	server := raftstore.Server{ID: n.ID, Address: n.RaftAddress}
 	if err := g.store.Reach(ctx, server); err != nil {
 		return g.addNodeError(ctx, n, err)
 	}
-	if err := g.rpc.CheckLevel(ctx, n); err != nil {
-		return err
+	// A voter is not checked, because its new address may be registered before it moves there.
+	if !slices.ContainsFunc(g.store.Servers(), func(m raftstore.Server) bool { return m.ID == n.ID && !m.Nonvoter }) {
+		unlock, err := g.lockFormatLevel(ctx)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		if err := g.checkNewNode(ctx, n); err != nil {
+			return err
+		}
 	}
 	if err := g.proposeEntry(ctx, ledger.EncodeSetNode(n)); err != nil {
 		return err
 	}
-	err = g.store.AddServer(ctx, server)
+	err := g.store.AddServer(ctx, server)
 	if err == nil {
 		return nil
 	}
@@ -105,6 +108,18 @@ func (g group) AddNode(ctx context.Context, n ledger.Node) error {
 		return fmt.Errorf("%w: %s", arbiter.ErrOutcomeUnknown, err.Error())
 	}
 	return err
+}
+
+// checkNewNode refuses a node that cannot read the log, and an API address at which a member would answer for it.
+func (g group) checkNewNode(ctx context.Context, n ledger.Node) error {
+	for _, other := range g.ledger.Nodes() {
+		if other.APIAddress == n.APIAddress && other.ID != n.ID && g.isRaftMember(other.ID) {
+			return &pair.Refusal{Reason: apierr.ReasonGroupChange,
+				Detail: n.APIAddress + " is the API address of node " + other.ID,
+				Do:     "correct the address, or remove that node first"}
+		}
+	}
+	return g.rpc.CheckFormatLevel(ctx, n)
 }
 
 // addNodeError logs why a node could not be added and converts the error for the client.

@@ -92,7 +92,7 @@ func (n *Node) raiseFormatLevel(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case len(outdated) == 0:
-			if err == nil {
+			if err == nil { // a failed proposal is retried
 				n.log.InfoContext(ctx, "raft log format upgraded: every node supports it", "log_level", ledger.Level)
 				return
 			}
@@ -121,8 +121,8 @@ func (n *Node) tryRaiseFormatLevel(ctx context.Context) (outdated []string, err 
 	return outdated, err
 }
 
-// lockFormatLevel orders raising the level and adding a node. Otherwise a node that was checked against the old level
-// could join after the members were checked against the new one.
+// lockFormatLevel serializes raising the level and adding a node. Otherwise a node that was checked against the old
+// level could join after the members were checked against the new one.
 func (n *Node) lockFormatLevel(ctx context.Context) (unlock func(), err error) {
 	if n.ledger.Level() == ledger.Level {
 		return func() {}, nil // the level is final, so additions need not wait for each other

@@ -36,7 +36,7 @@ func (w *world) startOlderNode() *witnessv1.AddNodeRequest {
 	return &witnessv1.AddNodeRequest{Id: "n4", RaftAddress: "n4:7400", ApiAddress: "n4:7501"}
 }
 
-// TestOlderNodeIsRefused: it would get a vote and then exit, which costs a witness of one node its quorum.
+// TestOlderNodeIsRefused: an older node would get a vote and then exit, which costs a one-node witness its quorum.
 func TestOlderNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -50,10 +50,12 @@ func TestOlderNodeIsRefused(t *testing.T) {
 			t.Errorf("refusal: %v", err)
 		}
 
-		// An address that only accepts connections proves nothing about the release.
-		add.ApiAddress = add.GetRaftAddress()
-		_, err = w.witnessClient("n1").AddNode(t.Context(), add)
-		wantReason(t, err, "NODE_UNREACHABLE")
+		// A mistyped address proves nothing about the release.
+		for address, reason := range map[string]string{"n4:7400": "NODE_UNREACHABLE", "n1:7401": "GROUP_CHANGE"} {
+			add.ApiAddress = address
+			_, err = w.witnessClient("n1").AddNode(t.Context(), add)
+			wantReason(t, err, reason)
+		}
 		if nodes := w.fullStatus("n1").GetNodes(); len(nodes) != 1 {
 			t.Errorf("nodes after the refusals: %v", nodes)
 		}

@@ -18,8 +18,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// newNodeTimeout limits the query of a new node, which includes a TLS handshake over a link that may be slow.
-const newNodeTimeout = 10 * time.Second
+// levelQueryTimeout limits the query of a new node, which includes a TLS handshake over a link that may be slow.
+const levelQueryTimeout = 10 * time.Second
 
 // levelService returns the health service name that advertises support for a format level of the Raft log. Older
 // releases report the service as unknown.
@@ -57,20 +57,20 @@ func (s *Server) NodesBelowLevel(ctx context.Context, level uint32) []string {
 	return unsupported
 }
 
-// CheckLevel refuses a new node that cannot read the log. Raft stores entries before it applies them, so that node
-// would get a vote and then exit. Voters are skipped, because a new address may be registered before the node moves.
-func (s *Server) CheckLevel(ctx context.Context, n ledger.Node) error {
+// CheckFormatLevel refuses a new node that cannot read the Raft log. Raft stores entries before it applies them, so
+// that node would get a vote and then exit.
+func (s *Server) CheckFormatLevel(ctx context.Context, n ledger.Node) error {
 	level := s.node.Ledger.Level()
-	if level == 0 || s.node.IsVoter(n.ID) {
-		return nil
+	if level == 0 {
+		return nil // every release reads it
 	}
-	ctx, cancel := context.WithTimeout(ctx, newNodeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, levelQueryTimeout)
 	defer cancel()
 	pool := s.node.NewPeerPool() // the shared pool keeps connections to members only
 	defer pool.Close()
-	conn, err := pool.Open(n.APIAddress)
+	conn, err := pool.Get(n.APIAddress)
 	if err == nil {
-		err = queryLevel(ctx, conn, level)
+		err = queryLevel(ctx, conn, level, grpc.WaitForReady(true))
 	}
 	switch status.Code(err) {
 	case codes.OK:
@@ -81,13 +81,16 @@ func (s *Server) CheckLevel(ctx context.Context, n ledger.Node) error {
 			Do:     "upgrade witnessd on " + n.ID + ", restart it, then retry"}
 	default:
 		s.node.Log.InfoContext(ctx, "new node is unreachable", "node", n.ID, "address", n.APIAddress, "error", err)
-		return apierr.NodeUnreachable(n.ID, n.APIAddress)
+		return &pair.Refusal{Reason: apierr.ReasonNodeUnreachable,
+			Detail: "the API of node " + n.ID + " does not respond at " + n.APIAddress,
+			Do:     "check the API address, then retry; the log of " + s.node.NodeID + " has the cause"}
 	}
 }
 
 // queryLevel returns nil if a node supports a level, and the status NotFound if its release does not.
-func queryLevel(ctx context.Context, conn *grpc.ClientConn, level uint32) error {
-	response, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: levelService(level)})
+func queryLevel(ctx context.Context, conn *grpc.ClientConn, level uint32, options ...grpc.CallOption) error {
+	request := &healthv1.HealthCheckRequest{Service: levelService(level)}
+	response, err := healthv1.NewHealthClient(conn).Check(ctx, request, options...)
 	if err == nil && response.GetStatus() != healthv1.HealthCheckResponse_SERVING {
 		return status.Error(codes.Unavailable, "the node is stopping")
 	}

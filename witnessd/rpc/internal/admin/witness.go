@@ -249,8 +249,10 @@ func (s *Service) AddNode(
 // checkReachable checks that a new node's API address accepts connections before it is advertised. Existing voters are
 // skipped, because a new address may be registered before the node moves there.
 func (s *Service) checkReachable(ctx context.Context, n ledger.Node) *pair.Refusal {
-	if s.IsVoter(n.ID) {
-		return nil
+	for _, m := range s.Group.Status().Members {
+		if m.ID == n.ID && m.Voter {
+			return nil
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, limits.LeaderWaitTimeout)
 	defer cancel()

@@ -52,11 +52,6 @@ func (b *Backend) IsMember(node string) bool {
 		slices.ContainsFunc(b.Group.Status().Members, func(m Member) bool { return m.ID == node })
 }
 
-// IsVoter reports whether a node has a vote in the Raft group.
-func (b *Backend) IsVoter(node string) bool {
-	return slices.ContainsFunc(b.Group.Status().Members, func(m Member) bool { return m.ID == node && m.Voter })
-}
-
 // AllNodes returns the witness's nodes from the ledger, or from the configuration while the ledger has none.
 func (b *Backend) AllNodes() []ledger.Node {
 	all := b.Ledger.Nodes()

@@ -130,8 +130,8 @@ func (p *PeerPool) getOrCreate(address string) (*peerConn, error) {
 	return p.conns[address], nil
 }
 
-// Open returns the connection to an address, which is established by its first call.
-func (p *PeerPool) Open(address string) (*grpc.ClientConn, error) {
+// Get returns the connection to an address. The first RPC establishes it.
+func (p *PeerPool) Get(address string) (*grpc.ClientConn, error) {
 	conn, err := p.getOrCreate(address)
 	if err != nil {
 		return nil, err

@@ -164,6 +164,10 @@ func TestJudge(t *testing.T) {
 
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
 		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},
+		{"the same, before the lab saw the first", "", func(s *script) {
+			s.readAfterLossOf12(11)
+			s.Permits[0].Until = s.Ops[12].End.Add(time.Millisecond)
+		}},
 		{"the same, older than the loss", "not linearizable", func(s *script) { s.readAfterLossOf12(10) }},
 		{"the same, on a host that the first did not promote", "not linearizable", func(s *script) {
 			s.readAfterLossOf12(11)

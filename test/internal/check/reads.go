@@ -81,7 +81,8 @@ func (j *judge) followsUndoneLoss(read workload.Op, i int) bool {
 		return w.Keys[i] == read.Keys[i] && w.Host != read.Host && j.final.Has(w.ID) &&
 			j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i] &&
 			slices.ContainsFunc(j.Permits, func(p Permit) bool {
-				return p.Primary == read.Host && p.Until.Before(read.End) &&
+				// Clients can reach the new primary before Until, which is when the lab saw the promotion.
+				return p.Primary == read.Host && p.From.Before(read.End) &&
 					(p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until))
 			}) &&
 			// A commit that was kept shows that the reader's host had all earlier ones.

@@ -167,18 +167,10 @@ func (e *Engine) excludeFormerMirrorsLocked(ctx context.Context, r *process.Run,
 	}
 	// A session that has only logged in may still request the binlog. Other agents query this server with the shared
 	// account, so its sessions are terminated only once.
-	killed, err := c.session.KillWhere(ctx, func(s sqlconn.Row) bool {
+	err := terminateReceivers(ctx, c.session, func(s sqlconn.Row) bool {
 		agent := s["user"] == c.Shared && (a.drained == r.ID || strings.Contains(s["info"], backup.RequestMark))
 		return c.isExcluded(s["user"]) && (s.IsBinlogDump() || !agent)
 	})
-	// A dump thread counts as a semi-synchronous replica until it has exited.
-	for killed = slices.DeleteFunc(killed, sqlconn.Row.IsClient); err == nil && len(killed) > 0; {
-		if err = clock.Sleep(ctx, pollInterval); err == nil {
-			killed, err = c.session.KillWhere(ctx, func(s sqlconn.Row) bool {
-				return slices.ContainsFunc(killed, func(dump sqlconn.Row) bool { return dump["id"] == s["id"] })
-			})
-		}
-	}
 	if err != nil {
 		return fmt.Errorf("disconnect former mirrors: %w", err)
 	}
@@ -186,6 +178,20 @@ func (e *Engine) excludeFormerMirrorsLocked(ctx context.Context, r *process.Run,
 		a.drained = r.ID
 	}
 	return nil
+}
+
+// terminateReceivers terminates the chosen sessions, and waits for the dump threads among them.
+func terminateReceivers(ctx context.Context, session *sqlconn.Session, chosen func(sqlconn.Row) bool) error {
+	killed, err := session.KillWhere(ctx, chosen)
+	// A dump thread counts as a semi-synchronous replica until it has exited.
+	for killed = slices.DeleteFunc(killed, sqlconn.Row.IsClient); err == nil && len(killed) > 0; {
+		if err = clock.Sleep(ctx, pollInterval); err == nil {
+			killed, err = session.KillWhere(ctx, func(s sqlconn.Row) bool {
+				return slices.ContainsFunc(killed, func(dump sqlconn.Row) bool { return dump["id"] == s["id"] })
+			})
+		}
+	}
+	return err
 }
 
 // grantStreaming admits user from the same hosts as the shared account.

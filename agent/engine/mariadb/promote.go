@@ -242,7 +242,7 @@ func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 			"set global rpl_semi_sync_slave_enabled = off"); err != nil {
 			return err
 		}
-		e.disconnectReplicas(ctx) // They read the ID, which is their timeline, only when they connect.
+		e.disconnectStandbys(ctx)
 		e.healthConn.Disconnect()
 		if !e.probeConn.InUse() {
 			if err := e.probeConn.ExecAll(ctx, "set session server_id = "+id); err != nil {

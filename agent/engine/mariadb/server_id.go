@@ -5,9 +5,11 @@ package mariadb
 import (
 	"context"
 	"log/slog"
+	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -30,6 +32,21 @@ func (e *Engine) assignServerID(ctx context.Context, r *process.Run) (string, er
 	}
 	e.serverID.Store(&serverID{r, id})
 	return id, nil
+}
+
+// disconnectStandbys makes the standbys read a new server ID, which is their timeline. A session gets its ID before it
+// logs in, so those that have no account yet are included. It is best effort: the lag of a standby with an earlier ID
+// is unknown, which must not stop a promotion.
+func (e *Engine) disconnectStandbys(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
+	defer cancel()
+	accounts := e.accounts()
+	mayBeStandby := func(s sqlconn.Row) bool {
+		return accounts.Contains(s["user"]) && !strings.Contains(s["info"], backup.RequestMark) || s.IsRemoteLogin()
+	}
+	if err := terminateReceivers(ctx, e.adminConn, mayBeStandby); err != nil {
+		e.log.WarnContext(ctx, "could not disconnect the standbys", slog.Any("error", err))
+	}
 }
 
 // restoreServerID undoes another client's SET GLOBAL server_id, on the server and in found. A primary would otherwise

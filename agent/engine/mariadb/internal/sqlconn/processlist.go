@@ -39,6 +39,11 @@ func (s *Session) KillWhere(ctx context.Context, chosen func(Row) bool) ([]Row, 
 // IsBinlogDump reports whether a session of the process list sends the binary log to a replica.
 func (r Row) IsBinlogDump() bool { return strings.HasPrefix(r["command"], "Binlog Dump") }
 
+// IsRemoteLogin reports whether a session of the process list is still logging in over TCP, which shows a port.
+func (r Row) IsRemoteLogin() bool {
+	return r["user"] == "unauthenticated user" && strings.Contains(r["host"], ":")
+}
+
 // ClientName names the account and the host of a session of the process list.
 func (r Row) ClientName() string {
 	host := r["host"]

@@ -92,7 +92,8 @@ func Init(ctx context.Context, base, dataDir string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(base, "bin", "mariadb-install-db"), "--no-defaults", "--basedir="+base,
 		"--datadir="+dataDir, "--auth-root-authentication-method=socket", "--auth-root-socket-user="+Administrator(),
 		"--skip-test-db", "--extra-file="+statements.Name())
-	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8"}
+	// A server that starts deletes all temporary tables in its tmpdir, so concurrent tests must not share one.
+	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8", "TMPDIR=" + dataDir}
 	if os.Geteuid() == 0 {
 		uid, gid, err := ids(OSUser())
 		if err != nil {

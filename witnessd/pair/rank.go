@@ -83,8 +83,9 @@ func RankCopies(r Record, w Watch, now Instant) Ranking {
 		return cmp.Or(compareBools(b.Reachable, a.Reachable), compareBools(a.isBlank(), b.isBlank()),
 			cmp.Compare(a.outranked, b.outranked),
 			compareBools(b.report.KeepsCommits, a.report.KeepsCommits), compareBools(a.report.LacksMark, b.report.LacksMark),
-			compareBools(b.primary, a.primary), compareBools(b.mirror, a.mirror),
-			cmp.Compare(b.report.Engine.knownEnd(), a.report.Engine.knownEnd()), compareBools(b.spare, a.spare))
+			compareBools(b.primary, a.primary), compareBools(b.isFavoredMirror(), a.isFavoredMirror()),
+			cmp.Compare(b.report.Engine.knownEnd(), a.report.Engine.knownEnd()),
+			compareBools(b.mirror, a.mirror), compareBools(b.spare, a.spare))
 	})
 	ranking := make(Ranking, len(copies))
 	for i, c := range copies {
@@ -192,6 +193,12 @@ func (c *rankedCopy) outranks(other *rankedCopy) bool {
 // but it must not be offered as the best one.
 func (c *rankedCopy) isBlank() bool {
 	return c.Reachable && !c.Promotable && !c.report.Engine.showsData()
+}
+
+// isFavoredMirror reports whether c is the mirror, and goes before replicas that may have more. A mirror that refuses a
+// promotion and whose history is only a lower bound, as after a power loss, may have lost what it acknowledged.
+func (c *rankedCopy) isFavoredMirror() bool {
+	return c.mirror && (!c.Reachable || c.Promotable || c.Exact || c.report.Engine.History == nil)
 }
 
 // isGrowing reports whether the copy may have grown since its report, so that even an exact end is a lower bound.

@@ -119,6 +119,11 @@ func Options(p *witnessv1.Pair) []Option {
 	}
 	if best != "" {
 		text := "promote " + best + ", the best standby, and give up whatever it lacks"
+		m := findCopy(p, p.GetMirror())
+		if m.GetHost() != best && !m.GetExact() && m.GetBehind() == "" && m.GetUncertain() != "" {
+			text += "; " + m.GetHost() + " cannot tell where its data ends and may have more: if that lasts, first " +
+				"back up its data directory while its database is stopped"
+		}
 		options = append(options,
 			Option{joinClauses(text, betterChoice(p, best, findCopy(p, best).GetBehind())), forceCommand(p, best)})
 	}

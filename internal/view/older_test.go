@@ -35,3 +35,12 @@ func TestChoicesIncludeCopyWithoutData(t *testing.T) {
 		t.Errorf("no choice looks for the data of db2: %q", got)
 	}
 }
+
+func TestChoicesNameMirrorWithUnknownEnd(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.OlderPrimary)
+	p.Copies[0].Promotable, p.Copies[0].Exact, p.Copies[0].Uncertain = false, false, "db3"
+	p.Copies = append([]*witnessv1.CopyState{{Host: "db3", Promotable: true}}, p.GetCopies()...)
+	if got := view.Options(p); !strings.Contains(got[len(got)-2].Text, "db2 cannot tell where its data ends") {
+		t.Errorf("the promotion of db3 does not name db2: %q", got)
+	}
+}

@@ -196,9 +196,9 @@ func (c *rankedCopy) isBlank() bool {
 }
 
 // isFavoredMirror reports whether c is the mirror, and goes before replicas that may have more. A mirror that refuses a
-// promotion and whose history is only a lower bound, as after a power loss, may have lost what it acknowledged.
+// promotion and cannot tell where its data ends, as after a power loss, may have lost what it acknowledged.
 func (c *rankedCopy) isFavoredMirror() bool {
-	return c.mirror && (!c.Reachable || c.Promotable || c.Exact || c.report.Engine.History == nil)
+	return c.mirror && (!c.Reachable || c.Promotable || c.Exact)
 }
 
 // isGrowing reports whether the copy may have grown since its report, so that even an exact end is a lower bound.

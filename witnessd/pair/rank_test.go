@@ -24,7 +24,7 @@ func holding(ends ...uint64) func(*pair.Report) {
 
 func with30Extra(r *pair.Report)    { r.Engine.History.Extra = 30 }
 func orMore(r *pair.Report)         { r.Engine.History.Exact = false }
-func afterPowerLoss(r *pair.Report) { r.Engine.History.Exact, r.Engine.Promotable = false, false }
+func afterPowerLoss(r *pair.Report) { r.Engine.Promotable = false }
 func stoppedAt10(r *pair.Report)    { r.Engine.Stopped, r.Engine.Position = true, 10 }
 func runningAt10(r *pair.Report)    { r.Engine.Position = 10 }
 func withoutData(r *pair.Report)    { r.Engine = pair.Engine{Stopped: true} }
@@ -56,8 +56,8 @@ func TestRankCopies(t *testing.T) {
 		"rebooted with everything": {reportChanges{stoppedAt10, holding(1, 100)}, reportChanges{holding(1, 90)}, "b c<b:10 a"},
 		"lower bound below":        {reportChanges{holding(1, 50), orMore}, reportChanges{holding(1, 90)}, "b?c c a"},
 		"lower bound above":        {reportChanges{holding(1, 50)}, reportChanges{holding(1, 90), orMore}, "c b<c:40 a"},
-		"power loss, below":        {reportChanges{holding(1, 50), afterPowerLoss}, reportChanges{holding(1, 90)}, "c b?c a"},
-		"power loss, equal":        {reportChanges{holding(1, 90), afterPowerLoss}, reportChanges{holding(1, 90)}, "b c a"},
+		"power loss, below":        {reportChanges{stoppedAt10, afterPowerLoss}, reportChanges{holding(1, 90)}, "c b?c a"},
+		"power loss, equal":        {reportChanges{holding(1, 90), orMore, afterPowerLoss}, reportChanges{holding(1, 90)}, "b c a"},
 		"still catching up":        {reportChanges{holding(1, 50), inLaterEpoch}, reportChanges{holding(1, 90)}, "c b<c:40 a"},
 		"longer abandoned branch":  {reportChanges{holding(1, 99)}, reportChanges{holding(1, 50, 2, 60), inLaterEpoch}, "c b<c:10 a"},
 		"kept branch":              {reportChanges{holding(1, 50, 2, 99), inLaterEpoch}, reportChanges{holding(1, 60), keepingCommits}, "c b<c:10 a"},

@@ -37,7 +37,8 @@ func TestKeepsCommits(t *testing.T) {
 		if err := b.Follow(timeoutContext(t, eventTimeout), peer, nil); !errors.Is(err, engine.ErrKeepsCommits) {
 			t.Fatalf("allow_rewind %v: got %v, want ErrKeepsCommits", rewind, err)
 		}
-		if s := b.awaitExactEnd(); !s.Promotable || !s.History.Contains(mark) || s.UsedTimeline != 3 {
+		b.awaitPromotable()
+		if s := b.awaitExactEnd(); !s.History.Contains(mark) || s.UsedTimeline != 3 {
 			t.Errorf("allow_rewind %v: %+v", rewind, s)
 		}
 		b.awaitRows("1")

@@ -152,6 +152,12 @@ func newHost(t *testing.T, base, name string, change ...func(*Config)) *host {
 	return h
 }
 
+// awaitPromotable waits, because a restarted standby is promotable only once a health check has found its replay idle.
+func (h *host) awaitPromotable() engine.State {
+	h.t.Helper()
+	return h.awaitState("is promotable", func(s engine.State) bool { return s.Promotable })
+}
+
 // openEngine creates the host's engine, as an agent restart would.
 func (h *host) openEngine() {
 	h.t.Helper()

@@ -196,7 +196,7 @@ func TestOlderDiskAccepted(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	check(t, os.Remove(b.cfg.StateFile))
-	if got := b.observeState(); !got.Promotable || !got.History.LossAccepted {
+	if got := b.awaitPromotable(); !got.History.LossAccepted {
 		t.Errorf("after the file was deleted: %+v", got)
 	}
 	peer := a.asPeer()
@@ -412,15 +412,13 @@ func TestHighWaterCaughtUp(t *testing.T) {
 	peer := a.asPeer()
 	peer.Pair = "another"
 	b.setReceiver(peer)
-	if got := b.observeState(); !got.Promotable {
-		t.Errorf("in another pair: %+v", got)
-	}
+	b.awaitPromotable()
 
 	// A corrupt file neither blocks a promotion nor accepts a loss.
 	check(t, b.Engine.Close())
 	check(t, os.WriteFile(b.cfg.StateFile, []byte("{"), 0o600))
 	b.openEngine()
-	if got := b.observeState(); !got.Promotable || got.History.LossAccepted {
+	if got := b.awaitPromotable(); got.History.LossAccepted {
 		t.Errorf("with a broken file: %+v", got)
 	}
 }
@@ -492,7 +490,5 @@ func TestHighWaterClearedFirst(t *testing.T) {
 		t.Error("the data still counts as incomplete")
 	}
 	b.reopenEngine()
-	if got := b.observeState(); !got.Promotable {
-		t.Errorf("the next agent: %+v", got)
-	}
+	b.awaitPromotable()
 }

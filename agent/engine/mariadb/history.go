@@ -151,7 +151,8 @@ func (e *Engine) observeStandbyHistory(
 	own := tableHistory(logged, applied, was.WroteLast())
 	switch {
 	case e.rebootedUnsynced(was): // The logs may be ahead of the tables.
-		state.History = binlog.History{}.With(applied).Lineage(false)
+		state.History, state.Position = binlog.History{}.With(applied).Lineage(false), applied.ToEngine()
+		state.Replayed = state.Position
 	case was.WroteLast():
 		state.History = own.Lineage(!was.Behind)
 	case at.KnowsRelayEnd():

@@ -35,7 +35,7 @@ type logScan struct {
 // history that a running server has reported, or nil.
 func (l *logScan) read(ctx context.Context, e *Engine, was instance.Meta, tables binlog.History) logContents {
 	stamp := stampLogs(was) + tables.String()
-	if done := l.start(ctx, e, stamp, func() logContents { return scanLogs(was, tables) }); done != nil {
+	if done := l.start(ctx, e, stamp, func() logContents { return e.scanLogs(was, tables) }); done != nil {
 		select {
 		case <-done:
 		case <-time.After(logScanTimeout):
@@ -85,23 +85,34 @@ func stampLog(base string) string {
 }
 
 // scanLogs reads the relay log, and also the binlog unless tables is known.
-func scanLogs(was instance.Meta, tables binlog.History) logContents {
+func (e *Engine) scanLogs(was instance.Meta, tables binlog.History) logContents {
 	exact := was.Role != ""
 	if tables == nil {
 		files, errList := binlog.Files(was.Binlog)
-		logged, err := binlog.ReadHistory(files)
+		logged, earlier, err := binlog.ReadHistory(files)
 		if errList != nil || err != nil || len(logged) == 0 {
 			return logContents{}
+		}
+		if e.rebootedUnsynced(was) && !binlog.WasClosed(was.Binlog) {
+			// The tables may lack the end of the last binlog file, and salvageRelayLog recovers only the relay log.
+			received, _ := readReceived(was, logged)
+			return logContents{history: earlier.Merge(received)}
 		}
 		tables, exact = logged, exact && was.Filtered == "" // The binlog omits what a filter has skipped.
 	}
 	if was.WroteLast() {
 		return logContents{history: tables, exact: exact && !was.Behind}
 	}
+	received, ok := readReceived(was, tables)
+	return logContents{history: tables.Merge(received), exact: exact && ok}
+}
+
+// readReceived returns the transactions in the relay log, unless it is unreadable or does not continue the tables.
+func readReceived(was instance.Meta, tables binlog.History) (received binlog.History, ok bool) {
 	files, errList := binlog.Files(was.Relay)
 	relay, err := binlog.ReadRelay(files, tables.End())
-	if errList != nil || err != nil {
-		return logContents{history: tables}
+	if errList != nil || err != nil || was.Relay == "" {
+		return nil, false
 	}
-	return logContents{history: tables.Merge(relay.History), exact: exact && was.Relay != ""}
+	return relay.History, true
 }

@@ -4,6 +4,7 @@ package mariadb
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -59,6 +60,29 @@ func TestDiskSync(t *testing.T) {
 	b.openEngine()
 	if got := b.mustObserve(); got.Promotable || got.History != nil {
 		t.Errorf("empty metadata counts as deleted: %+v", got)
+	}
+}
+
+// TestPositionAfterPowerLoss: a rebooted mirror reports what a promotion would recover, although its binlog has more.
+func TestPositionAfterPowerLoss(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	awaitSameRows(t, a, b)
+	b.mustExec("stop slave sql_thread")
+	a.mustExec("insert into shop.t values (1, 'received')")
+	want := a.awaitExact().End()
+	b.mustExec(fmt.Sprintf("set server_id = %d, gtid_seq_no = %d", want.Branch, want.Offset+9),
+		"drop table if exists shop.absent") // The binlog is now ahead of the tables and of the relay log.
+	a.crash()
+	b.losePower()
+	b.restartAgent()
+	got := b.awaitState("has read its logs", func(s engine.State) bool { return s.Position.Offset > 0 })
+	if got.Position.Offset != want.Offset {
+		t.Errorf("reports position %d, want %d", got.Position.Offset, want.Offset)
+	}
+	check(t, os.Remove(b.inst.Path(instance.MetaFile)))
+	if b.becomePrimary(a); len(b.missingRows([]int64{1})) > 0 {
+		t.Error("the promotion has skipped the relay log")
 	}
 }
 

@@ -47,16 +47,17 @@ var ErrEncrypted = errors.New("the log is encrypted")
 
 // ReadHistory returns the history of a binlog. files are oldest first. Each file begins with a list of earlier
 // GTIDs and no transaction spans two files, so the last file is usually enough. Neither holds for a relay log.
-func ReadHistory(files []string) (History, error) {
-	h := History{}
+// earlier is the part that precedes the file which was read.
+func ReadHistory(files []string) (all, earlier History, err error) {
+	found := History{}
 	for _, name := range slices.Backward(files) {
-		err := scanTransactions([]string{name}, func(before History) { h = h.Merge(before) },
-			func(t Transaction) { h.add(t.GTID) })
-		if err != nil || len(h) > 0 {
-			return h, err
+		err = scanTransactions([]string{name}, func(before History) { earlier = earlier.Merge(before) },
+			func(t Transaction) { found.add(t.GTID) })
+		if err != nil || len(earlier)+len(found) > 0 {
+			break
 		}
 	}
-	return h, nil
+	return earlier.Merge(found), earlier, err
 }
 
 // Location is a byte offset in one of a log's files.

@@ -45,6 +45,7 @@ func TestTiers(t *testing.T) {
 		{"long", "Good", "true", report.Passed, "2 tests passed, 0 skipped; 0 are left"},
 		{"e2e", "", "", report.Inconclusive, "the program no-such-program"},
 		{"e2e", "", "true", report.Failed, "CI must not skip"},
+		{"e2e", "Missing", "true", report.Failed, "TestMissing\n    a_test.go:7: "},
 		{"test", "Good|Skips", "true", report.Failed, "not today"},
 		{"test", "Hidden", "", report.Failed, "TestHidden: no tier runs it"},
 		{"test", "Exits", "", report.Failed, "last words"},

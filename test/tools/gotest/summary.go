@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -63,7 +64,7 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
 		output[name] = append(lines, e.Output)
 	case e.Action == "fail":
-		s.failed = append(s.failed, name)
+		s.failed = append(s.failed, name+listMessages(lines))
 		for _, other := range slices.Sorted(maps.Keys(output)) {
 			if e.Test == "" && other != name && strings.HasPrefix(other, name) { // cut off by a panic or timeout
 				s.printf("--- unfinished: %s\n%s", other, strings.Join(output[other], ""))
@@ -94,6 +95,19 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 	if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
 		delete(output, name)
 	}
+}
+
+var messageStart = regexp.MustCompile(`(?m)^ {4}\w+\.go:\d+: .{0,300}`)
+
+// listMessages returns the first line of each of a test's last messages. A CI page may show only the end of the
+// output, where server logs would hide why the test failed.
+func listMessages(lines []string) (text string) {
+	const limit = 5
+	found := messageStart.FindAllString(strings.Join(lines, ""), -1)
+	for _, message := range found[max(0, len(found)-limit):] {
+		text += "\n" + message
+	}
+	return text
 }
 
 func (s *summary) printf(format string, args ...any) { _, _ = fmt.Fprintf(s.out, format, args...) }

@@ -151,8 +151,7 @@ func (e *Engine) observeStandbyHistory(
 	own := tableHistory(logged, applied, was.WroteLast())
 	switch {
 	case e.rebootedUnsynced(was): // The logs may be ahead of the tables.
-		state.History, state.Position = binlog.History{}.With(applied).Lineage(false), applied.ToEngine()
-		state.Replayed = state.Position
+		state.History = binlog.History{}.With(applied).Lineage(false)
 	case was.WroteLast():
 		state.History = own.Lineage(!was.Behind)
 	case at.KnowsRelayEnd():

@@ -89,14 +89,14 @@ func (e *Engine) scanLogs(was instance.Meta, tables binlog.History) logContents 
 	exact := was.Role != ""
 	if tables == nil {
 		files, errList := binlog.Files(was.Binlog)
-		logged, earlier, err := binlog.ReadHistory(files)
+		logged, flushed, err := binlog.ReadHistory(files)
 		if errList != nil || err != nil || len(logged) == 0 {
 			return logContents{}
 		}
 		if e.rebootedUnsynced(was) && !binlog.WasClosed(was.Binlog) {
-			// The tables may lack the end of the last binlog file, and salvageRelayLog recovers only the relay log.
+			// The tables may lack the end of the binlog, and salvageRelayLog recovers only the relay log.
 			received, _ := readReceived(was, logged)
-			return logContents{history: earlier.Merge(received)}
+			return logContents{history: flushed.Merge(received)}
 		}
 		tables, exact = logged, exact && was.Filtered == "" // The binlog omits what a filter has skipped.
 	}

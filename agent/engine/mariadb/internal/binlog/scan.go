@@ -47,17 +47,36 @@ var ErrEncrypted = errors.New("the log is encrypted")
 
 // ReadHistory returns the history of a binlog. files are oldest first. Each file begins with a list of earlier
 // GTIDs and no transaction spans two files, so the last file is usually enough. Neither holds for a relay log.
-// earlier is the part that precedes the file which was read.
-func ReadHistory(files []string) (all, earlier History, err error) {
-	found := History{}
+//
+// flushed omits the file's last transactions, which a standby's tables may lack after a power loss.
+func ReadHistory(files []string) (all, flushed History, err error) {
+	var earlier History
+	found := flushTracker{all: History{}}
 	for _, name := range slices.Backward(files) {
-		err = scanTransactions([]string{name}, func(before History) { earlier = earlier.Merge(before) },
-			func(t Transaction) { found.add(t.GTID) })
-		if err != nil || len(earlier)+len(found) > 0 {
+		err = scanTransactions([]string{name}, func(before History) { earlier = earlier.Merge(before) }, found.add)
+		if err != nil || len(earlier)+len(found.all) > 0 {
 			break
 		}
 	}
-	return earlier.Merge(found), earlier, err
+	return earlier.Merge(found.all), earlier.Merge(found.flushed), err
+}
+
+// flushDelay is how many seconds of commits a standby may have applied without flushing them. InnoDB flushes every
+// second, but an applier that is catching up is faster than the primary was.
+const flushDelay = 10
+
+// flushTracker collects transactions, and keeps a copy that trails them by one to two flushDelays.
+type flushTracker struct {
+	all, pending, flushed History
+	pendingAt             uint32
+}
+
+func (f *flushTracker) add(t Transaction) {
+	f.pendingAt = min(f.pendingAt, t.Time) // One timestamp in the future must not stop the copy.
+	if t.Time >= f.pendingAt+flushDelay {
+		f.flushed, f.pending, f.pendingAt = f.pending, f.all.Merge(nil), t.Time
+	}
+	f.all.add(t.GTID)
 }
 
 // Location is a byte offset in one of a log's files.

@@ -188,13 +188,18 @@ func (f *rejoin) writeSaved(name string, write func(*os.File) error) error {
 // recordDiscarded records discarded transactions in the agent's log, the progress report, the saved directory, and a
 // file next to the data directory, which outlives the saved directory.
 func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
-	if s.Transactions == 0 && s.Incomplete == "" && s.Directory == "" {
+	switch {
+	case s.Transactions != 0 || s.Incomplete != "":
+		f.log.WarnContext(ctx, "discarding transactions that the primary does not have",
+			slog.Int("transactions", s.Transactions), slog.String("from", s.From), slog.String("to", s.To),
+			slog.Bool("may_be_acknowledged", s.Acknowledged), slog.String("directory", s.Directory),
+			slog.String("incomplete", s.Incomplete))
+	case s.Directory != "":
+		f.log.InfoContext(ctx, "the saved data has no client transaction that the primary lacks",
+			slog.String("directory", s.Directory))
+	default:
 		return nil
 	}
-	f.log.WarnContext(ctx, "discarding transactions that the primary does not have",
-		slog.Int("transactions", s.Transactions), slog.String("from", s.From), slog.String("to", s.To),
-		slog.Bool("may_be_acknowledged", s.Acknowledged), slog.String("directory", s.Directory),
-		slog.String("incomplete", s.Incomplete))
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: s.describe()})
 	line, err := json.Marshal(s)
 	if err != nil {

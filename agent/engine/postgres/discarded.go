@@ -201,12 +201,16 @@ func (f *follower) writeSummary(dir string, s walreport.Summary, how string) err
 // recordDiscarded records discarded WAL in the agent's log, in the progress, and in a file beside the data directory.
 func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport.Summary) {
 	f.saved = s
-	f.log.WarnContext(ctx, "discarding WAL that the primary does not have", slog.String("by", step),
-		slog.String("from", s.From),
-		slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),
-		slog.Int("committed", s.Committed), slog.Int("unfinished", s.Unfinished),
-		slog.Bool("may_be_acknowledged", !s.Unacknowledged), slog.Int64("canceled_waits", s.CanceledWaits),
-		slog.String("directory", s.Directory), slog.String("incomplete", s.Incomplete))
+	if s.IsEmpty() {
+		f.log.InfoContext(ctx, "found no diverged WAL in the replaced data", slog.String("directory", s.Directory))
+	} else {
+		f.log.WarnContext(ctx, "discarding WAL that the primary does not have", slog.String("by", step),
+			slog.String("from", s.From),
+			slog.String("to", s.To), slog.Uint64("timeline", uint64(s.Timeline)), slog.Uint64("bytes", s.Bytes),
+			slog.Int("committed", s.Committed), slog.Int("unfinished", s.Unfinished),
+			slog.Bool("may_be_acknowledged", !s.Unacknowledged), slog.Int64("canceled_waits", s.CanceledWaits),
+			slog.String("directory", s.Directory), slog.String("incomplete", s.Incomplete))
+	}
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: s.Sentence()})
 	line, err := json.Marshal(s.Discarded)
 	if err == nil {

@@ -158,6 +158,10 @@ func (s Discarded) describeCanceled() string {
 
 // Text returns a human-readable summary.
 func (s Summary) Text(how string) string {
+	if s.IsEmpty() {
+		return fmt.Sprintf("On %s this host was cloned from %s. No diverged WAL was found.\n"+
+			"A later rejoin may delete this directory.\n\n%s", s.Time, s.Primary, how)
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "On %s this host became the mirror of %s, which lacked the end of this host's WAL:\nfrom %s to "+
 		"%s of timeline %d, %s in %d records, with %d committed and %d unfinished transactions.\n\n",
@@ -187,6 +191,9 @@ func (s Summary) Text(how string) string {
 	}
 	return b.String()
 }
+
+// IsEmpty reports whether the comparison with the primary found no diverged WAL.
+func (s Summary) IsEmpty() bool { return s.Bytes == 0 && s.Records == 0 && s.Incomplete == "" }
 
 // KeptDir is a directory that an earlier rejoin saved, with the summary of its diverged WAL.
 type KeptDir struct {

@@ -3,8 +3,20 @@
 package walreport
 
 import (
+	"strings"
 	"testing"
 )
+
+func TestTextWithoutDivergence(t *testing.T) {
+	var s Summary
+	if text := s.Text(WholeText); strings.Contains(text, "ACKNOWLEDGED") {
+		t.Errorf("nothing was discarded, but the text is:\n%s", text)
+	}
+	s.MarkIncomplete("unreadable")
+	if text := s.Text(WholeText); !strings.Contains(text, "POSSIBLY ACKNOWLEDGED") {
+		t.Errorf("the WAL is unknown, but the text is:\n%s", text)
+	}
+}
 
 func TestKeptOnlyCopy(t *testing.T) {
 	for _, test := range []struct {

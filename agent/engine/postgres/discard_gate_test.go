@@ -38,7 +38,7 @@ func TestKeepsCommits(t *testing.T) {
 			t.Fatalf("allow_rewind %v: got %v, want ErrKeepsCommits", rewind, err)
 		}
 		b.awaitPromotable()
-		if s := b.awaitExactEnd(); !s.History.Contains(mark) || s.UsedTimeline != 3 {
+		if s := b.awaitExactEnd(); !s.Promotable || !s.History.Contains(mark) || s.UsedTimeline != 3 {
 			t.Errorf("allow_rewind %v: %+v", rewind, s)
 		}
 		b.awaitRows("1")

@@ -412,13 +412,15 @@ func TestHighWaterCaughtUp(t *testing.T) {
 	peer := a.asPeer()
 	peer.Pair = "another"
 	b.setReceiver(peer)
-	b.awaitPromotable()
+	if got := b.observeState(); !got.Promotable {
+		t.Errorf("in another pair: %+v", got)
+	}
 
 	// A corrupt file neither blocks a promotion nor accepts a loss.
 	check(t, b.Engine.Close())
 	check(t, os.WriteFile(b.cfg.StateFile, []byte("{"), 0o600))
 	b.openEngine()
-	if got := b.awaitPromotable(); got.History.LossAccepted {
+	if got := b.observeState(); !got.Promotable || got.History.LossAccepted {
 		t.Errorf("with a broken file: %+v", got)
 	}
 }

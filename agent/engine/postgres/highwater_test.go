@@ -178,7 +178,7 @@ func TestOlderDisk(t *testing.T) {
 	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") || strings.Contains(steps, "rewind") {
 		t.Errorf("rejoined by %s", steps)
 	}
-	b.awaitState("caught up", func(s engine.State) bool { return s.Promotable })
+	b.awaitPromotable()
 	a.crashServer()
 	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "50000" {
@@ -243,7 +243,7 @@ func TestCrashedMirrorPromotable(t *testing.T) {
 		b.crashServer()
 		b.awaitReapedServer()
 		check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
-		got := b.awaitState("promotable after its crash", func(s engine.State) bool { return s.Promotable })
+		got := b.awaitPromotable()
 		if got.Position.Offset < had.Position.Offset {
 			torn++
 		}
@@ -287,7 +287,7 @@ func TestHighWaterLifecycle(t *testing.T) {
 		check(t, b.Stop(timeoutContext(t, eventTimeout)))
 		b.reopenEngine()
 		check(t, b.becomeStandby(timeoutContext(t, eventTimeout)))
-		b.awaitState("promotable after a restart", func(s engine.State) bool { return s.Promotable })
+		b.awaitPromotable()
 		b.becomeMirror(a)
 		b.crashServer()
 		b.reopenEngine()
@@ -401,7 +401,7 @@ func TestHighWaterCaughtUp(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	began := time.Now()
-	b.awaitState("level", func(s engine.State) bool { return s.Promotable })
+	b.awaitPromotable()
 	t.Logf("caught up after %v", time.Since(began))
 	b.awaitSavedMark(1)
 
@@ -452,7 +452,7 @@ func TestHighWaterUnknownTimeline(t *testing.T) {
 			if way.full {
 				b.fillSenders()
 			}
-			b.awaitState("promotable", func(s engine.State) bool { return s.Promotable })
+			b.awaitPromotable()
 			b.reopenEngine() // As if there had been no Observe call in between.
 			b.becomePrimary(a)
 		})

@@ -34,7 +34,7 @@ func TestLowerSetting(t *testing.T) {
 	if err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil); err == nil {
 		t.Error("it follows a primary that is gone")
 	}
-	b.awaitState("can be promoted", func(s engine.State) bool { return s.Promotable })
+	b.awaitPromotable()
 	b.becomePrimary(a)
 	if n := b.queryValue("select count(*) from t"); n != "1" {
 		t.Errorf("the new primary has %s rows of 1", n)

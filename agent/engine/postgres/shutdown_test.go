@@ -182,7 +182,7 @@ func testPromoteDuringArchiving(t *testing.T, meanwhile func(former *host)) {
 	meanwhile(a)
 	b.crashServer()
 	began := time.Now()
-	seen := a.awaitState("may be promoted", func(s engine.State) bool { return s.Promotable })
+	seen := a.awaitPromotable()
 	if !seen.Running || !strings.Contains(seen.Step, "archive") {
 		t.Errorf("the archiver was not running: %+v", seen)
 	}

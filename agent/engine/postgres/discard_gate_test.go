@@ -53,6 +53,66 @@ func TestKeepsCommits(t *testing.T) {
 	b.awaitWarning("saved_data", reported[0].SavedIn)
 }
 
+// splitOnSameTimeline lets two hosts begin the same timeline and commit, so that only their WAL shows the difference.
+// Then b crashes. peer is what b needs to follow a.
+func splitOnSameTimeline(t *testing.T) (a, b *host, peer engine.Peer) {
+	t.Helper()
+	a, b = newPair(t, func(c *Config) {
+		c.Settings = map[string]string{"wal_keep_size": "0", "max_slot_wal_keep_size": "2MB"}
+	})
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.crashServer()
+	copyDir(t, b.cfg.DataDir, a.cfg.DataDir)
+	a.becomePrimary(b)
+	b.becomePrimary(a)
+	check(t, errors.Join(a.ReleaseCommits(t.Context()), b.ReleaseCommits(t.Context())))
+	a.mustExec("insert into t select generate_series(2, 1000)")
+	b.mustExec("insert into t values (1)")
+	b.crashServer()
+	peer = a.asPeer()
+	peer.Keep = []lineage.Point{b.awaitExactEnd().History.End()}
+	return a, b, peer
+}
+
+func TestKeepsCommitsOnSameTimeline(t *testing.T) {
+	t.Parallel()
+	a, b, peer := splitOnSameTimeline(t)
+	var saved engine.Divergence
+	peer.OnDiverged = func(d engine.Divergence) { saved = d }
+	for _, wal := range []string{"present", "removed"} {
+		if err := b.Follow(timeoutContext(t, eventTimeout), peer, nil); !errors.Is(err, engine.ErrKeepsCommits) {
+			t.Fatalf("with the primary's WAL %s: got %v, want ErrKeepsCommits", wal, err)
+		}
+		b.awaitRows("1")
+		a.fillSegments(6)
+		a.mustExec("checkpoint")
+		b.reopenEngine()
+	}
+	peer.Keep, peer.LossAccepted = nil, true
+	check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
+	if saved.Commits == 0 || saved.Unacknowledged {
+		t.Fatalf("reported %+v, want acknowledged commits", saved)
+	}
+	b.awaitWarning("saved_data", saved.SavedIn)
+}
+
+// TestLateReturnOnSameTimeline rejoins a host only after the primary has removed the WAL to compare with.
+func TestLateReturnOnSameTimeline(t *testing.T) {
+	t.Parallel()
+	a, b, peer := splitOnSameTimeline(t)
+	b.editConfig().Rejoin.KeepDiverged = 0
+	for _, peer.Joined = range []bool{false, true} { // The second clone replaces a copy that has only lagged.
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+		a.fillSegments(6)
+		a.mustExec("checkpoint")
+		check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
+		if dirs := b.savedDirs(); len(dirs) != 1 {
+			t.Fatalf("joined %v: saved %v, want only the first directory", peer.Joined, dirs)
+		}
+		b.awaitWarning("saved_data", b.savedDirs()[0])
+	}
+}
+
 // TestRestartInsideRecord restarts a primary that has sent half a record. Its mirror has no commit to keep or report.
 func TestRestartInsideRecord(t *testing.T) {
 	startLongTest(t)

@@ -65,7 +65,7 @@ func (f *follower) estimateDivergence(dir string) engine.Divergence {
 	switch {
 	case known == nil:
 		return engine.Divergence{Commits: -1, SavedIn: dir}
-	case known.Diverged || known.Discard > 0: // The WAL may differ although the histories agree.
+	case known.Diverged:
 		return engine.Divergence{Commits: -1, SavedIn: dir, CanceledWaits: known.Canceled.Count}
 	}
 	return engine.Divergence{}

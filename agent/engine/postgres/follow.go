@@ -54,7 +54,7 @@ type follower struct {
 	end pgwal.Point
 	// lost is the diverged WAL, or nil before the histories are compared.
 	lost *walreport.Divergence
-	// lostInFiles stands in for lost if the server cannot be asked. It cannot prove that a directory is expendable.
+	// lostInFiles stands in for lost if only the histories were compared. It cannot prove a directory expendable.
 	lostInFiles *walreport.Divergence
 	// saved describes the diverged WAL once it is saved.
 	saved walreport.Summary
@@ -305,15 +305,19 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	f.end = up.End
 	f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
 	canStream, err := f.compareWithArchive(ctx, up)
-	if errors.Is(err, errWALDiffers) {
+	if err == nil {
+		err = f.removeDivergence() // This comparison replaces an earlier one.
+	} else if errors.Is(err, errWALDiffers) {
 		f.lost.FromBegin() // The WAL diverged at an unknown earlier LSN.
-	} else if rel.Diverged && !rel.SameTimeline {
+		return f.clonePrimary(ctx, err.Error())
+	}
+	if rel.Diverged && !rel.SameTimeline {
 		f.lost.WaitingLimit = f.waitingCommitLimit(ctx, r, rel.Common, own.End())
 		f.lost.Canceled = f.countCanceledWaits(ctx, r, rel.Common.At)
 	}
 	switch {
-	case errors.Is(err, errWALDiffers), errors.Is(err, errWALRemoved), errors.Is(err, errLocalWALMissing):
-		return f.clonePrimary(ctx, err.Error())
+	case errors.Is(err, errWALRemoved), errors.Is(err, errLocalWALMissing):
+		return f.cloneUnverified(ctx, err.Error())
 	case err != nil:
 		return err
 	case !rel.Diverged && !canStream:

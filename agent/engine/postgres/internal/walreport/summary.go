@@ -70,8 +70,13 @@ func (l Divergence) Spans() []pgwal.Span {
 // FromBegin extends the divergence to the start of its timeline, for when the exact LSN is unknown.
 func (l *Divergence) FromBegin() {
 	from := l.Own.Before(l.Common.At)
-	l.Common = pgwal.Point{Timeline: from.Timeline, At: from.Begin}
-	l.Discard = uint64(l.Own.End().At - from.Begin)
+	l.ExtendTo(pgwal.Point{Timeline: from.Timeline, At: from.Begin})
+}
+
+// ExtendTo moves the divergence back to an earlier point, after which any commit may have been acknowledged.
+func (l *Divergence) ExtendTo(common pgwal.Point) {
+	l.Common, l.Discard = common, uint64(l.Own.End().At-common.At)
+	l.Diverged, l.WaitingLimit = true, 0
 }
 
 // Discarded is one line of the record of discarded WAL, and the header of a summary.
@@ -159,8 +164,9 @@ func (s Discarded) describeCanceled() string {
 // Text returns a human-readable summary.
 func (s Summary) Text(how string) string {
 	if s.IsEmpty() {
-		return fmt.Sprintf("On %s this host was cloned from %s. No diverged WAL was found.\n"+
-			"A later rejoin may delete this directory.\n\n%s", s.Time, s.Primary, how)
+		return fmt.Sprintf("On %s this host was cloned from %s. No diverged WAL was found in this directory,\n"+
+			"so a later rejoin may delete it. Directories that were saved earlier may still hold commits.\n\n%s",
+			s.Time, s.Primary, how)
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "On %s this host became the mirror of %s, which lacked the end of this host's WAL:\nfrom %s to "+

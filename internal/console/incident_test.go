@@ -46,12 +46,13 @@ func TestMostDataIsShownOnlyWhenKnown(t *testing.T) {
 			nil, // an older node
 			{{Host: "db2"}, lost},
 			{{Host: "db3", Uncertain: "db4"}, behind, lost},
+			{{Host: "db3", Exact: true}, {Host: "db2", Uncertain: "db3"}, lost},
 			{{Host: "db3", Diverged: "db2"}, behind, lost},
 		} {
 			b.Set(lostPrimary(copies...))
 			b.expectAbsent("/pairs/till", "data best")
 		}
-		p := lostPrimary(&witnessv1.CopyState{Host: "db2"}, &witnessv1.CopyState{Host: "db3"}, lost)
+		p := lostPrimary(&witnessv1.CopyState{Host: "db2", Exact: true}, &witnessv1.CopyState{Host: "db3", Exact: true}, lost)
 		p.Hosts[1].Report.Engine.SystemId, p.Replicas[0].Host.Report.Engine.SystemId = "new", "old"
 		b.Set(p)
 		b.expectAbsent("/pairs/till", "data best")

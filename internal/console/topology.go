@@ -85,7 +85,7 @@ func compareData(p *witnessv1.Pair, host string) (text string, best bool) {
 		return "behind " + c.GetBehind(), false
 	case c.GetDiverged() != "":
 		return "diverged from " + c.GetDiverged(), false
-	case c.GetUncertain() != "", c.GetReceiving(), hasUnrelatedCopies(p):
+	case c.GetUncertain() != "", view.FindUnknownEnd(p, host) != "", c.GetReceiving(), hasUnrelatedCopies(p):
 		return "", false
 	case len(reachable) == 1:
 		return "the only reachable copy", false

@@ -29,6 +29,20 @@ func bestStandby(p *witnessv1.Pair) string {
 	return ""
 }
 
+// FindUnknownEnd returns a reachable copy, other than host, that may have more because it cannot tell where its data
+// ends, or "". The ranking compares only what copies are known to hold.
+func FindUnknownEnd(p *witnessv1.Pair, host string) string {
+	if findCopy(p, host).GetComplete() {
+		return ""
+	}
+	for _, c := range p.GetCopies() {
+		if c.GetHost() != host && findHost(p, c.GetHost()).GetFresh() && !c.GetExact() && c.GetBehind() == "" {
+			return c.GetHost()
+		}
+	}
+	return ""
+}
+
 // Copies shows what each copy lacks, the best first. It returns "" if the witness has sent no ranking.
 func (v View) Copies(p *witnessv1.Pair) string {
 	if len(p.GetCopies()) == 0 {

@@ -58,12 +58,13 @@ func exchangeSteps(p *witnessv1.Pair) []NextStep {
 // dryRunStep previews the promotion of the best standby, and names the copy with the most data.
 func dryRunStep(p *witnessv1.Pair, best, when string) NextStep {
 	text := when + ", see what promoting " + best + " would lose; this dry run changes nothing"
-	switch c := findCopy(p, best); {
+	c := findCopy(p, best)
+	switch rival := cmp.Or(c.GetUncertain(), FindUnknownEnd(p, best)); {
 	case c == nil:
 	case c.GetBehind() != "":
 		text += "; " + c.GetBehind() + " has more data, but cannot be promoted now"
-	case c.GetUncertain() != "":
-		text += "; " + c.GetUncertain() + " may have more data"
+	case rival != "":
+		text += "; " + rival + " may have more data"
 	case len(p.GetReplicas()) > 0:
 		text += "; of the reachable standbys, " + best + " has the most data"
 	}

@@ -137,6 +137,9 @@ func TestReplicaRemedies(t *testing.T) {
 		{"mirror's end unknown", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {
 			p.Copies[0].Uncertain = "db3"
 		}), "--to db2 --dry-run"},
+		{"mirror has lost power", withReplicas(nodetest.Exposed, primaryLost, func(p *witnessv1.Pair) {
+			p.Copies = []*witnessv1.CopyState{{Host: "db3", Promotable: true, Exact: true}, {Host: "db2", Uncertain: "db3"}}
+		}), "db2 may have more data"},
 		{"mirror ranked first, whatever its position", withReplicas(nodetest.Exposed, primaryLost), "db2 has the most data"},
 	} {
 		if got := view.FailoverRemedy(tt.pair); !strings.Contains(got, tt.want) {
@@ -175,7 +178,9 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	expect(p, blocked+"; but db2 may have more")
 	primary.Engine.Position, p.Copies = 616, []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Behind: "db1"}}
 	expect(p, blocked)
-	p.Hosts[1].Fresh = false
+	mirror.Engine.Position, p.Copies[1].Behind = 600, ""
+	expect(p, blocked+"; but db2 may have more")
+	p.Hosts[1].Fresh, mirror.Engine.Position = false, 975
 	expect(p, "bring db2 back")
 	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE
 	p.Copies = []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Promotable: true}}

@@ -156,7 +156,7 @@ func (d uncertainty) text(r Record) string {
 	case olderMirror:
 		return fmt.Sprintf("%s is older than the pair", r.Mirror)
 	case staleMark:
-		return fmt.Sprintf("%s has stopped or restarted, and %s cannot confirm its last commit",
+		return fmt.Sprintf("%s has stopped or restarted, and is not known to have caught up with %s since",
 			r.Mirror, r.Primary)
 	case staleMirrorReport:
 		return fmt.Sprintf("%s is not reporting", r.Mirror)

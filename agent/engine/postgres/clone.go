@@ -81,16 +81,18 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 		ctx, cancel := context.WithTimeout(ctx, streamTimeout) // The server may hang.
 		defer cancel()
 		streaming, _ := f.actionConn.Query(ctx, r, `select from pg_stat_wal_receiver
-			where status = 'streaming' and current_setting('primary_conninfo') = $1`, f.conninfo)
+			where status = 'streaming' and last_msg_send_time <> last_msg_receipt_time
+				and current_setting('primary_conninfo') = $1`, f.conninfo)
 		detached, _ := f.actionConn.Query(ctx, r,
 			"select where pg_is_in_recovery() and current_setting('primary_conninfo') = ''")
 		replayed := len(detached) > 0 && f.awaitLocalReplay(ctx, r) == nil // Only then is the end of its WAL known.
 		own, err := f.queryHistory(ctx, r)
 		if err == nil && up.Refresh(ctx) == nil {
-			// Equal histories prove equal WAL only while it streams.
+			// Equal histories prove equal WAL only while it streams, as alreadyStreaming defines that.
 			rel := pgwal.Relate(own, up.History)
 			if len(streaming) > 0 || rel.Diverged && !rel.SameTimeline && replayed {
 				f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: f.archive.SegmentSize}
+				f.lost.Unverified = len(streaming) == 0
 			}
 		}
 	}
@@ -324,6 +326,8 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 			// This directory has never run as a primary, and diverged WAL is saved before a rewind begins.
 			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
 		}
+		// A saved directory that was put back into use has an outdated summary, which could get it pruned.
+		_ = os.Remove(filepath.Join(dir, walreport.SummaryFile)) // There is usually none.
 		discard.DraftReport(f.peer, f.estimateDivergence(aside))
 		if err := copies.Rename(dir, aside); err != nil {
 			return err

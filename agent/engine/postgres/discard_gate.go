@@ -8,12 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // decideDiscard returns what may happen to diverged WAL (rule R28). s is its summary, or nil if it was not read.
@@ -38,8 +36,8 @@ func (f *follower) checkDiscard(ctx context.Context) error {
 	if lost == nil || f.isRestoring() {
 		return nil // A clone saves a directory that could not be compared, and warns of it.
 	}
-	if err := f.loadDivergence(lost); err != nil {
-		return err
+	if lost.Unverified {
+		f.loadDivergence(lost)
 	}
 	if _, err := f.decideDiscard(*lost, nil); err == nil {
 		return nil
@@ -55,17 +53,6 @@ func (f *follower) checkDiscard(ctx context.Context) error {
 	return nil
 }
 
-// cloneUnverified clones a standby whose WAL cannot be compared with the primary's any more. Equal histories suffice
-// only for a copy that is all from this primary. Any other may have its own commits on the same timeline, so its
-// directory gets no summary and is never pruned. Without marks, the agent does not track where a copy is from.
-func (f *follower) cloneUnverified(ctx context.Context, why string) error {
-	hasMarks := f.peer.LossAccepted || slices.ContainsFunc(f.peer.Keep, func(p lineage.Point) bool { return !p.IsZero() })
-	if hasMarks && !f.peer.Joined && !f.lost.Diverged {
-		f.lost, f.lostInFiles = nil, f.lost
-	}
-	return f.clonePrimary(ctx, why)
-}
-
 // compareFiles compares the WAL files of a server that cannot be asked with the primary's history.
 func (f *follower) compareFiles(ctx context.Context, primary pgwal.History) {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
@@ -78,7 +65,9 @@ func (f *follower) compareFiles(ctx context.Context, primary pgwal.History) {
 		f.log.WarnContext(ctx, "could not compare the local WAL with the primary's", slog.Any("error", err))
 		return
 	}
-	f.lostInFiles = &walreport.Divergence{Own: own, Relation: pgwal.Relate(own, primary), SegmentSize: c.SegmentSize}
+	f.lostInFiles = &walreport.Divergence{
+		Own: own, Relation: pgwal.Relate(own, primary), SegmentSize: c.SegmentSize, Unverified: true,
+	}
 }
 
 // checkTruncation allows a stopped standby's WAL to be cut at the end of its replay if no complete record follows.

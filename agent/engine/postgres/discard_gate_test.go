@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -90,26 +91,40 @@ func TestKeepsCommitsOnSameTimeline(t *testing.T) {
 	}
 	peer.Keep, peer.LossAccepted = nil, true
 	check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
-	if saved.Commits == 0 || saved.Unacknowledged {
-		t.Fatalf("reported %+v, want acknowledged commits", saved)
+	if saved.Commits < 1 || saved.Unacknowledged || saved.SavedIn == "" {
+		t.Fatalf("reported %+v, want saved, acknowledged commits", saved)
 	}
 	b.awaitWarning("saved_data", saved.SavedIn)
+
+	// The new copy only lags, so it is neither kept nor saved for good.
+	peer.Keep, peer.LossAccepted, peer.Joined = []lineage.Point{b.awaitExactEnd().History.End()}, false, true
+	if dirs := b.returnLate(a, peer); !slices.Equal(dirs, []string{saved.SavedIn}) {
+		t.Errorf("saved %v, want only %s", dirs, saved.SavedIn)
+	}
 }
 
-// TestLateReturnOnSameTimeline rejoins a host only after the primary has removed the WAL to compare with.
+// returnLate rejoins after the primary has removed the WAL to compare with, and returns what cannot be pruned.
+func (h *host) returnLate(primary *host, peer engine.Peer) []string {
+	h.t.Helper()
+	check(h.t, h.Stop(timeoutContext(h.t, eventTimeout)))
+	primary.fillSegments(6)
+	primary.mustExec("checkpoint")
+	h.editConfig().Rejoin.KeepDiverged = 0
+	check(h.t, h.Follow(timeoutContext(h.t, eventTimeout), peer, nil))
+	return h.savedDirs()
+}
+
 func TestLateReturnOnSameTimeline(t *testing.T) {
 	t.Parallel()
-	a, b, peer := splitOnSameTimeline(t)
-	b.editConfig().Rejoin.KeepDiverged = 0
-	for _, peer.Joined = range []bool{false, true} { // The second clone replaces a copy that has only lagged.
-		check(t, b.Stop(timeoutContext(t, eventTimeout)))
-		a.fillSegments(6)
-		a.mustExec("checkpoint")
-		check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
-		if dirs := b.savedDirs(); len(dirs) != 1 {
-			t.Fatalf("joined %v: saved %v, want only the first directory", peer.Joined, dirs)
+	for _, restart := range []bool{false, true} {
+		a, b, peer := splitOnSameTimeline(t)
+		if restart { // The histories then differ, but only after the commit.
+			b.becomePrimary(a)
 		}
-		b.awaitWarning("saved_data", b.savedDirs()[0])
+		if dirs := b.returnLate(a, peer); len(dirs) != 1 {
+			t.Fatalf("restart %v: saved %v, want one directory", restart, dirs)
+		}
+		b.awaitWarning("saved_data", "could not be compared")
 	}
 }
 

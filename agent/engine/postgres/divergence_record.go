@@ -3,61 +3,69 @@
 package postgres
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A standby that keeps commits records where it has diverged. If both hosts have written the same timeline, only their
-// WAL shows that, and the primary removes it in time. Without the record, the standby would then seem merely to lag.
-const (
-	divergenceFile   = pgconf.AgentDir + "/diverged"
-	divergenceFormat = "timeline %d from %d diverged on timeline %d at %d\n"
-)
+// divergenceRecord is where a standby that keeps commits has diverged. If both hosts have written the same timeline,
+// only their WAL shows that, and the primary eventually removes it. The standby would then seem merely to lag.
+type divergenceRecord struct {
+	// The record applies while the primary and the standby's last timeline stay the same.
+	Primary  string      `json:"primary"`
+	Timeline uint32      `json:"timeline"`
+	Common   pgwal.Point `json:"common"`
+}
+
+func (f *follower) divergenceFile() string { return f.inst.StateFile(".diverged") }
 
 func (f *follower) saveDivergence(lost *walreport.Divergence) error {
-	files, err := owner.Open(f.cfg.DataDir, f.user)
-	if err != nil {
+	text, err := json.Marshal(divergenceRecord{f.peer.Host, lost.Own.End().Timeline, lost.Common})
+	if err != nil || f.divergenceFile() == "" {
 		return err
 	}
-	defer files.Close()
-	last := lost.Own[len(lost.Own)-1]
-	return files.Ensure(divergenceFile,
-		fmt.Appendf(nil, divergenceFormat, last.Timeline, last.Begin, lost.Common.Timeline, lost.Common.At))
+	return safefile.Replace(f.divergenceFile(), text, true)
 }
 
-// loadDivergence extends lost to the recorded point. A promotion voids the record, because it begins a timeline.
-func (f *follower) loadDivergence(lost *walreport.Divergence) error {
-	text, err := f.inst.ReadConfigFile(f.inst.Path(divergenceFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// loadDivergence extends lost to the recorded point. If the record is unusable, mayHaveEarlierCommits still keeps the
+// replaced directory.
+func (f *follower) loadDivergence(lost *walreport.Divergence) {
+	var r divergenceRecord
+	text, err := os.ReadFile(f.divergenceFile())
+	if err == nil && json.Unmarshal(text, &r) == nil &&
+		r.Primary == f.peer.Host && r.Timeline == lost.Own.End().Timeline && r.Common.At < lost.Common.At {
+		lost.ExtendTo(r.Common)
 	}
-	var span pgwal.Span
-	var common pgwal.Point
-	if err == nil {
-		_, err = fmt.Sscanf(string(text), divergenceFormat, &span.Timeline, &span.Begin, &common.Timeline, &common.At)
-	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w; back up the data directory, which may have commits that the primary lacks, "+
-			"and delete that file", f.inst.Path(divergenceFile), err)
-	}
-	last := lost.Own[len(lost.Own)-1]
-	if last.Timeline == span.Timeline && last.Begin == span.Begin && common.At < lost.Common.At {
-		lost.ExtendTo(common)
-	}
-	return nil
 }
 
-func (f *follower) removeDivergence() error {
-	files, err := owner.Open(f.cfg.DataDir, f.user)
-	if err != nil {
-		return err
+func (f *follower) hasDivergenceRecord() bool {
+	_, err := os.Stat(f.divergenceFile())
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// removeDivergence only logs a failure, because a standby must rejoin despite a read-only state directory.
+func (f *follower) removeDivergence(ctx context.Context) {
+	if !f.hasDivergenceRecord() {
+		return
 	}
-	defer files.Close()
-	return files.Remove(divergenceFile)
+	if err := safefile.Remove(f.divergenceFile()); err != nil {
+		f.log.WarnContext(ctx, "could not remove the record of an earlier divergence", slog.Any("error", err))
+	}
+}
+
+// mayHaveEarlierCommits reports whether equal histories may hide commits that the primary lacks. They are trusted if
+// the standby has joined this primary and has never refused it. They are also trusted in a pair that uses no marks,
+// because Joined is then unknown. An accepted loss voids the marks, but shows that they are in use.
+func (f *follower) mayHaveEarlierCommits() bool {
+	usesMarks := f.peer.LossAccepted || slices.ContainsFunc(f.peer.Keep, func(p lineage.Point) bool { return !p.IsZero() })
+	return f.lost.Unverified && (usesMarks && !f.peer.Joined || f.hasDivergenceRecord())
 }

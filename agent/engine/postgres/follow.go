@@ -54,7 +54,7 @@ type follower struct {
 	end pgwal.Point
 	// lost is the diverged WAL, or nil before the histories are compared.
 	lost *walreport.Divergence
-	// lostInFiles stands in for lost if only the histories were compared. It cannot prove a directory expendable.
+	// lostInFiles stands in for lost if the server cannot be asked. It cannot prove that a directory is expendable.
 	lostInFiles *walreport.Divergence
 	// saved describes the diverged WAL once it is saved.
 	saved walreport.Summary
@@ -305,19 +305,16 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	f.end = up.End
 	f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: segmentSize}
 	canStream, err := f.compareWithArchive(ctx, up)
-	if err == nil {
-		err = f.removeDivergence() // This comparison replaces an earlier one.
-	} else if errors.Is(err, errWALDiffers) {
+	if errors.Is(err, errWALDiffers) {
 		f.lost.FromBegin() // The WAL diverged at an unknown earlier LSN.
-		return f.clonePrimary(ctx, err.Error())
-	}
-	if rel.Diverged && !rel.SameTimeline {
+	} else if rel.Diverged && !rel.SameTimeline {
 		f.lost.WaitingLimit = f.waitingCommitLimit(ctx, r, rel.Common, own.End())
 		f.lost.Canceled = f.countCanceledWaits(ctx, r, rel.Common.At)
 	}
 	switch {
-	case errors.Is(err, errWALRemoved), errors.Is(err, errLocalWALMissing):
-		return f.cloneUnverified(ctx, err.Error())
+	case errors.Is(err, errWALDiffers), errors.Is(err, errWALRemoved), errors.Is(err, errLocalWALMissing):
+		f.lost.Unverified = !errors.Is(err, errWALDiffers)
+		return f.clonePrimary(ctx, err.Error())
 	case err != nil:
 		return err
 	case !rel.Diverged && !canStream:
@@ -435,7 +432,7 @@ var errSlow = errors.New("no WAL has arrived yet; the agent keeps waiting and ta
 func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error {
 	err := f.awaitConsistent(ctx, r)
 	if err == nil && !f.restored { // A backup is consistent long before it has every acknowledged commit.
-		err = f.markComplete()
+		err = f.markComplete(ctx)
 	}
 	if err != nil {
 		return err
@@ -453,11 +450,12 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 func (f *follower) finishFollow(ctx context.Context, r *postmaster.Run) error {
 	f.cloneHistory().Forget()
 	f.logCountError(f.canceled.Reset())
-	return errors.Join(f.markComplete(), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
+	return errors.Join(f.markComplete(ctx), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
 }
 
 // markComplete allows a clone or rewound directory to be promoted.
-func (f *follower) markComplete() error {
+func (f *follower) markComplete(ctx context.Context) error {
+	f.removeDivergence(ctx)
 	files, err := owner.Open(f.cfg.DataDir, f.user)
 	if err != nil {
 		return err

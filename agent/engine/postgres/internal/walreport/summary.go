@@ -33,6 +33,8 @@ type Divergence struct {
 	pgwal.Relation
 	Own         pgwal.History
 	SegmentSize uint64
+	// Unverified is set if only the timeline histories were compared, and not the WAL before Common.
+	Unverified bool
 	// WaitingLimit is how many commits in it can have been waiting for the primary; 0: any may have been acknowledged.
 	WaitingLimit int
 	// Canceled counts the commits in it that stopped waiting.
@@ -167,6 +169,10 @@ func (s Summary) Text(how string) string {
 		return fmt.Sprintf("On %s this host was cloned from %s. No diverged WAL was found in this directory,\n"+
 			"so a later rejoin may delete it. Directories that were saved earlier may still hold commits.\n\n%s",
 			s.Time, s.Primary, how)
+	}
+	if s.Bytes == 0 && s.Records == 0 {
+		return fmt.Sprintf("On %s this host became a standby of %s. This directory may hold POSSIBLY ACKNOWLEDGED\n"+
+			"commits, and stays until you move or delete it:\n%s.\n\n%s", s.Time, s.Primary, s.Incomplete, how)
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "On %s this host became the mirror of %s, which lacked the end of this host's WAL:\nfrom %s to "+

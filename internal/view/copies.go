@@ -30,17 +30,21 @@ func bestStandby(p *witnessv1.Pair) string {
 }
 
 // FindUnknownEnd returns a reachable copy, other than host, that may have more because it cannot tell where its data
-// ends, or "". The ranking compares only what copies are known to hold.
+// ends, or "". The ranking compares only the positions that copies report.
 func FindUnknownEnd(p *witnessv1.Pair, host string) string {
 	if findCopy(p, host).GetComplete() {
 		return ""
 	}
 	for _, c := range p.GetCopies() {
-		if c.GetHost() != host && findHost(p, c.GetHost()).GetFresh() && !c.GetExact() && c.GetBehind() == "" {
+		if c.GetHost() != host && hasUnknownEnd(p, c) {
 			return c.GetHost()
 		}
 	}
 	return ""
+}
+
+func hasUnknownEnd(p *witnessv1.Pair, c *witnessv1.CopyState) bool {
+	return c != nil && findHost(p, c.GetHost()).GetFresh() && !c.GetExact() && c.GetBehind() == ""
 }
 
 // Copies shows what each copy lacks, the best first. It returns "" if the witness has sent no ranking.

@@ -120,7 +120,7 @@ func Options(p *witnessv1.Pair) []Option {
 	if best != "" {
 		text := "promote " + best + ", the best standby, and give up whatever it lacks"
 		m := findCopy(p, p.GetMirror())
-		if m.GetHost() != best && !m.GetExact() && m.GetBehind() == "" && m.GetUncertain() != "" {
+		if m.GetHost() != best && hasUnknownEnd(p, m) && m.GetUncertain() != "" {
 			text += "; " + m.GetHost() + " cannot tell where its data ends and may have more: if that lasts, first " +
 				"back up its data directory while its database is stopped"
 		}

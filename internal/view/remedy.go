@@ -188,7 +188,7 @@ func blockedPrimarySteps(p *witnessv1.Pair) []NextStep {
 			p.GetMirror(), p.GetPrimary(), standby.GetNotPromotable()))}
 	case mirrorUnfit:
 		fix.Text = p.GetMirror() + " cannot take over, so " + fix.Text
-		if mirrorAhead || FindUnknownEnd(p, p.GetPrimary()) == p.GetMirror() { // one of the two positions is unknown
+		if mirrorAhead || hasUnknownEnd(p, findCopy(p, p.GetMirror())) { // one of the two positions is unknown
 			fix.Text += "; but " + p.GetMirror() + " may have more"
 		}
 		return []NextStep{fix}

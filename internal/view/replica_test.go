@@ -177,7 +177,7 @@ func TestNoAdviceToWaitForever(t *testing.T) {
 	primary.Engine.Position = 0
 	expect(p, blocked+"; but db2 may have more")
 	primary.Engine.Position, p.Copies = 616, []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Behind: "db1"}}
-	expect(p, blocked)
+	expect(p, blocked+" (run ")
 	mirror.Engine.Position, p.Copies[1].Behind = 600, ""
 	expect(p, blocked+"; but db2 may have more")
 	p.Hosts[1].Fresh, mirror.Engine.Position = false, 975

@@ -156,8 +156,7 @@ func (d uncertainty) text(r Record) string {
 	case olderMirror:
 		return fmt.Sprintf("%s is older than the pair", r.Mirror)
 	case staleMark:
-		return fmt.Sprintf("%s has stopped or restarted, and is not known to have caught up with %s since",
-			r.Mirror, r.Primary)
+		return fmt.Sprintf("%s has stopped or restarted, and may not have caught up with %s", r.Mirror, r.Primary)
 	case staleMirrorReport:
 		return fmt.Sprintf("%s is not reporting", r.Mirror)
 	default:

@@ -87,6 +87,7 @@ func TestKeepsCommitsOnSameTimeline(t *testing.T) {
 		b.awaitRows("1")
 		a.fillSegments(6)
 		a.mustExec("checkpoint")
+		b.crashServer()
 		b.reopenEngine()
 	}
 	peer.Keep, peer.LossAccepted = nil, true
@@ -125,6 +126,11 @@ func TestLateReturnOnSameTimeline(t *testing.T) {
 			t.Fatalf("restart %v: saved %v, want one directory", restart, dirs)
 		}
 		b.awaitWarning("saved_data", "could not be compared")
+
+		check(t, os.WriteFile(b.cfg.DataDir+".clones", []byte(`{"primary":"a","installed":"2020-01-01T00:00:00Z"}`), 0o600))
+		if dirs := b.returnLate(a, peer); len(dirs) != 1 {
+			t.Errorf("a clone that has never streamed was saved for good: %v", dirs)
+		}
 	}
 }
 

@@ -89,7 +89,6 @@ func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
 	}
 	if f.mayHaveEarlierCommits() {
 		s.MarkIncomplete("the WAL before %s could not be compared with the primary's", s.From)
-		s.Unacknowledged = s.Unacknowledged && s.Committed > 0 // It describes only the listed commits.
 	}
 	if err := f.writeSummary(dir, s, walreport.WholeText); err != nil {
 		f.log.WarnContext(ctx, "could not write the summary of the discarded WAL", slog.Any("error", err))

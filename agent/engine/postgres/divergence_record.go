@@ -20,16 +20,16 @@ import (
 // divergenceRecord is where a standby that keeps commits has diverged. If both hosts have written the same timeline,
 // only their WAL shows that, and the primary eventually removes it. The standby would then seem merely to lag.
 type divergenceRecord struct {
-	// The record applies while the primary and the standby's last timeline stay the same.
-	Primary  string      `json:"primary"`
-	Timeline uint32      `json:"timeline"`
-	Common   pgwal.Point `json:"common"`
+	// The record applies while the primary and the end of the standby's WAL stay the same.
+	Primary string      `json:"primary"`
+	End     pgwal.Point `json:"end"`
+	Common  pgwal.Point `json:"common"`
 }
 
 func (f *follower) divergenceFile() string { return f.inst.StateFile(".diverged") }
 
 func (f *follower) saveDivergence(lost *walreport.Divergence) error {
-	text, err := json.Marshal(divergenceRecord{f.peer.Host, lost.Own.End().Timeline, lost.Common})
+	text, err := json.Marshal(divergenceRecord{f.peer.Host, lost.Own.End(), lost.Common})
 	if err != nil || f.divergenceFile() == "" {
 		return err
 	}
@@ -42,7 +42,7 @@ func (f *follower) loadDivergence(lost *walreport.Divergence) {
 	var r divergenceRecord
 	text, err := os.ReadFile(f.divergenceFile())
 	if err == nil && json.Unmarshal(text, &r) == nil &&
-		r.Primary == f.peer.Host && r.Timeline == lost.Own.End().Timeline && r.Common.At < lost.Common.At {
+		r.Primary == f.peer.Host && r.End == lost.Own.End() && r.Common.At < lost.Common.At {
 		lost.ExtendTo(r.Common)
 	}
 }

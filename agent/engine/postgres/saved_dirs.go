@@ -71,7 +71,7 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 		case !k.Known:
 			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else (it could not be "+
 				"compared with the primary, as when its server was stopped or damaged)")
-		case k.Committed == 0 && k.Incomplete != "":
+		case k.Incomplete != "" && (k.Committed == 0 || k.Unacknowledged):
 			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
 		default:
 			texts = append(texts, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))

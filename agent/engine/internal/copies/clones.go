@@ -126,3 +126,6 @@ func (c Clones) Forget() {
 
 // Tried reports whether a clone has begun since this host was last a working mirror.
 func (c Clones) Tried() bool { return c.readHistory().Count > 0 }
+
+// IsInstalled reports whether the data directory is a clone of this primary that has not replicated yet.
+func (c Clones) IsInstalled() bool { return !c.readHistory().Installed.IsZero() }

@@ -95,7 +95,7 @@ type Discarded struct {
 	Committed  int    `json:"committed"`
 	Unfinished int    `json:"unfinished"`
 	Incomplete string `json:"incomplete,omitempty"` // why not all of it was kept or read
-	// Unacknowledged means that the commits were still waiting for the mirror, so no client was told of them.
+	// Unacknowledged means that the counted commits were still waiting for the mirror, so no client was told of them.
 	Unacknowledged bool `json:"unacknowledged"`
 	// CanceledWaits counts the waits for the mirror that were canceled. CanceledUnknown is why it may be too low.
 	CanceledWaits   int64  `json:"canceled_waits,omitempty"`
@@ -182,7 +182,7 @@ func (s Summary) Text(how string) string {
 	if s.Incomplete != "" {
 		fmt.Fprintf(&b, "This summary is incomplete: %s.\n\n", s.Incomplete)
 	}
-	if s.Unacknowledged {
+	if s.Unacknowledged && s.Incomplete == "" {
 		b.WriteString(unacknowledgedText)
 	} else {
 		b.WriteString(possiblyAcknowledgedText)
@@ -224,7 +224,7 @@ func (k KeptDir) OnlyCopy() bool {
 // Verdict returns whether the directory may be deleted, and whether it needs a warning (rule R28).
 func (k KeptDir) Verdict() discard.Verdict {
 	return discard.Evidence{
-		NoUniqueCommits: !k.OnlyCopy(), Unacknowledged: k.Known && k.Unacknowledged,
+		NoUniqueCommits: !k.OnlyCopy(), Unacknowledged: k.Known && k.Unacknowledged && k.Incomplete == "",
 	}.Verdict()
 }
 

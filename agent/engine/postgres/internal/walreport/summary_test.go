@@ -5,6 +5,8 @@ package walreport
 import (
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 )
 
 func TestTextWithoutDivergence(t *testing.T) {
@@ -15,6 +17,14 @@ func TestTextWithoutDivergence(t *testing.T) {
 	s.MarkIncomplete("unreadable")
 	if text := s.Text(WholeText); !strings.Contains(text, "POSSIBLY ACKNOWLEDGED") {
 		t.Errorf("the WAL is unknown, but the text is:\n%s", text)
+	}
+}
+
+func TestIncompleteSummaryWarns(t *testing.T) {
+	s := Summary{Discarded: Discarded{Bytes: 100, Committed: 1, Unacknowledged: true, Incomplete: "not compared"}}
+	verdict, text := KeptDir{Summary: s, Known: true}.Verdict(), s.Text(WholeText)
+	if verdict != discard.SaveAndWarn || !strings.Contains(text, "POSSIBLY ACKNOWLEDGED") {
+		t.Errorf("earlier commits are unknown, but the verdict is %v and the text is:\n%s", verdict, text)
 	}
 }
 

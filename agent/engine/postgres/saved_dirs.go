@@ -72,7 +72,8 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else (it could not be "+
 				"compared with the primary, as when its server was stopped or damaged)")
 		case k.Incomplete != "" && (k.Committed == 0 || k.Unacknowledged):
-			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+")")
+			texts = append(texts, k.Path+" may hold committed transactions that are nowhere else ("+k.Incomplete+
+				"); see "+walreport.ReadmeFile+" there")
 		default:
 			texts = append(texts, fmt.Sprintf("at %s %s; see %s there", k.Time, k.Sentence(), walreport.ReadmeFile))
 		}

@@ -163,6 +163,12 @@ func (s Discarded) describeCanceled() string {
 	return ""
 }
 
+const unverifiedText = `POSSIBLY ACKNOWLEDGED: the WAL that was not compared may hold commits that the primary lacks.
+That happens only if two servers have written the same timeline, as after a break glass, a manual promotion or the
+revert of a snapshot. If you can rule those out, you may delete this directory. Otherwise compare the data first.
+
+`
+
 // Text returns a human-readable summary.
 func (s Summary) Text(how string) string {
 	if s.IsEmpty() {
@@ -171,8 +177,8 @@ func (s Summary) Text(how string) string {
 			s.Time, s.Primary, how)
 	}
 	if s.Bytes == 0 && s.Records == 0 {
-		return fmt.Sprintf("On %s this host became a standby of %s. This directory may hold POSSIBLY ACKNOWLEDGED\n"+
-			"commits, and stays until you move or delete it:\n%s.\n\n%s", s.Time, s.Primary, s.Incomplete, how)
+		return fmt.Sprintf("On %s this host was cloned from %s. The timeline histories agree, but\n%s.\n\n%s",
+			s.Time, s.Primary, s.Incomplete, unverifiedText+how)
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "On %s this host became the mirror of %s, which lacked the end of this host's WAL:\nfrom %s to "+
@@ -182,10 +188,13 @@ func (s Summary) Text(how string) string {
 	if s.Incomplete != "" {
 		fmt.Fprintf(&b, "This summary is incomplete: %s.\n\n", s.Incomplete)
 	}
-	if s.Unacknowledged && s.Incomplete == "" {
-		b.WriteString(unacknowledgedText)
-	} else {
+	switch {
+	case !s.Unacknowledged:
 		b.WriteString(possiblyAcknowledgedText)
+	case s.Incomplete == "":
+		b.WriteString(unacknowledgedText)
+	default:
+		b.WriteString("The commits listed below were still waiting for the mirror.\n\n" + unverifiedText)
 	}
 	if note := s.describeCanceled(); note != "" {
 		fmt.Fprintf(&b, "A commit succeeds when a query timeout cancels its wait (%s).\n\n", note)

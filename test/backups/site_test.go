@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
 	"github.com/witnessd/witnessd/internal/test/need"
@@ -94,6 +95,18 @@ func (s *site) configureAgents(yaml func(*fleet.Host) string) {
 		h.KillAgent()
 		s.Check(h.Start())
 	}
+	// By the last reports of the killed agents, the pair is ready although the new ones have checked nothing yet.
+	restarted := time.Now()
+	s.Await("the new agents report", func() error {
+		elapsed := time.Since(restarted)
+		p, err := s.Fleet.Get(s.Context(), fleet.PairName)
+		for _, h := range p.GetHosts() {
+			if h.GetAge().AsDuration() >= elapsed {
+				return fmt.Errorf("%s has not reported since its restart", h.GetHost())
+			}
+		}
+		return err
+	})
 }
 
 // awaitRoles waits until the pair is armed and accepts writes.

@@ -5,10 +5,11 @@ package instance
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -72,34 +73,42 @@ func (in *Instance) RunShell(ctx context.Context, name, command, dir string) err
 		// pgBackRest would otherwise use the directory from its configuration.
 		cmd.Env = append(cmd.Env, "PGDATA="+dir, "PGBACKREST_PG1_PATH="+dir)
 	}
-	if err := streamOutput(ctx, cmd, name, func(string) {}); !errors.Is(err, exec.ErrWaitDelay) {
-		return err
-	}
-	return nil // It has succeeded, and left a background process that prefetches or uploads.
+	return streamOutput(ctx, cmd, name, func(string) {})
 }
+
+// endOfOutput is written to a program's pipe after its exit. A background process may keep the pipe open, and a timeout
+// would lose the last lines on a busy host, such as the one that shows that pg_rewind has changed the directory.
+const endOfOutput = "\x00end of output"
 
 func streamOutput(ctx context.Context, cmd *exec.Cmd, program string, line func(string)) error {
 	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
 	defer runtime.UnlockOSThread()
-	reader, writer := io.Pipe()
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return fmt.Errorf("%s: %w", program, err)
+	}
 	cmd.Stdout, cmd.Stderr = writer, writer
 	var last []string
-	read := make(chan struct{})
+	read := make(chan error, 1)
 	go func() {
-		defer close(read)
+		defer reader.Close()
 		scanner := bufio.NewScanner(reader)
 		scanner.Buffer(nil, longestLine)
 		scanner.Split(scanLines)
-		for scanner.Scan() {
-			last = append(last, scanner.Text())
-			last = last[max(0, len(last)-errorTailLines):]
-			line(scanner.Text())
+		for ended := false; !ended && scanner.Scan(); {
+			var text string
+			if text, ended = strings.CutSuffix(scanner.Text(), endOfOutput); text != "" || !ended {
+				last = append(last[max(0, len(last)+1-errorTailLines):], text)
+				line(text)
+			}
 		}
-		_ = reader.CloseWithError(errors.Join(scanner.Err(), io.ErrClosedPipe))
+		read <- scanner.Err()
+		_, _ = io.Copy(io.Discard, reader) // A process that still writes must neither block nor get SIGPIPE.
 	}()
-	err := cmd.Run()
+	err = cmd.Run()
+	_, errEnd := writer.WriteString(endOfOutput + "\n")
 	_ = writer.Close()
-	<-read
+	err = cmp.Or(<-read, err, errEnd)
 	if err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)

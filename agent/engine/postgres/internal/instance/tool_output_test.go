@@ -5,6 +5,7 @@ package instance
 import (
 	"bufio"
 	"errors"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -13,9 +14,15 @@ import (
 
 // TestStreamOutputIsComplete reads more slowly than WaitDelay allows, from a program that leaves a process behind.
 func TestStreamOutputIsComplete(t *testing.T) {
+	input, open, err := os.Pipe() // That process runs until the test ends.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer input.Close()
+	defer open.Close()
 	for _, status := range []string{"0", "1"} {
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", "sleep 1 & seq 50000; printf last; exit "+status)
-		cmd.WaitDelay = time.Nanosecond
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "cat <&3 & seq 50000; printf last; exit "+status)
+		cmd.WaitDelay, cmd.ExtraFiles = time.Nanosecond, []*os.File{input}
 		var lines []string
 		err := streamOutput(t.Context(), cmd, "sh", func(line string) { lines = append(lines, line) })
 		if (err == nil) != (status == "0") || len(lines) != 50001 || lines[50000] != "last" {

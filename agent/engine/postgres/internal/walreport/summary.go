@@ -163,6 +163,11 @@ func (s Discarded) describeCanceled() string {
 	return ""
 }
 
+const waitingText = `The commits listed below were still waiting for the mirror, unless their sessions had lowered
+synchronous_commit. If your clients do that, compare these commits with their records before you delete anything.
+
+`
+
 const unverifiedText = `POSSIBLY ACKNOWLEDGED: the WAL that was not compared may hold commits that the primary lacks.
 That happens only if two servers have written the same timeline, as after a break glass, a manual promotion or the
 revert of a snapshot. If you can rule those out, you may delete this directory. Otherwise compare the data first.
@@ -194,7 +199,7 @@ func (s Summary) Text(how string) string {
 	case s.Incomplete == "":
 		b.WriteString(unacknowledgedText)
 	default:
-		b.WriteString("The commits listed below were still waiting for the mirror.\n\n" + unverifiedText)
+		b.WriteString(waitingText + unverifiedText)
 	}
 	if note := s.describeCanceled(); note != "" {
 		fmt.Fprintf(&b, "A commit succeeds when a query timeout cancels its wait (%s).\n\n", note)

@@ -26,6 +26,9 @@ func TestIncompleteSummaryWarns(t *testing.T) {
 	if verdict != discard.SaveAndWarn || !strings.Contains(text, "POSSIBLY ACKNOWLEDGED") {
 		t.Errorf("earlier commits are unknown, but the verdict is %v and the text is:\n%s", verdict, text)
 	}
+	if !strings.Contains(text, "synchronous_commit") {
+		t.Errorf("the text omits that a session can commit without waiting:\n%s", text)
+	}
 }
 
 func TestKeptOnlyCopy(t *testing.T) {

@@ -80,15 +80,14 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 	if r, _ := f.currentRun(); r != nil {
 		ctx, cancel := context.WithTimeout(ctx, streamTimeout) // The server may hang.
 		defer cancel()
-		streaming, _ := f.actionConn.Query(ctx, r, `select from pg_stat_wal_receiver
-			where status = 'streaming' and last_msg_send_time <> last_msg_receipt_time
-				and current_setting('primary_conninfo') = $1`, f.conninfo)
+		streaming, _ := f.actionConn.Query(ctx, r,
+			"select where "+isStreamingSQL+" and current_setting('primary_conninfo') = $1", f.conninfo)
 		detached, _ := f.actionConn.Query(ctx, r,
 			"select where pg_is_in_recovery() and current_setting('primary_conninfo') = ''")
 		replayed := len(detached) > 0 && f.awaitLocalReplay(ctx, r) == nil // Only then is the end of its WAL known.
 		own, err := f.queryHistory(ctx, r)
 		if err == nil && up.Refresh(ctx) == nil {
-			// Equal histories prove equal WAL only while it streams, as alreadyStreaming defines that.
+			// Equal histories prove equal WAL only while it streams.
 			rel := pgwal.Relate(own, up.History)
 			if len(streaming) > 0 || rel.Diverged && !rel.SameTimeline && replayed {
 				f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: f.archive.SegmentSize}

@@ -176,17 +176,19 @@ func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data 
 	}
 }
 
-// alreadyStreaming returns the running server if it already streams from this peer. A WAL receiver has the status
-// "streaming" from its start, even if the primary keeps refusing it. Only a received message is proof: until then, the
-// send and receipt times both equal the receiver's start time.
+// isStreamingSQL is true on a standby that its primary has accepted. A WAL receiver has the status "streaming" from its
+// start, even if the primary keeps refusing it. Only a received message is proof: until then, the send and receipt
+// times both equal the receiver's start time.
+const isStreamingSQL = `exists (select from pg_stat_wal_receiver
+	where status = 'streaming' and last_msg_send_time <> last_msg_receipt_time)`
+
+// alreadyStreaming returns the running server if it already streams from this peer.
 func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error) {
 	r, err := f.currentRun()
 	if err != nil || r == nil || !r.Governed() || f.reclone || f.isRestoring() {
 		return nil, err
 	}
-	const sql = `select current_setting('primary_conninfo'), current_setting('primary_slot_name'),
-		exists (select from pg_stat_wal_receiver
-			where status = 'streaming' and last_msg_send_time <> last_msg_receipt_time)
+	const sql = `select current_setting('primary_conninfo'), current_setting('primary_slot_name'), ` + isStreamingSQL + `
 		from (select pg_is_in_recovery() as recovering) r where recovering`
 	rows, err := f.actionConn.Query(ctx, r, sql)
 	if errors.Is(err, sqlconn.ErrNotReady) {

@@ -248,7 +248,7 @@ func (a *Agent) checkWatchdog(i *instance) string {
 		return "not enabled (systemd's WatchdogSec)"
 	case !a.atEnd:
 		return "the unit lacks ExecStopPost with witness-agent fence at-end"
-	case i.managed && limit+timing.WatchdogMargin > t.Lease-t.Guard:
+	case i.managed && limit > timing.MaxWatchdogTimeout(t.Lease, t.Guard):
 		return fmt.Sprintf("its timeout of %v is too long for a lease of %v", limit, t.Lease)
 	}
 	return ""

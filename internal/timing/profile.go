@@ -11,8 +11,14 @@ type Profile struct {
 	Heartbeat, Lease, Guard, MirrorTimeout time.Duration
 }
 
-// WatchdogMargin is the time needed to start `witness-agent fence at-end` after a watchdog has killed the agent.
-const WatchdogMargin = 300 * time.Millisecond
+// watchdogMargin is the time needed to start `witness-agent fence at-end` after a watchdog has killed the agent.
+const watchdogMargin = 300 * time.Millisecond
+
+// MaxWatchdogTimeout returns the longest timeout with which a watchdog stops the database before its lease expires. It
+// is not positive if the lease is too short for any watchdog.
+func MaxWatchdogTimeout(lease, guard time.Duration) time.Duration {
+	return lease - guard - watchdogMargin
+}
 
 // ProfileNames lists the profiles for help texts and errors.
 const ProfileNames = "lan, fast, default or patient"

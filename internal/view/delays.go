@@ -106,7 +106,7 @@ func listLeaseLimits(p *witnessv1.Pair, t timing.Profile) (texts []string) {
 			watched = append(watched, h.GetHost())
 		}
 	}
-	if limit := t.Lease - t.Guard - timing.WatchdogMargin; len(watched) > 0 && limit < packagedWatchdogTimeout {
+	if limit := timing.MaxWatchdogTimeout(t.Lease, t.Guard); len(watched) > 0 && limit < packagedWatchdogTimeout {
 		texts = append(texts, fmt.Sprintf("under systemd, fencing level watchdog and site failover now need a WatchdogSec "+
 			"of at most %v on %s (packaged: %v); lower it, or choose the profile default", max(0, limit),
 			strings.Join(watched, " and "), packagedWatchdogTimeout))

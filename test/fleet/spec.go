@@ -162,7 +162,7 @@ func hasMemberInEverySite(p *witnessv1.Pair) bool {
 // allowsSiteFailover reports whether site failover is on, with a lease that is long enough for the packaged watchdog.
 func allowsSiteFailover(q *witnessv1.Policy) bool {
 	return q.GetSiteFailover().AsDuration() > 0 &&
-		q.GetLease().AsDuration()-q.GetGuard().AsDuration() >= unitWatchdog+timing.WatchdogMargin
+		unitWatchdog <= timing.MaxWatchdogTimeout(q.GetLease().AsDuration(), q.GetGuard().AsDuration())
 }
 
 // CheckHealth returns nil if all replicas replicate, and the pair is ready for every failover that its policy allows.

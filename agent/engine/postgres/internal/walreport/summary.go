@@ -178,7 +178,8 @@ revert of a snapshot. If you can rule those out, you may delete this directory. 
 func (s Summary) Text(how string) string {
 	if s.IsEmpty() {
 		return fmt.Sprintf("On %s this host was cloned from %s. No diverged WAL was found in this directory,\n"+
-			"so a later rejoin may delete it. Directories that were saved earlier may still hold commits.\n\n%s",
+			"so a later rejoin may delete it. Directories that were saved earlier may still hold commits.\n"+
+			"If the primary was reverted to a snapshot, move this directory elsewhere and compare the data.\n\n%s",
 			s.Time, s.Primary, how)
 	}
 	if s.Bytes == 0 && s.Records == 0 {

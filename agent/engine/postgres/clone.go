@@ -325,8 +325,10 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 			// This directory has never run as a primary, and diverged WAL is saved before a rewind begins.
 			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
 		}
-		// A saved directory that was put back into use has an outdated summary, which could get it pruned.
-		_ = os.Remove(filepath.Join(dir, walreport.SummaryFile)) // There is usually none.
+		// A saved directory that was put back into use has an outdated report, which could get it deleted.
+		for _, name := range []string{walreport.SummaryFile, walreport.ReadmeFile} {
+			_ = os.Remove(filepath.Join(dir, name)) // There is usually none.
+		}
 		discard.DraftReport(f.peer, f.estimateDivergence(aside))
 		if err := copies.Rename(dir, aside); err != nil {
 			return err

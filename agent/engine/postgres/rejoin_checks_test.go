@@ -106,7 +106,7 @@ func TestRecloneDamaged(t *testing.T) {
 		"for f in PG_VERSION *.conf witness/* postmaster.* pg_wal/0*; do head -c 100 /dev/zero > \"$f\"; done",
 	} {
 		b.crashServer()
-		b.runShell(damage + "; touch base/old")
+		b.runShell(damage + "; touch base/old; echo outdated > README.txt")
 		check(t, b.Engine.Close())
 		b.openEngine()
 		if s, err := b.Observe(t.Context()); err == nil && s.Promotable && strings.Contains(damage, "global") {
@@ -117,6 +117,9 @@ func TestRecloneDamaged(t *testing.T) {
 		}
 		b.awaitRows("0")
 		saved := b.savedDirs()[0]
+		if readme, _ := os.ReadFile(saved + "/README.txt"); string(readme) == "outdated\n" {
+			t.Errorf("%s: the directory keeps the README from when it was last saved", damage)
+		}
 		check(t, errors.Join(os.Remove(saved+"/base/old"), os.RemoveAll(saved)))
 	}
 	b.crashServer()

@@ -238,6 +238,9 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 	if err := f.checkTruncatedFiles(ctx); err != nil {
 		return err
 	}
+	if err := renameOutdatedReport(f.cfg.DataDir); err != nil {
+		return err
+	}
 	was := f.withLogPaths(f.cfg.DataDir)
 	u := f.findUnique(was, f.replaced)
 	s := f.summarize(u, was, discard.SaveAndWarn)

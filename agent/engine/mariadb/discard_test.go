@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
@@ -284,6 +286,35 @@ func TestExternalRelayLog(t *testing.T) {
 	}
 	if saved, err := b.listSavedDirs(); err != nil || len(saved) != 1 || saved[0].Rows["shop.t"] != 1 {
 		t.Errorf("saved %+v: %v", saved, err)
+	}
+}
+
+// TestSavedTwice: a saved directory that was put back into use is not judged by its old report, even if the agent dies
+// before it has written the new one.
+func TestSavedTwice(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	f := &rejoin{Engine: b.Engine, peer: a.asPeer()}
+	check(t, f.readUpstream(t.Context()))
+	a.mustExec("insert into shop.t values (1, 'only here')")
+	awaitSameRows(t, a, b)
+	b.crash()
+	check(t, errors.Join(os.WriteFile(b.inst.Path(summaryFile), []byte(`{"time":"t","transactions":0}`), 0o600),
+		os.WriteFile(b.inst.Path(statementsFile), nil, 0o600)))
+	var verdicts []discard.Verdict
+	f.progress = func(engine.Progress) { // A crash can follow any step.
+		saved, err := b.listSavedDirs()
+		check(t, err)
+		for _, dir := range saved {
+			verdicts = append(verdicts, dir.verdict())
+		}
+	}
+	check(t, f.saveDataDir(t.Context()))
+	if len(verdicts) == 0 || slices.Contains(verdicts, discard.Delete) {
+		t.Errorf("the verdicts before the new summary are %v, want the directory kept", verdicts)
+	}
+	if f.saved.Rows["shop.t"] != 1 || f.saved.Incomplete != "" {
+		t.Errorf("the row was not exported: %+v", f.saved)
 	}
 }
 

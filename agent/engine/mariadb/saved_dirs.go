@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
@@ -134,6 +135,20 @@ func readSavedDir(dir string) savedDir {
 	text, err := os.ReadFile(filepath.Join(dir, summaryFile))
 	k.known = err == nil && json.Unmarshal(text, &k.summary) == nil && k.Time != ""
 	return k
+}
+
+// renameOutdatedReport prepares a saved directory that was put back into use for being saved again. Its old summary
+// could get it pruned, and its old export would block the new one.
+func renameOutdatedReport(dir string) error {
+	suffix := ".outdated-" + copies.Timestamp()
+	for _, name := range []string{summaryFile, statementsFile, receivedFile} {
+		if path := filepath.Join(dir, name); fsutil.Exists(path) {
+			if err := copies.Rename(path, path+suffix); err != nil {
+				return fmt.Errorf("rename the report of an earlier rejoin: %w", err)
+			}
+		}
+	}
+	return nil
 }
 
 // pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a

@@ -326,8 +326,8 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
 		}
 		// A saved directory that was put back into use has an outdated report, which could get it deleted.
-		for _, name := range []string{walreport.SummaryFile, walreport.ReadmeFile} {
-			_ = os.Remove(filepath.Join(dir, name)) // There is usually none.
+		if err := copies.RemoveFiles(dir, walreport.SummaryFile, walreport.ReadmeFile); err != nil {
+			return fmt.Errorf("remove the report of an earlier rejoin: %w", err)
 		}
 		discard.DraftReport(f.peer, f.estimateDivergence(aside))
 		if err := copies.Rename(dir, aside); err != nil {

@@ -96,6 +96,18 @@ func Rename(from, to string) error {
 	return safefile.SyncDir(filepath.Dir(to))
 }
 
+// RemoveFiles durably removes those of the named files that a directory has.
+func RemoveFiles(dir string, names ...string) error {
+	for _, name := range names {
+		if path := filepath.Join(dir, name); fsutil.Exists(path) {
+			if err := errors.Join(os.Remove(path), safefile.SyncDir(dir)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // IsMountPoint reports whether a directory is a mount point, which a rename cannot replace.
 func IsMountPoint(name string) (bool, error) {
 	var own, above unix.Stat_t

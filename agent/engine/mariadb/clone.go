@@ -225,6 +225,9 @@ func (e *Engine) checkStopped() error {
 
 // saveDataDir moves the old copy away, together with the transactions that only its logs have.
 func (f *rejoin) saveDataDir(ctx context.Context) error {
+	if err := f.moveOutdatedReport(); err != nil {
+		return fmt.Errorf("move the report of an earlier rejoin out of %s: %w", f.cfg.DataDir, err)
+	}
 	logs, aside := f.layout.ExternalLogs(), cmp.Or(f.aside, f.siblingDirs().AsideName())
 	if data, _ := f.inst.DataState(); data == engine.DataEmpty || data == engine.DataIncomplete {
 		if empty, err := fsutil.EmptyDir(f.cfg.DataDir); err != nil || !empty {
@@ -236,9 +239,6 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 		return f.installExternal(ctx, nil) // Logs on another disk may be all that is left of a lost one (rule R28).
 	}
 	if err := f.checkTruncatedFiles(ctx); err != nil {
-		return err
-	}
-	if err := renameOutdatedReport(f.cfg.DataDir); err != nil {
 		return err
 	}
 	was := f.withLogPaths(f.cfg.DataDir)

@@ -300,7 +300,7 @@ func TestSavedTwice(t *testing.T) {
 	awaitSameRows(t, a, b)
 	b.crash()
 	check(t, errors.Join(os.WriteFile(b.inst.Path(summaryFile), []byte(`{"time":"t","transactions":0}`), 0o600),
-		os.WriteFile(b.inst.Path(statementsFile), nil, 0o600)))
+		os.WriteFile(b.inst.Path(statementsFile), nil, 0o600), os.WriteFile(b.inst.Path(receivedFile), nil, 0o600)))
 	var verdicts []discard.Verdict
 	f.progress = func(engine.Progress) { // A crash can follow any step.
 		saved, err := b.listSavedDirs()
@@ -315,6 +315,14 @@ func TestSavedTwice(t *testing.T) {
 	}
 	if f.saved.Rows["shop.t"] != 1 || f.saved.Incomplete != "" {
 		t.Errorf("the row was not exported: %+v", f.saved)
+	}
+	saved, err := b.listSavedDirs()
+	check(t, err)
+	if !slices.ContainsFunc(saved, func(k savedDir) bool {
+		files, _ := os.ReadDir(k.path)
+		return len(files) == 2 && k.verdict() == discard.SaveAndWarn
+	}) {
+		t.Errorf("the old export is not kept in a directory of its own: %+v", saved)
 	}
 }
 

@@ -5,6 +5,7 @@ package mariadb
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const (
@@ -137,18 +139,23 @@ func readSavedDir(dir string) savedDir {
 	return k
 }
 
-// renameOutdatedReport prepares a saved directory that was put back into use for being saved again. Its old summary
-// could get it pruned, and its old export would block the new one.
-func renameOutdatedReport(dir string) error {
-	suffix := ".outdated-" + copies.Timestamp()
-	for _, name := range []string{summaryFile, statementsFile, receivedFile} {
-		if path := filepath.Join(dir, name); fsutil.Exists(path) {
-			if err := copies.Rename(path, path+suffix); err != nil {
-				return fmt.Errorf("rename the report of an earlier rejoin: %w", err)
-			}
+// moveOutdatedReport prepares a saved directory that was put back into use for being saved again. Its old summary could
+// get it pruned. Its old export would block the new one, but may be the only copy of transactions that were never
+// applied. That moves to a directory without a summary, which is never pruned.
+func (e *Engine) moveOutdatedReport() error {
+	dir := e.siblingDirs().AsideName()
+	for _, name := range []string{statementsFile, receivedFile} {
+		if !fsutil.Exists(e.inst.Path(name)) {
+			continue
+		}
+		if err := errors.Join(safefile.MkdirAll(dir), os.Lchown(dir, e.user.UID, e.user.GID)); err != nil {
+			return err
+		}
+		if err := copies.Rename(e.inst.Path(name), filepath.Join(dir, name)); err != nil {
+			return err
 		}
 	}
-	return nil
+	return copies.RemoveFiles(e.cfg.DataDir, summaryFile)
 }
 
 // pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a

@@ -33,13 +33,13 @@ type Report struct {
 	AskSwitchover             bool
 	MirrorOptional            bool // see PartnerMessage.MirrorOptional
 	Complaint                 string
-	Engine                    Observation
-	Override                  bool   // as in File
-	Duplicate                 bool   // as in File
-	Established               bool   // this incarnation was accepted before
-	PartnerIncarnation        string // the partner's incarnation, if seen within a lease
-	PartnerUnknown            bool   // this agent has just started and has had no contact with the partner yet
-	Challenge                 uint64 // as in WitnessResponse
+	Engine                    Observation // Began is 0 until this start knows anything of the database
+	Override                  bool        // as in File
+	Duplicate                 bool        // as in File
+	Established               bool        // this incarnation was accepted before
+	PartnerIncarnation        string      // the partner's incarnation, if seen within a lease
+	PartnerUnknown            bool        // this agent has just started and has had no contact with the partner yet
+	Challenge                 uint64      // as in WitnessResponse
 	// HungFor is how long the database has not responded or has completed no commit.
 	HungFor time.Duration
 	// Calm is the opposite of [State.Urgent].

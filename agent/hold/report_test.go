@@ -23,3 +23,19 @@ func TestHandingOver(t *testing.T) {
 		t.Errorf("released: %+v", s)
 	}
 }
+
+// TestUnobservedIsNotDown checks that a report tells a database that was not observed yet from one that is down, and
+// that the difference is sent without waiting for the report interval.
+func TestUnobservedIsNotDown(t *testing.T) {
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{Epoch: 1, Endless: true})
+	a.witnessResponds(withSoleRight)
+	before := a.report()
+	if before.Engine.Began != 0 {
+		t.Errorf("before the first health check: %+v", before.Engine)
+	}
+	a.engine = hold.Observation{}
+	a.observeEngine()
+	if after := a.report(); after.Engine.Began == 0 || after.SameState(&before) {
+		t.Errorf("after a health check that found the database down: %+v", after)
+	}
+}

@@ -50,7 +50,7 @@ func (r *Report) SameState(other *Report) bool { return r.comparedState() == oth
 // sent immediately anyway.
 type reportedState struct {
 	calm, hearsPartner, partnerUnknown, running, attached, refused bool
-	keepsCommits                                                   bool
+	observed, keepsCommits                                         bool
 	partnerIncarnation, run, systemID                              string
 	challenge, timeline                                            uint64
 	role                                                           Role
@@ -62,7 +62,7 @@ func (r *Report) comparedState() reportedState {
 	e := &r.Engine
 	return reportedState{
 		calm: r.Calm, hearsPartner: r.HearsPartner, partnerUnknown: r.PartnerUnknown,
-		running: e.Running, attached: e.MirrorAttached, refused: e.Refused != "",
+		observed: e.Began != 0, running: e.Running, attached: e.MirrorAttached, refused: e.Refused != "",
 		partnerIncarnation: r.PartnerIncarnation, run: e.Run, systemID: e.SystemID,
 		challenge: r.Challenge, timeline: e.Timeline, role: e.Role, commits: e.Commits,
 		serveIn: e.ServeIn.Truncate(time.Second), keepsCommits: r.KeepsCommits,

@@ -17,8 +17,9 @@ func MissedRelations(log []string) map[string]bool {
 	for _, line := range log {
 		_, name, ok := strings.Cut(postmaster.MessageText(line, "WARNING"), " of relation ")
 		if name, _, _ = strings.Cut(name, " "); ok {
-			name, _, _ = strings.Cut(name, "_") // All forks count as the same relation.
-			missed[name] = true
+			dir, file := path.Split(name)       // A tablespace's directory has underscores too.
+			file, _, _ = strings.Cut(file, "_") // All forks count as the same relation.
+			missed[dir+file] = true
 		}
 	}
 	return missed

@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
@@ -83,4 +84,18 @@ func (e *Engine) discardedWarning(context.Context, *postmaster.Run, sqlconn.Quer
 	}
 	return []engine.Warning{warning.SavedData.With(
 		strings.Join(texts, "; "), "move or delete what is not needed, the agent never does")}, nil
+}
+
+// prunableDirs returns the saved directories that a clone would prune, allowing for the one it may add, and all saved
+// directories.
+func (e *Engine) prunableDirs() (doomed, all []string, err error) {
+	kept, err := e.listSavedDirs()
+	if err != nil {
+		return nil, nil, err
+	}
+	stay := e.cfg.Rejoin.KeepDiverged
+	if empty, err := fsutil.EmptyDir(e.cfg.DataDir); err == nil && !empty {
+		stay--
+	}
+	return walreport.Paths(walreport.Prunable(kept, stay)), walreport.Paths(kept), nil
 }

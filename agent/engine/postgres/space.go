@@ -17,7 +17,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 )
 
 // cloneLayout is the primary's size and tablespaces.
@@ -120,18 +119,4 @@ func (f *follower) makeRoom(ctx context.Context, s cloneLayout) error {
 		}
 	}
 	return f.inst.Beside().NoSpaceError(lacks, instance.DiskUsage(all...))
-}
-
-// prunableDirs returns the saved directories that a clone would prune, allowing for the one it may add, and all saved
-// directories.
-func (e *Engine) prunableDirs() (doomed, all []string, err error) {
-	kept, err := e.listSavedDirs()
-	if err != nil {
-		return nil, nil, err
-	}
-	stay := e.cfg.Rejoin.KeepDiverged
-	if empty, err := fsutil.EmptyDir(e.cfg.DataDir); err == nil && !empty {
-		stay--
-	}
-	return walreport.Paths(walreport.Prunable(kept, stay)), walreport.Paths(kept), nil
 }

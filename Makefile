@@ -5,7 +5,7 @@ LINT := go tool -modfile=deploy/tools/lint/go.mod golangci-lint
 # The schemas of the last release, as `buf build --exclude-source-info -o` writes them: a clone need not have its commit.
 AGAINST   ?= proto/released.binpb.gz
 # The commits of the releases that the working tree must be able to replace.
-RELEASES  ?= a9c8f81 99bc989 a78fe27b
+RELEASES  ?= a9c8f81 99bc989 a78fe27b 70e5065e
 RUNS      ?= 5
 SEEDS     ?= 2000
 AGENTS    ?= 1000

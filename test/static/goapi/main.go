@@ -1,5 +1,7 @@
 // Command goapi fails if a Go program that compiled against the last release would no longer compile. It compares the
 // module with a stored list of that release's exported declarations, so a clone does not need the release's commit.
+// Whatever is exported must be kept forever, so it also fails on a new name outside client and proto, unless a file in
+// testdata/added gives a reason.
 //
 //	go run ./test/static/goapi               compare
 //	go run ./test/static/goapi -store DIR    replace the list with that of the release checked out in DIR
@@ -29,9 +31,6 @@ const releasedPath = "test/static/goapi/testdata/released.txt"
 // so it may gain methods. ledger.Level is the version of the log format.
 var mayChange = regexp.MustCompile(`^(interface proto/gen/\S+ServiceClient|value witnessd/ledger\.Level) `)
 
-// movedInternal renames internal packages that released signatures mention. No other module can spell their paths.
-var movedInternal = strings.NewReplacer("(internal/engines.", "(agent/internal/engines.")
-
 func main() {
 	store := flag.String("store", "", "`directory` of a release whose API replaces the stored one")
 	flag.Parse()
@@ -47,16 +46,31 @@ func run(store string) error {
 		return err
 	}
 	if store != "" {
+		if err := os.RemoveAll(addedDir); err != nil {
+			return err
+		}
 		return os.WriteFile(releasedPath, []byte(strings.Join(describeAPI(packages, nil), "\n")+"\n"), 0o644)
 	}
 	raw, err := os.ReadFile(releasedPath)
 	if err != nil {
 		return err
 	}
-	released := strings.Split(strings.TrimSpace(movedInternal.Replace(string(raw))), "\n")
+	released := strings.Split(strings.TrimSpace(string(raw)), "\n")
 	if broken := slices.DeleteFunc(findBreaks(packages, released), mayChange.MatchString); len(broken) > 0 {
 		return fmt.Errorf("these released declarations are gone or changed; keep each as an alias or wrapper in its "+
 			"package's deprecated.go:\n%s", strings.Join(broken, "\n"))
+	}
+	listed, err := readAdded(addedDir)
+	if err != nil {
+		return err
+	}
+	unlisted, unused := findAdditions(describeAPI(packages, nil), released, listed)
+	if len(unlisted) > 0 {
+		return fmt.Errorf("these names are newly exported, and every later release would have to keep them; unexport "+
+			"each, move it to an internal package, or list it with a reason in %s:\n%s", addedDir, strings.Join(unlisted, "\n"))
+	}
+	if len(unused) > 0 {
+		return fmt.Errorf("these names are not newly exported; remove them from %s:\n%s", addedDir, strings.Join(unused, "\n"))
 	}
 	fmt.Println("the exported Go API is compatible with the last release")
 	return nil

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -20,11 +21,11 @@ import (
 	"github.com/witnessd/witnessd/raftstore"
 )
 
-// BackupConfig configures a node's periodic backups.
+// BackupConfig configures a node's automatic backups.
 type BackupConfig struct {
 	Dir      string        `yaml:"dir"`      // empty: backups in the data directory
 	Interval time.Duration `yaml:"interval"` // 0: none are written
-	Keep     int           `yaml:"keep"`
+	Keep     int           `yaml:"keep"`     // counts the periodic ones
 }
 
 const (
@@ -32,6 +33,14 @@ const (
 	backupStartDelay = 10 * time.Second
 	// backupCheckInterval is how often the directory is read, and how soon a failed backup is retried.
 	backupCheckInterval = time.Minute
+	// backupPollInterval is how soon a change of the state is noticed. Polling keeps backups out of the apply path.
+	backupPollInterval = time.Second
+	// After a backup, the next waits backupDelayFactor times as long as that one took, and at least backupMinDelay. All
+	// changes in between share one backup, so a burst of them cannot keep a node busy with snapshots.
+	backupDelayFactor = 20
+	backupMinDelay    = 2 * time.Second
+	// maxChangeBackups is how many backups of kind changeBackup are kept.
+	maxChangeBackups = 5
 	// backupReserve is the free space, in bytes, that backups leave to the Raft log. A node with a full disk stops.
 	backupReserve = 64 << 20
 
@@ -39,13 +48,26 @@ const (
 	backupSuffix     = ".backup"
 )
 
+// backupKind follows the time in a file's name. Each kind is pruned separately, so that many changes cannot displace
+// the older periodic backups.
+type backupKind string
+
+const (
+	periodicBackup backupKind = ""
+	changeBackup   backupKind = "-change" // written because the restoreDigest has changed
+)
+
+// backupTimes has the times of a node's backups, oldest first.
+type backupTimes map[backupKind][]time.Time
+
 // backupState is what status and metrics show.
 type backupState struct {
 	last time.Time // of the newest file; zero: there is none
 	err  error     // of the last attempt
 }
 
-// backups writes a node's periodic backups. Every node writes its own, so that any surviving disk has some.
+// backups writes a node's backups: periodically, and whenever the last one lacks something that a restore must know.
+// Every node writes its own, so that any surviving disk has some.
 type backups struct {
 	config  BackupConfig // with Dir set
 	node    string
@@ -54,22 +76,24 @@ type backups struct {
 
 	now       func() time.Time
 	freeBytes func(dir string) uint64
-	current   func() bool // the node has a leader, and is not catching up
-	pairs     func() int  // counts clusters too
+	current   func() bool   // the node has a leader, and is not catching up
+	digest    func() uint64 // the restoreDigest of the present state
 	snapshot  func(context.Context, io.Writer) error
 
 	state    atomic.Pointer[backupState]
 	lastSize uint64
-	// lastEmpty is set if the last backup has no pairs. The first pair then triggers a backup without waiting for
-	// the interval.
-	lastEmpty bool
+	// savedDigest is that of the last backup; nil: unknown. It is unknown after a start, because the node may have
+	// stopped between a change and its backup.
+	savedDigest *uint64
 }
 
 func (n *Node) newBackups(o Options) *backups {
+	seed := maphash.MakeSeed()
 	b := &backups{
 		config: n.config.Backup, node: n.config.Node, dataDir: n.config.DataDir, log: n.log,
 		now: func() time.Time { return time.UnixMilli(o.Wall()) }, freeBytes: diskFree,
-		pairs: func() int { return n.ledger.Count() + n.ledger.CountClusters() }, snapshot: n.store.Backup,
+		digest:   func() uint64 { return restoreDigest(seed, n.ledger.All(), n.ledger.Clusters()) },
+		snapshot: n.store.Backup,
 		current: func() bool {
 			st := n.store.Status()
 			return st.Leader != "" && !st.Empty && !st.CatchingUp
@@ -88,55 +112,85 @@ func (b *backups) run(ctx context.Context) {
 		return
 	}
 	times, err := b.listBackups()
-	b.state.Store(&backupState{last: b.newestTime(times), err: err})
-	for delay := backupStartDelay; ; delay = min(backupCheckInterval, b.config.Interval) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(delay):
-			b.writeIfDue(ctx)
+	b.state.Store(&backupState{last: b.newestTime(times[periodicBackup], times[changeBackup]), err: err})
+	for delay := backupStartDelay; b.waitForCheck(ctx, delay); {
+		began := b.now()
+		err = b.writeIfDue(ctx)
+		delay = max(backupMinDelay, backupDelayFactor*b.now().Sub(began))
+		if err != nil || delay > b.checkInterval() {
+			delay = b.checkInterval()
 		}
 	}
 }
 
-// writeIfDue writes a backup if one is due. It skips a state that may be outdated or partial, which would
-// displace better backups.
-func (b *backups) writeIfDue(ctx context.Context) {
+func (b *backups) checkInterval() time.Duration { return min(backupCheckInterval, b.config.Interval) }
+
+// waitForCheck waits for the delay, and then until the last backup is outdated or the check interval is over. It returns
+// false if the context ends first.
+func (b *backups) waitForCheck(ctx context.Context, delay time.Duration) bool {
+	for waited := delay; ; waited += delay {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(delay):
+		}
+		if waited >= b.checkInterval() || b.current() && b.isOutdated() {
+			return true
+		}
+		delay = backupPollInterval
+	}
+}
+
+// isOutdated reports whether the last backup may lack something that a restore must know.
+func (b *backups) isOutdated() bool { return b.savedDigest == nil || *b.savedDigest != b.digest() }
+
+// writeIfDue writes a backup if one is due, and publishes the result. It skips a state that may be outdated or partial,
+// which would displace better backups.
+func (b *backups) writeIfDue(ctx context.Context) error {
 	times, err := b.listBackups()
-	now, last := b.now().Truncate(time.Second), b.newestTime(times)
-	due := now.Sub(last) >= b.config.Interval || b.lastEmpty && b.pairs() > 0
+	now, last := b.now().Truncate(time.Second), b.newestTime(times[periodicBackup], times[changeBackup])
+	kind, keep := periodicBackup, b.config.Keep
+	if now.Sub(b.newestTime(times[periodicBackup])) < b.config.Interval {
+		kind, keep = changeBackup, min(keep, maxChangeBackups)
+	}
+	due := kind == periodicBackup || b.isOutdated()
 	if err == nil && due && b.current() {
-		if err = b.writeBackup(ctx, now); err == nil {
-			last, err = now, b.pruneOldest(slices.DeleteFunc(times, now.Equal))
+		if err = b.writeBackup(ctx, b.filePath(kind, now)); err == nil {
+			last, err = now, b.pruneOldest(kind, slices.DeleteFunc(times[kind], now.Equal), keep-1)
 		}
 	}
 	if former := b.state.Swap(&backupState{last, err}); err != nil && former.err == nil && ctx.Err() == nil {
 		b.log.WarnContext(ctx, "backup failed; retrying", "dir", b.config.Dir, "error", err)
 	}
+	return err
 }
 
 func (b *backups) filePrefix() string { return "witnessd-" + b.node + "-" }
 
-func (b *backups) filePath(at time.Time) string {
-	return filepath.Join(b.config.Dir, b.filePrefix()+at.UTC().Format(backupTimeFormat)+backupSuffix)
+func (b *backups) filePath(kind backupKind, at time.Time) string {
+	return filepath.Join(b.config.Dir, b.filePrefix()+at.UTC().Format(backupTimeFormat)+string(kind)+backupSuffix)
 }
 
-// listBackups returns the times of this node's backups, oldest first, and removes those that a crash has left
-// unfinished. Other files in the directory are never touched.
-func (b *backups) listBackups() ([]time.Time, error) {
+// listBackups returns the times of this node's backups, and removes those that a crash has left unfinished.
+// Other files in the directory are never touched.
+func (b *backups) listBackups() (backupTimes, error) {
 	entries, err := os.ReadDir(b.config.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	var times []time.Time
+	times := backupTimes{}
 	for _, e := range entries {
 		rest, own := strings.CutPrefix(e.Name(), b.filePrefix())
 		stamp, ending, found := strings.Cut(rest, backupSuffix)
-		at, bad := time.Parse(backupTimeFormat, stamp)
+		kind := periodicBackup
+		if strings.HasSuffix(stamp, string(changeBackup)) {
+			kind = changeBackup
+		}
+		at, bad := time.Parse(backupTimeFormat, strings.TrimSuffix(stamp, string(kind)))
 		switch {
 		case !own || !found || bad != nil:
 		case ending == "":
-			times = append(times, at)
+			times[kind] = append(times[kind], at)
 		case ending == ".tmp":
 			err = errors.Join(err, os.Remove(filepath.Join(b.config.Dir, e.Name())))
 		}
@@ -145,35 +199,39 @@ func (b *backups) listBackups() ([]time.Time, error) {
 }
 
 // newestTime ignores backups from the future: a clock that was wrong once must not suspend backups.
-func (b *backups) newestTime(times []time.Time) (last time.Time) {
-	for _, at := range times {
-		if !at.After(b.now()) {
+func (b *backups) newestTime(lists ...[]time.Time) (last time.Time) {
+	for _, at := range slices.Concat(lists...) {
+		if at.After(last) && !at.After(b.now()) {
 			last = at
 		}
 	}
 	return last
 }
 
-func (b *backups) writeBackup(ctx context.Context, at time.Time) error {
+func (b *backups) writeBackup(ctx context.Context, path string) error {
 	if err := safefile.MkdirAll(b.config.Dir); err != nil {
 		return err
 	}
 	if err := b.checkSpace(b.dataDir); err != nil { // for the Raft snapshot that the backup is made of
 		return err
 	}
-	empty := b.pairs() == 0
+	digest := b.digest()
 	var content bytes.Buffer
 	if err := b.snapshot(ctx, &content); err != nil {
 		return err
 	}
+	changedMeanwhile := b.digest() != digest
 	b.lastSize = uint64(content.Len())
 	if err := b.checkSpace(b.config.Dir); err != nil {
 		return err
 	}
-	if err := raftstore.WriteFile(b.filePath(at), content.Bytes()); err != nil {
+	if err := raftstore.WriteFile(path, content.Bytes()); err != nil {
 		return err
 	}
-	b.lastEmpty = empty
+	b.savedDigest = &digest
+	if changedMeanwhile { // the snapshot may have either state
+		b.savedDigest = nil
+	}
 	return nil
 }
 
@@ -185,10 +243,10 @@ func (b *backups) checkSpace(dir string) error {
 	return nil
 }
 
-// pruneOldest removes the oldest of the earlier backups after a new one was written.
-func (b *backups) pruneOldest(earlier []time.Time) (err error) {
-	for _, at := range earlier[:max(0, len(earlier)+1-b.config.Keep)] {
-		err = errors.Join(err, os.Remove(b.filePath(at)))
+// pruneOldest removes all but the newest of the earlier backups after a new one was written.
+func (b *backups) pruneOldest(kind backupKind, earlier []time.Time, keep int) (err error) {
+	for _, at := range earlier[:max(0, len(earlier)-keep)] {
+		err = errors.Join(err, os.Remove(b.filePath(kind, at)))
 	}
 	return err
 }

@@ -82,14 +82,15 @@ fencing:
   command: []
   timeout: 30s
 
-# Periodic backups for `witnessd restore`: see docs/guides/recovery.md. Every node writes its own, readable by its user only.
-# Copy them to another machine, or they are lost with the node's disk.
+# Automatic backups for `witnessd restore`: see docs/guides/recovery.md. Every node writes its own, readable by its user
+# only: at each interval, and when pairs or their hosts change. Copy them to another machine, or they are lost with the
+# node's disk.
 backup:
   # Empty: backups in data_dir. Another directory needs ReadWritePaths= in the systemd unit.
   dir: ""
-  # 0 turns them off.
+  # 0 turns all of them off.
   interval: 1h
-  # How many are kept.
+  # How many periodic backups are kept. Up to 5 of those written for a change are kept too.
   keep: 24
 
 # Webhooks receive pair events in order and at least once, signed as standardwebhooks.com describes. The leader sends

@@ -168,8 +168,9 @@ func (s *State) notePrimaryPosition(msg PartnerMessage) {
 }
 
 // WitnessAnswered reports whether the witness has answered since the host booted. The caller must keep this across a
-// restart of the agent, but not across a reboot.
-func (s State) WitnessAnswered() bool { return s.witnessAnswered }
+// restart of the agent, but not across a reboot. The host's shutdown ends it, because the caller cannot tell a restart
+// of all processes under the same kernel (systemctl soft-reboot) from its own.
+func (s State) WitnessAnswered() bool { return s.witnessAnswered && !s.shutdown.stopped }
 
 // Answered returns the initial state for an agent whose previous start in this boot was answered by the witness.
 func (s State) Answered() State { s.witnessAnswered = true; return s }

@@ -115,3 +115,14 @@ func TestSiteDeadlines(t *testing.T) {
 		t.Errorf("the promise ends after %v, want %v", got, siteLimit)
 	}
 }
+
+// TestShutdownEndsTheWitnessAnswer covers a soft reboot, which keeps the kernel's boot ID and the run directory.
+func TestShutdownEndsTheWitnessAnswer(t *testing.T) {
+	a := solePrimary(t)
+	if a.step(hold.ShutDown{}); !a.s.WitnessAnswered() {
+		t.Error("the answer is forgotten while the database serves")
+	}
+	if a.finishOp(); a.s.WitnessAnswered() {
+		t.Errorf("the answer outlasts the shutdown; operations %v", a.dos)
+	}
+}

@@ -43,7 +43,7 @@ func (f BarredFile) Load() Barred {
 	if err != nil || json.Unmarshal(raw, &s) != nil {
 		return Barred{}
 	}
-	if s.Boot != f.boot {
+	if !sameBoot(s.Boot, f.boot) {
 		for n := range s.Departed {
 			s.Departed[n].Until = 0
 		}

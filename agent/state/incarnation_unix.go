@@ -12,10 +12,10 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. A cloned machine has
-// another boot ID. A cloned container may share the kernel, but has another state directory. [Store.Lock]
-// excludes a second agent with the same boot ID and directory.
+// Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. A clone has another
+// boot, or else another state directory. [Store.Lock] excludes a second agent with the same boot and directory.
 func (m Store) Incarnation() (string, error) {
+	m.saveBootName()
 	if m.boot == "" {
 		return rand.Text(), nil // every start counts as a reboot, which is safe
 	}

@@ -11,7 +11,7 @@ import (
 
 // MarkFile stores the write lease's expiry for the next agent process (rule R10: a timed fence left by the
 // previous process may run to its end). It need not survive a host crash, because the database process does not
-// either. It is invalid after a reboot, which resets the clock.
+// either. It is invalid in another boot, which has another clock, database process or fence.
 type MarkFile struct {
 	path string
 	boot string
@@ -31,7 +31,7 @@ func (m MarkFile) Load() hold.Mark {
 		return hold.Mark{}
 	}
 	var s storedMark
-	if json.Unmarshal(raw, &s) != nil || m.boot == "" || s.Boot != m.boot {
+	if json.Unmarshal(raw, &s) != nil || !sameBoot(s.Boot, m.boot) {
 		return hold.Mark{}
 	}
 	return hold.Mark{Epoch: s.Epoch, Until: s.Until, Endless: s.Endless}
@@ -77,7 +77,7 @@ func (m MarkFile) NoteAnswered(is bool) error { return m.setFlag(m.answeredPath(
 // hasFlag reports whether setFlag has set a flag during this boot.
 func (m MarkFile) hasFlag(path string) bool {
 	raw, err := safefile.Read(path)
-	return err == nil && m.boot != "" && string(raw) == m.boot
+	return err == nil && sameBoot(string(raw), m.boot)
 }
 
 func (m MarkFile) setFlag(path string, is bool) error {

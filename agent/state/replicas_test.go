@@ -63,3 +63,16 @@ func TestWhatSurvivesAReboot(t *testing.T) {
 		t.Errorf("departed hosts after a reboot: %v, want %v", got, departed)
 	}
 }
+
+func TestUnknownBootIsAnotherBoot(t *testing.T) {
+	store := Store{stateDir: t.TempDir(), runDir: t.TempDir()}
+	err := errors.Join(store.Mark("main").NoteAnswered(true), store.Silence("main").Write(Silence{Until: 5}),
+		store.Barred("main").Write(Barred{Departed: []Departed{{Until: 5}}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if store.Mark("main").WasAnswered() || store.Silence("main").Load().Until != 0 ||
+		store.Barred("main").Load().Departed[0].Until != 0 {
+		t.Error("state of an unknown boot counts in another unknown boot")
+	}
+}

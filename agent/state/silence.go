@@ -32,7 +32,7 @@ type storedSilence struct {
 func (f SilenceFile) Load() Silence {
 	raw, err := safefile.Read(f.path)
 	var s storedSilence
-	if err != nil || json.Unmarshal(raw, &s) != nil || f.boot == "" || s.Boot != f.boot {
+	if err != nil || json.Unmarshal(raw, &s) != nil || !sameBoot(s.Boot, f.boot) {
 		return Silence{}
 	}
 	return s.Silence

@@ -12,16 +12,21 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Store locates one agent's files for the current boot.
-type Store struct{ stateDir, runDir, boot string }
+type Store struct {
+	stateDir, runDir string
+	current          string // identifies the boot; empty: unknown
+	boot             string // its name; see nameBoot
+}
 
 // In returns the files in the given directories.
 func In(stateDir, runDir string) Store {
-	return Store{stateDir: stateDir, runDir: runDir, boot: clock.BootID()}
+	m := Store{stateDir: stateDir, runDir: runDir, current: currentBoot()}
+	m.boot = m.nameBoot()
+	return m
 }
 
 // Epoch returns an instance's epoch file.

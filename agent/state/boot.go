@@ -1,0 +1,68 @@
+package state
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// A boot lasts as long as the host's processes, its fence and the origin of its clock. Marks, flags and the incarnation
+// are valid for one boot. On a machine that is one run of the kernel. A container loses its processes or its fence at
+// every restart, although it may keep both the kernel's boot ID and its run directory; see currentBoot.
+//
+// Code that asks whether the page cache has survived needs the kernel's boot ID instead.
+
+// sameBoot reports whether a file's boot is known to be the current one.
+func sameBoot(stored, current string) bool { return current != "" && stored == current }
+
+// bootNamePath returns the file that holds the first boot of this release in the run directory, and that boot's name.
+func (m Store) bootNamePath() string { return filepath.Join(m.runDir, "boot") }
+
+// nameBoot returns the name of the current boot in files and in the incarnation.
+//
+// Agents up to 0.4.0 name every boot after the kernel's boot ID. A boot in which such an agent has run keeps that name
+// until it ends, because an upgrade would otherwise fence a serving primary and look like a copy of the host.
+func (m Store) nameBoot() string {
+	kernel := clock.BootID()
+	if m.current == "" || m.current == kernel {
+		return m.current
+	}
+	if raw, err := safefile.Read(m.bootNamePath()); err == nil {
+		if string(raw) == m.current+" "+kernel {
+			return kernel
+		}
+		return m.current
+	}
+	if m.hasFileOfThisBoot(kernel) {
+		return kernel
+	}
+	return m.current
+}
+
+// hasFileOfThisBoot reports whether a mark or flag with that name of a boot was written during the current boot.
+func (m Store) hasFileOfThisBoot(name string) bool {
+	entries, _ := os.ReadDir(m.runDir)
+	for _, entry := range entries {
+		if !strings.HasSuffix(entry.Name(), ".mark") && !strings.HasSuffix(entry.Name(), ".answered") {
+			continue
+		}
+		raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name()))
+		info, err := entry.Info()
+		if err == nil && bytes.Contains(raw, []byte(name)) && bootIsOlderThan(clock.Since(info.ModTime())) {
+			return true
+		}
+	}
+	return false
+}
+
+// saveBootName makes the result of nameBoot final, because its evidence depends on the wall clock and on files that
+// come and go. After a failure the next agent process weighs the evidence again.
+func (m Store) saveBootName() {
+	if _, err := os.Stat(m.bootNamePath()); err != nil && m.current != "" {
+		_ = safefile.Replace(m.bootNamePath(), []byte(m.current+" "+m.boot), false)
+	}
+}

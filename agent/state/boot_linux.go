@@ -1,0 +1,125 @@
+package state
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+const (
+	// initialPIDNamespace is the kernel's own PID namespace, whose inode number is fixed.
+	initialPIDNamespace = "pid:[4026531836]"
+	// clockTick is the unit of times in /proc.
+	clockTick = 10 * time.Millisecond
+)
+
+// currentBoot identifies this boot, or returns "" if it is unknown. It adds to the kernel's boot ID whatever can end
+// sooner than the kernel. On a machine that is nothing, so releases that know only the boot ID agree with the result.
+func currentBoot() string {
+	kernel := clock.BootID()
+	processes, errProcesses := identifyPIDNamespace()
+	network, errNetwork := identifyNetworkNamespace()
+	origin, errOrigin := identifyClockOrigin()
+	switch {
+	case kernel == "" || errors.Join(errProcesses, errNetwork, errOrigin) != nil:
+		return ""
+	case processes+network+origin == "":
+		return kernel
+	}
+	return hashHex(fmt.Appendf(nil, "%s/%s/%s/%s", kernel, processes, network, origin))[:32]
+}
+
+// identifyPIDNamespace returns when the namespace's first process started, because all others die with that process,
+// and the kernel reuses the inode numbers of namespaces. It returns "" on a machine, where hidepid may hide PID 1.
+func identifyPIDNamespace() (string, error) {
+	own, err := os.Readlink("/proc/self/ns/pid")
+	if own == initialPIDNamespace || errors.Is(err, fs.ErrNotExist) { // the latter: a kernel without PID namespaces
+		return "", nil
+	}
+	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
+		return "", errors.New("/proc belongs to another PID namespace")
+	}
+	started, err := readStartTime("1")
+	return started.String(), err
+}
+
+// identifyNetworkNamespace identifies the namespace that holds the kernel fence. It returns "" for that of PID 1, which
+// lasts as long as the processes.
+func identifyNetworkNamespace() (string, error) {
+	// Each namespace has its own file dev. Unlike /proc/1/ns/net, it gives the same result with any privileges.
+	own, errOwn := os.Stat("/proc/self/net/dev")
+	first, errFirst := os.Stat("/proc/1/net/dev")
+	if errOwn == nil && errFirst == nil && os.SameFile(own, first) {
+		return "", nil
+	}
+	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(socket) //nolint:errcheck // Nothing was sent.
+	cookie, err := unix.GetsockoptUint64(socket, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
+	if errors.Is(err, unix.ENOPROTOOPT) && errFirst != nil {
+		// Before Linux 5.14, hidepid leaves only the inode number, which a later namespace may reuse.
+		return os.Readlink("/proc/self/ns/net")
+	}
+	return strconv.FormatUint(cookie, 10), err
+}
+
+// identifyClockOrigin returns the offset of the boot-time clock in a time namespace, or "" if it has none.
+func identifyClockOrigin() (string, error) {
+	raw, err := os.ReadFile("/proc/self/timens_offsets")
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	_, rest, _ := strings.Cut(string(raw), "boottime")
+	line, _, _ := strings.Cut(rest, "\n")
+	if offset := strings.Join(strings.Fields(line), " "); offset != "0 0" {
+		return offset, err
+	}
+	return "", nil
+}
+
+// bootIsOlderThan reports whether a process of this PID and network namespace has been running for longer than age.
+func bootIsOlderThan(age time.Duration) bool {
+	if age < 0 {
+		return false // the wall clock has gone back, so the age proves nothing
+	}
+	own, _ := os.Readlink("/proc/self/ns/net")
+	since := clock.Boot[time.Duration]() - age
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		network, _ := os.Readlink("/proc/" + entry.Name() + "/ns/net")
+		if network != own {
+			continue
+		}
+		if started, err := readStartTime(entry.Name()); err == nil && started+clockTick < since {
+			return true
+		}
+	}
+	return false
+}
+
+// readStartTime returns when a process started, on the boot-time clock. An exec, as by systemctl daemon-reexec, does
+// not change that.
+func readStartTime(pid string) (time.Duration, error) {
+	const startTimeField = 19 // after the parenthesized name, which may itself contain spaces and parentheses
+	raw, err := os.ReadFile("/proc/" + pid + "/stat")
+	if err != nil {
+		return 0, err
+	}
+	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
+	if len(fields) <= startTimeField {
+		return 0, fmt.Errorf("process %s has no start time", pid)
+	}
+	ticks, err := strconv.ParseInt(fields[startTimeField], 10, 64)
+	return time.Duration(ticks) * clockTick, err
+}

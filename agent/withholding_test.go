@@ -152,9 +152,10 @@ func TestWithholdsAcrossRestart(t *testing.T) {
 
 func TestWithholdsNothing(t *testing.T) {
 	for name, fault := range map[string]func(p withholdingPair){
-		"mirror lost":    func(p withholdingPair) { p.isolate(); p.setSilent(false) },
-		"witness lost":   func(p withholdingPair) { p.setSilent(true) },
-		"agent restarts": func(p withholdingPair) { p.primary.stop(); time.Sleep(time.Second); p.primary.start() },
+		"mirror lost":          func(p withholdingPair) { p.isolate(); p.setSilent(false) },
+		"witness lost":         func(p withholdingPair) { p.setSilent(true) },
+		"agent restarts":       func(p withholdingPair) { p.primary.stop(); time.Sleep(time.Second); p.primary.start() },
+		"mirror's disk pauses": func(p withholdingPair) { p.changeDatabase(func(d *fakeDB) { d.st.Position.Offset += 100 }) },
 		"only replication works": func(p withholdingPair) {
 			p.changeDatabase(func(d *fakeDB) {
 				d.onObserve = func() { d.st.Mirror.Flushed = d.st.Position; d.st.Position.Offset += 1 << 20 }

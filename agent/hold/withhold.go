@@ -34,6 +34,10 @@ const (
 // primary that needs a lease and reaches neither mirror nor witness is about to be replaced, which would lose that
 // commit. So its answers are withheld, and delivered only once the mirror has the commits or the pair is exposed.
 //
+// Commits that merely stay unconfirmed withhold nothing. A mirror whose disk pauses looks the same as a stalled link,
+// and the first health check may see a commit 600 ms late. To beat a 1 s timeout, any pause of the mirror above about
+// 200 ms would have to stop every reader (docs/reference/fencing.md).
+//
 // It only reads [State], and no lease depends on it.
 type Withholder struct {
 	mirrorHeard, heard Instant // the last contact with the mirror, and with mirror or witness

@@ -50,6 +50,21 @@ func crashBeforeCheckpoint(t *testing.T, a, b *host, dropped bool) {
 	}
 }
 
+// failToStart starts a server that exits at once, and then fences it, as the agent does after every exit.
+func (h *host) failToStart() {
+	h.t.Helper()
+	r, err := h.startStandby(timeoutContext(h.t, eventTimeout), pgconf.RunSettings{})
+	check(h.t, err)
+	if err := h.awaitReady(timeoutContext(h.t, eventTimeout), r); err == nil {
+		h.t.Fatal("the server has started")
+	}
+	check(h.t, h.killServer(timeoutContext(h.t, eventTimeout), 0))
+	check(h.t, h.Fence(h.t.Context()))
+	if r.Asked.Load() {
+		h.t.Fatal("the failed start counts as a stop by the agent")
+	}
+}
+
 // TestCrashBeforeFirstCheckpoint checks that a primary killed after a DROP TABLE and before its first checkpoint
 // recovers without a clone: as a mirror, or as the primary if it is the only host left.
 func TestCrashBeforeFirstCheckpoint(t *testing.T) {
@@ -59,6 +74,7 @@ func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
 			crashBeforeCheckpoint(t, a, b, true)
+			b.failToStart()
 			if as == "primary" {
 				b.becomePrimary(a)
 				b.awaitRows("2")

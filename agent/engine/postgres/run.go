@@ -38,6 +38,14 @@ func (e *Engine) hasExited(r *postmaster.Run) bool {
 	return e.watcher.Over(r.Run, postmaster.InDataDir(r.PID, e.cfg.DataDir))
 }
 
+// expectExit marks a run as stopped by the agent, unless it has already exited by itself. The agent fences after every
+// exit, and the next start needs to know that the last one failed.
+func (e *Engine) expectExit(r *postmaster.Run) {
+	if !e.watcher.Ended(r.Run) {
+		r.Asked.Store(true)
+	}
+}
+
 // registerRun makes r the current run and watches it.
 func (e *Engine) registerRun(r *postmaster.Run) {
 	e.mu.Lock()

@@ -301,7 +301,7 @@ func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 
 // killFenced kills a server that started while Fence was scanning processes.
 func (e *Engine) killFenced(ctx context.Context, r *postmaster.Run) {
-	r.Asked.Store(true)
+	e.expectExit(r)
 	if err := e.killServer(context.WithoutCancel(ctx), 0); err != nil {
 		e.log.ErrorContext(ctx, "could not kill a server that started during a fence", slog.Any("error", err))
 	}

@@ -38,7 +38,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	}
 	defer e.turn.Fence()()
 	if r != nil {
-		r.Asked.Store(true)
+		e.expectExit(r)
 	}
 	began := clock.Now()
 	if r != nil {

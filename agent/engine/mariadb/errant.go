@@ -59,12 +59,11 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if err != nil || len(own.Transactions) == 0 && !purged {
 		return err
 	}
-	var text strings.Builder
-	if err := e.decodeBinlog(ctx, own, &text); err != nil {
+	// The replicated transactions stay in the tables, so only the errant ones need proof.
+	what, err := own.FirstWrite()
+	if err != nil {
 		return err
 	}
-	// The replicated transactions stay in the tables, so only the errant ones need proof.
-	what := binlog.FirstWrite(text.String())
 	if purged && what == "" {
 		what = "its binlog no longer shows what the transactions up to " + own.Before.String() + " changed"
 	}

@@ -51,19 +51,6 @@ func TestGTID(t *testing.T) {
 	}
 }
 
-func TestFirstWrite(t *testing.T) {
-	const frame = "/*!50530 SET @@SESSION.PSEUDO_SLAVE_MODE=1*/;\nDELIMITER /*!*/;\n# at 4\nBINLOG '\nabc\n'/*!*/;\n" +
-		"use `shop`/*!*/;\nSET TIMESTAMP=1/*!*/;\n"
-	for statement, harmless := range map[string]bool{
-		"ANALYZE TABLE t": true, "optimize table t": true, "FLUSH PRIVILEGES": true, "DROP TABLE t": false,
-		"### INSERT INTO `shop`.`t`": false, "ALTER TABLE t ADD c INT": false,
-	} {
-		if got := FirstWrite(frame + statement + "\n/*!*/;\nDELIMITER ;\n# End of log file\n"); (got == "") != harmless {
-			t.Errorf("%s: %q", statement, got)
-		}
-	}
-}
-
 // writeLog writes a log that begins with a list of earlier GTIDs, and then has the transactions.
 func writeLog(t *testing.T, before []GTID, logged ...GTID) string {
 	t.Helper()

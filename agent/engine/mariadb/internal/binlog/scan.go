@@ -6,13 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"slices"
 )
 
 // This file scans binlogs and relay logs without a running server. It decodes only GTIDs, transaction
-// boundaries and database names.
+// boundaries and database names; harmless.go decodes statements.
 
 // Types of events (enum Log_event_type).
 const (
@@ -28,6 +29,7 @@ const (
 	eventXAPrepare = 38
 	// eventCompressedQuery replaces eventQuery for longer statements if log_bin_compress is on.
 	eventCompressedQuery = 165
+	eventAnnotateRows    = 160
 )
 
 const (
@@ -121,6 +123,8 @@ func (s *logScanner) scanFiles(files []string) error {
 type logScanner struct {
 	begin func(History)
 	each  func(Transaction)
+	// event is optional. It gets each event of the open transaction, with the whole body of a query but no checksum.
+	event func(kind byte, body []byte)
 
 	open     *Transaction
 	flags    byte // of the open transaction
@@ -160,7 +164,7 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 		if kind == eventEncrypted {
 			return ErrEncrypted
 		}
-		body, err := readBody(in, kind, length)
+		body, err := s.readBody(in, kind, length)
 		if err != nil {
 			return err
 		}
@@ -168,6 +172,9 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 		at.Offset += int64(eventHeader + length)
 		if s.open != nil {
 			s.open.Size += uint64(eventHeader + length)
+		}
+		if s.open != nil && s.event != nil && kind != eventGTID {
+			s.event(kind, trimChecksum(head[:], body))
 		}
 		switch {
 		case kind == eventGTIDList:
@@ -203,12 +210,13 @@ func (s *logScanner) isLastEvent(kind byte, body []byte) bool {
 }
 
 // readBody returns the body of an event that the scanner interprets, and skips that of any other.
-func readBody(in *bufio.Reader, kind byte, length int) (body []byte, err error) {
+func (s *logScanner) readBody(in *bufio.Reader, kind byte, length int) (body []byte, err error) {
 	switch {
 	case length < 0:
 		err = io.EOF
 	case kind == eventGTID, kind == eventGTIDList, kind == eventTableMap,
-		kind == eventQuery && length <= maxCommitQuerySize:
+		kind == eventQuery && length <= maxCommitQuerySize,
+		s.event != nil && (kind == eventQuery || kind == eventCompressedQuery):
 		body = make([]byte, length)
 		_, err = io.ReadFull(in, body)
 	default:
@@ -218,6 +226,15 @@ func readBody(in *bufio.Reader, kind byte, length int) (body []byte, err error) 
 		err = io.ErrUnexpectedEOF
 	}
 	return body, err
+}
+
+// trimChecksum removes the CRC-32 that ends an event, unless binlog_checksum is NONE.
+func trimChecksum(head, body []byte) []byte {
+	end := len(body) - crc32.Size
+	if end < 0 || binary.LittleEndian.Uint32(body[end:]) != crc32.ChecksumIEEE(slices.Concat(head, body[:end])) {
+		return body
+	}
+	return body[:end]
 }
 
 func ignoreEOF(err error) error {

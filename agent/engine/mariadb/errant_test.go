@@ -1,0 +1,44 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+)
+
+// TestErrantStatements checks how the statements that a real server has logged on a mirror are judged.
+func TestErrantStatements(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("insert into shop.t values (1, 'paid')")
+	awaitSameRows(t, a, b)
+	b.mustExec("stop slave")
+	long := "/* " + strings.Repeat("x", 5000) + " */ "
+	for _, c := range []struct {
+		statements []string
+		harmless   bool
+	}{
+		{[]string{"/* editor */ analyze table shop.t", "optimize table shop.t", "flush privileges"}, true},
+		{[]string{long + "analyze table shop.t"}, true},
+		{[]string{"set global log_bin_compress = on", long + "analyze table shop.t"}, true},
+		{[]string{"set global binlog_checksum = none", "analyze table shop.t"}, true},
+		{[]string{"set binlog_format = statement, tx_isolation = serializable", "analyze delete from shop.t"}, false},
+		{[]string{"/* editor */ truncate table shop.t"}, false},
+		{[]string{long + "truncate table shop.t"}, false},
+		{[]string{"/*!40000 truncate table shop.t */"}, false},
+		{[]string{"set statement lock_wait_timeout = 5 for truncate table shop.t"}, false},
+		{[]string{"insert into shop.t values (2, 'local')"}, false},
+	} {
+		ctx := timeoutContext(t, eventTimeout)
+		b.mustExec(c.statements...)
+		err := b.discardErrant(ctx, binlog.Relay{})
+		if c.harmless && err != nil || !c.harmless && !errors.Is(err, errWritten) {
+			t.Errorf("%s: %v", binlog.ShortenStatement(strings.Join(c.statements, "; ")), err)
+		}
+		check(t, b.resetBinlog(ctx))
+	}
+}

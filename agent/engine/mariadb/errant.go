@@ -26,6 +26,13 @@ import (
 // errWritten means that a client has changed data on a mirror.
 var errWritten = errors.New("a client has written to this mirror")
 
+// stoppedByErrant reports whether an errant transaction has stopped the applier, which a promotion repairs. Without
+// one the binlog is not ahead of the applier, and the same error means that the primary has sent an old GTID.
+func (e *Engine) stoppedByErrant(at sqlconn.ReplicaStatus, found sqlconn.Row) bool {
+	logged, applied, err := sqlconn.GTIDStateIn(found)
+	return err == nil && at.ApplyCode == sqlconn.CodeOutOfOrder && (!applied.Covers(logged.End()) || e.promoting.Load())
+}
+
 // discardErrant removes errant transactions from the binlog. Replication must be stopped.
 func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	found, err := e.adminConn.QueryRow(ctx, `select @@global.server_id as id, @@global.gtid_binlog_state as history,

@@ -259,7 +259,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	case f.peer.Delay > 0:
 		keep = f.discardReceived
 	}
-	if err := keep(ctx); errors.Is(err, errInconsistent) {
+	if err := keep(ctx); errors.Is(err, errInconsistent) || errors.Is(err, binlog.ErrOutOfOrder) {
 		return f.clone(ctx, err.Error())
 	} else if err != nil {
 		return err
@@ -392,7 +392,7 @@ func (f *rejoin) keepReceived(ctx context.Context) error {
 	if err == nil {
 		return f.adminConn.ResetReplica(ctx)
 	}
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || errors.Is(err, binlog.ErrOutOfOrder) { // The primary finds what to resend by GTID too.
 		return err
 	}
 	f.log.WarnContext(ctx, "cannot apply the relay log; the primary will resend its transactions",

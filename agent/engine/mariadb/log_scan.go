@@ -4,6 +4,7 @@ package mariadb
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -108,11 +109,13 @@ func (e *Engine) scanLogs(was instance.Meta, tables binlog.History) logContents 
 }
 
 // readReceived returns the transactions in the relay log, unless it is unreadable or does not continue the tables.
+// ok is true if a promotion would recover exactly those.
 func readReceived(was instance.Meta, tables binlog.History) (received binlog.History, ok bool) {
 	files, errList := binlog.Files(was.Relay)
 	relay, err := binlog.ReadRelay(files, tables.End())
-	if errList != nil || err != nil || was.Relay == "" {
+	// After a power loss, a relay log that ends before the binlog is out of order too, but can be salvaged.
+	if errList != nil || err != nil && !errors.Is(err, binlog.ErrOutOfOrder) || was.Relay == "" {
 		return nil, false
 	}
-	return relay.History, true
+	return relay.History, err == nil
 }

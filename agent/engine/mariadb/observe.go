@@ -203,8 +203,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}
-	// A statement that was run on this mirror stops the applier too, and a promotion repairs that (discardErrant).
-	if at.HasDiverged() && at.ApplyCode != sqlconn.CodeOutOfOrder {
+	if at.HasDiverged() && !e.stoppedByErrant(at, found) {
 		state.NotPromotable = "its applier has stopped: " + at.ApplyError
 	}
 	e.observeFilters(append(sqlconn.FiltersIn(found), at.Filters...), state)

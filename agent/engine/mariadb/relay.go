@@ -37,7 +37,12 @@ func (e *Engine) readRelay(ctx context.Context) (binlog.Relay, error) {
 	if len(paths) == 0 && e.hasRelayLog() {
 		return binlog.Relay{}, fmt.Errorf("%s is empty; stop the server, and the agent will rebuild it", found["name"])
 	}
-	return binlog.ReadRelay(paths, applied)
+	l, err := binlog.ReadRelay(paths, applied)
+	if errors.Is(err, binlog.ErrOutOfOrder) && e.inst.ReadMeta().Role == "" {
+		e.log.WarnContext(ctx, "skipping transactions, because data loss was accepted", slog.Any("error", err))
+		return l, nil
+	}
+	return l, err
 }
 
 // applyRelay applies what a mirror with stopped replication threads has received. It may be repeated.

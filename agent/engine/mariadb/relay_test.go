@@ -3,8 +3,14 @@
 package mariadb
 
 import (
+	"errors"
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 )
 
 // checksum returns the result of CHECKSUM TABLE.
@@ -56,4 +62,33 @@ func TestRelayLogSpansFiles(t *testing.T) {
 	if got := b.checksum(tables); got != want {
 		t.Errorf("the promoted mirror has %s, the primary had %s", got, want)
 	}
+}
+
+// TestReplayedGTIDs checks that a mirror which has received an old GTID is cloned, and is not promoted without its rows.
+func TestReplayedGTIDs(t *testing.T) {
+	t.Parallel()
+	replay := []string{"set global gtid_strict_mode = off", "set session gtid_seq_no = 3",
+		"insert into shop.t values (1, 'replayed')", "set global gtid_strict_mode = on"}
+	t.Run("the applier stops", func(t *testing.T) {
+		t.Parallel()
+		a, b := newPair(t)
+		a.mustExec(append(replay, "insert into shop.t values (2, 'later')")...)
+		b.awaitState("cannot be promoted", func(s engine.State) bool { return !s.Promotable })
+		b.mustNeedClone(a)
+	})
+	t.Run("the applier lags", func(t *testing.T) {
+		t.Parallel()
+		a, b := newPair(t)
+		awaitSameRows(t, a, b)
+		check(t, b.openClient("").ExecAll(t.Context(), "begin", "insert into shop.t values (2, 'blocks')"))
+		a.mustExec(append([]string{"insert into shop.t values (2, 'earlier')"}, replay...)...)
+		a.crash()
+		if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, binlog.ErrOutOfOrder) {
+			t.Fatalf("the promotion: %v", err)
+		}
+		check(t, os.Remove(b.inst.Path(instance.MetaFile)))
+		if b.becomePrimary(a); len(b.missingRows([]int64{2})) > 0 {
+			t.Error("accepting the loss has dropped the transactions that are in order")
+		}
+	})
 }

@@ -50,7 +50,9 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 	if was, err = e.adminConn.ReplicaStatus(ctx); err != nil {
 		return err
 	}
-	if err := e.applyRelay(ctx); err != nil {
+	if err := e.applyRelay(ctx); errors.Is(err, binlog.ErrOutOfOrder) {
+		return fmt.Errorf("%w, so this copy needs a clone%s", err, e.acceptLossAdvice())
+	} else if err != nil {
 		return err
 	}
 	applied, err := e.adminConn.AppliedPosition(ctx)
@@ -61,14 +63,27 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 	return err
 }
 
-// stopApplier stops an applier at its last GTID. It returns errNotApplying if the statement did not run.
+// stopApplier stops an applier at its last GTID. It returns errNotApplying if the statement did not run, or if the
+// relay log may go on.
 func (e *Engine) stopApplier(ctx context.Context) error {
 	if err := e.adminConn.ExecAll(ctx, "stop slave sql_thread"); err != nil {
 		return err
 	}
 	logged, applied, err := e.adminConn.GTIDState(ctx)
-	if err != nil || !binlog.MayBeUnexecuted(applied, logged.End()) {
+	if err != nil {
 		return err
+	}
+	at, err := e.adminConn.ReplicaStatus(ctx)
+	if err != nil {
+		return err
+	}
+	for domain, g := range at.Received {
+		if g.Sequence < applied[domain].Sequence { // An old GTID came last, so the applier had only seemed to be done.
+			return errNotApplying
+		}
+	}
+	if !binlog.MayBeUnexecuted(applied, logged.End()) {
+		return nil
 	}
 	// A filter or RESET MASTER leaves the binlog behind too, so an encrypted relay log must not prevent the promotion.
 	if relay, _ := e.readRelay(ctx); !relay.Executed(applied, logged.End()).Covers(applied) {

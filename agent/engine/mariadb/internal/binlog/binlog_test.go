@@ -2,6 +2,7 @@ package binlog
 
 import (
 	"encoding/binary"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -87,6 +88,32 @@ func TestPurgedDomain(t *testing.T) {
 	}
 }
 
+// TestOutOfOrder checks that a low sequence number alone does not prove that a transaction is applied.
+func TestOutOfOrder(t *testing.T) {
+	for name, c := range map[string]struct {
+		before  []GTID
+		numbers []uint64
+		want    error
+	}{
+		"in order":                     {[]GTID{{0, 1, 8}}, []uint64{9, 10, 11}, nil},
+		"numbers were skipped":         {nil, []uint64{10, 1000}, nil},
+		"replayed after the position":  {nil, []uint64{9, 10, 4, 11}, ErrOutOfOrder},
+		"replayed among pending ones":  {nil, []uint64{11, 12, 11, 13}, ErrOutOfOrder},
+		"the last one again":           {nil, []uint64{10, 10}, ErrOutOfOrder},
+		"first after a reconnect":      {[]GTID{{0, 1, 10}}, []uint64{9, 10, 11}, ErrOutOfOrder},
+		"first after a purge":          {nil, []uint64{4, 5, 11}, ErrOutOfOrder},
+		"nothing else is left to read": {nil, []uint64{4, 5}, ErrOutOfOrder},
+	} {
+		var logged []GTID
+		for _, n := range c.numbers {
+			logged = append(logged, GTID{0, 1, n})
+		}
+		if _, err := ReadRelay([]string{writeLog(t, c.before, logged...)}, Position{0: {0, 1, 10}}); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
 // writeEvent writes a log with one short event of server 1.
 func writeEvent(t *testing.T, kind byte, body []byte) string {
 	t.Helper()
@@ -100,7 +127,8 @@ func writeEvent(t *testing.T, kind byte, body []byte) string {
 
 // TestSplitStatement checks that DDL which spans files counts as unexecuted only if the binlog ends just before it.
 func TestSplitStatement(t *testing.T) {
-	files := []string{writeEvent(t, eventGTID, []byte{0: 10, 12: flagStandalone}), writeEvent(t, eventQuery, nil)}
+	files := []string{writeEvent(t, eventGTID, []byte{0: 10, 12: flagStandalone}), writeEvent(t, eventQuery, nil),
+		writeLog(t, nil, GTID{0, 1, 11})}
 	for _, c := range []struct{ applied, logged, want uint64 }{{10, 9, 9}, {10, 10, 10}, {10, 3, 10}, {11, 10, 11}} {
 		applied := Position{0: {0, 1, c.applied}}
 		l, err := ReadRelay(files, applied)

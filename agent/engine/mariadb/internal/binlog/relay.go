@@ -1,6 +1,7 @@
 package binlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -78,9 +79,43 @@ func (l Relay) CheckSkippable(logged Position) error {
 	return nil
 }
 
-// ReadRelay finds the transactions after applied in the relay log files. It fails if there is a gap.
+// ErrOutOfOrder means that the position does not tell which transactions of a relay log are applied. That happens when a
+// binlog is replayed into the primary with its old GTIDs.
+var ErrOutOfOrder = errors.New("the primary has sent transactions with GTIDs out of order")
+
+// orderCheck proves that the transactions which ReadRelay steps over are applied. A low sequence number is proof only
+// if the numbers rise throughout the log, and lead to the applied position.
+type orderCheck struct {
+	last    Position // the highest so far, also in the lists of earlier GTIDs
+	skipped Position // the last that were stepped over
+	err     error
+}
+
+func (c *orderCheck) add(g GTID, skipped bool) {
+	if last := c.last[g.Domain]; g.Sequence <= last.Sequence && c.err == nil {
+		c.err = fmt.Errorf("%w: %v follows %v in the relay log", ErrOutOfOrder, g, last)
+	}
+	c.last.Advance(g)
+	if skipped {
+		c.skipped.Advance(g)
+	}
+}
+
+// result returns the first violation. split is as in Relay: such a GTID may be applied before its statement arrives.
+func (c *orderCheck) result(applied Position, split []GTID) error {
+	for domain, g := range c.skipped {
+		if at := applied[domain]; g.Sequence != at.Sequence && !slices.Contains(split, at) {
+			return cmp.Or(c.err, fmt.Errorf("%w: the relay log has %v, but not the applied %v", ErrOutOfOrder, g, at))
+		}
+	}
+	return c.err
+}
+
+// ReadRelay finds the transactions after applied in the relay log files. It fails if there is a gap, and otherwise with
+// ErrOutOfOrder unless all other transactions are proved to be applied.
 func ReadRelay(paths []string, applied Position) (Relay, error) {
 	l := Relay{Files: paths, History: History{}}
+	order := orderCheck{last: Position{}, skipped: Position{}}
 	var gap error
 	var starts []int
 	seen, contiguous := map[uint32]bool{}, false
@@ -90,11 +125,15 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 		if before := earlier.End(); !reached.Covers(before) {
 			gap = fmt.Errorf("the mirror has received transactions up to %v, but has only those up to %v", before, reached)
 		}
+		for _, g := range earlier.End() {
+			order.last.Advance(g)
+		}
 	}, each: func(t Transaction) {
 		reached.Advance(t.GTID)
 		l.History.add(t.GTID)
 		last, first := applied[t.Domain], !seen[t.Domain]
 		seen[t.Domain] = true
+		order.add(t.GTID, t.Sequence <= last.Sequence)
 		if t.Sequence <= last.Sequence {
 			contiguous = false
 			return
@@ -117,5 +156,5 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 		}
 		l.Runs = append(l.Runs, l.Pending[start:end])
 	}
-	return l, errors.Join(err, gap)
+	return l, cmp.Or(errors.Join(err, gap), order.result(applied, l.split))
 }

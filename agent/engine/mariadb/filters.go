@@ -176,6 +176,10 @@ func (e *Engine) settingWarnings(ctx context.Context, r *process.Run, primary bo
 			Command: "SET GLOBAL slave_exec_mode = STRICT, GLOBAL gtid_strict_mode = ON",
 		}))
 	}
+	if err := e.allowPurging(ctx, primary); err != nil {
+		list = append(list, warning.CheckFailed.With("expired binlog files may never be deleted: "+err.Error(),
+			"run SET GLOBAL "+purgeVariable+" = 0"))
+	}
 	list = append(list, replicationBlockers(found)...)
 	if !primary {
 		if found["encrypted"] == "1" {

@@ -4,6 +4,8 @@ package mariadb
 
 import (
 	"context"
+	"log/slog"
+	"strconv"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -57,4 +59,34 @@ func (e *Engine) driftWarnings(ctx context.Context) []engine.Warning {
 		Text:    "settings that the agent manages were changed at run time: " + strings.Join(changed, ", "),
 		Command: "SET " + strings.Join(restore, ", "),
 	})}
+}
+
+// purgeVariable makes MariaDB 11.4 and later keep expired binlog files unless that many replicas are connected. With
+// its default of 1, a standby or a primary without a mirror never deletes one, and its disk fills.
+const purgeVariable = "slave_connections_needed_for_purge"
+
+// allowPurging lets the server delete expired binlog files. Only a primary keeps a value that the administrator has
+// configured, because no host of the pair replicates from a standby. Setting the variable in the running server also
+// covers one that was adopted, or started by an earlier release.
+func (e *Engine) allowPurging(ctx context.Context, primary bool) error {
+	found, err := e.checkConn.QueryRow(ctx, "select @@global."+purgeVariable+" as needed")
+	if sqlconn.HasCode(err, sqlconn.CodeNoVariable) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	wanted := uint64(0)
+	if primary {
+		l, known := e.inst.KnownLayout()
+		if !known {
+			return nil // startWarnings reports the option files.
+		}
+		wanted, _ = strconv.ParseUint(l.Options[purgeVariable], 10, 32) // It is 0 unless the option is set.
+	}
+	if found["needed"] == strconv.FormatUint(wanted, 10) {
+		return nil
+	}
+	e.log.InfoContext(ctx, "setting slave_connections_needed_for_purge", slog.Uint64("value", wanted))
+	return e.checkConn.Exec(ctx, "set global "+purgeVariable+" = ?", wanted)
 }

@@ -46,10 +46,10 @@ func detectEarlyCrash(c pgwal.Control) earlyCrash {
 
 // recoverIfNeeded recovers such a primary after it has failed to start as a standby. The server must be stopped,
 // and run.conf must exist.
-func (e *Engine) recoverIfNeeded(ctx context.Context) error {
+func (e *Engine) recoverIfNeeded(ctx context.Context) (recovered bool, err error) {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
-		return err
+		return false, err
 	}
 	found := detectEarlyCrash(c)
 	switch {
@@ -61,27 +61,27 @@ func (e *Engine) recoverIfNeeded(ctx context.Context) error {
 		e.earlyCrash = earlyCrash{}
 	}
 	if !e.needsRecovery(ctx) {
-		return nil
+		return false, nil
 	}
 	if err := e.checkPagesDropped(ctx, c); err != nil {
 		e.earlyCrash = earlyCrash{}
 		e.log.ErrorContext(ctx, "the data may be corrupt; refusing single-user recovery, which would skip the failed "+
 			"check", slog.Any("error", err))
-		return ctx.Err()
+		return false, ctx.Err()
 	}
 	began := clock.Now()
 	e.log.WarnContext(ctx, "the server was killed before its first checkpoint as primary and cannot start as a "+
 		"standby; recovering it in single-user mode")
 	if err = e.recoverSingleUser(ctx); err == nil {
 		e.log.InfoContext(ctx, "recovery complete", slog.Duration("took", clock.Since(began).Round(logPrecision)))
-		return nil
+		return true, nil
 	}
 	if ctx.Err() != nil {
-		return err
+		return false, err
 	}
 	// The start as a standby fails as before, and Follow clones.
 	e.log.WarnContext(ctx, "recovery failed", slog.Any("error", err))
-	return nil
+	return false, nil
 }
 
 // needsRecovery reports whether the next start needs single-user recovery first.

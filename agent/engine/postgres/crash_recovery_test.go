@@ -94,6 +94,33 @@ func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 	}
 }
 
+// TestEarlyCrashWithOtherLogging checks that the recovery does not depend on where and how much the server logs, and
+// that the recovered server logs as configured.
+func TestEarlyCrashWithOtherLogging(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string]map[string]string{
+		"csvlog":      {"logging_collector": "on", "log_destination": "csvlog"},
+		"nowhere":     {"log_destination": ""},
+		"errors only": {"log_min_messages": "error"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newPair(t)
+			crashBeforeCheckpoint(t, a, b, true)
+			b.editConfig().Settings = settings
+			b.failToStart()
+			b.failToStart()
+			b.becomePrimary(a)
+			b.awaitRows("2")
+			for setting, want := range settings {
+				if got := b.queryValue("show " + setting); got != want {
+					t.Errorf("%s is %q, want %q", setting, got, want)
+				}
+			}
+		})
+	}
+}
+
 // TestCorruptDataCloned checks that corrupt data that fails every start is saved and replaced by a clone.
 func TestCorruptDataCloned(t *testing.T) {
 	t.Parallel()

@@ -23,58 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
-	"github.com/witnessd/witnessd/internal/clock"
 )
-
-// exitCause reads from the server log why run r exited. It waits up to late for the logging collector.
-func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Duration) *postmaster.StartFailed {
-	text, err := postmaster.ReadFrom(e.cfg.LogFile, r.LogFrom)
-	if err != nil {
-		why := fmt.Sprintf("its log cannot be read: %v", err)
-		return &postmaster.StartFailed{Cause: why, All: why}
-	}
-	if begin := strings.LastIndex(text, postmaster.StartingLine); !r.Own && begin >= 0 {
-		text = text[begin:] // The file also has the output of earlier runs.
-	}
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	cause := postmaster.CauseOf(lines)
-	// The logging collector has taken over, and may still write after the postmaster's exit.
-	for end := clock.Now().Add(late); cause == "" && strings.Contains(text, "logging collector"); {
-		if later, err := e.readCollectorLog(); err == nil {
-			lines = strings.Split(strings.TrimSpace(text+later), "\n")
-			cause = postmaster.CauseOf(lines)
-		}
-		if clock.Now().After(end) || postmaster.Pause(ctx) != nil {
-			break
-		}
-	}
-	if cause == "" {
-		cause = "its log names no cause; see " + e.cfg.LogFile
-	}
-	return &postmaster.StartFailed{Cause: cause, All: strings.Join(lines[max(0, len(lines)-6):], "; "), Lines: lines}
-}
-
-// readCollectorLog returns the logging collector's output since the last start.
-func (e *Engine) readCollectorLog() (string, error) {
-	current, err := os.ReadFile(e.inst.Path("current_logfiles"))
-	if err != nil {
-		return "", err
-	}
-	for line := range strings.Lines(string(current)) {
-		kind, name, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if kind != "stderr" {
-			continue
-		}
-		if !filepath.IsAbs(name) {
-			name = e.inst.Path(name)
-		}
-		text, err := postmaster.ReadFrom(name, 0)
-		if begin := strings.LastIndex(text, postmaster.StartingLine); begin >= 0 {
-			return text[begin:], err
-		}
-	}
-	return "", errors.New("no plain-text server log")
-}
 
 // startStandby starts the server as a standby that holds all commits, and returns once its process runs. Every start
 // goes through it; a primary is promoted afterwards.
@@ -114,7 +63,8 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	e.choosePreload(ctx)
-	if err := e.recoverIfNeeded(ctx); err != nil {
+	diagnostic, err := e.treatFailedStart(ctx)
+	if err != nil {
 		return nil, err
 	}
 	output, err := e.user.OpenLog(e.cfg.LogFile)
@@ -132,7 +82,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	if err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
-	cmd := e.serverCommand(output, raised)
+	cmd := e.serverCommand(output, slices.Concat(raised, diagnostic))
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
@@ -143,10 +93,31 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	// The database must not inherit the agent's raised CPU priority. This is best effort, and its children inherit the
 	// result.
 	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
-	r.LogFrom = began.Size()
+	r.LogFrom, r.Diagnostic = began.Size(), len(diagnostic) > 0
 	e.registerRun(r)
 	e.inst.SaveMounts()
 	return r, nil
+}
+
+// treatFailedStart repairs what made the last start fail, if it can. Otherwise it returns the settings with which the
+// next failure is logged in full.
+func (e *Engine) treatFailedStart(ctx context.Context) (diagnostic []pgconf.Setting, err error) {
+	e.mu.Lock()
+	last := e.current
+	e.mu.Unlock()
+	if last != nil && last.FailedToStart() {
+		diagnostic = e.diagnosticSettings(ctx)
+	}
+	if len(diagnostic) > 0 && !last.Diagnostic {
+		e.log.WarnContext(ctx, "the last start failed; logging more until the server is restarted",
+			slog.Any("settings", diagnostic))
+		return diagnostic, nil // No repair is chosen from an incomplete log.
+	}
+	recovered, err := e.recoverIfNeeded(ctx)
+	if recovered {
+		return nil, err
+	}
+	return diagnostic, err
 }
 
 // clearFormerServer removes the processes and lock files that would keep a new server from starting, and
@@ -242,6 +213,7 @@ func (e *Engine) awaitReady(ctx context.Context, r *postmaster.Run) error {
 	defer ticker.Stop()
 	for {
 		if e.acceptsConnections(r) {
+			r.WasReady.Store(true)
 			return e.ensureGate() // The server has written its command line meanwhile.
 		}
 		select {

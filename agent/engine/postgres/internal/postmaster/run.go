@@ -129,9 +129,18 @@ type Run struct {
 
 	Own     bool  // the postmaster is a child of this agent process
 	LogFrom int64 // offset in the server log at which this run begins
+	// Diagnostic is true if the server logs more than its configuration says, because the previous start failed.
+	Diagnostic bool
+	// WasReady is true once the server was seen to accept connections.
+	WasReady atomic.Bool
 
 	// Version caches server_version_num, or is 0. The installed binaries may be newer.
 	Version atomic.Int32
+}
+
+// FailedToStart reports whether the agent started the server, and it exited by itself before it accepted connections.
+func (r *Run) FailedToStart() bool {
+	return r.Own && !r.Alive() && !r.Asked.Load() && !r.WasReady.Load()
 }
 
 // NewRun opens a handle on a running postmaster.

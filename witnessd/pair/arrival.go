@@ -25,12 +25,11 @@ func (w *Watch) trackArrival(r *Record, e *ReportReceived, admitted bool) {
 	}
 }
 
-// arrivalDue returns when the wait for an arriving host ends; 0: it is not arriving. Admission may take one lease for
-// the host's former incarnation, and one for a partner that has just started.
-func (w *Watch) arrivalDue(r *Record, h HostID) Instant {
-	since := w.hostState(r, h).arrival.since
-	if since == 0 {
+// timeLeft returns how much longer the host is awaited; 0: it is not. Admission may take one lease for the host's
+// former incarnation, and one for a partner that has just started.
+func (a *arrival) timeLeft(longestLease, reportInterval time.Duration, now Instant) time.Duration {
+	if a.since == 0 {
 		return 0
 	}
-	return since.Add(2*w.longestKnownLease(r) + w.InitialInterval + firstCheckTimeout)
+	return max(0, a.since.Add(2*longestLease+reportInterval+firstCheckTimeout).Sub(now))
 }

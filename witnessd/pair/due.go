@@ -1,9 +1,6 @@
 package pair
 
-import (
-	"math"
-	"time"
-)
+import "math"
 
 // Never is later than every other instant.
 const Never = Instant(math.MaxInt64)
@@ -22,17 +19,18 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.agreedSince.Add(r.LongestLease),
 		w.trialSince.Add(trialTimeout), w.override.nextCheck,
 		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepDeadline(r), w.drillDeadline(r), w.earliestFailback(r),
-		adoptionDue(r, w), w.downDue(r), w.idleSince.Add(r.Policy.Lease),
+		w.downDue(r), w.idleSince.Add(r.Policy.Lease),
 		w.unservedSince(r).Add(r.Policy.RTO), w.rtoDeadline(r), w.risks[0].nextDeadline(), w.risks[1].nextDeadline(),
 	}
 	for i := range w.replicas {
 		s := &w.replicas[i].seen
 		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy), w.SpareDue(r))
 	}
-	if r.Stage != StageReady {
-		deadlines = append(deadlines, allReportsDue(r, w))
-		for _, m := range r.Hosts() {
-			deadlines = append(deadlines, w.arrivalDue(&r, m.Host))
+	if awaitsAdoption(r, w) {
+		for _, e := range takeRollCall(r, w, now).hosts {
+			if e.timeLeft > 0 {
+				deadlines = append(deadlines, now.Add(e.timeLeft))
+			}
 		}
 	}
 	if r.Procedure != nil {
@@ -57,27 +55,4 @@ func (w *Watch) stepDeadline(r Record) Instant {
 		return 0
 	}
 	return w.step.Since.Add(r.Procedure.Timeout)
-}
-
-// adoptionDue returns when a restored pair has waited for the longest lease.
-func adoptionDue(r Record, w Watch) Instant { return w.Since.Add(w.longestKnownLease(&r)) }
-
-// longestKnownLease returns the longest lease known to the record or to any agent.
-func (w *Watch) longestKnownLease(r *Record) time.Duration {
-	longest := r.LongestLease
-	for i := range w.hostCount() {
-		s := w.reportAt(i)
-		longest = max(longest, s.Report.LongestLease)
-	}
-	return longest
-}
-
-// allReportsDue returns when each running host of a restored pair has reported, also one that rule R17 must first
-// admit. Until then a host may still turn out to have a later epoch or newer data.
-func allReportsDue(r Record, w Watch) Instant {
-	due := adoptionDue(r, w).Add(w.InitialInterval + r.LongestLease)
-	for _, m := range r.Hosts() {
-		due = later(due, w.arrivalDue(&r, m.Host))
-	}
-	return due
 }

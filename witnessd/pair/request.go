@@ -97,15 +97,7 @@ func (w *Watch) trackRequest(r *Record, req AdminRequest) {
 	case PromoteReplicaRequest:
 		w.targetNamed = !req.RequireBest
 	case WaiveEpochFileRequest:
-		if r.hasHost(req.Host) {
-			*w.hostState(r, req.Host).waived = true
-		} else if req.Host == newestFile(w).EpochMirror {
-			w.waivedMirror = req.Host
-		}
-		if f := w.unlisted.find(req.Host); f.epoch > 0 {
-			f.waived = true
-			w.unlisted = w.unlisted.with(f)
-		}
+		w.trackWaiver(r, req.Host)
 	}
 }
 

@@ -329,8 +329,8 @@ func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
 	if w.Pending.Active {
 		return w, nil
 	}
-	if rep := overrideOf(r, &w); rep != nil && r.Stage != StageRemoved {
-		return decideOverride(r, w, *rep, now)
+	if overrideOf(r, &w) != nil && r.Stage != StageRemoved {
+		return decideRecovery(r, w, now)
 	}
 	w.override = overrideWatch{} // a reverted host may break glass again, with the same epoch
 	if why := agentAhead(r, w); why != "" {
@@ -345,10 +345,7 @@ func decideNext(r Record, w Watch, now Instant) (Watch, []Action) {
 			if m, ok := unannouncedReplica(r, &w); ok {
 				return propose(r, w, Announce{Member: m}, 0, nil)
 			}
-			if a, v := planAdoption(r, w, now); v.OK() {
-				return propose(r, w, a, 0, nil)
-			}
-			return w, nil
+			return decideRecovery(r, w, now)
 		}
 		if mayForm(r, w, now) {
 			return propose(r, w, Begin{}, 0, nil)

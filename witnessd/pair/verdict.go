@@ -229,8 +229,7 @@ func Explain(r Record, w Watch, now Instant) []Verdict {
 	switch r.Stage {
 	case StageForming, StageRestored:
 		if awaitsAdoption(r, w) {
-			_, v := planAdoption(r, w, now)
-			return []Verdict{v}
+			return []Verdict{recoveryVerdict(r, w, now)}
 		}
 		return []Verdict{FormVerdict(r, w, now)}
 	case StageReady:
@@ -240,6 +239,9 @@ func Explain(r Record, w Watch, now Instant) []Verdict {
 		}
 		if r.Policy.SiteLimit > 0 {
 			list = append(list, SiteVerdict(r, w, now))
+		}
+		if overrideOf(r, &w) != nil {
+			list = append(list, recoveryVerdict(r, w, now))
 		}
 		return list
 	default:

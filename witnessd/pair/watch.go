@@ -120,9 +120,7 @@ type Watch struct {
 	trial      Revision
 	trialSince Instant
 	waived     [2]bool // an operator has waived this host's epoch file (R15)
-	// waivedMirror is a mirror that the restored record lacks, and that an operator has given up.
-	waivedMirror HostID
-	unlisted     unlistedFiles
+	unlisted   unlistedFiles
 	// hooks is nil until a hook is reported. It is never changed in place.
 	hooks *hookProgress
 

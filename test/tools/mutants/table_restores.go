@@ -1,5 +1,11 @@
 package main
 
+const (
+	rollCallFile = "witnessd/pair/rollcall.go"
+	recoveryFile = "witnessd/pair/recovery.go"
+	unlistedFile = "witnessd/pair/unlisted.go"
+)
+
 // restoreMutants returns bugs in a witness that was restored from a backup (R15).
 func restoreMutants() []mutant {
 	return []mutant{
@@ -10,18 +16,14 @@ func restoreMutants() []mutant {
 `, ""),
 			[]command{scenario("TestRestoredWitness")}},
 		{"restored-does-not-wait", "R15", "Both agents have reported, so nothing else can arrive.",
-			oneEdit(formFile,
-				"q.require(waited >= longest,", "q.require(waited >= 0,"),
+			oneEdit(rollCallFile, "wait := max(longest, w.InitialInterval)", "wait := w.InitialInterval"),
 			[]command{scenario("TestRestoredWitness")}},
 		{"restored-without-a-file", "R15", "The host that responds is the only one running.",
-			oneEdit(formFile,
-				"q.require(s.Heard && s.Report.FileKnown || waived,",
-				"q.require(s.Heard && s.Report.FileKnown || w.lastKnown(r, r.PeerOf(m.Host)).Heard || waived,"),
+			oneEdit(recoveryFile,
+				"ok := e.report.FileKnown ||", "ok := e.report.FileKnown || roll.find(r.PeerOf(e.host)).standing == heard ||"),
 			[]command{scenario("TestRestoredWitness")}},
 		{"adopted-in-the-same-epoch", "R15", "The primary and its epoch are unchanged.",
-			oneEdit(formFile,
-				"a := Adopt{Epoch: epoch + gap + 1,",
-				"a := Adopt{Epoch: max(epoch+gap, r.Epoch+1),"),
+			oneEdit(recoveryFile, "a := Adopt{Epoch: epoch + 1,", "a := Adopt{Epoch: max(epoch, r.Epoch+1),"),
 			[]command{sim()}},
 		{"adopted-as-leased", "R15", "The pair was leased at the time of the backup, so it still is.",
 			oneEdit(applyFile,
@@ -38,11 +40,10 @@ func restoreMutants() []mutant {
 				"if s.Report.Epoch > r.Epoch+1<<40 {"),
 			[]command{scenario("TestRestoredWitness")}},
 		{"replaced-mirror-not-awaited", "R25", "Without replicas, the backup names every host that can be the primary.",
-			oneEdit(formFile,
-				"ok := fresh && (primary.Serving && !primary.Override || primary.HearsPartner) || waived", "ok := true"),
+			oneEdit(unlistedFile, "notReplaced || mirror.standing == waived", "notReplaced || true"),
 			[]command{scenario("TestRestoredBeforeReplacement")}},
 		{"later-unlisted-epoch-ignored", "R25", "The hosts in the backup know of every later epoch.",
-			oneEdit("witnessd/pair/verdict_form.go", "u.epoch > epoch && !r.hasHost(u.host)", "false"),
+			oneEdit(unlistedFile, "e.file.epoch <= known", "true"),
 			[]command{scenario("TestOnlyUnlistedHostKnows")}},
 		{"superseded-break-glass-adopted", "R15 R18", "A break glass that the record lacks is the latest event.",
 			oneEdit("witnessd/pair/override.go", "max(newestFile(w).Epoch, w.unlisted.latestEpoch()) > best.Epoch {", "false {"),
@@ -54,17 +55,16 @@ func restoreMutants() []mutant {
 			oneEdit("witnessd/pair/override.go", "&& rep.Engine.Primary", "&& !rep.Engine.Stopped"),
 			[]command{scenario("TestBreakGlassAndStartingPrimary")}},
 		{"break-glass-proves-no-takeover", "R18 R25", "A primary that accepts writes was not replaced.",
-			oneEdit(formFile, "primary.Serving && !primary.Override", "primary.Serving"),
+			oneEdit(unlistedFile, "primary.Serving && !primary.Override", "primary.Serving"),
 			[]command{scenario("TestRestoredBeforeReplacementAndBreakGlass")}},
 		{"arriving-host-not-awaited", "R15 R27", "A waived host that has shown no data has none.",
-			oneEdit(formFile, "now < w.arrivalDue(&r, m.Host)", "false"),
+			oneEdit(rollCallFile, "*h.waived || c.breakGlass != nil", "c.breakGlass != nil"),
 			[]command{scenario("TestWaivedHostArrivesLate")}},
 		{"waived-copy-not-marked", "R27", "A host without an epoch file cannot have been the last primary.",
 			oneEdit("witnessd/pair/mark.go", ".Merge(w.markUnknownBranch(r, b))", ""),
 			[]command{scenario("TestRevertedPrimary")}},
 		{"no-epoch-gap-for-waived-host", "R15", "An operator declared the host lost, so it will not return.",
-			oneEdit(formFile, `			gap = waivedEpochGap
-`, ""),
+			oneEdit(recoveryFile, "e.listed && !e.report.FileKnown || ", ""),
 			[]command{scenario("TestRestoredWitness")}},
 	}
 }

@@ -125,8 +125,8 @@ func (b *backups) run(ctx context.Context) {
 
 func (b *backups) checkInterval() time.Duration { return min(backupCheckInterval, b.config.Interval) }
 
-// waitForCheck waits for the delay, and then until the last backup is outdated or the check interval is over. It returns
-// false if the context ends first.
+// waitForCheck waits for the delay, and then until the last backup is outdated or the check interval is over. It
+// returns false if the context ends first.
 func (b *backups) waitForCheck(ctx context.Context, delay time.Duration) bool {
 	for waited := delay; ; waited += delay {
 		select {

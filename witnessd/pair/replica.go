@@ -91,8 +91,9 @@ func announceReplica(r Record, w Watch, rep *Report) (Watch, []Action) {
 	p := &w.lastKnown(r, r.Primary).Report
 	m, changed := changedMember(r, *rep)
 	busy := r.Procedure != nil && !r.InMaintenance() // an upgrade learns from this that the replica was cloned
-	if !changed || w.Pending.Active || busy || p.Request == RequestExpose || agentAhead(r, w) != "" ||
-		known.ServiceAddress == "" && r.Stage == StageReady && p.Revision != r.Revision {
+	mustYield := w.Pending.Active || busy || p.Request == RequestExpose
+	awaitsPrimary := known.ServiceAddress == "" && r.Stage == StageReady && p.Revision != r.Revision
+	if !changed || mustYield || awaitsPrimary || agentAhead(r, w) != "" {
 		return w, nil
 	}
 	return propose(r, w, Announce{Member: m}, 0, nil)
@@ -161,8 +162,10 @@ func (req AddReplicaRequest) joinedAfterBackup(r *Record, w *Watch) bool {
 		return f.instance == req.Replica.Instance
 	}
 	primary, _ := r.Member(r.Primary)
-	return newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror) ||
-		own != nil && own.Epoch > r.Epoch && own.Engine.SystemID != "" && own.Engine.SystemID == primary.SystemID
+	namedByNewest := newest.Epoch > r.Epoch && (h == newest.EpochPrimary || h == newest.EpochMirror)
+	hasLaterCopy := own != nil && own.Epoch > r.Epoch && own.Engine.SystemID != "" &&
+		own.Engine.SystemID == primary.SystemID
+	return namedByNewest || hasLaterCopy
 }
 
 // checkMembersSupport requires that both members could feed that many replicas. An older agent would drop their

@@ -151,8 +151,9 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 	if b, ok := requestedSiteCommand(&r, &rep); ok {
 		return b, true
 	}
-	if rep.Request == RequestNone || r.Stage != StageReady || rep.Host != r.Primary ||
-		rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r) {
+	fromPrimary := r.Stage == StageReady && rep.Host == r.Primary
+	outdated := rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r)
+	if rep.Request == RequestNone || !fromPrimary || outdated {
 		return nil, false
 	}
 	if rep.Request == RequestExpose {

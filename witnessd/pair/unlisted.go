@@ -70,8 +70,9 @@ func unlistedHost(r Record, w *Watch) (Replica, bool) {
 // was restored. Until a member reports, that host may have the only copy, so it must not be told that it was removed,
 // which stops its database. Nor is it added: any host could join any pair on its own word (rule R25).
 func MayBeForgotten(r *Record, w *Watch, rep *Report) bool {
-	return r.Stage != StageRemoved && rep.EpochHosts != nil && rep.Revision.Generation() < r.Revision.Generation() &&
-		!w.Seen[0].Heard && !w.Seen[1].Heard
+	fromFormerWitness := rep.EpochHosts != nil && rep.Revision.Generation() < r.Revision.Generation()
+	memberHasReported := w.Seen[0].Heard || w.Seen[1].Heard
+	return r.Stage != StageRemoved && fromFormerWitness && !memberHasReported
 }
 
 // unannouncedReplica returns the addresses of a host that unlistedHost has added. After the adoption they would wait

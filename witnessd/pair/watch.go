@@ -36,9 +36,10 @@ func (s *LastReport) trackHeld(previous *LastReport, p *Policy) {
 		return
 	}
 	s.heldFrom = s.Report.Engine.Position
-	if was := &previous.Report; was.Engine.Commits == "held" && was.Epoch == s.Report.Epoch &&
-		was.Engine.Run == s.Report.Engine.Run && was.Start == s.Report.Start &&
-		was.Sequence+1 == s.Report.Sequence && s.At <= previous.freshUntil(p) {
+	was, is := &previous.Report, &s.Report
+	sameRun := was.Epoch == is.Epoch && was.Engine.Run == is.Engine.Run
+	noGap := was.Start == is.Start && was.Sequence+1 == is.Sequence && s.At <= previous.freshUntil(p)
+	if was.Engine.Commits == "held" && sameRun && noGap {
 		s.heldFrom = previous.heldFrom
 	}
 }

@@ -367,7 +367,7 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 		return fmt.Sprintf("this host has transactions up to %v, which %s does not have", logged, f.peer.Host), nil
 	case !f.up.history.HasAll(applied):
 		return fmt.Sprintf("this host has applied transactions up to %v, which %s does not have", applied, f.peer.Host), nil
-	case was.Role == instance.WasMirror && was.Filtered == "" && binlog.SkippedLast(applied, logged):
+	case was.Role == instance.WasMirror && was.Filtered == "" && binlog.MayBeUnexecuted(applied, logged):
 		return fmt.Sprintf("a statement may have been skipped: the position is %v, but the binlog ends at %v", applied,
 			logged), nil
 	}

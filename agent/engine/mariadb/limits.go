@@ -45,7 +45,9 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 	if was := e.inst.ReadMeta(); was.LimitsRun == run {
 		undo = was.Limits // They are still lifted.
 	}
-	if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.Limits, n.LimitsRun = undo, run }); err != nil {
+	if err := e.inst.UpdateMeta(func(n *instance.Meta) {
+		n.Limits, n.LimitsRun, n.Serial = undo, run, true
+	}); err != nil {
 		e.log.WarnContext(ctx, "could not record the limits lifted for the replay", slog.Any("error", err))
 	}
 	restore = func() {

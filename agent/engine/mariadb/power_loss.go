@@ -222,8 +222,12 @@ func (f *rejoin) resetLogs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	relay, _ := f.readRelay(ctx) // Gaps and torn files are expected here, and the primary resends their transactions.
-	if err := relay.CheckExecuted(applied, logged.End()); err != nil {
+	settings, err := f.adminConn.RelaySettings(ctx)
+	if err != nil {
+		return err
+	}
+	relay, _ := f.readRelay(ctx) // Torn files are expected here. What cannot be read proves nothing below.
+	if err := relay.CheckExecuted(applied, logged.End(), !settings.Parallel || f.inst.ReadMeta().Serial); err != nil {
 		return fmt.Errorf("%w: %w", errInconsistent, err)
 	}
 	if err := f.permitRelayReset(ctx); err != nil {

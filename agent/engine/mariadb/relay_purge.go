@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -54,9 +55,6 @@ func purgeRisk(s sqlconn.RelaySettings, source, applied binlog.Position) string 
 // chooseApplyMode turns parallel apply off if it would put acknowledged commits at risk. Replication must be stopped.
 func (f *rejoin) chooseApplyMode(ctx context.Context) error {
 	f.keptRelay.resetDue.Store(false)
-	if f.peer.Async {
-		return nil
-	}
 	settings, err := f.adminConn.RelaySettings(ctx)
 	if err != nil {
 		return err
@@ -66,8 +64,10 @@ func (f *rejoin) chooseApplyMode(ctx context.Context) error {
 		return err
 	}
 	why := purgeRisk(settings, f.up.position, applied)
-	if why == "" {
-		return nil
+	turnOff := why != "" && !f.peer.Async
+	err = f.inst.UpdateMeta(func(n *instance.Meta) { n.Serial = turnOff || !settings.Parallel })
+	if err != nil || !turnOff {
+		return err
 	}
 	f.log.WarnContext(ctx, "turning parallel apply off, because it could purge unapplied transactions",
 		slog.String("reason", why))

@@ -79,6 +79,13 @@ func TestSplitDDL(t *testing.T) {
 			a.mustRelease()
 			b.becomeMirror(a)
 		},
+		"power loss without a relay log": func(a, b *host) {
+			killApplier(b)
+			b.mustExec("stop slave", "reset slave all", "flush local engine logs")
+			b.losePower()
+			a.mustRelease()
+			b.becomeMirror(a)
+		},
 		"the relay log is gone": func(a, b *host) {
 			killApplier(b)
 			b.mustExec("stop slave", "reset slave all")

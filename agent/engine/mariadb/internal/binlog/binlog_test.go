@@ -145,8 +145,30 @@ func TestLoneGTIDEvent(t *testing.T) {
 	if got := l.Executed(applied, nil); err != nil || len(got) != 0 {
 		t.Errorf("executed %v: %v", got, err)
 	}
-	if l.CheckExecuted(applied, nil) == nil || l.CheckExecuted(applied, applied) != nil {
+	if l.CheckExecuted(applied, nil, false) == nil || l.CheckExecuted(applied, applied, true) != nil {
 		t.Error("the check does not depend on the binlog")
+	}
+}
+
+// TestExecutedAfterPowerLoss checks what proves a serial applier's last transaction if the binlog lacks it.
+func TestExecutedAfterPowerLoss(t *testing.T) {
+	applied, logged := Position{0: {0, 1, 10}}, Position{0: {0, 1, 5}}
+	for name, c := range map[string]struct {
+		file   string
+		proved bool
+	}{
+		"it is in the relay log": {writeLog(t, nil, GTID{0, 1, 10}), true},
+		"the end is lost":        {writeLog(t, nil, GTID{0, 1, 7}), true},
+		"the start is purged":    {writeLog(t, nil, GTID{0, 1, 11}), false},
+		"encrypted":              {writeEvent(t, eventEncrypted, nil), false},
+	} {
+		l, _ := ReadRelay([]string{c.file}, applied)
+		if err := l.CheckExecuted(applied, logged, true); (err == nil) != c.proved {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := l.CheckExecuted(applied, logged, false); err != nil {
+			t.Errorf("%s, with parallel apply: %v", name, err)
+		}
 	}
 }
 

@@ -17,7 +17,8 @@ type Relay struct {
 	// an applied transaction of another domain, or a fragment.
 	Runs [][]Transaction
 
-	split []GTID // of the standalone statements, complete or not, whose GTID event ends a file
+	split   []GTID   // of the standalone statements, complete or not, whose GTID event ends a file
+	skipped Position // the last transactions in the files that are not pending
 }
 
 // Executed returns applied without the statements that only seem to be applied. If the log rotates between the GTID
@@ -42,23 +43,15 @@ func MayBeUnexecuted(applied, logged Position) bool {
 	return !all.Executed(applied, logged).Covers(applied)
 }
 
-// SkippedLast is MayBeUnexecuted for when no relay log can confirm it. It ignores the domains that the binlog lacks,
-// because they may have been idle since before the binlog began.
-func SkippedLast(applied, logged Position) bool {
-	for domain, g := range logged {
-		if applied[domain].Sequence == g.Sequence+1 {
-			return true
-		}
-	}
-	return false
-}
-
-// CheckExecuted replaces Executed if the binlog may have lost its end. It fails unless the binlog proves that such a
-// statement has run.
-func (l Relay) CheckExecuted(applied, logged Position) error {
-	for _, g := range l.split {
-		if applied[g.Domain] == g && logged[g.Domain].Sequence < g.Sequence {
-			return fmt.Errorf("statement %v is recorded as applied, but may not have run", g)
+// CheckExecuted replaces Executed if the logs may have lost their ends. After a serial applier, the last
+// transaction of each domain needs proof: the binlog has it, or the relay log reaches back to it and shows no
+// split. A lost end cannot hide a split, because the server syncs each file that it closes.
+func (l Relay) CheckExecuted(applied, logged Position, serial bool) error {
+	for domain, g := range applied {
+		_, reachesBack := l.skipped[domain]
+		maySplit := slices.Contains(l.split, g) || serial && !reachesBack
+		if maySplit && logged[domain].Sequence < g.Sequence {
+			return fmt.Errorf("transaction %v is recorded as applied, but may not have run", g)
 		}
 	}
 	return nil
@@ -148,7 +141,7 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 		l.Pending, contiguous = append(l.Pending, t), true
 	}}
 	err := s.scanFiles(paths)
-	l.split = s.split
+	l.split, l.skipped = s.split, order.skipped
 	for i, start := range starts {
 		end := len(l.Pending)
 		if i+1 < len(starts) {

@@ -69,6 +69,8 @@ type Meta struct {
 	// Limits are the assignments, one per line, that undo liftLimits in the run LimitsRun.
 	Limits    string `json:"limits,omitempty"`
 	LimitsRun string `json:"limits_run,omitempty"`
+	// Serial is true if the applier last ran without parallel workers, which a restart may not show.
+	Serial bool `json:"serial,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.

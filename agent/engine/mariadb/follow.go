@@ -59,6 +59,8 @@ type rejoin struct {
 	saved summary
 	// retrying is true if the applier restarts at a transaction on which it has failed before.
 	retrying bool
+	// differing describes the databases that differed from the primary's after a power loss, before catching up.
+	differing map[string]string
 	// reclone is true if an operator has asked for a clone.
 	reclone bool
 
@@ -430,9 +432,11 @@ const (
 )
 
 // awaitCatchUp waits until the mirror has received everything up to the primary's last queried position. If the applier
-// has failed before or has never run, it also waits until that is applied, except on a delayed replica.
+// has failed before or has never run, or databases differ, it also waits until that is applied, except on a delayed
+// replica.
 func (f *rejoin) awaitCatchUp(ctx context.Context) error {
-	proven := f.peer.Delay > 0 || !f.retrying && !f.inst.ReadMeta().Fresh
+	mustApply := f.retrying || f.inst.ReadMeta().Fresh || len(f.differing) > 0
+	proven := f.peer.Delay > 0 || !mustApply
 	deadline, before := clock.Now().Add(replicaConnectTimeout), int64(0)
 	for {
 		at, err := f.adminConn.ReplicaStatus(ctx)
@@ -454,6 +458,11 @@ func (f *rejoin) awaitCatchUp(ctx context.Context) error {
 		case !at.Applying:
 			return fmt.Errorf("%w: %s", errNotApplying, at.ApplyError)
 		case proven && at.Receiving && at.Received.Covers(f.up.position):
+			if err := f.checkDatabases(ctx); errors.Is(err, errInconsistent) {
+				return f.clone(ctx, err.Error())
+			} else if err != nil {
+				return err
+			}
 			return f.recordCaughtUp(ctx)
 		case !at.Receiving && clock.Now().After(deadline):
 			return fmt.Errorf("the mirror cannot replicate from the primary at %s: %s", f.peer.Address, at.LastError)

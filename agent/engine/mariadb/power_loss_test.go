@@ -11,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
 // losePower kills the server, empties files in its data directory, and makes the next start one after a reboot.
@@ -130,4 +131,38 @@ func TestUnsyncedFiles(t *testing.T) {
 	b.becomeMirror(a)
 	rebootUnseen("another")
 	needsClone("shop/old.MYD")
+}
+
+// TestLostDatabase: after a power loss, a mirror is cloned if catching up does not give it the primary's databases.
+func TestLostDatabase(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		undone    string // what the power loss does to the mirror
+		wantClone bool
+	}{
+		"CREATE DATABASE is lost": {"drop database tenant", true},
+		"DROP DATABASE is lost":   {"create database dropped", true},
+		"the mirror only lags":    {"do 0", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newPair(t)
+			a.mustExec("create database tenant", "create database leaving", "insert into shop.t values (1, 'before')")
+			awaitSameRows(t, a, b)
+			b.mustExec("set sql_log_bin = 0", c.undone, "flush local engine logs")
+			b.losePower()
+			a.mustRelease()
+			a.mustExec("create database later", "drop database leaving")
+			check(t, mariadbtest.OwnDir(b.inst.Path("certificates")))
+			check(t, mariadbtest.OwnDir(a.inst.Path("lost+found")))
+			if steps := b.becomeMirror(a); strings.Contains(steps, "clone") != c.wantClone {
+				t.Errorf("rejoined by %q", steps)
+			}
+			const list = `select group_concat(schema_name order by 1) from information_schema.schemata
+				where schema_name in ('tenant', 'dropped', 'later', 'leaving')`
+			if got := b.queryValue(list); got != "later,tenant" || !b.mustObserve().Following {
+				t.Errorf("the mirror has the databases %s: %+v", got, b.mustObserve())
+			}
+		})
+	}
 }

@@ -47,11 +47,12 @@ func (s *Session) HasTables(ctx context.Context) (bool, error) {
 	return found["n"] == "1", err
 }
 
-// DatabaseDefaults returns the collation and comment of each user database that the session can see.
+// DatabaseDefaults returns the collation and comment of each user database that the session can see. It omits
+// the directories that the server lists although it could not have created them, such as lost+found.
 func (s *Session) DatabaseDefaults(ctx context.Context) (map[string]string, error) {
 	rows, err := s.Query(ctx, `select schema_name as name,
 		trim(concat(default_collation_name, ' ', schema_comment)) as value
-		from information_schema.schemata where schema_name not in `+systemSchemas)
+		from information_schema.schemata where schema_name not like '#mysql50#%' and schema_name not in `+systemSchemas)
 	if err != nil {
 		return nil, fmt.Errorf("list the databases: %w", err)
 	}

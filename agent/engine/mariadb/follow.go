@@ -229,7 +229,7 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 	if err := f.permitTruncation(ctx); err != nil {
 		return nil, err
 	}
-	// Truncation may also remove acknowledged commits, which the peer has.
+	f.copyBinlogEnd(ctx) // Truncation may also remove acknowledged commits, which the peer has.
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Behind, n.Tail = true, cmp.Or(n.Tail, f.tail.Directory)
 	}); err != nil {
@@ -483,6 +483,7 @@ func (f *rejoin) recordCaughtUp(ctx context.Context) error {
 		return err
 	}
 	f.cloneHistory().Forget()
+	f.removeTruncated(ctx)
 	return f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
 		n.CanceledWaits, n.Stuck, n.Logged = 0, false, ""

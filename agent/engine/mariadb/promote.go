@@ -222,7 +222,11 @@ func (e *Engine) applyReceived(ctx context.Context, p *promotion) error {
 	if err := e.finishReplication(ctx); err != nil {
 		return err
 	}
-	return e.checkMark(ctx, p.run)
+	if err := e.checkMark(ctx, p.run); err != nil {
+		return err
+	}
+	e.saveTruncated(ctx)
+	return nil
 }
 
 func (e *Engine) checkTermSettings(ctx context.Context, _ *promotion) error {

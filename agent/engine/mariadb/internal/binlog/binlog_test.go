@@ -195,6 +195,21 @@ func TestMissingSkipsSharedFiles(t *testing.T) {
 	}
 }
 
+func TestFindLast(t *testing.T) {
+	files := []string{writeLog(t, nil, GTID{0, 1, 1}), writeLog(t, nil, GTID{0, 1, 2}, GTID{0, 1, 3}),
+		writeLog(t, nil, GTID{0, 1, 4}, GTID{0, 1, 5})}
+	for count, want := range map[int][]uint64{2: {4}, 3: {3, 4}, 9: {2, 3, 4}} {
+		m, err := FindLast(files, count, History{{0, 1}: 4})
+		var got []uint64
+		for _, found := range m.Transactions {
+			got = append(got, found.Sequence)
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("among the last %d: got %v, %v, want %v", count, got, err, want)
+		}
+	}
+}
+
 // TestStartOfMissing: domain 0 is shared, 7 is shared up to its second transaction, and 8 has an errant one.
 func TestStartOfMissing(t *testing.T) {
 	file := writeLog(t, nil, GTID{8, 1, 1}, GTID{8, 2, 2}, GTID{7, 1, 1}, GTID{7, 1, 2}, GTID{0, 1, 1}, GTID{8, 1, 3})

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"slices"
 )
 
 // FindReceived finds the transactions in a relay log that other lacks.
@@ -21,8 +22,23 @@ func FindReceived(files []string, other History) (Missing, error) {
 	return m, err
 }
 
-// Extract writes the result of FindReceived as one binlog file. mariadb-binlog cannot read the relay log itself: it
-// drops the rows of a transaction that spans two files.
+// FindLast finds the transactions that other has among the last count of a binlog. It reads at most the last two files,
+// beyond which no truncation reaches.
+func FindLast(files []string, count int, other History) (m Missing, err error) {
+	for from := len(files) - 1; from >= max(0, len(files)-2) && len(m.Transactions) < count; from-- {
+		m = Missing{Files: files[from:]}
+		if err := scanTransactions(m.Files, func(History) {}, func(t Transaction) {
+			m.Transactions = append(m.Transactions[max(0, len(m.Transactions)+1-count):], t)
+		}); err != nil {
+			return Missing{}, err
+		}
+	}
+	m.Transactions = slices.DeleteFunc(m.Transactions, func(t Transaction) bool { return !other.Has(t.GTID) })
+	return m, nil
+}
+
+// Extract writes the result of FindReceived or FindLast as one binlog file. mariadb-binlog cannot read the relay log
+// itself: it drops the rows of a transaction that spans two files.
 func Extract(w io.Writer, m Missing) error {
 	x := extraction{out: bufio.NewWriter(w), left: m.Transactions}
 	if _, err := x.out.WriteString(magic); err != nil {

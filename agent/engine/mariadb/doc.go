@@ -11,12 +11,13 @@
 // A crashed primary's binlog may contain unacknowledged transactions. They stay if it remains the primary. If
 // another host was promoted they must be truncated, which is possible only at the first start. The server is
 // therefore not started until its role is known (follow.go), and after a truncation it is not promoted until it
-// has caught up.
+// has caught up. A copy of the truncated commits stays until then (truncated.go).
 //
 // # Relay log
 //
 // A mirror acknowledges a transaction once it is in the relay log, but START SLAVE deletes that log after a
-// restart. The engine therefore always has the server apply the relay log first (relay.go).
+// restart. The engine therefore always has the server apply the relay log first (relay.go). It steps over a
+// transaction only with proof that the transaction is applied, and otherwise clones.
 //
 // # History and discarding
 //

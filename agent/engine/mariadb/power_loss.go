@@ -149,7 +149,8 @@ func (e *Engine) awaitSync(ctx context.Context) {
 }
 
 // checkUnsyncedFiles returns errInconsistent if a power loss may have undone changes that the position includes.
-// InnoDB keeps the position, but the server syncs neither databases' directories and defaults nor other engines' tables.
+// InnoDB keeps the position, but the server syncs neither a database's directory and defaults nor the tables
+// of other engines.
 func (f *rejoin) checkUnsyncedFiles(ctx context.Context) error {
 	was := f.inst.ReadMeta()
 	if !was.PowerLost && !f.rebootedUnsynced(was) {

@@ -72,8 +72,8 @@ func (l Relay) CheckSkippable(logged Position) error {
 	return nil
 }
 
-// ErrOutOfOrder means that the position does not tell which transactions of a relay log are applied. That happens when a
-// binlog is replayed into the primary with its old GTIDs.
+// ErrOutOfOrder means that the position does not tell which transactions of a relay log are applied. That happens when
+// a binlog is replayed into the primary with its old GTIDs.
 var ErrOutOfOrder = errors.New("the primary has sent transactions with GTIDs out of order")
 
 // orderCheck proves that the transactions which ReadRelay steps over are applied. A low sequence number is proof only

@@ -29,22 +29,22 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	}
 	if e.Refused != "" && e.Role == RolePrimary {
 		// Without a login, only the mirror's agent can report whether replication works.
-		e.MirrorAttached = e.Began.Sub(s.peerFollows) < s.File.Timing.MirrorTimeout
+		e.MirrorAttached = e.Began.Sub(s.peer.followsAt) < s.File.Timing.MirrorTimeout
 	}
 	if former.Refused != "" && e.Refused == "" {
-		s.retryAt = 0 // logins work again, so retry immediately
+		s.epoch.retryAt = 0 // logins work again, so retry immediately
 	}
 	s.engine, s.engineObserved, s.vanished = e, true, former.Running && !e.Running
 	if e.Running && e.Role != RoleNone {
 		s.lastRunning, s.stopped = e, false
 	}
-	s.task.checked = s.task.checked || e.UpgradePending || e.Running && e.Role == RolePrimary
+	s.epoch.task.checked = s.epoch.task.checked || e.UpgradePending || e.Running && e.Role == RolePrimary
 	s.trackResponsive(e)
 	s.compareWithMarks(&e, former.Running && former.Role == RolePrimary, now)
 	if e.SystemID != s.foreignID {
 		s.foreign = false // the data directory was replaced
 	}
-	if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {
+	if s.run.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {
 		// R10: the mark covers only a primary that has kept running.
 		s.closeRestartGate(now)
 	}
@@ -53,14 +53,14 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	}
 	s.trackContinuity(&former, &e)
 	if e.Role != RolePrimary {
-		s.proof, s.mirrorCaughtUpAt = syncProof{notUntil: s.proof.notUntil}, now
+		s.epoch.proof, s.mirrorCaughtUpAt = syncProof{notUntil: s.epoch.proof.notUntil}, now
 		return
 	}
-	h := &s.proof
+	h := &s.epoch.proof
 	switch keeps := e.MirrorAttached && former.Run == e.Run && e.MirrorFlushed >= former.Position; {
 	case e.Refused != "":
 		// Without a login the proof cannot advance, but it stays valid.
-		s.mirrorCaughtUpAt, h.keepsUp = max(s.mirrorCaughtUpAt, s.peerFollows), 0
+		s.mirrorCaughtUpAt, h.keepsUp = max(s.mirrorCaughtUpAt, s.peer.followsAt), 0
 		return
 	case keeps:
 		s.mirrorCaughtUpAt = e.Began
@@ -90,9 +90,9 @@ func (s *State) mirrorLost() bool {
 
 // updateRequest decides whether to request arming or exposure (rule R8).
 func (s *State) updateRequest(now Instant, o *out) {
-	former := s.request
-	s.request = s.chooseRequest(now)
-	if s.request != RequestArm || s.armSent >= s.File.Revision {
+	former := s.epoch.request
+	s.epoch.request = s.chooseRequest(now)
+	if s.epoch.request != RequestArm || s.armSent >= s.File.Revision {
 		return
 	}
 	// The host must behave as leased from the moment it requests arming. That includes the fence, so updateFence
@@ -104,40 +104,40 @@ func (s *State) updateRequest(now Instant, o *out) {
 }
 
 func (s *State) chooseRequest(now Instant) Request {
-	if !s.isPrimary() || s.release.begun || !s.haveRecord {
+	if !s.isPrimary() || s.epoch.release.begun || !s.haveRecord {
 		return RequestNone
 	}
 	switch {
-	case s.order == OrderUnmanage && !s.trustedSole():
-		s.requestWhy = "the pair is being removed"
+	case s.epoch.order == OrderUnmanage && !s.trustedSole():
+		s.epoch.requestWhy = "the pair is being removed"
 		return RequestExpose
 	case s.trustedSole():
-		s.exposeNow = false
+		s.epoch.exposeNow = false
 		if s.mayArm(now) {
 			return RequestArm
 		}
 		return RequestNone
 	case s.mirrorLeaves(now) != "" && s.isServing(now):
-		s.requestWhy = s.File.Mirror + s.mirrorLeaves(now)
+		s.epoch.requestWhy = s.File.Mirror + s.mirrorLeaves(now)
 		return RequestExpose
-	case s.right == RightSole && s.armSent >= s.File.Revision && s.request == RequestArm && !s.mirrorLost():
+	case s.epoch.right == RightSole && s.armSent >= s.File.Revision && s.epoch.request == RequestArm && !s.mirrorLost():
 		return RequestArm // sent, not answered yet
-	case s.right == RightSole:
-		s.requestWhy = "agent restarted and cannot know whether it had requested to arm"
+	case s.epoch.right == RightSole:
+		s.epoch.requestWhy = "agent restarted and cannot know whether it had requested to arm"
 		return RequestExpose
-	case s.exposeNow && !s.proof.synced && s.prepared != "" && s.prepared == s.engine.Run:
+	case s.epoch.exposeNow && !s.epoch.proof.synced && s.run.prepared != "" && s.run.prepared == s.engine.Run:
 		// Wait until the database is up. If this host died after exposing, the old primary could not take over
 		// again.
-		s.requestWhy = fmt.Sprintf("new primary of epoch %d has no mirror yet", s.File.Epoch)
+		s.epoch.requestWhy = fmt.Sprintf("new primary of epoch %d has no mirror yet", s.File.Epoch)
 		return RequestExpose
-	case s.engine.Role == RolePrimary && s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&
+	case s.engine.Role == RolePrimary && s.engine.LossBound > 0 && s.epoch.proof.run == s.engine.Run &&
 		s.engine.Commits == CommitsAlone:
 		// The engine did not wait for the record. The sooner the record is sole, the fewer commits a failover can
 		// lose.
-		s.requestWhy = "the engine switched to asynchronous replication by itself"
+		s.epoch.requestWhy = "the engine switched to asynchronous replication by itself"
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
-		s.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
+		s.epoch.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
 			s.engine.Began.Sub(s.mirrorCaughtUpAt).Round(100*time.Millisecond))
 		return RequestExpose
 	}
@@ -147,10 +147,10 @@ func (s *State) chooseRequest(now Instant) Request {
 // mayArm reports whether the primary may request arming. The syncProof must be complete, and the host must hold a
 // lease, or the request would fence it.
 func (s *State) mayArm(now Instant) bool {
-	if s.File.Hosts != nil && s.peerEpoch > s.File.Epoch {
+	if s.File.Hosts != nil && s.peer.epoch > s.File.Epoch {
 		return false // the partner has become a replica, and will renew no lease
 	}
-	return s.automatic && s.order == OrderNone && s.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
+	return s.automatic && s.epoch.order == OrderNone && s.epoch.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
 		s.mirrorLeaves(now) == "" && !s.isOverridden() && s.isServing(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
 }
 
@@ -160,23 +160,23 @@ func (s *State) wantHeld(now Instant) bool {
 		return true
 	}
 	switch {
-	case s.strict && s.order != OrderUnmanage && !s.isOverridden():
+	case s.strict && s.epoch.order != OrderUnmanage && !s.isOverridden():
 		return true // R26
-	case s.order == OrderUnmanage, s.mirrorLeaves(now) != "":
+	case s.epoch.order == OrderUnmanage, s.mirrorLeaves(now) != "":
 		return false
 	case s.engine.Refused != "":
 		return !s.mirrorLost()
-	case s.proof.run == s.engine.Run && s.engine.Commits == CommitsHeld:
+	case s.epoch.proof.run == s.engine.Run && s.engine.Commits == CommitsHeld:
 		return !s.mirrorLost()
 	default:
-		return s.proof.keepsUp >= keepUpObservations && now >= s.proof.notUntil
+		return s.epoch.proof.keepsUp >= keepUpObservations && now >= s.epoch.proof.notUntil
 	}
 }
 
 // commitsAreStuck reports whether commits still wait for a lost mirror a lease after they should have been released.
 func (s *State) commitsAreStuck() bool {
 	e, t := &s.engine, s.File.Timing
-	return !s.strict && s.allowed && !s.unmanaged && e.Commits == CommitsHeld && e.LossBound == 0 &&
+	return !s.strict && s.allowed && !s.epoch.unmanaged && e.Commits == CommitsHeld && e.LossBound == 0 &&
 		e.Began.Sub(s.mirrorCaughtUpAt) >= t.MirrorTimeout+t.Lease
 }
 

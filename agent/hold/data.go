@@ -221,7 +221,7 @@ func (s *State) announceTimeline() {
 	case used.Number == 0 || !s.engineObserved || s.op == OpPromote:
 	case e.Role == RolePrimary:
 		d.timeline = 0
-	case !s.isPrimary() || s.release.begun || s.vanished || s.crashWaitUntil != 0 || s.shutdown.begun:
+	case !s.isPrimary() || s.epoch.release.begun || s.vanished || s.epoch.crashWaitUntil != 0 || s.shutdown.begun:
 	case d.timeline != used.Number || used.Claim == 0 || e.UsedTimeline >= d.timeline:
 		used.Number++
 		d.timeline, used.Claim = used.Number, 1+uint64(crc32.ChecksumIEEE([]byte(s.Incarnation)))

@@ -12,120 +12,6 @@ import (
 // (docs/reference/timing.md).
 const FenceTime = 200 * time.Millisecond
 
-// State is the agent's protocol state for one pair. It is a value: Step returns an updated copy.
-type State struct {
-	Self    string
-	Started Instant
-	File    File
-	Known   bool // the epoch file exists
-	// Incarnation identifies this boot of this machine (rule R17); the caller sets it after New.
-	Incarnation string
-	claim       claim
-	overrideAt  Instant // when an override begins (rule R18); 0: none is pending
-
-	// The record as last received by this start. Until haveRecord is set, the right is unknown and treated as
-	// leased.
-	haveRecord bool
-	right      Right
-	automatic  bool
-	order      Order
-	orderEpoch Epoch
-	orderAt    Instant // when the order was last confirmed
-	// revisionUnsaved is set while the witness has a later record, which may be sole; see WitnessLease.
-	revisionUnsaved bool
-	// mirrorDrained is WitnessResponse.MirrorDrained of the newest answer.
-	mirrorDrained bool
-	// TermHeard is the term in the response to the latest answered request, which was sent at termSent. It need
-	// not be the highest term seen, because a restored witness restarts at a lower term.
-	TermHeard uint64
-	termSent  Instant
-	// reportInterval is WitnessResponse.ReportInterval of that answer.
-	reportInterval time.Duration
-
-	// The restart gate of rule R10: only a response to a request sent at or after gateClosedAt sets gatePassed.
-	gateClosedAt Instant
-	gatePassed   bool
-	mark         Mark
-
-	witnessLease Instant // end of the witness lease for File.Epoch, minus the guard
-	partnerLease Instant // likewise for the partner's lease
-
-	// armSent is the highest revision in an arm request that this start has sent, or that an earlier start may
-	// have sent (rule R8).
-	armSent            Revision
-	request            Request
-	requestWhy         string
-	exposeNow          bool // just promoted: expose without waiting for the mirror timeout
-	holdTried          bool // an OpHold was started in this epoch
-	proof              syncProof
-	promise            Instant // until when this host has promised not to serve a later epoch (rule R7)
-	promiseOf          Epoch   // the latest epoch for which the promise was given
-	partnerReleased    Epoch   // highest epoch that the partner has released
-	partnerReleasedAll bool    // this host had every commit at that release
-	partnerSeen        Instant
-	partnerMet         bool
-	peerRole           Role    // last reported role of the partner's database
-	peerPromotable     bool    // the partner's database can be promoted
-	peerNotReady       bool    // the dry run of its promotion fails
-	peerLacksWitness   bool    // WitnessUnreachable in its last response
-	peerFollows        Instant // when the partner last reported that it is replicating
-	peerPlans          peerPlans
-
-	engine           Observation
-	engineObserved   bool        // an observation was made in this start
-	lastRunning      Observation // latest observation of a running database; cleared when it is fenced or exits
-	vanished         bool        // the database has just been found stopped; EngineExited may still follow
-	stopped          bool        // an operator stopped the database, and it has not been started since
-	restart          string      // as in WitnessResponse.Restart
-	asyncRun         string      // the run in which commits were last released
-	mirrorCaughtUpAt Instant
-	prepared         string // the database run for which OpPromote has succeeded; cleared by closeRestartGate
-	op               Op     // the running operation
-	opID             uint64
-	opBegan          Instant
-	failedOp         Op      // the operation that failed last
-	retryAt          Instant // earliest time to retry failedOp
-	backoff          backoff // consecutive failures with the same cause
-	failures         int     // failures of OpPromote in this epoch
-	// primaryRebooted is set on a replica until OpFollow has compared it with its primary's new incarnation.
-	primaryRebooted bool
-	// followedEpoch is the epoch in which OpFollow last succeeded. followSeen is when replication was last
-	// observed.
-	followedEpoch Epoch
-	followSeen    Instant
-
-	// crashWaitUntil is until when a crashed database is left stopped, so that a response from the witness can
-	// turn the crash into a failover; 0: not waiting.
-	crashWaitUntil Instant
-
-	release   release
-	shutdown  shutdown
-	hung      hungState
-	unmanaged bool
-	foreign   bool   // the last rejoin found the data of another database
-	foreignID string // the identity of that data
-	allowed   bool   // the fence was last told that the host may serve
-	renewed   Renew
-	complaint string
-
-	sentToWitness witnessTrigger // the state that last triggered an immediate heartbeat
-	sentToPartner partnerTrigger
-
-	witnessAnswered bool   // in this boot (rule R22)
-	strict          bool   // as in WitnessResponse
-	prepareAgain    bool   // a serving primary needs another OpPromote: its mirror has changed, or commits must wait
-	opEpoch         Epoch  // the epoch in which the running operation began
-	opKeepsReleased bool   // as in Do.KeepReleased
-	opAsync         bool   // as in Do.Async
-	peerEpoch       Epoch  // in the partner's last message
-	primaryPosition uint64 // replica: the primary's last known position in this epoch
-	spareHost       string // the spare that last sent a message, at spareSeen
-	spareSeen       Instant
-	site            siteState
-	task            taskState
-	data            dataState
-}
-
 // Mark is the fence deadline that the agent's previous start left behind (rule R10). A database that is already
 // serving that epoch may keep serving until then.
 type Mark struct {
@@ -136,7 +22,8 @@ type Mark struct {
 
 // New returns the state of an agent that has just started. known is set if an epoch file was found.
 func New(self string, file File, known bool, mark Mark, now Instant) State {
-	s := State{Self: self, Started: now, File: file, Known: known, gateClosedAt: now, mark: mark, mirrorCaughtUpAt: now}
+	s := State{Self: self, Started: now, File: file, Known: known, mirrorCaughtUpAt: now}
+	s.run = runState{gateClosedAt: now, mark: mark}
 	if known && !(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0)) {
 		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's
 		// epoch, which proves that this host has served that epoch and so has already waited out its promise.
@@ -147,7 +34,7 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 	s.data = newDataState(file.Data)
 	s.site = newSiteState(file, mark, now)
 	if s.isOverridden() {
-		s.right = RightSole
+		s.epoch.right = RightSole
 	}
 	return s
 }
@@ -253,7 +140,7 @@ func (s *State) saveFile(o *out) {
 // trustedSole reports whether the host may act on a sole right. That requires a revision above that of every arm
 // request sent, because a delayed request could otherwise still arm the pair (rule R8).
 func (s *State) trustedSole() bool {
-	return s.haveRecord && s.right == RightSole && s.File.Revision > s.armSent || s.isOverridden()
+	return s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent || s.isOverridden()
 }
 
 // ServeUntil reports whether this host may admit clients at now, and until when. No other code decides this.
@@ -272,13 +159,13 @@ func (s *State) ServeUntil(now Instant) (until Instant, endless, ok bool) {
 
 // rightUntil is ServeUntil without the site lease.
 func (s *State) rightUntil(now Instant) (until Instant, endless, ok bool) {
-	if !s.isPrimary() || s.release.begun && !s.handingOver() {
+	if !s.isPrimary() || s.epoch.release.begun && !s.handingOver() {
 		return 0, false, false
 	}
-	if s.unmanaged {
+	if s.epoch.unmanaged {
 		return 0, true, true
 	}
-	if m := s.mark; m.Epoch == s.File.Epoch && (m.Endless || now < m.Until) {
+	if m := s.run.mark; m.Epoch == s.File.Epoch && (m.Endless || now < m.Until) {
 		until, endless, ok = m.Until, m.Endless, true
 	}
 	// R7: a mirror that was told to promote waits until its own promise has run out.
@@ -297,11 +184,11 @@ func (s *State) rightUntil(now Instant) (until Instant, endless, ok bool) {
 // restartGateOpen reports whether this start may act on a right: it has received a response (rule R10), and the witness
 // does not suspect it of being a copy (rule R17). A break glass waives both conditions (rule R18).
 func (s *State) restartGateOpen(now Instant) bool {
-	return s.gatePassed && now >= s.claim.blocked || s.isOverridden()
+	return s.run.gatePassed && now >= s.claim.blocked || s.isOverridden()
 }
 
 // leaseEnd returns the end of the later of the two leases.
-func (s *State) leaseEnd() Instant { return max(s.witnessLease, s.partnerLease) }
+func (s *State) leaseEnd() Instant { return max(s.epoch.witnessLease, s.epoch.partnerLease) }
 
 // holderDeadline returns when the holder must stop using a lease (rule R1). The lease counts from when the
 // request was sent, minus the guard, so that even the slowest fence finishes in time. The granter may learn of a
@@ -314,10 +201,10 @@ func (s *State) holderDeadline(sent Instant, lease time.Duration) Instant {
 // updateFence renews or triggers the fence. It must run before any action that depends on the fence's state.
 func (s *State) updateFence(now Instant, o *out) {
 	own := s.restartGateOpen(now) && now >= s.promise && (s.trustedSole() || now < s.leaseEnd())
-	if own && (s.haveRecord || !s.mark.Endless || s.isOverridden()) {
+	if own && (s.haveRecord || !s.run.mark.Endless || s.isOverridden()) {
 		// This start has its own right, so the previous start's mark is no longer needed. An endless mark is not
 		// traded for a partner's lease, because only the witness can end a sole right.
-		s.mark = Mark{}
+		s.run.mark = Mark{}
 	}
 	until, endless, ok := s.ServeUntil(now)
 	switch {
@@ -347,7 +234,7 @@ func (s *State) fenceNow(why string, now Instant, o *out) {
 func (s *State) resetAfterFence(now Instant) {
 	s.allowed, s.renewed = false, Renew{}
 	s.engine, s.lastRunning = Observation{Began: now}, Observation{}
-	s.proof = syncProof{}
+	s.epoch.proof = syncProof{}
 	s.hung.resetSilence(0)
 }
 
@@ -358,10 +245,8 @@ func (s *State) cancelOp(o *out) {
 	}
 }
 
-func (s *State) closeRestartGate(now Instant) {
-	s.gateClosedAt, s.gatePassed, s.prepared = now, false, ""
-	s.mark = Mark{}
-}
+// closeRestartGate ends what has entitled the database's last run to serve (rule R10).
+func (s *State) closeRestartGate(now Instant) { s.run = runState{gateClosedAt: now} }
 
 // handleFenced records that the fence has stopped service on its own timer.
 func (s *State) handleFenced(e Fenced, now Instant, o *out) {
@@ -392,12 +277,12 @@ type witnessTrigger struct {
 func (s *State) currentWitnessTrigger(now Instant) witnessTrigger {
 	return witnessTrigger{
 		epoch: s.File.Epoch, released: s.File.Released, partnerOver: s.partnerReleased, revision: s.File.Revision,
-		promised: now < s.promise, serving: s.takesWrites(now), unmanaged: s.unmanaged,
-		promotable: s.engine.Promotable && !s.stateDiskHangs(), following: s.isFollowing(), task: s.task.result,
+		promised: now < s.promise, serving: s.takesWrites(now), unmanaged: s.epoch.unmanaged,
+		promotable: s.engine.Promotable && !s.stateDiskHangs(), following: s.isFollowing(), task: s.epoch.task.result,
 		siteRequest: s.site.request, sitePromised: now < s.site.promise, commitsWait: s.commitsWait(now),
 		shuttingDown: s.shutdown.begun, asksSwitchover: s.asksSwitchover(now), mirrorOptional: s.mirrorOptional(now),
-		request: s.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,
-		targetLost: s.order == OrderHandOver && !s.partnerReachable(now),
+		request: s.epoch.request, complaint: s.problemText(), term: s.TermHeard, duplicate: s.File.Duplicate,
+		targetLost: s.epoch.order == OrderHandOver && !s.partnerReachable(now),
 		lacksMark:  s.lacksMark(), timeline: s.data.timeline,
 	}
 }
@@ -420,8 +305,8 @@ func (s *State) currentPartnerTrigger(now Instant) partnerTrigger {
 
 // releaseAsked returns the epoch that a forced failover wants released, to be relayed to the partner (rule R14).
 func (s *State) releaseAsked() Epoch {
-	if s.order == OrderRelease || s.order == OrderWithhold {
-		return s.orderEpoch
+	if s.epoch.order == OrderRelease || s.epoch.order == OrderWithhold {
+		return s.epoch.orderEpoch
 	}
 	return 0
 }
@@ -429,7 +314,7 @@ func (s *State) releaseAsked() Epoch {
 func (s *State) isServing(now Instant) bool {
 	_, _, ok := s.ServeUntil(now)
 	return ok && s.engine.Running && s.engine.Role == RolePrimary &&
-		(s.prepared == s.engine.Run || s.engine.Refused != "")
+		(s.run.prepared == s.engine.Run || s.engine.Refused != "")
 }
 
 // handleForget stops managing a pair that was removed.
@@ -439,7 +324,7 @@ func (s *State) handleForget(e Forget, o *out) {
 		o.add(Do{Op: OpNone})
 	}
 	// A lease that the witness has never backed may come from a partner that was reverted to before this host left.
-	unconfirmed := !s.haveRecord && s.mark == Mark{}
+	unconfirmed := !s.haveRecord && s.run.mark == Mark{}
 	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying &&
 		(!s.allowed || s.isOverridden() || unconfirmed || e.Superseded) {
 		// Removing the pair must not open a database that may be running as a primary without a right. A pair that

@@ -115,7 +115,7 @@ func (s *State) restartTimeout() time.Duration {
 // considerRestart kills a sole primary or a mirror that has been unresponsive for too long. The normal logic then
 // starts it again: a primary after the next response (rule R10), a mirror immediately.
 func (s *State) considerRestart(now Instant, o *out) {
-	if s.hung.silence < s.restartTimeout() || s.File.Epoch == 0 || s.unmanaged || s.release.begun || s.shutdown.stopping {
+	if s.hung.silence < s.restartTimeout() || s.File.Epoch == 0 || s.epoch.unmanaged || s.epoch.release.begun || s.shutdown.stopping {
 		return
 	}
 	if s.restartEndsReads() || !s.restartableMirror(now) && !s.restartablePrimary(now) {
@@ -152,7 +152,7 @@ func (s *State) diskTimeout() time.Duration { return max(s.hungTimeout(), minSta
 // could not release commits. The release cannot be saved either, so the mirror takes over when the leases expire.
 // A strict pair keeps its primary, because the new one's commits would wait for this host.
 func (s *State) yieldsToMirror(now Instant) bool {
-	armed := s.right == RightLeased && s.request == RequestNone && !s.revisionUnsaved
+	armed := s.epoch.right == RightLeased && s.epoch.request == RequestNone && !s.revisionUnsaved
 	return s.engine.StateDiskStalled > s.diskTimeout() && armed && !s.strict && s.engine.MirrorAttached &&
 		s.hasWitnessLease(now) && s.partnerIsReady(now)
 }
@@ -160,7 +160,7 @@ func (s *State) yieldsToMirror(now Instant) bool {
 // restartablePrimary reports whether a hung primary may be killed: no other host can take over, and the witness
 // is reachable, so that the database can open again (rule R10). A slow promotion is never interrupted.
 func (s *State) restartablePrimary(now Instant) bool {
-	return s.isPrimary() && s.allowed && s.right == RightSole && s.op != OpPromote &&
+	return s.isPrimary() && s.allowed && s.epoch.right == RightSole && s.op != OpPromote &&
 		now.Sub(s.termSent) <= s.File.Timing.Lease
 }
 
@@ -169,7 +169,7 @@ func (s *State) restartablePrimary(now Instant) bool {
 // touched.
 func (s *State) restartableMirror(now Instant) bool {
 	return s.File.Primary != s.Self && (s.engine.Running || !s.engineObserved) && !s.foreign &&
-		s.File.Peer.ServiceAddress != "" && s.partnerReachable(now) && s.peerRole == RolePrimary
+		s.File.Peer.ServiceAddress != "" && s.partnerReachable(now) && s.peer.role == RolePrimary
 }
 
 // maxCrashDelay is the longest wait before a database that keeps crashing is started again.
@@ -186,7 +186,7 @@ func (s *State) backOffAfterCrash(e EngineExited, op Op, now Instant) {
 	s.hung.crashes++
 	s.hung.upRun = ""
 	pause := min(retryDelay<<min(s.hung.crashes-1, maxDoublings), maxCrashDelay)
-	s.failedOp, s.retryAt = op, now.Add(pause)
+	s.failedOp, s.epoch.retryAt = op, now.Add(pause)
 	s.complaint = fmt.Sprintf("the database crashed %s shortly after startup; retrying in %v: %s",
 		countText(s.hung.crashes), pause, e.Reason)
 	s.hung.complaint = s.complaint

@@ -11,7 +11,7 @@ const DuplicateMessage = "another machine was running as this host first, so thi
 	"stays stopped. Switch this machine off, or see \"Copies of a host\" in docs/reference/fencing.md " +
 	"to let it replace the other"
 
-// claim tracks whether this host's incarnation is accepted, and which incarnation of the partner is.
+// claim tracks whether this host's incarnation is accepted.
 type claim struct {
 	// established is set once the witness has accepted this incarnation, or it has had a right to serve.
 	established bool
@@ -19,11 +19,6 @@ type claim struct {
 	blocked     Instant // until when the witness's refusal overrules a partner's lease; 0: not blocked
 
 	challenge uint64 // the witness's latest challenge, echoed in the next report
-
-	partner      string  // the partner's last seen incarnation
-	partnerAlive Instant // send time of the latest request that this incarnation answered; 0: none
-	named        string  // the incarnation that holds the partner's name at the witness; empty: none
-	namedAt      Instant // send time of the request whose response set named
 }
 
 // sameIncarnation is also true for an agent of an earlier release, which reports none.
@@ -32,7 +27,7 @@ func sameIncarnation(a, b string) bool { return a == b || a == "" || b == "" }
 // acceptedByWitness notes that the witness has answered this incarnation.
 func (s *State) acceptedByWitness(e WitnessResponse) {
 	s.claim.established, s.claim.refusedAt, s.claim.blocked = true, 0, 0
-	s.claim.named, s.claim.namedAt, s.claim.challenge = e.PartnerIncarnation, e.Sent, e.Challenge
+	s.peer.named, s.peer.namedAt, s.claim.challenge = e.PartnerIncarnation, e.Sent, e.Challenge
 }
 
 // handleContested handles the witness's refusal of this incarnation.
@@ -67,7 +62,7 @@ func (s *State) checkIfCopy(e Contested, now Instant, o *out) {
 		return
 	}
 	s.File.Duplicate = true
-	s.release, s.request = release{}, RequestNone
+	s.epoch.release, s.epoch.request = release{}, RequestNone
 	s.saveFile(o)
 	o.note(true, "%s", DuplicateMessage)
 }
@@ -83,7 +78,7 @@ func (s *State) incarnationAccepted() bool {
 	if s.IsReplica() {
 		return s.witnessAnswered // the primary checks only its mirror's incarnation
 	}
-	return s.Incarnation == "" || s.claim.established || s.partnerMet
+	return s.Incarnation == "" || s.claim.established || s.peer.met
 }
 
 // expireRefusal clears a refusal that the witness has not repeated in time.
@@ -106,23 +101,23 @@ func (s *State) witnessReachable(now Instant) bool {
 
 // recentPartner returns the partner's incarnation to which this host may have a promise outstanding, or "".
 func (s *State) recentPartner(now Instant) string {
-	if s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest {
-		return s.claim.partner
+	if s.peer.met && now.Sub(s.peer.seen) <= s.File.Longest {
+		return s.peer.incarnation
 	}
 	return ""
 }
 
 // partnerIncumbent returns the only incarnation of the partner that is accepted, or "" if any is.
 func (s *State) partnerIncumbent(now Instant) string {
-	if s.claim.named != "" && now.Sub(s.claim.namedAt) <= s.File.Longest {
-		return s.claim.named
+	if s.peer.named != "" && now.Sub(s.peer.namedAt) <= s.File.Longest {
+		return s.peer.named
 	}
 	return s.recentPartner(now)
 }
 
 // FromPartner reports whether a message comes from the partner's incumbent, and not from a copy of that host.
 func (s *State) FromPartner(msg PartnerMessage, now Instant) bool {
-	if msg.Refused == RefusedDuplicate || msg.Contested && msg.Incarnation != s.claim.partner {
+	if msg.Refused == RefusedDuplicate || msg.Contested && msg.Incarnation != s.peer.incarnation {
 		return false
 	}
 	return sameIncarnation(s.partnerIncumbent(now), msg.Incarnation)
@@ -137,15 +132,15 @@ func (s *State) partnerUnproven(msg PartnerMessage, now Instant) bool {
 // refuseDuplicate returns the response to a copy of the partner.
 func (s *State) refuseDuplicate(now Instant) PartnerMessage {
 	refusal := PartnerMessage{Pair: s.File.Pair, Refused: RefusedDuplicate}
-	if s.claim.partnerAlive != 0 && s.claim.partner == s.partnerIncumbent(now) {
-		refusal.IncumbentAge = max(1, now.Sub(s.claim.partnerAlive))
+	if s.peer.aliveAt != 0 && s.peer.incarnation == s.partnerIncumbent(now) {
+		refusal.IncumbentAge = max(1, now.Sub(s.peer.aliveAt))
 	}
 	return refusal
 }
 
 // partnerUnknown reports whether this agent has just started, so that it may not know yet of a partner that runs.
 func (s *State) partnerUnknown(now Instant) bool {
-	return s.File.Epoch > 0 && !s.partnerMet && now < s.Started.Add(s.File.Longest)
+	return s.File.Epoch > 0 && !s.peer.met && now < s.Started.Add(s.File.Longest)
 }
 
 // mayBeCopy reports whether this machine is known or suspected to be a copy of the host.

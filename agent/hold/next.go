@@ -13,12 +13,12 @@ func (s *State) Next(now Instant) Instant {
 	}
 	lease, next := s.File.Timing.Lease, Never
 	for _, at := range [...]Instant{
-		s.mark.Until, s.promise, s.witnessLease, s.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
-		s.nextShutdownDeadline(now), s.crashWaitUntil, s.partnerLeaseOverdue(),
-		s.proof.notUntil, s.claim.blocked, s.overrideAt, s.retryAt, s.followSeen.Add(reattachTimeout),
+		s.run.mark.Until, s.promise, s.epoch.witnessLease, s.epoch.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
+		s.nextShutdownDeadline(now), s.epoch.crashWaitUntil, s.partnerLeaseOverdue(),
+		s.epoch.proof.notUntil, s.claim.blocked, s.overrideAt, s.epoch.retryAt, s.followSeen.Add(reattachTimeout),
 		s.site.promise, s.site.lease, s.siteDisarmDue(),
 		// These stay valid for one lease, inclusive.
-		s.orderAt.Add(lease + 1), s.partnerSeen.Add(lease + 1), s.termSent.Add(lease + 1),
+		s.epoch.orderAt.Add(lease + 1), s.peer.seen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {
 		if at > now {
 			next = min(next, at)

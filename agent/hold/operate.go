@@ -29,16 +29,16 @@ func (s *State) driveEngine(now Instant, o *out) {
 	s.advanceMarks(now, o)
 	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
 	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
-	if s.order == OrderUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.failures > 0 &&
+	if s.epoch.order == OrderUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.epoch.failures > 0 &&
 		s.op == OpNone {
-		s.unmanaged = true
+		s.epoch.unmanaged = true
 	}
 	op := s.nextOp(now)
 	retriesHandOver := s.failedOp == OpHandOver && s.wantsSwitchover()
 	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.isHealthy(now) && !retriesHandOver {
 		s.complaint = "" // the problem has been fixed
 	}
-	if op == s.failedOp && now < s.retryAt && op != OpHandOver { // considerRelease delays only a switchover
+	if op == s.failedOp && now < s.epoch.retryAt && op != OpHandOver { // considerRelease delays only a switchover
 		op = OpNone
 	}
 	if op == s.op || s.op != OpNone && !s.mayPreempt(op) {
@@ -59,17 +59,17 @@ func (s *State) startOp(op Op, o *out) {
 	}
 	s.op = op
 	s.opID++
-	s.holdTried = s.holdTried || op == OpHold
+	s.epoch.holdTried = s.epoch.holdTried || op == OpHold
 	if op == OpReleaseCommits {
 		// Commits may stop waiting at any moment now, so the next arm request needs a new proof.
-		s.proof = syncProof{notUntil: s.proof.notUntil}
+		s.epoch.proof = syncProof{notUntil: s.epoch.proof.notUntil}
 	}
-	do := Do{Op: op, ID: s.opID, Peer: s.File.Peer, InPlace: op == OpHandOver && !s.release.begun}
-	do.Switchover = op == OpHandOver && s.release.asked && s.wantsSwitchover()
-	s.release.switchover = do.Switchover
+	do := Do{Op: op, ID: s.opID, Peer: s.File.Peer, InPlace: op == OpHandOver && !s.epoch.release.begun}
+	do.Switchover = op == OpHandOver && s.epoch.release.asked && s.wantsSwitchover()
+	s.epoch.release.switchover = do.Switchover
 	if op == OpPromote {
-		do.Alone = s.exposeNow || s.prepareAgain
-		do.KeepReleased = s.prepareAgain && s.prepared != "" && s.prepared == s.engine.Run && s.trustedSole() && !s.strict
+		do.Alone = s.epoch.exposeNow || s.prepareAgain
+		do.KeepReleased = s.prepareAgain && s.run.prepared != "" && s.run.prepared == s.engine.Run && s.trustedSole() && !s.strict
 	}
 	if op == OpTask {
 		do.Task = s.beginTask(o)
@@ -102,13 +102,13 @@ func (s *State) mayPreempt(op Op) bool {
 // nextOp returns the operation that the engine should be running now. The first matching case wins.
 func (s *State) nextOp(now Instant) Op {
 	switch {
-	case s.File.Epoch == 0 || s.unmanaged:
+	case s.File.Epoch == 0 || s.epoch.unmanaged:
 		return OpNone
 	case s.mayBeCopy() && (s.engine.Running || s.op != OpNone):
 		return OpStop // as a mirror it would acknowledge commits in the original's place
 	case s.mayBeCopy():
 		return OpNone
-	case s.release.begun && !s.release.stopped:
+	case s.epoch.release.begun && !s.epoch.release.stopped:
 		return s.releaseOp()
 	case s.shutdown.stopping:
 		return s.nextShutdownOp()
@@ -118,7 +118,7 @@ func (s *State) nextOp(now Instant) Op {
 		return OpTask
 	case s.taskBlocksEngine():
 		return OpNone
-	case s.leftAlone() && s.order == OrderUnmanage && s.isPrimary() && s.trustedSole():
+	case s.leftAlone() && s.epoch.order == OrderUnmanage && s.isPrimary() && s.trustedSole():
 		return OpLetGo // leave it stopped; the operator starts it as a standalone database
 	case s.leftAlone():
 		return OpNone
@@ -143,27 +143,27 @@ func (s *State) nextPrimaryOp(now Instant) Op {
 	switch {
 	case !s.engineObserved:
 		return OpNone
-	case s.mark != Mark{}:
+	case s.run.mark != Mark{}:
 		// R10: a mark only keeps a serving database open. It does not permit starting or changing anything.
 		return OpNone
-	case e.Running && s.restart != "" && s.restart == e.Run:
+	case e.Running && s.epoch.restart != "" && s.epoch.restart == e.Run:
 		return OpStop // a restart procedure; the database is then started in place
-	case s.crashWaitUntil != 0:
+	case s.epoch.crashWaitUntil != 0:
 		return OpNone
 	case s.vanished:
 		return OpNone // wait to learn whether it crashed, in which case a failover may be quicker
-	case e.Refused != "" && (e.Role == RolePrimary || s.right == RightSole || s.failures >= promoteAttempts):
+	case e.Refused != "" && (e.Role == RolePrimary || s.epoch.right == RightSole || s.epoch.failures >= promoteAttempts):
 		return s.nextOpWithoutLogin(now)
-	case !e.Running || e.Role != RolePrimary || s.prepared != e.Run || s.prepareAgain:
+	case !e.Running || e.Role != RolePrimary || s.run.prepared != e.Run || s.prepareAgain:
 		return OpPromote
 	case s.wantHeld(now):
-		if proved := e.Commits == CommitsHeld && s.proof.run == e.Run; !proved && e.MirrorAttached {
+		if proved := e.Commits == CommitsHeld && s.epoch.proof.run == e.Run; !proved && e.MirrorAttached {
 			return OpHold
 		}
 		return OpNone
 	case e.Commits != CommitsAlone:
 		return OpReleaseCommits
-	case s.order == OrderUnmanage:
+	case s.epoch.order == OrderUnmanage:
 		return OpLetGo
 	}
 	return OpNone
@@ -177,7 +177,7 @@ func (s *State) nextOpWithoutLogin(now Instant) Op {
 		return OpNone
 	case s.asyncRun != e.Run:
 		return OpReleaseCommits
-	case s.order == OrderUnmanage:
+	case s.epoch.order == OrderUnmanage:
 		return OpLetGo
 	}
 	return OpNone
@@ -196,11 +196,11 @@ func (s *State) nextMirrorOp(now Instant) Op {
 		return OpFollow
 	case running && e.Refused != "":
 		return OpNone // leave it running until the agent can log in
-	case (running || s.op == OpStop) && s.restart != "" && s.restart == e.Run:
+	case (running || s.op == OpStop) && s.epoch.restart != "" && s.epoch.restart == e.Run:
 		return OpStop // a stopping server has no role; OpFollow then starts it again
 	case s.IsReplica() && !s.primaryAdmitsReplica(now):
 		return OpNone
-	case s.partnerReachable(now) && s.peerRole == RoleMirror:
+	case s.partnerReachable(now) && s.peer.role == RoleMirror:
 		return OpNone // there is no primary to replicate from; the partner reports when that changes
 	case running && s.followedEpoch == s.File.Epoch && (e.Following || now.Sub(s.followSeen) < reattachTimeout):
 		return OpNone
@@ -232,17 +232,17 @@ func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 	if s.File.Released == s.File.Epoch {
 		return
 	}
-	s.proof = syncProof{notUntil: s.proof.notUntil}
+	s.epoch.proof = syncProof{notUntil: s.epoch.proof.notUntil}
 	replaceable := was.Role == RolePrimary && was.MirrorAttached && !s.trustedSole() && s.partnerCanTakeOver(now)
 	switch {
-	case s.release.begun:
+	case s.epoch.release.begun:
 	case replaceable && s.hasWitnessLease(now):
 		s.beginRelease(false, "the database crashed", o)
 	default:
 		s.closeRestartGate(now)
 		s.backOffAfterCrash(e, OpPromote, now)
 		if replaceable && s.witnessExpected(now) {
-			s.crashWaitUntil = now.Add(s.File.Timing.Lease)
+			s.epoch.crashWaitUntil = now.Add(s.File.Timing.Lease)
 			o.add(SendWitness{})
 		}
 	}
@@ -268,29 +268,30 @@ func (s *State) handleEngineDone(e EngineDone, now Instant, o *out) {
 		s.handleOpFailure(e, now, o)
 		return
 	}
-	s.complaint, s.foreign, s.retryAt, s.backoff = "", false, 0, backoff{}
+	s.complaint, s.foreign, s.epoch.retryAt, s.backoff = "", false, 0, backoff{}
 	switch e.Op {
 	case OpNone, OpTask:
 	case OpPromote:
-		s.prepared, s.failures = e.Engine.Run, 0
+		s.run.prepared, s.epoch.failures = e.Engine.Run, 0
 		s.prepareAgain = s.opKeepsReleased && s.strict // the pair has become strict meanwhile
 	case OpHold:
-		s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false
+		p := &s.epoch.proof
+		p.run, p.since, p.based, p.synced = e.Engine.Run, e.Engine.Began, false, false
 		s.asyncRun = ""
 	case OpReleaseCommits:
-		s.proof, s.asyncRun = syncProof{}, e.Engine.Run
-		if s.holdTried { // so that a flapping mirror cannot keep stalling commits
-			s.proof.notUntil = now.Add(s.File.Timing.MirrorTimeout)
+		s.epoch.proof, s.asyncRun = syncProof{}, e.Engine.Run
+		if s.epoch.holdTried { // so that a flapping mirror cannot keep stalling commits
+			s.epoch.proof.notUntil = now.Add(s.File.Timing.MirrorTimeout)
 		}
 	case OpFollow:
 		if s.File.Hosts == nil && !s.opAsync || s.opEpoch == s.File.Epoch { // otherwise the role may have changed
 			s.followedEpoch, s.primaryRebooted = s.File.Epoch, false
 		}
 	case OpLetGo:
-		s.unmanaged = true
+		s.epoch.unmanaged = true
 	case OpHandOver, OpStop:
-		s.release.stopped = s.release.begun
-		s.release.everything = e.Everything
+		s.epoch.release.stopped = s.epoch.release.begun
+		s.epoch.release.everything = e.Everything
 	}
 	s.handleObservation(e.Engine, now)
 	s.vanished = false // if the database is down, this operation stopped it
@@ -307,12 +308,12 @@ func (e EngineDone) failureText() string {
 func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	s.backoff = s.backoff.addFailure(e.Op, s.File, e.Err)
 	wait := s.backoff.nextDelay(now.Sub(s.opBegan))
-	s.failedOp, s.retryAt = e.Op, now.Add(wait)
+	s.failedOp, s.epoch.retryAt = e.Op, now.Add(wait)
 	if s.foreign = e.Foreign; s.foreign {
 		s.foreignID = s.engine.SystemID
 	}
 	s.complaint = e.failureText()
-	if !e.Foreign && (e.Op != OpTask || isRetried(s.task.running.Kind)) {
+	if !e.Foreign && (e.Op != OpTask || isRetried(s.epoch.task.running.Kind)) {
 		s.complaint += s.backoff.retryText(wait)
 	}
 	if s.backoff.shouldLog() {
@@ -321,7 +322,7 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 	switch e.Op {
 	case OpNone, OpFollow, OpHold, OpReleaseCommits, OpStop, OpLetGo, OpTask:
 	case OpPromote:
-		s.failures++
+		s.epoch.failures++
 	case OpHandOver:
 		s.handleHandOverFailure()
 	}

@@ -21,7 +21,7 @@ func plansOf(msg PartnerMessage) peerPlans {
 // partnerShuttingDown expires with the partner's last message: a host that comes back with its agent's link cut must
 // not leave the pair exposed forever.
 func (s *State) partnerShuttingDown(now Instant) bool {
-	return s.peerPlans.shuttingDown && s.partnerReachable(now)
+	return s.peer.plans.shuttingDown && s.partnerReachable(now)
 }
 
 // mirrorLeaves returns why commits should not wait for the mirror, as the words that follow its host's name, or "" if
@@ -30,15 +30,15 @@ func (s *State) mirrorLeaves(now Instant) string {
 	switch {
 	case s.shutdown.begun && !s.trustedSole():
 		return ""
-	case s.order == OrderExpose:
+	case s.epoch.order == OrderExpose:
 		return " is being replaced"
-	case s.task.order.KeepsExposed():
+	case s.epoch.task.order.KeepsExposed():
 		return " is under maintenance"
 	case s.strict:
 		return ""
 	case s.partnerShuttingDown(now):
 		return " is shutting down"
-	case s.mirrorDrained:
+	case s.epoch.mirrorDrained:
 		return " is drained"
 	}
 	return ""

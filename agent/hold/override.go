@@ -32,7 +32,7 @@ func (s *State) OverrideRefusal(now Instant) string {
 		return "this host is a replica, which only the witness can promote; see docs/guides/recovery.md"
 	case s.witnessReachable(now) || now < s.claim.blocked:
 		return "the witness answers; use witnessctl pair explain, and witnessctl pair failover if it is needed"
-	case s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Longest:
+	case s.peer.met && now.Sub(s.peer.seen) <= s.File.Longest:
 		return fmt.Sprintf("the agent of %s answers, so that host is not off; switch it off first", partner)
 	case s.spareHost != "" && now.Sub(s.spareSeen) <= s.File.Longest:
 		return fmt.Sprintf("the agent of spare %s answers, and the witness may promote it; switch that host off first",

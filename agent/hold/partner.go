@@ -19,8 +19,8 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if s.applyPartnerMessage(msg, now, o); e.Host != s.File.Peer.Host {
 		return // its epoch gave this host another partner
 	}
-	s.claim.partnerAlive = max(s.claim.partnerAlive, e.Sent)
-	s.peerLacksWitness = msg.WitnessUnreachable
+	s.peer.aliveAt = max(s.peer.aliveAt, e.Sent)
+	s.peer.lacksWitness = msg.WitnessUnreachable
 	if msg.Epoch > 0 {
 		s.acceptedByPartner()
 	}
@@ -31,7 +31,7 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if s.partnerMayOpen(msg) {
 		s.passRestartGate(e.Sent)
 	}
-	s.partnerLease = max(s.partnerLease, s.holderDeadline(e.Sent, msg.Lease))
+	s.epoch.partnerLease = max(s.epoch.partnerLease, s.holderDeadline(e.Sent, msg.Lease))
 }
 
 // handlePartnerRequest answers the partner's heartbeat, and grants a lease if the rules allow.
@@ -79,7 +79,7 @@ func (s *State) leaseRefusal(e PartnerRequest) string {
 		return "NOT_PRIMARY"
 	case s.partnerReleased >= s.File.Epoch:
 		return "EPOCH_RELEASED"
-	case s.order == OrderWithhold && s.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
+	case s.epoch.order == OrderWithhold && s.epoch.orderEpoch == s.File.Epoch && e.Says.Revision <= s.File.Revision:
 		// A partner with a later revision still gets its lease: this host may be cut off from the witness, and its
 		// order outdated.
 		return "LEASE_WITHHELD"
@@ -89,22 +89,22 @@ func (s *State) leaseRefusal(e PartnerRequest) string {
 
 // applyPartnerMessage processes the fields that requests and responses have in common.
 func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
-	s.partnerSeen, s.partnerMet = now, true
-	if msg.Incarnation != s.claim.partner {
-		if s.IsReplica() && s.claim.partner != "" {
+	s.peer.seen, s.peer.met = now, true
+	if msg.Incarnation != s.peer.incarnation {
+		if s.IsReplica() && s.peer.incarnation != "" {
 			// R19: the primary may have booted from a disk that is behind this copy.
 			s.followedEpoch, s.opEpoch, s.primaryRebooted = 0, 0, true
 		}
-		s.claim.partner, s.claim.partnerAlive = msg.Incarnation, 0
+		s.peer.incarnation, s.peer.aliveAt = msg.Incarnation, 0
 	}
-	if msg.Engine.Role == RolePrimary && s.peerRole != RolePrimary && s.failedOp == OpFollow {
-		s.retryAt = 0 // OpFollow was waiting for a primary
+	if msg.Engine.Role == RolePrimary && s.peer.role != RolePrimary && s.failedOp == OpFollow {
+		s.epoch.retryAt = 0 // OpFollow was waiting for a primary
 	}
-	s.peerRole, s.peerPromotable, s.peerEpoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
-	s.peerNotReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
-	s.peerPlans = plansOf(msg)
+	s.peer.role, s.peer.promotable, s.peer.epoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
+	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
+	s.peer.plans = plansOf(msg)
 	if msg.Engine.Following {
-		s.peerFollows = now
+		s.peer.followsAt = now
 	}
 	from := s.File.Peer.Host
 	s.learnEpoch(from, msg, now, o)
@@ -117,10 +117,10 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	}
 	if msg.ReleaseAsked > 0 && msg.ReleaseAsked == s.File.Epoch && s.isPrimary() && msg.Revision > s.File.Revision {
 		// R14: the partner has a later record, and relays the operator's request.
-		if s.order == OrderNone {
+		if s.epoch.order == OrderNone {
 			o.note(true, "the partner relays an operator's request to step down from epoch %d", msg.ReleaseAsked)
 		}
-		s.order, s.orderEpoch, s.orderAt = OrderRelease, msg.ReleaseAsked, now
+		s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = OrderRelease, msg.ReleaseAsked, now
 	}
 }
 
@@ -141,7 +141,7 @@ func (s *State) learnEpoch(from string, msg PartnerMessage, now Instant, o *out)
 		return // R19: the sender could grant no lease in that epoch, so entering it would end a sole right
 	}
 	if msg.Primary != s.Self && msg.Primary != from && s.File.Hosts == nil {
-		s.forgetPartner() // the primary is a host that was added while this one was away
+		s.peer = peerState{} // the primary is a host that was added while this one was away
 		s.File.Peer = Peer{Host: msg.Primary}
 	}
 	s.keepPromotionMark(msg.Primary, msg.Marks)
@@ -188,16 +188,16 @@ func (s *State) buildReply() PartnerMessage {
 // epoch otherwise leaves the pair without a primary. If this start has had no contact with the partner, the
 // witness decides.
 func (s *State) partnerCanTakeOver(now Instant) bool {
-	return !s.partnerMet || s.partnerReachable(now) && s.peerPromotable
+	return !s.peer.met || s.partnerReachable(now) && s.peer.promotable
 }
 
 // partnerIsReady reports whether a promotion of the partner is known to work. Only that justifies stopping a database
 // that clients can still use.
 func (s *State) partnerIsReady(now Instant) bool {
-	return s.partnerReachable(now) && s.peerPromotable && !s.peerNotReady && !s.peerLacksWitness
+	return s.partnerReachable(now) && s.peer.promotable && !s.peer.notReady && !s.peer.lacksWitness
 }
 
 // partnerReachable reports whether a message from the partner's agent has arrived within one lease.
 func (s *State) partnerReachable(now Instant) bool {
-	return s.partnerMet && now.Sub(s.partnerSeen) <= s.File.Timing.Lease
+	return s.peer.met && now.Sub(s.peer.seen) <= s.File.Timing.Lease
 }

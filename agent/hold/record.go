@@ -33,8 +33,8 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if e.Released == s.File.Epoch && s.isPrimary() {
 		s.recoverLostRelease(o)
 	}
-	if s.right == RightLeased {
-		s.mark.Endless = false
+	if s.epoch.right == RightLeased {
+		s.run.mark.Endless = false
 	}
 	if e.Released == s.File.Epoch && s.File.Primary != s.Self {
 		s.notePartnerRelease(e.Released, false, now)
@@ -44,7 +44,7 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	}
 	s.passRestartGate(e.Sent)
 	if e.Lease > 0 {
-		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
+		s.epoch.witnessLease = max(s.epoch.witnessLease, s.holderDeadline(e.Sent, e.Lease))
 	}
 }
 
@@ -67,14 +67,14 @@ func (s *State) handleWitnessLease(e WitnessLease) {
 		s.claim.challenge = e.Challenge
 	}
 	if s.allowed && e.Epoch == s.File.Epoch && e.Lease > 0 {
-		s.witnessLease = max(s.witnessLease, s.holderDeadline(e.Sent, e.Lease))
+		s.epoch.witnessLease = max(s.epoch.witnessLease, s.holderDeadline(e.Sent, e.Lease))
 	}
 }
 
 // enterRecordedEpoch enters the epoch in the witness's response.
 func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
 	// A primary that only gets another mirror keeps serving, so that no client is cut off.
-	prepared, keepsServing := s.prepared, s.isServing(now) && !s.release.begun && e.Epoch == s.File.Epoch+1 &&
+	prepared, keepsServing := s.run.prepared, s.isServing(now) && !s.epoch.release.begun && e.Epoch == s.File.Epoch+1 &&
 		e.Primary == s.Self && e.Right == RightSole
 	if e.Hosts != nil {
 		s.File.Hosts = s.File.Hosts.updated(e.Hosts)
@@ -87,7 +87,7 @@ func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
 		s.acceptedByWitness(e) // again, for the new partner
 	}
 	if keepsServing {
-		s.prepared, s.prepareAgain = prepared, true
+		s.run.prepared, s.prepareAgain = prepared, true
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	}
 	if e.Peer.Host != "" {
 		if e.Peer.Host != f.Peer.Host {
-			s.claim.partner, s.claim.partnerAlive = "", 0 // that incarnation belonged to the former mirror
+			s.peer.incarnation, s.peer.aliveAt = "", 0 // that incarnation belonged to the former mirror
 		}
 		f.Peer = e.Peer
 	}
@@ -143,7 +143,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 			s.cancelOp(o) // it may be waiting for as long as the former delay
 		}
 	}
-	if e.Strict && (!s.strict || s.order == OrderUnmanage && e.Ask != OrderUnmanage) {
+	if e.Strict && (!s.strict || s.epoch.order == OrderUnmanage && e.Ask != OrderUnmanage) {
 		s.prepareAgain = true // commits may be released, and OpHold needs a mirror
 	}
 	s.strict = e.Strict
@@ -151,15 +151,15 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 		s.File = f
 		s.saveFile(o)
 	}
-	s.right, s.automatic, s.order, s.orderEpoch, s.orderAt = e.Right, e.Automatic, e.Ask, e.AskEpoch, e.Sent
-	s.restart = e.Restart
+	s.automatic, s.epoch.right, s.epoch.restart = e.Automatic, e.Right, e.Restart
+	s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = e.Ask, e.AskEpoch, e.Sent
 	s.applyTask(e.Task, o)
 	if e.Sent >= s.termSent { // a drain does not change the revision
-		s.mirrorDrained = e.MirrorDrained
+		s.epoch.mirrorDrained = e.MirrorDrained
 	}
 	s.stopped = s.stopped && !e.Automatic // resuming the pair ends manual maintenance
-	if s.order != OrderUnmanage {
-		s.unmanaged = false
+	if s.epoch.order != OrderUnmanage {
+		s.epoch.unmanaged = false
 	}
 }
 
@@ -178,20 +178,13 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	if s.Known { // every epoch begins without a site standby
 		s.File.Site, s.site = SiteFile{Limit: s.File.Site.Limit}, siteState{promise: s.site.promise}
 	}
-	s.primaryPosition = 0
 	s.leaveEpochData(epoch, primary)
 	s.File.Epoch, s.File.Primary, s.File.Mirror, s.File.Override = epoch, primary, mirror, override
 	s.saveFile(o)
-	s.witnessLease, s.partnerLease = 0, 0
-	s.release, s.unmanaged, s.failures, s.retryAt = release{}, false, 0, 0
-	s.request, s.proof, s.mark, s.prepared = RequestNone, syncProof{}, Mark{}, ""
-	s.hung.crashes, s.crashWaitUntil, s.mirrorDrained = 0, 0, false
-	s.restart = "" // the restart was meant for the host's former role
-	s.task, s.holdTried = taskState{}, false
-	// Until the record of this epoch arrives, the right is treated as leased, which is the safe assumption.
-	s.right, s.order = RightUnknown, OrderNone
+	s.epoch = epochState{}
+	s.run.mark, s.run.prepared, s.hung.crashes = Mark{}, "", 0 // the run may go on, but these concern its former role
 	if s.isOverridden() {
-		s.right = RightSole
+		s.epoch.right = RightSole
 	}
 	if s.op != OpNone && s.op != OpFollow {
 		// The operation belongs to another epoch, possibly with another mirror. Only a clone may continue.
@@ -199,11 +192,10 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	}
 	if primary == s.Self && epoch > 0 {
 		// R8: a new primary exposes at once, before it commits alone.
-		s.exposeNow, s.mirrorCaughtUpAt = true, now
+		s.epoch.exposeNow, s.mirrorCaughtUpAt = true, now
 		o.note(false, "this host is primary of epoch %d", epoch)
 		return
 	}
-	s.exposeNow = false
 	if epoch > 0 {
 		o.note(false, "%s is primary of epoch %d", primary, epoch)
 	}
@@ -212,8 +204,8 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 // passRestartGate opens the restart gate if the answered request was sent after the gate was closed (rule R10). The
 // restart gate is a condition of [State.ServeUntil], unrelated to the TCP proxy in agent/gate.
 func (s *State) passRestartGate(sent Instant) {
-	if sent >= s.gateClosedAt {
-		s.gatePassed = true
+	if sent >= s.run.gateClosedAt {
+		s.run.gatePassed = true
 	}
 }
 

@@ -24,38 +24,38 @@ func (s *State) considerRelease(now Instant, o *out) {
 	if !s.isPrimary() {
 		return
 	}
-	if s.release.begun {
+	if s.epoch.release.begun {
 		s.finishRelease(now, o)
 		return
 	}
-	if s.considerCrashRelease(now, o); s.release.begun {
+	if s.considerCrashRelease(now, o); s.epoch.release.begun {
 		return
 	}
 	s.checkOpenPrimary()
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
-	asked := s.orderEpoch == s.File.Epoch && now.Sub(s.orderAt) <= s.File.Timing.Lease &&
-		(s.order == OrderHandOver || s.order == OrderRelease || s.order == OrderWithhold)
-	s.release.lostTarget = s.release.lostTarget && s.order == OrderHandOver
+	asked := s.epoch.orderEpoch == s.File.Epoch && now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease &&
+		(s.epoch.order == OrderHandOver || s.epoch.order == OrderRelease || s.epoch.order == OrderWithhold)
+	s.epoch.release.lostTarget = s.epoch.release.lostTarget && s.epoch.order == OrderHandOver
 	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
 	switch {
-	case asked && s.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
+	case asked && s.epoch.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
-	case asked && s.wantsSwitchover() && s.release.lostTarget && s.engine.Commits == CommitsAlone:
+	case asked && s.wantsSwitchover() && s.epoch.release.lostTarget && s.engine.Commits == CommitsAlone:
 		// The mirror has fallen behind since the order. Some engines would notice that only after the stop.
-	case asked && s.wantsSwitchover() && s.failedOp == OpHandOver && now < s.retryAt:
+	case asked && s.wantsSwitchover() && s.failedOp == OpHandOver && now < s.epoch.retryAt:
 	case asked:
 		s.beginRelease(true, s.askedBecause(), o)
 	case s.shutdown.stopping:
 		// A database that is being stopped does not answer either.
 	case !s.data.refused.IsZero():
 		s.beginRelease(false, "this host is older than the pair", o)
-	case s.right != RightSole && s.promotionIsHopeless(now):
+	case s.epoch.right != RightSole && s.promotionIsHopeless(now):
 		s.beginRelease(false, "the database cannot be started as primary", o)
-	case s.right != RightSole && (s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts):
+	case s.epoch.right != RightSole && (s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts):
 		s.beginRelease(false, "the database crashes repeatedly", o)
 	case s.yieldsToMirror(now):
 		s.beginRelease(false, stateDiskMessage, o)
-	case s.right != RightSole && s.allowed && s.op != OpPromote && silent > s.hungTimeout():
+	case s.epoch.right != RightSole && s.allowed && s.op != OpPromote && silent > s.hungTimeout():
 		// A promotion may be slow; the witness enforces its timeout.
 		why := fmt.Sprintf("the database has not answered for %v", silent.Round(time.Millisecond))
 		if s.restartEndsReads() && (!s.hasWitnessLease(now) || !s.partnerIsReady(now) || s.revisionUnsaved) {
@@ -74,11 +74,11 @@ func (s *State) considerRelease(now Instant, o *out) {
 // restarted in place.
 func (s *State) considerCrashRelease(now Instant, o *out) {
 	switch {
-	case s.crashWaitUntil == 0:
-	case now >= s.crashWaitUntil || s.trustedSole() || !s.partnerCanTakeOver(now):
-		s.crashWaitUntil = 0
+	case s.epoch.crashWaitUntil == 0:
+	case now >= s.epoch.crashWaitUntil || s.trustedSole() || !s.partnerCanTakeOver(now):
+		s.epoch.crashWaitUntil = 0
 	case s.hasWitnessLease(now):
-		s.crashWaitUntil = 0
+		s.epoch.crashWaitUntil = 0
 		s.beginRelease(false, "the database crashed", o)
 	}
 }
@@ -96,25 +96,25 @@ func (s *State) askedBecause() string {
 // failover after the promote timeout.
 func (s *State) promotionIsHopeless(now Instant) bool {
 	if s.engine.Running && s.engine.Role != RoleNone {
-		return s.failures >= promoteAttempts && s.partnerMet && s.partnerCanTakeOver(now)
+		return s.epoch.failures >= promoteAttempts && s.peer.met && s.partnerCanTakeOver(now)
 	}
-	return s.failures >= promoteAttempts && s.partnerCanTakeOver(now) || s.failures >= maxPromoteAttempts
+	return s.epoch.failures >= promoteAttempts && s.partnerCanTakeOver(now) || s.epoch.failures >= maxPromoteAttempts
 }
 
 // hasWitnessLease reports whether the witness can be expected to act on a release now. If it cannot, serving on
 // the partner's lease is better than a release that leads to no promotion.
-func (s *State) hasWitnessLease(now Instant) bool { return now < s.witnessLease }
+func (s *State) hasWitnessLease(now Instant) bool { return now < s.epoch.witnessLease }
 
 // handingOver reports whether the release in progress lets clients finish. The host keeps its right until the
 // handover is complete.
 func (s *State) handingOver() bool {
-	return s.release.begun && !s.release.stopped && (s.releaseOp() == OpHandOver || s.stopsForShutdown())
+	return s.epoch.release.begun && !s.epoch.release.stopped && (s.releaseOp() == OpHandOver || s.stopsForShutdown())
 }
 
 // wantsLease reports whether this host asks for leases.
 // Without its site lease it does not, so that the mirror can take over.
 func (s *State) wantsLease() bool {
-	return s.isPrimary() && !s.site.expired && (!s.release.begun || s.handingOver())
+	return s.isPrimary() && !s.site.expired && (!s.epoch.release.begun || s.handingOver())
 }
 
 // recoverLostRelease records a release that the witness knows of but the epoch file lacks, because the file was
@@ -123,14 +123,14 @@ func (s *State) recoverLostRelease(o *out) {
 	o.note(true, "the witness reports that this host released epoch %d, but the epoch file has no record of that",
 		s.File.Epoch)
 	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, false
-	s.release = release{}
-	s.witnessLease, s.partnerLease = 0, 0
+	s.epoch.release = release{}
+	s.epoch.witnessLease, s.epoch.partnerLease = 0, 0
 	s.saveFile(o)
 }
 
 func (s *State) beginRelease(asked bool, why string, o *out) {
-	s.release = release{begun: true, asked: asked}
-	s.request = RequestNone
+	s.epoch.release = release{begun: true, asked: asked}
+	s.epoch.request = RequestNone
 	o.note(true, "stepping down from epoch %d: %s", s.File.Epoch, why)
 }
 
@@ -139,53 +139,53 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 func (s *State) finishRelease(now Instant, o *out) {
 	untouched := s.op == OpHandOver && s.isUntouched()
 	switch {
-	case untouched && s.release.switchover && (s.shutdown.begun || s.order == OrderRelease || s.order == OrderWithhold):
+	case untouched && s.epoch.release.switchover && (s.shutdown.begun || s.epoch.order == OrderRelease || s.epoch.order == OrderWithhold):
 		s.cancelOp(o) // The next operation does not depend on the mirror's progress.
-	case !s.release.asked || s.shutdown.begun:
-	case untouched && s.order == OrderNone:
+	case !s.epoch.release.asked || s.shutdown.begun:
+	case untouched && s.epoch.order == OrderNone:
 		s.cancelHandOver("the request to step down was withdrawn before it was stopped", o)
-	case untouched && s.order == OrderHandOver && s.targetIsMissing():
+	case untouched && s.epoch.order == OrderHandOver && s.targetIsMissing():
 		s.cancelHandOver(s.File.Mirror+" does not respond", o)
-		s.release.lostTarget = s.engine.Commits == CommitsHeld
-	case s.order == OrderNone:
+		s.epoch.release.lostTarget = s.engine.Commits == CommitsHeld
+	case s.epoch.order == OrderNone:
 		// The database may be stopped or stopping. Starting it again requires a new response (R10).
-		s.release = release{}
+		s.epoch.release = release{}
 		s.fenceNow("the release was withdrawn", now, o)
 		// Clients have already waited for a lost target.
-		s.exposeNow = s.exposeNow || now.Sub(s.partnerSeen) > s.File.Timing.Lease/2
+		s.epoch.exposeNow = s.epoch.exposeNow || now.Sub(s.peer.seen) > s.File.Timing.Lease/2
 		o.note(true, "keeping epoch %d: the request to step down was withdrawn", s.File.Epoch)
 	}
-	if !s.release.stopped {
+	if !s.epoch.release.stopped {
 		return
 	}
-	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, s.release.everything
-	s.release = release{}
-	s.witnessLease, s.partnerLease = 0, 0
+	s.File.Released, s.File.ReleasedEverything = s.File.Epoch, s.epoch.release.everything
+	s.epoch.release = release{}
+	s.epoch.witnessLease, s.epoch.partnerLease = 0, 0
 	s.saveFile(o)
 	o.note(true, "epoch %d released", s.File.Epoch)
 }
 
 // wantsSwitchover reports whether the order to step down may fail, unlike that of a forced failover or a shutdown.
-func (s *State) wantsSwitchover() bool { return s.order == OrderHandOver && !s.shutdown.begun }
+func (s *State) wantsSwitchover() bool { return s.epoch.order == OrderHandOver && !s.shutdown.begun }
 
 // isUntouched reports whether the latest operation is a handover that has not begun to stop a running primary.
 func (s *State) isUntouched() bool {
-	return s.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
+	return s.epoch.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
 }
 
 // handleHandOverFailure falls back to a plain stop, unless a switchover has stopped nothing yet. The mirror may then be
 // unable to take over for a long time, so the primary keeps serving, and retries while the order stands.
 func (s *State) handleHandOverFailure() {
-	if s.release.switchover && s.isUntouched() {
-		s.release = release{}
+	if s.epoch.release.switchover && s.isUntouched() {
+		s.epoch.release = release{}
 		return
 	}
-	s.release.noHandOver = true
+	s.epoch.release.noHandOver = true
 }
 
 // cancelHandOver ends a release that has not yet begun to stop the database.
 func (s *State) cancelHandOver(why string, o *out) {
-	s.release = release{}
+	s.epoch.release = release{}
 	s.cancelOp(o)
 	o.note(true, "keeping epoch %d, and the database keeps running: %s", s.File.Epoch, why)
 }
@@ -197,14 +197,14 @@ func (s *State) targetIsMissing() bool {
 		return true
 	}
 	const minTimeout = 500 * time.Millisecond // a target that returns makes the handover begin again, hooks included
-	return s.engine.Began.Sub(max(s.partnerSeen, s.mirrorCaughtUpAt)) > max(s.File.Timing.Lease/3, minTimeout)
+	return s.engine.Began.Sub(max(s.peer.seen, s.mirrorCaughtUpAt)) > max(s.File.Timing.Lease/3, minTimeout)
 }
 
 // handleHandOverProgress records whether the running handover has begun to stop the database.
 func (s *State) handleHandOverProgress(e HandOverProgress) {
-	if s.release.begun && s.op == OpHandOver && s.opID == e.ID {
-		if s.release.prepares = e.ID; e.Over {
-			s.release.prepares = 0
+	if s.epoch.release.begun && s.op == OpHandOver && s.opID == e.ID {
+		if s.epoch.release.prepares = e.ID; e.Over {
+			s.epoch.release.prepares = 0
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (s *State) releaseOp() Op {
 	if s.shutdown.noHandOver {
 		return OpStop
 	}
-	orderly := (s.order == OrderHandOver || s.order == OrderRelease || s.stopsForShutdown()) && !s.release.noHandOver
+	orderly := (s.epoch.order == OrderHandOver || s.epoch.order == OrderRelease || s.stopsForShutdown()) && !s.epoch.release.noHandOver
 	if orderly && s.engine.Running && s.engine.Role == RolePrimary && s.engine.MirrorAttached {
 		return OpHandOver
 	}

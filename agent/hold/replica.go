@@ -121,17 +121,10 @@ func (s *State) assignRoles(epoch Epoch, primary, mirror string, o *out) {
 		partner = mirror
 	}
 	if partner != f.Peer.Host || s.IsReplica() && !s.witnessAnswered {
-		s.forgetPartner() // a primary does not check its replicas' incarnations, so its answers proved nothing
+		s.peer = peerState{} // a primary does not check its replicas' incarnations, so its answers proved nothing
 	}
 	h, _ := f.Hosts.Find(partner)
 	f.Peer = h.Peer
-}
-
-// forgetPartner discards what was known of a host that is no longer the partner.
-func (s *State) forgetPartner() {
-	s.partnerMet, s.partnerSeen, s.peerEpoch, s.peerFollows = false, 0, 0, 0
-	s.peerRole, s.peerPromotable, s.peerPlans = RoleNone, false, peerPlans{}
-	s.claim.partner, s.claim.partnerAlive, s.claim.named = "", 0, ""
 }
 
 // saveFollowed records that this copy is part of the current epoch's history. After the loss of a site, the witness
@@ -156,13 +149,14 @@ func (s *State) isFollowing() bool {
 
 // primaryAdmitsReplica reports whether the primary's agent lists this replica and is ready for it.
 func (s *State) primaryAdmitsReplica(now Instant) bool {
-	return s.partnerReachable(now) && s.peerEpoch == s.File.Epoch && s.peerRole == RolePrimary && !s.peerPlans.replicasWait
+	return s.partnerReachable(now) && s.peer.epoch == s.File.Epoch && s.peer.role == RolePrimary &&
+		!s.peer.plans.replicasWait
 }
 
 // notePrimaryPosition keeps the primary's last known position. It outlives the primary, and a leader lost with it.
 func (s *State) notePrimaryPosition(msg PartnerMessage) {
 	if s.IsReplica() && msg.Epoch == s.File.Epoch && msg.Engine.Role == RolePrimary && msg.Engine.Position > 0 {
-		s.primaryPosition = msg.Engine.Position
+		s.epoch.primaryPosition = msg.Engine.Position
 		s.data.noteCatchUpGoal(&msg.Engine)
 	}
 }

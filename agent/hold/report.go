@@ -75,16 +75,16 @@ func (s State) Report(now Instant) Report {
 		Revision: s.File.Revision, Longest: s.File.Longest,
 		Released: s.File.Released, ReleasedEverything: s.File.ReleasedEverything,
 		PartnerReleased: s.partnerReleased, PartnerReleasedEverything: s.partnerReleasedAll,
-		AskLease: s.wantsLease() && !s.unmanaged,
-		Request:  s.request, RequestRevision: s.File.Revision, RequestCause: s.requestWhy,
+		AskLease: s.wantsLease() && !s.epoch.unmanaged,
+		Request:  s.epoch.request, RequestRevision: s.File.Revision, RequestCause: s.epoch.requestWhy,
 		Promise: max(0, s.promise.Sub(now)), HearsPartner: s.partnerReachable(now),
-		Serving: s.takesWrites(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.unmanaged,
+		Serving: s.takesWrites(now), ServesFor: max(0, until.Sub(now)), Unmanaged: s.epoch.unmanaged,
 		Complaint: s.problemText(), Engine: s.reportedEngine(), Calm: !s.Urgent(now),
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
-		HungFor: s.hung.silence, Task: s.task.result,
-		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.primaryPosition,
+		HungFor: s.hung.silence, Task: s.epoch.task.result,
+		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.epoch.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,
 		OnlyMarksChecked: s.onlyMarksChecked(),
@@ -134,8 +134,8 @@ func (s State) Status(now Instant) Status {
 	r := s.Report(now)
 	return Status{
 		Pair: s.File.Pair, Name: s.File.Name, Peer: s.File.Peer, Managed: s.Known && s.File.Epoch > 0, Epoch: s.File.Epoch,
-		Primary: s.isPrimary(), Serving: s.isServing(now), HandingOver: s.release.begun, Following: s.isFollowing(),
-		Right: s.right, ServesFor: r.ServesFor, Replica: s.IsReplica(), CommitsWait: r.CommitsWait,
+		Primary: s.isPrimary(), Serving: s.isServing(now), HandingOver: s.epoch.release.begun, Following: s.isFollowing(),
+		Right: s.epoch.right, ServesFor: r.ServesFor, Replica: s.IsReplica(), CommitsWait: r.CommitsWait,
 		Complaint: s.problemText(), Op: s.op, Engine: s.engine,
 	}
 }

@@ -46,15 +46,15 @@ func (s *State) beginShutdown(now Instant) {
 func (s *State) ShutdownDone(now Instant) bool {
 	d := s.shutdown
 	switch {
-	case !d.begun || !s.Known || s.File.Epoch == 0 || s.unmanaged || s.foreign:
+	case !d.begun || !s.Known || s.File.Epoch == 0 || s.epoch.unmanaged || s.foreign:
 		return true // the database is not the agent's to stop
 	case s.mayBeCopy():
 		return s.engineObserved && !s.engine.Running && s.op == OpNone
-	case !d.stopped || s.release.begun:
+	case !d.stopped || s.epoch.release.begun:
 		return false
 	}
 	// The release must reach the witness, and this agent may be the only one that can resume a paused PgBouncer.
-	awaitsSuccessor := d.wasPrimary && !s.isPrimary() && !s.peerPlans.alone && !s.peerPlans.shuttingDown
+	awaitsSuccessor := d.wasPrimary && !s.isPrimary() && !s.peer.plans.alone && !s.peer.plans.shuttingDown
 	return !awaitsSuccessor || now.Sub(d.stoppedAt) >= ShutdownWaitTimeout
 }
 
@@ -74,30 +74,30 @@ func (s *State) nextShutdownDeadline(now Instant) Instant {
 
 // asksSwitchover reports whether the witness should move this primary away now.
 func (s *State) asksSwitchover(now Instant) bool {
-	return s.shutdown.begun && !s.shutdown.stopping && !s.release.begun && !s.unmanaged && s.isServing(now)
+	return s.shutdown.begun && !s.shutdown.stopping && !s.epoch.release.begun && !s.epoch.unmanaged && s.isServing(now)
 }
 
 // considerShutdown ends the wait before the stop.
 func (s *State) considerShutdown(now Instant, o *out) {
 	d := &s.shutdown
-	if !d.begun || s.File.Epoch == 0 || s.unmanaged {
+	if !d.begun || s.File.Epoch == 0 || s.epoch.unmanaged {
 		return
 	}
 	d.noHandOver = d.noHandOver || now.Sub(d.since) >= ShutdownHandOverTimeout
-	if d.stopping || s.release.begun || now.Sub(d.since) < ShutdownWaitTimeout && s.waitsBeforeStop(now) {
+	if d.stopping || s.epoch.release.begun || now.Sub(d.since) < ShutdownWaitTimeout && s.waitsBeforeStop(now) {
 		return
 	}
 	d.stopping = true
 	switch {
-	case s.isPrimary() && s.right == RightLeased && s.hasWitnessLease(now) && s.partnerMet && s.partnerCanTakeOver(now):
+	case s.isPrimary() && s.epoch.right == RightLeased && s.hasWitnessLease(now) && s.peer.met && s.partnerCanTakeOver(now):
 		// The mirror would be promoted when the leases have run out. An older witness starts no switchover, but it acts
 		// on a release at once.
 		s.beginRelease(false, "the host is shutting down, and no switchover has begun", o)
-		s.release.planned = true
+		s.epoch.release.planned = true
 	case s.isPrimary():
 		// Without a release this host can serve again on its mirror's lease, even if the witness is still away.
 		o.note(true, "the host is shutting down without a switchover: %s", s.noSwitchoverReason(now))
-	case s.File.Primary != s.Self && s.primaryNeedsMirror(now) && !s.peerPlans.shuttingDown:
+	case s.File.Primary != s.Self && s.primaryNeedsMirror(now) && !s.peer.plans.shuttingDown:
 		o.note(true, "the host is shutting down, and %s has not released commits: it cannot reach the witness, "+
 			"or its agent is of an earlier release", s.File.Primary)
 	}
@@ -123,8 +123,8 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 // needs it to the end, for its leases and so that both copies are equal. A strict primary never releases commits, so
 // waiting for that is pointless.
 func (s *State) primaryNeedsMirror(now Instant) bool {
-	return !s.IsReplica() && s.partnerReachable(now) && s.peerRole == RolePrimary &&
-		(!s.peerPlans.mirrorOptional && !s.strict || s.peerPlans.shuttingDown)
+	return !s.IsReplica() && s.partnerReachable(now) && s.peer.role == RolePrimary &&
+		(!s.peer.plans.mirrorOptional && !s.strict || s.peer.plans.shuttingDown)
 }
 
 func (s *State) noSwitchoverReason(now Instant) string {
@@ -171,7 +171,7 @@ func (s *State) shutdownOpDone(e EngineDone, now Instant) {
 // stopsForShutdown reports whether the release under way is a planned one of a host that is shutting down. Such a
 // release keeps the right until the database has stopped, because the fence would kill it.
 func (s *State) stopsForShutdown() bool {
-	return s.shutdown.begun && (s.release.asked || s.release.planned)
+	return s.shutdown.begun && (s.epoch.release.asked || s.epoch.release.planned)
 }
 
 // reportedEngine returns the database's state as reported to the witness and the partner. Neither may count on a

@@ -182,7 +182,7 @@ func (s *State) updateSiteRequest(now Instant, o *out) {
 
 func (s *State) mayArmSite(now Instant) bool {
 	return s.site.granter != "" && s.site.lease.Sub(now) > s.siteLeaseLength()*3/4 && s.isServing(now) &&
-		s.order == OrderNone && s.request == RequestNone && !s.release.begun && !s.shutdown.begun && !s.isOverridden()
+		s.epoch.order == OrderNone && s.epoch.request == RequestNone && !s.epoch.release.begun && !s.shutdown.begun && !s.isOverridden()
 }
 
 // siteLeaseWanted returns the host that is asked for a site lease, or "".

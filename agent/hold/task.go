@@ -14,12 +14,12 @@ type taskState struct {
 }
 
 // Task returns the witness's current order.
-func (s *State) Task() task.Order { return s.task.order }
+func (s *State) Task() task.Order { return s.epoch.task.order }
 
 // applyTask takes the order from a current record. Only a reclone and a conversion are canceled with their order: the
 // other tasks restore service, and should finish.
 func (s *State) applyTask(order task.Order, o *out) {
-	t := &s.task
+	t := &s.epoch.task
 	if t.known = true; order == t.order {
 		return
 	}
@@ -28,13 +28,13 @@ func (s *State) applyTask(order task.Order, o *out) {
 		s.cancelOp(o)
 	}
 	if s.failedOp == OpTask {
-		s.retryAt = 0 // clients may be waiting for the next task
+		s.epoch.retryAt = 0 // clients may be waiting for the next task
 	}
 }
 
 // nextTask returns the task that remains to be done, if any.
 func (s *State) nextTask() task.Order {
-	t := &s.task
+	t := &s.epoch.task
 	switch kind := t.order.Kind; {
 	case s.engine.UpgradePending && kind != task.Convert && kind != task.Commit && kind != task.Revert &&
 		(t.known || s.isOverridden()):
@@ -56,8 +56,8 @@ func (s *State) taskIsDue(now Instant) bool {
 	case task.Convert, task.Commit:
 		return s.isPrimary() && s.allowed && s.trustedSole() && s.engineObserved
 	case task.Reclone, task.Follow:
-		dispensable := s.File.Mirror == s.Self && s.right == RightSole || s.IsReplica() && s.primaryAdmitsReplica(now)
-		recent := now.Sub(s.orderAt) <= s.File.Timing.Lease // an old order may have been withdrawn since
+		dispensable := s.File.Mirror == s.Self && s.epoch.right == RightSole || s.IsReplica() && s.primaryAdmitsReplica(now)
+		recent := now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease // an old order may have been withdrawn since
 		return dispensable && recent && s.incarnationAccepted()
 	case task.None, task.Expose, task.Check, task.Prepare, task.Wait:
 	}
@@ -66,7 +66,7 @@ func (s *State) taskIsDue(now Instant) bool {
 
 // taskBlocksEngine reports whether the database must be left as it is, in particular stopped.
 func (s *State) taskBlocksEngine() bool {
-	switch t := &s.task; t.order.Kind {
+	switch t := &s.epoch.task; t.order.Kind {
 	case task.Convert, task.Wait:
 		return true
 	case task.Commit, task.Revert, task.Follow:
@@ -78,7 +78,7 @@ func (s *State) taskBlocksEngine() bool {
 
 // beginTask saves the start of a reclone first, so that a restarted agent does not clone again.
 func (s *State) beginTask(o *out) task.Order {
-	t := &s.task
+	t := &s.epoch.task
 	t.running, t.result = s.nextTask(), task.Result{}
 	s.stopped = false
 	if t.running.Kind == task.Reclone {
@@ -89,7 +89,7 @@ func (s *State) beginTask(o *out) task.Order {
 }
 
 func (s *State) finishTask(failure string) {
-	t := &s.task
+	t := &s.epoch.task
 	if t.running == t.order {
 		t.result = task.Result{Order: t.order, Err: failure}
 	}
@@ -102,7 +102,7 @@ func (s *State) finishTask(failure string) {
 
 func (s *State) failInterruptedReclone() {
 	if next := s.nextTask(); next.Kind == task.Reclone && s.op != OpTask && s.File.Recloned == next.Procedure {
-		s.task.result = task.Result{Order: next, Err: "the clone was interrupted, as by a restart of the agent, " +
+		s.epoch.task.result = task.Result{Order: next, Err: "the clone was interrupted, as by a restart of the agent, " +
 			"and may not have replaced the data; repeat the command"}
 	}
 }
@@ -110,7 +110,8 @@ func (s *State) failInterruptedReclone() {
 // failUncheckedConversion lets a conversion begin only on a running primary, whose promotion has checked the marks
 // (rule R27). The disks of a stopped one may have gone back, which no mark reveals once the data is converted.
 func (s *State) failUncheckedConversion() {
-	if next := s.nextTask(); next.Kind == task.Convert && s.op != OpTask && s.engineObserved && !s.task.checked {
-		s.task.result = task.Result{Order: next, Err: "the database stopped before its conversion began; repeat the command"}
+	if next := s.nextTask(); next.Kind == task.Convert && s.op != OpTask && s.engineObserved && !s.epoch.task.checked {
+		s.epoch.task.result = task.Result{Order: next, Err: "the database stopped before its conversion began; " +
+			"repeat the command"}
 	}
 }

@@ -8,8 +8,8 @@ func (s *State) Urgent(now Instant) bool {
 	switch {
 	case s.IsReplica():
 		return s.mayBeCopy() // nothing waits for a replica, and the witness polls one that it needs
-	case s.order != OrderNone, s.request != RequestNone, s.site.request != SiteRequestNone, s.shutdown.begun,
-		s.task.order.KeepsExposed(), s.mayBeCopy(), max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
+	case s.epoch.order != OrderNone, s.epoch.request != RequestNone, s.site.request != SiteRequestNone, s.shutdown.begun,
+		s.epoch.task.order.KeepsExposed(), s.mayBeCopy(), max(s.File.Released, s.partnerReleased) >= s.File.Epoch:
 		return true
 	case !s.isPrimary():
 		return !s.partnerReachable(now) || now >= s.partnerLeaseOverdue()
@@ -29,7 +29,7 @@ func (s *State) partnerLeaseOverdue() Instant {
 	t := s.File.Timing
 	renewed := s.promise.Add(-t.Lease)
 	if s.isPrimary() {
-		renewed = s.partnerLease.Add(t.Guard - t.Lease)
+		renewed = s.epoch.partnerLease.Add(t.Guard - t.Lease)
 	}
 	return renewed.Add(max(2*t.Heartbeat, t.Lease/3))
 }
@@ -37,7 +37,7 @@ func (s *State) partnerLeaseOverdue() Instant {
 // witnessExpected reports whether the witness has granted a lease as recently as this host had to ask for one. It
 // allows for one report that an election has left unanswered.
 func (s *State) witnessExpected(now Instant) bool {
-	return s.witnessLease != 0 && now < s.witnessLease.Add(2*s.reportInterval)
+	return s.epoch.witnessLease != 0 && now < s.epoch.witnessLease.Add(2*s.reportInterval)
 }
 
 // SameState reports whether two reports agree in the fields of reportedState: urgency, contact with the partner,

@@ -47,14 +47,14 @@ var (
 // horizons maps "Type.field" to its horizon. The default is far.
 var horizons = map[string]horizon{
 	"Watch.LeaseUntil": gone, "Watch.Since": leaderWait, "Watch.ReleasedAt": oneLease, "Watch.agreedSince": oneLease,
-	lastReportType + ".At": twoLeases, "claim.namedAt": oneLease, "claim.blocked": gone,
-	"claim.partnerAlive": oneLease, "arrival.since": arrivalWait,
-	"State.witnessLease": gone, "State.partnerLease": gone, "State.promise": gone, "State.retryAt": gone,
+	lastReportType + ".At": twoLeases, "peerState.namedAt": oneLease, "claim.blocked": gone,
+	"peerState.aliveAt": oneLease, "arrival.since": arrivalWait,
+	"epochState.witnessLease": gone, "epochState.partnerLease": gone, "State.promise": gone, "epochState.retryAt": gone,
 	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
-	"State.partnerSeen": oneLease, "State.orderAt": oneLease, "State.mirrorCaughtUpAt": oneLease,
+	"peerState.seen": oneLease, "epochState.orderAt": oneLease, "State.mirrorCaughtUpAt": oneLease,
 	"siteState.promise": gone, "siteState.lease": gone, "Watch.mirrorFollowed": oneLease,
 	"State.Started":    oneLease,
-	"State.followSeen": message, "State.termSent": message, "State.gateClosedAt": message, "syncProof.since": message,
+	"State.followSeen": message, "State.termSent": message, "runState.gateClosedAt": message, "syncProof.since": message,
 }
 
 type measure uint8
@@ -92,7 +92,7 @@ var ignoredFields = map[string]bool{
 	"Policy.Profile": true, "Procedure.By": true, "Procedure.Reason": true, "Procedure.Started": true,
 	"Procedure.Limits":    true, // affects only other pairs, and the model has one
 	"Report.RequestCause": true, "Report.Sequence": true, "Report.FenceLevel": true,
-	"State.requestWhy": true, "State.opID": true, "File.Name": true, responseType + ".Name": true,
+	"epochState.requestWhy": true, "State.opID": true, "File.Name": true, responseType + ".Name": true,
 	observationType + ".Shown": true, "Report.Shown": true,
 	"Engine.ServeIn": true, "Engine.NotPromotable": true,
 	"Record.Cost": true, "Policy.Targets": true, "Watch.served": true, "Watch.risks": true, // cost accounting
@@ -112,12 +112,12 @@ var ignoredFields = map[string]bool{
 	partnerMessageType + ".Addresses": true, "Procedure.Campaign": true,
 	"Pending.next": true, // any request can arrive in any state, so also after a preemption
 	// No disk hangs or fills up here.
-	partnerMessageType + ".WitnessUnreachable": true, "State.peerLacksWitness": true,
+	partnerMessageType + ".WitnessUnreachable": true, "peerState.lacksWitness": true,
 	// No pair is drilled here.
 	"Record.Drill": true, "Record.Drilled": true, "Record.DrillDone": true, "Policy.Drills": true, "Report.Drill": true,
 	"Watch.drill": true,
 	// No pair is upgraded, recloned or failed back here.
-	"Procedure.Upgrade": true, "Record.Upgraded": true, "Report.Task": true, "State.task": true,
+	"Procedure.Upgrade": true, "Record.Upgraded": true, "Report.Task": true, "epochState.task": true,
 	"witnessTrigger.task": true, responseType + ".Task": true, "Policy.Preference": true,
 	"dataState.awaitedAt": true,                        // an observation takes no time here
 	"State.opBegan":       true, "State.backoff": true, // the length of a backoff; only its existence matters
@@ -195,7 +195,9 @@ func measureOf(t reflect.Type, name string) measure {
 	case "complaint", "Complaint":
 		return unnumbered
 	case "Run", "run", "prepared":
-		return runNumber
+		if t.Kind() == reflect.String { // State.run is a group of fields
+			return runNumber
+		}
 	case "Start":
 		return startNumber
 	}

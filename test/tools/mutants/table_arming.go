@@ -8,13 +8,13 @@ func armingMutants() []mutant {
 `, ""),
 			[]command{scenario("TestMutantsOfGuards")}},
 		{"engine-exposure-reported-late", "R8", "A brief absence of the mirror need not be recorded.",
-			oneEdit(commitsFile, "s.engine.LossBound > 0 && s.proof.run == s.engine.Run &&",
-				"s.engine.LossBound > 0 && s.proof.run == s.engine.Run && s.mirrorLost() &&"),
+			oneEdit(commitsFile, "s.engine.LossBound > 0 && s.epoch.proof.run == s.engine.Run &&",
+				"s.engine.LossBound > 0 && s.epoch.proof.run == s.engine.Run && s.mirrorLost() &&"),
 			[]command{scenario("TestTextScenarios")}},
 		{"stale-sole-trusted", "R8", "A response from the witness is always current.",
 			oneEdit(holdFile,
-				"return s.haveRecord && s.right == RightSole && s.File.Revision > s.armSent",
-				"return s.haveRecord && s.right == RightSole"),
+				"return s.haveRecord && s.epoch.right == RightSole && s.File.Revision > s.armSent",
+				"return s.haveRecord && s.epoch.right == RightSole"),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"older-response-applied", "R8",
 			"The last response to arrive is the newest, and the file keeps the highest revision.",
@@ -38,14 +38,14 @@ func armingMutants() []mutant {
 		return true
 	}
 `, `	if !s.trustedSole() {
-		return s.request != RequestExpose
+		return s.epoch.request != RequestExpose
 	}
 `),
 			[]command{sim()}},
 		{"armed-before-mirror-synced", "R8", "An attached mirror has every commit.",
 			oneEdit(commitsFile,
-				"s.order == OrderNone && s.proof.synced && !s.mirrorLost()",
-				"s.order == OrderNone && s.engine.MirrorAttached && !s.mirrorLost()"),
+				"s.epoch.order == OrderNone && s.epoch.proof.synced && !s.mirrorLost()",
+				"s.epoch.order == OrderNone && s.engine.MirrorAttached && !s.mirrorLost()"),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"sync-proof-survives-restart", "R8",
 			"Commits were synchronous before, and a restart does not change the configuration.",
@@ -55,8 +55,8 @@ func armingMutants() []mutant {
 			[]command{scenario("TestEngineTrouble")}},
 		{"baseline-read-too-early", "R8", "It does not matter when the WAL position is read.",
 			[]edit{
-				{operateFile, "s.proof.run, s.proof.since, s.proof.based, s.proof.synced = e.Engine.Run, e.Engine.Began, false, false",
-					"s.proof.run, s.proof.since, s.proof.based, s.proof.baseline = e.Engine.Run, 0, true, s.engine.MirrorFlushed"},
+				{operateFile, "p.run, p.since, p.based, p.synced = e.Engine.Run, e.Engine.Began, false, false",
+					"p.run, p.since, p.based, p.baseline = e.Engine.Run, 0, true, s.engine.MirrorFlushed"},
 			},
 			[]command{scenario("TestTextScenarios")}},
 		{"new-primary-commits-alone", "R8", "The old primary is gone, so there is no mirror to wait for.",
@@ -64,15 +64,13 @@ func armingMutants() []mutant {
 		return true
 	}
 `, `	if !s.trustedSole() {
-		return !s.exposeNow
+		return !s.epoch.exposeNow
 	}
 `),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"right-survives-the-epoch", "R8 R7",
 			"The message does not mention whether a lease is needed, so that is unchanged.",
-			oneEdit(recordFile, `	s.right, s.order = RightUnknown, OrderNone
-`, `	s.order = OrderNone
-`),
+			oneEdit(recordFile, "s.epoch = epochState{}", "s.epoch = epochState{right: s.epoch.right}"),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"stale-arm-request-accepted", "R8", "A request to arm is valid for any revision of the record.",
 			oneEdit(stepFile,

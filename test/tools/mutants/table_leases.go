@@ -4,7 +4,7 @@ package main
 func leaseMutants() []mutant {
 	return []mutant{
 		{"lease-from-response", "R1", "A lease starts when the response that grants it arrives.",
-			oneEdit(recordFile, "if e.Lease > 0 {\n		s.witnessLease", "if e.Sent = now; e.Lease > 0 {\n		s.witnessLease"),
+			oneEdit(recordFile, "if e.Lease > 0 {\n		s.epoch.witnessLease", "if e.Sent = now; e.Lease > 0 {\n		s.epoch.witnessLease"),
 			[]command{sim()}},
 		{"partner-lease-from-response", "R1", "The partner is on the local network, so its response has no latency.",
 			oneEdit(partnerFile, "s.holderDeadline(e.Sent, msg.Lease)", "s.holderDeadline(now, msg.Lease)"),

@@ -31,7 +31,7 @@ func membershipMutants() []mutant {
 		{"unmanaged-while-leased", "R16", "The pair is being removed, so its database needs no more management.",
 			[]edit{
 				{operateFile, `	case s.wantHeld(now):
-`, `	case s.order == OrderUnmanage:
+`, `	case s.epoch.order == OrderUnmanage:
 		return OpLetGo
 	case s.wantHeld(now):
 `},

@@ -7,17 +7,17 @@ func releaseMutants() []mutant {
 			oneEdit(holdFile, "s.File.Primary == s.Self && s.File.Released < s.File.Epoch", "s.File.Primary == s.Self"),
 			[]command{scenario("TestTextScenarios")}},
 		{"release-not-saved", "R9 R7", "The witness is notified of the release and will remember it.",
-			oneEdit(releaseFile, "s.release.everything\n\ts.release = release{}\n\ts.witnessLease, s.partnerLease = 0, 0\n\ts.saveFile(o)\n",
-				"s.release.everything\n\ts.release = release{}\n\ts.witnessLease, s.partnerLease = 0, 0\n"),
+			oneEdit(releaseFile, "s.epoch.release.everything\n\ts.epoch.release = release{}\n\ts.epoch.witnessLease, s.epoch.partnerLease = 0, 0\n\ts.saveFile(o)\n",
+				"s.epoch.release.everything\n\ts.epoch.release = release{}\n\ts.epoch.witnessLease, s.epoch.partnerLease = 0, 0\n"),
 			[]command{whole("TestReleasedStaysReleased")}},
 		{"released-before-stop", "R9", "The database is shutting down, so the mirror can take over.",
-			oneEdit(releaseFile, `	if !s.release.stopped {
+			oneEdit(releaseFile, `	if !s.epoch.release.stopped {
 		return
 	}
 `, ""),
 			[]command{scenario("TestMutantsOfOrders")}},
 		{"stop-implies-replicated", "R9", "A database that shut down cleanly has sent every commit.",
-			oneEdit(operateFile, "s.release.everything = e.Everything", "s.release.everything = true"),
+			oneEdit(operateFile, "s.epoch.release.everything = e.Everything", "s.epoch.release.everything = true"),
 			[]command{scenario("TestForcedFailover")}},
 		{"release-of-other-epoch-accepted", "R9", "A reported release can only refer to the current epoch.",
 			oneEdit(stepFile, `	if epoch != r.Epoch || epoch == 0 {

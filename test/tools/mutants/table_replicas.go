@@ -18,7 +18,7 @@ func replicaMutants() []mutant {
 			oneEdit(partnerFile, "(from != mirror || from != s.File.Peer.Host)", "false"),
 			[]command{scenario("TestSpare")}},
 		{"replica-connects-before-its-slot", "R19", "A primary that serves is ready for replicas.",
-			oneEdit(agentReplicaFile, " && !s.peerPlans.replicasWait", ""),
+			oneEdit(agentReplicaFile, "!s.peer.plans.replicasWait", "true"),
 			[]command{scenario("TestReplica")}},
 		{"spare-from-any-site", "R20", "A distant mirror is better than none.",
 			oneEdit(exchangeFile, "c.Place.Site() == site &&", "site != \"\" &&"),
@@ -36,7 +36,7 @@ func replicaMutants() []mutant {
 			oneEdit(operateFile, "s.trustedSole() && !s.strict", "s.trustedSole()"),
 			[]command{scenario("TestStrict")}},
 		{"strict-only-in-automatic-mode", "R26", "A paused pair needs no mirror.",
-			oneEdit(commitsFile, "case s.strict && s.order", "case s.strict && s.automatic && s.order"),
+			oneEdit(commitsFile, "case s.strict && s.epoch.order", "case s.strict && s.automatic && s.epoch.order"),
 			[]command{scenario("TestStrict")}},
 	}
 }

@@ -7,17 +7,17 @@ func restartMutants() []mutant {
 			oneEdit(holdFile, "if now < s.promise || !s.restartGateOpen(now) {", "if now < s.promise {"),
 			[]command{whole("TestRestartGate")}},
 		{"gate-opened-by-late-response", "R10", "Any response shows that the witness still agrees.",
-			oneEdit(recordFile, `	if sent >= s.gateClosedAt {
-		s.gatePassed = true
+			oneEdit(recordFile, `	if sent >= s.run.gateClosedAt {
+		s.run.gatePassed = true
 	}
-`, `	s.gatePassed = true
+`, `	s.run.gatePassed = true
 `),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"mark-starts-stopped-database", "R10",
 			"The mark allows this host to accept writes, so its database may be started.",
 			[]edit{
-				{operateFile, "case s.mark != Mark{}:", "case false:"},
-				{commitsFile, "if s.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {", "if false {"},
+				{operateFile, "case s.run.mark != Mark{}:", "case false:"},
+				{commitsFile, "if s.run.mark != (Mark{}) && !(e.Running && e.Role == RolePrimary) {", "if false {"},
 			},
 			[]command{scenario("TestRestart")}},
 		{"not-fenced-after-restart", "R10",

@@ -125,7 +125,7 @@ func (s *State) chooseRequest(now Instant) Request {
 	case s.epoch.right == RightSole:
 		s.epoch.requestWhy = "agent restarted and cannot know whether it had requested to arm"
 		return RequestExpose
-	case s.epoch.exposeNow && !s.epoch.proof.synced && s.run.prepared != "" && s.run.prepared == s.engine.Run:
+	case s.epoch.exposeNow && !s.epoch.proof.synced && s.isPrepared():
 		// Wait until the database is up. If this host died after exposing, the old primary could not take over
 		// again.
 		s.epoch.requestWhy = fmt.Sprintf("new primary of epoch %d has no mirror yet", s.File.Epoch)
@@ -150,8 +150,10 @@ func (s *State) mayArm(now Instant) bool {
 	if s.File.Hosts != nil && s.peer.epoch > s.File.Epoch {
 		return false // the partner has become a replica, and will renew no lease
 	}
-	return s.automatic && s.epoch.order == OrderNone && s.epoch.proof.synced && !s.mirrorLost() && s.engine.Refused == "" &&
-		s.mirrorLeaves(now) == "" && !s.isOverridden() && s.isServing(now) && s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
+	wanted := s.automatic && s.epoch.order == OrderNone && s.mirrorLeaves(now) == "" && !s.isOverridden()
+	synchronized := s.epoch.proof.synced && !s.mirrorLost() && s.engine.Refused == ""
+	leased := s.File.Timing.Heartbeat < s.leaseEnd().Sub(now)
+	return wanted && synchronized && leased && s.isServing(now)
 }
 
 // wantHeld reports whether commits should wait for the mirror.
@@ -176,11 +178,13 @@ func (s *State) wantHeld(now Instant) bool {
 // commitsAreStuck reports whether commits still wait for a lost mirror a lease after they should have been released.
 func (s *State) commitsAreStuck() bool {
 	e, t := &s.engine, s.File.Timing
-	return !s.strict && s.allowed && !s.epoch.unmanaged && e.Commits == CommitsHeld && e.LossBound == 0 &&
-		e.Began.Sub(s.mirrorCaughtUpAt) >= t.MirrorTimeout+t.Lease
+	agentReleases := !s.strict && s.allowed && !s.epoch.unmanaged && e.LossBound == 0
+	overdue := e.Began.Sub(s.mirrorCaughtUpAt) >= t.MirrorTimeout+t.Lease
+	return agentReleases && overdue && e.Commits == CommitsHeld
 }
 
 // commitsWait reports whether a strict pair's commits are blocked because no mirror acknowledges them.
 func (s *State) commitsWait(now Instant) bool {
-	return s.strict && s.isServing(now) && s.wantHeld(now) && (!s.engine.MirrorAttached || s.mirrorLost())
+	noMirror := !s.engine.MirrorAttached || s.mirrorLost()
+	return s.strict && noMirror && s.isServing(now) && s.wantHeld(now)
 }

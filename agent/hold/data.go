@@ -123,7 +123,8 @@ func (s *State) compareWithMarks(e *Observation, wasPrimary bool, now Instant) {
 	}
 	if e.Began >= d.awaitedAt {
 		d.compareAwaited(e.History)
-		if d.missing && primary && wasPrimary && e.Commits != CommitsAlone && d.awaited.SameBranch(e.History.End()) {
+		staysSynchronous := primary && wasPrimary && e.Commits != CommitsAlone
+		if d.missing && staysSynchronous && d.awaited.SameBranch(e.History.End()) {
 			d.refused = d.awaited // it was resumed from a snapshot with memory; see also checkOpenPrimary
 		}
 		d.awaited, d.awaitedAt = d.marks.Acknowledged, now
@@ -182,7 +183,7 @@ func (s *State) saveFormerMark(o *out) {
 
 // noteManualPromotion records that a standby has begun a branch of its own, which its primary need not have.
 func (s *State) noteManualPromotion(now Instant, o *out) {
-	if s.File.Data.Joined && !s.File.Data.Keeps && s.engine.Running && s.engine.Role == RolePrimary {
+	if s.File.Data.Joined && !s.File.Data.Keeps && s.runsAsPrimary() {
 		s.updateFence(now, o) // the fence must not wait for the disk
 		s.File.Data.Joined = false
 		s.saveFile(o)
@@ -217,11 +218,12 @@ func (s *State) announceTimeline() {
 		d.marks = d.marks.Merge(lineage.Marks{Timeline: lineage.Timeline{Series: end.Series, Number: e.UsedTimeline}})
 	}
 	used := &d.marks.Timeline
+	mayFailOver := s.vanished || s.epoch.crashWaitUntil != 0 // the database has just crashed
 	switch {
 	case used.Number == 0 || !s.engineObserved || s.op == OpPromote:
 	case e.Role == RolePrimary:
 		d.timeline = 0
-	case !s.isPrimary() || s.epoch.release.begun || s.vanished || s.epoch.crashWaitUntil != 0 || s.shutdown.begun:
+	case !s.isPrimary() || s.isLeaving() || mayFailOver:
 	case d.timeline != used.Number || used.Claim == 0 || e.UsedTimeline >= d.timeline:
 		used.Number++
 		d.timeline, used.Claim = used.Number, 1+uint64(crc32.ChecksumIEEE([]byte(s.Incarnation)))

@@ -117,8 +117,8 @@ func (o *out) note(warn bool, format string, args ...any) {
 
 // isPrimary reports whether this host is the primary of the epoch in its file and has not released that epoch.
 func (s *State) isPrimary() bool {
-	return s.Known && s.File.Epoch > 0 && s.File.Primary == s.Self && s.File.Released < s.File.Epoch &&
-		!s.File.Duplicate
+	member := s.Known && s.File.Epoch > 0 && !s.File.Duplicate
+	return member && s.File.Primary == s.Self && s.File.Released < s.File.Epoch
 }
 
 // saveFile emits a Save, so that the epoch file is on disk before any later action (rule R7).
@@ -214,7 +214,7 @@ func (s *State) updateFence(now Instant, o *out) {
 			s.renewed = r
 			o.add(r)
 		}
-	case s.allowed || s.engineObserved && s.engine.Running && s.engine.Role == RolePrimary && s.File.Epoch > 0:
+	case s.allowed || s.engineObserved && s.runsAsPrimary() && s.File.Epoch > 0:
 		// While the pair is forming (epoch 0), the agent leaves a serving database alone.
 		s.fenceNow("no write lease for epoch "+fmt.Sprint(s.File.Epoch), now, o)
 	}
@@ -305,7 +305,7 @@ func (s *State) currentPartnerTrigger(now Instant) partnerTrigger {
 
 // releaseAsked returns the epoch that a forced failover wants released, to be relayed to the partner (rule R14).
 func (s *State) releaseAsked() Epoch {
-	if s.epoch.order == OrderRelease || s.epoch.order == OrderWithhold {
+	if s.epoch.order.isForced() {
 		return s.epoch.orderEpoch
 	}
 	return 0
@@ -313,9 +313,21 @@ func (s *State) releaseAsked() Epoch {
 
 func (s *State) isServing(now Instant) bool {
 	_, _, ok := s.ServeUntil(now)
-	return ok && s.engine.Running && s.engine.Role == RolePrimary &&
-		(s.run.prepared == s.engine.Run || s.engine.Refused != "")
+	return ok && s.runsAsPrimary() && (s.run.prepared == s.engine.Run || s.engine.Refused != "")
 }
+
+// runsAsPrimary reports whether the last observation found the database running as a primary, with or without a right.
+func (s *State) runsAsPrimary() bool { return s.engine.Running && s.engine.Role == RolePrimary }
+
+// isPrepared reports whether OpPromote has succeeded for the database's current run.
+func (s *State) isPrepared() bool { return s.run.prepared != "" && s.run.prepared == s.engine.Run }
+
+// managesDatabase reports whether the database is the agent's to stop and start: the pair has begun, and has not been
+// handed back.
+func (s *State) managesDatabase() bool { return s.File.Epoch > 0 && !s.epoch.unmanaged }
+
+// isLeaving reports whether this host is stepping down or shutting down.
+func (s *State) isLeaving() bool { return s.epoch.release.begun || s.shutdown.begun }
 
 // handleForget stops managing a pair that was removed.
 func (s *State) handleForget(e Forget, o *out) {
@@ -325,8 +337,9 @@ func (s *State) handleForget(e Forget, o *out) {
 	}
 	// A lease that the witness has never backed may come from a partner that was reverted to before this host left.
 	unconfirmed := !s.haveRecord && s.run.mark == Mark{}
-	if copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0 && !copying &&
-		(!s.allowed || s.isOverridden() || unconfirmed || e.Superseded) {
+	lacksRight := !s.allowed || s.isOverridden() || unconfirmed || e.Superseded
+	copying := s.engine.Running && s.engine.Role == RoleMirror
+	if s.File.Epoch > 0 && !copying && lacksRight {
 		// Removing the pair must not open a database that may be running as a primary without a right. A pair that
 		// never began has not touched the database, so nothing is fenced then.
 		o.add(Fence{Why: "the pair was removed, and this host had no write lease for it"})

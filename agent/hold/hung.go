@@ -115,7 +115,8 @@ func (s *State) restartTimeout() time.Duration {
 // considerRestart kills a sole primary or a mirror that has been unresponsive for too long. The normal logic then
 // starts it again: a primary after the next response (rule R10), a mirror immediately.
 func (s *State) considerRestart(now Instant, o *out) {
-	if s.hung.silence < s.restartTimeout() || s.File.Epoch == 0 || s.epoch.unmanaged || s.epoch.release.begun || s.shutdown.stopping {
+	stopping := s.epoch.release.begun || s.shutdown.stopping
+	if s.hung.silence < s.restartTimeout() || !s.managesDatabase() || stopping {
 		return
 	}
 	if s.restartEndsReads() || !s.restartableMirror(now) && !s.restartablePrimary(now) {
@@ -153,23 +154,25 @@ func (s *State) diskTimeout() time.Duration { return max(s.hungTimeout(), minSta
 // A strict pair keeps its primary, because the new one's commits would wait for this host.
 func (s *State) yieldsToMirror(now Instant) bool {
 	armed := s.epoch.right == RightLeased && s.epoch.request == RequestNone && !s.revisionUnsaved
-	return s.engine.StateDiskStalled > s.diskTimeout() && armed && !s.strict && s.engine.MirrorAttached &&
-		s.hasWitnessLease(now) && s.partnerIsReady(now)
+	failoverWorks := s.engine.MirrorAttached && s.hasWitnessLease(now) && s.partnerIsReady(now)
+	return s.engine.StateDiskStalled > s.diskTimeout() && armed && !s.strict && failoverWorks
 }
 
 // restartablePrimary reports whether a hung primary may be killed: no other host can take over, and the witness
 // is reachable, so that the database can open again (rule R10). A slow promotion is never interrupted.
 func (s *State) restartablePrimary(now Instant) bool {
-	return s.isPrimary() && s.allowed && s.epoch.right == RightSole && s.op != OpPromote &&
-		now.Sub(s.termSent) <= s.File.Timing.Lease
+	servesAlone := s.isPrimary() && s.allowed && s.epoch.right == RightSole
+	witnessAnswers := now.Sub(s.termSent) <= s.File.Timing.Lease
+	return servesAlone && witnessAnswers && s.op != OpPromote
 }
 
 // restartableMirror reports whether a hung mirror may be killed, which requires that it can resume replication
 // immediately. A mirror without a primary may hold the last copy of the data, and a foreign database must not be
 // touched.
 func (s *State) restartableMirror(now Instant) bool {
-	return s.File.Primary != s.Self && (s.engine.Running || !s.engineObserved) && !s.foreign &&
-		s.File.Peer.ServiceAddress != "" && s.partnerReachable(now) && s.peer.role == RolePrimary
+	mayBeRunning := s.engine.Running || !s.engineObserved
+	canResume := s.File.Peer.ServiceAddress != "" && s.partnerRunsAsPrimary(now)
+	return s.File.Primary != s.Self && mayBeRunning && !s.foreign && canResume
 }
 
 // maxCrashDelay is the longest wait before a database that keeps crashing is started again.

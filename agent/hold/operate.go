@@ -27,15 +27,15 @@ func (s *State) driveEngine(now Instant, o *out) {
 	s.failInterruptedReclone()
 	s.failUncheckedConversion()
 	s.advanceMarks(now, o)
-	// R16: a removal hands the database back only once the right is sole, so that no other host can take over.
-	// OpLetGo does that for a serving database. A database that fails to start is left as it is.
-	if s.epoch.order == OrderUnmanage && s.isPrimary() && s.trustedSole() && s.engine.Role != RolePrimary && s.epoch.failures > 0 &&
-		s.op == OpNone {
+	// OpLetGo hands a serving database back. A database that fails to start is left as it is.
+	failsToStart := s.engine.Role != RolePrimary && s.epoch.failures > 0 && s.op == OpNone
+	if s.mayLetGo() && failsToStart {
 		s.epoch.unmanaged = true
 	}
 	op := s.nextOp(now)
 	retriesHandOver := s.failedOp == OpHandOver && s.wantsSwitchover()
-	if op == OpNone && s.op == OpNone && s.complaint != s.hung.complaint && s.isHealthy(now) && !retriesHandOver {
+	idle := op == OpNone && s.op == OpNone && !retriesHandOver
+	if idle && s.complaint != s.hung.complaint && s.isHealthy(now) {
 		s.complaint = "" // the problem has been fixed
 	}
 	if op == s.failedOp && now < s.epoch.retryAt && op != OpHandOver { // considerRelease delays only a switchover
@@ -46,6 +46,12 @@ func (s *State) driveEngine(now Instant, o *out) {
 	}
 	s.opBegan = now
 	s.startOp(op, o)
+}
+
+// mayLetGo reports whether a removal may hand the database back. That needs a sole right, so that no other host can
+// take over (rule R16).
+func (s *State) mayLetGo() bool {
+	return s.epoch.order == OrderUnmanage && s.isPrimary() && s.trustedSole()
 }
 
 // isHealthy reports whether the database is serving as the primary or replicating as the mirror.
@@ -69,7 +75,7 @@ func (s *State) startOp(op Op, o *out) {
 	s.epoch.release.switchover = do.Switchover
 	if op == OpPromote {
 		do.Alone = s.epoch.exposeNow || s.prepareAgain
-		do.KeepReleased = s.prepareAgain && s.run.prepared != "" && s.run.prepared == s.engine.Run && s.trustedSole() && !s.strict
+		do.KeepReleased = s.prepareAgain && s.isPrepared() && s.trustedSole() && !s.strict
 	}
 	if op == OpTask {
 		do.Task = s.beginTask(o)
@@ -102,7 +108,7 @@ func (s *State) mayPreempt(op Op) bool {
 // nextOp returns the operation that the engine should be running now. The first matching case wins.
 func (s *State) nextOp(now Instant) Op {
 	switch {
-	case s.File.Epoch == 0 || s.epoch.unmanaged:
+	case !s.managesDatabase():
 		return OpNone
 	case s.mayBeCopy() && (s.engine.Running || s.op != OpNone):
 		return OpStop // as a mirror it would acknowledge commits in the original's place
@@ -118,7 +124,7 @@ func (s *State) nextOp(now Instant) Op {
 		return OpTask
 	case s.taskBlocksEngine():
 		return OpNone
-	case s.leftAlone() && s.epoch.order == OrderUnmanage && s.isPrimary() && s.trustedSole():
+	case s.leftAlone() && s.mayLetGo():
 		return OpLetGo // leave it stopped; the operator starts it as a standalone database
 	case s.leftAlone():
 		return OpNone

@@ -48,5 +48,6 @@ func (s *State) mirrorLeaves(now Instant) string {
 func (s *State) mirrorOptional(now Instant) bool {
 	e := &s.engine
 	released := e.Commits == CommitsAlone || e.Refused != "" && s.asyncRun == e.Run
-	return s.mirrorLeaves(now) != "" && s.trustedSole() && s.isServing(now) && s.op == OpNone && released
+	staysReleased := s.mirrorLeaves(now) != "" && s.trustedSole() && s.op == OpNone
+	return released && staysReleased && s.isServing(now)
 }

@@ -197,6 +197,11 @@ func (s *State) partnerIsReady(now Instant) bool {
 	return s.partnerReachable(now) && s.peer.promotable && !s.peer.notReady && !s.peer.lacksWitness
 }
 
+// partnerRunsAsPrimary reports whether the partner has recently reported that its database is a primary.
+func (s *State) partnerRunsAsPrimary(now Instant) bool {
+	return s.partnerReachable(now) && s.peer.role == RolePrimary
+}
+
 // partnerReachable reports whether a message from the partner's agent has arrived within one lease.
 func (s *State) partnerReachable(now Instant) bool {
 	return s.peer.met && now.Sub(s.peer.seen) <= s.File.Timing.Lease

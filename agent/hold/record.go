@@ -74,8 +74,8 @@ func (s *State) handleWitnessLease(e WitnessLease) {
 // enterRecordedEpoch enters the epoch in the witness's response.
 func (s *State) enterRecordedEpoch(e WitnessResponse, now Instant, o *out) {
 	// A primary that only gets another mirror keeps serving, so that no client is cut off.
-	prepared, keepsServing := s.run.prepared, s.isServing(now) && !s.epoch.release.begun && e.Epoch == s.File.Epoch+1 &&
-		e.Primary == s.Self && e.Right == RightSole
+	onlyMirrorChanges := e.Epoch == s.File.Epoch+1 && e.Primary == s.Self && e.Right == RightSole
+	prepared, keepsServing := s.run.prepared, onlyMirrorChanges && s.isServing(now) && !s.epoch.release.begun
 	if e.Hosts != nil {
 		s.File.Hosts = s.File.Hosts.updated(e.Hosts)
 	}

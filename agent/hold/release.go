@@ -33,10 +33,11 @@ func (s *State) considerRelease(now Instant, o *out) {
 	}
 	s.checkOpenPrimary()
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
-	asked := s.epoch.orderEpoch == s.File.Epoch && now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease &&
-		(s.epoch.order == OrderHandOver || s.epoch.order == OrderRelease || s.epoch.order == OrderWithhold)
+	current := s.epoch.orderEpoch == s.File.Epoch && now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease
+	asked := current && (s.epoch.order == OrderHandOver || s.epoch.order.isForced())
 	s.epoch.release.lostTarget = s.epoch.release.lostTarget && s.epoch.order == OrderHandOver
 	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
+	keepsCrashing := s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts
 	switch {
 	case asked && s.epoch.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
@@ -51,7 +52,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 		s.beginRelease(false, "this host is older than the pair", o)
 	case s.epoch.right != RightSole && s.promotionIsHopeless(now):
 		s.beginRelease(false, "the database cannot be started as primary", o)
-	case s.epoch.right != RightSole && (s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts):
+	case s.epoch.right != RightSole && keepsCrashing:
 		s.beginRelease(false, "the database crashes repeatedly", o)
 	case s.yieldsToMirror(now):
 		s.beginRelease(false, stateDiskMessage, o)
@@ -139,7 +140,7 @@ func (s *State) beginRelease(asked bool, why string, o *out) {
 func (s *State) finishRelease(now Instant, o *out) {
 	untouched := s.op == OpHandOver && s.isUntouched()
 	switch {
-	case untouched && s.epoch.release.switchover && (s.shutdown.begun || s.epoch.order == OrderRelease || s.epoch.order == OrderWithhold):
+	case untouched && s.epoch.release.switchover && (s.shutdown.begun || s.epoch.order.isForced()):
 		s.cancelOp(o) // The next operation does not depend on the mirror's progress.
 	case !s.epoch.release.asked || s.shutdown.begun:
 	case untouched && s.epoch.order == OrderNone:
@@ -170,7 +171,7 @@ func (s *State) wantsSwitchover() bool { return s.epoch.order == OrderHandOver &
 
 // isUntouched reports whether the latest operation is a handover that has not begun to stop a running primary.
 func (s *State) isUntouched() bool {
-	return s.epoch.release.prepares == s.opID && s.engine.Running && s.engine.Role == RolePrimary
+	return s.epoch.release.prepares == s.opID && s.runsAsPrimary()
 }
 
 // handleHandOverFailure falls back to a plain stop, unless a switchover has stopped nothing yet. The mirror may then be
@@ -215,8 +216,8 @@ func (s *State) releaseOp() Op {
 	if s.shutdown.noHandOver {
 		return OpStop
 	}
-	orderly := (s.epoch.order == OrderHandOver || s.epoch.order == OrderRelease || s.stopsForShutdown()) && !s.epoch.release.noHandOver
-	if orderly && s.engine.Running && s.engine.Role == RolePrimary && s.engine.MirrorAttached {
+	planned := s.epoch.order == OrderHandOver || s.epoch.order == OrderRelease || s.stopsForShutdown()
+	if planned && !s.epoch.release.noHandOver && s.runsAsPrimary() && s.engine.MirrorAttached {
 		return OpHandOver
 	}
 	if s.op == OpHandOver {

@@ -149,8 +149,7 @@ func (s *State) isFollowing() bool {
 
 // primaryAdmitsReplica reports whether the primary's agent lists this replica and is ready for it.
 func (s *State) primaryAdmitsReplica(now Instant) bool {
-	return s.partnerReachable(now) && s.peer.epoch == s.File.Epoch && s.peer.role == RolePrimary &&
-		!s.peer.plans.replicasWait
+	return s.partnerRunsAsPrimary(now) && s.peer.epoch == s.File.Epoch && !s.peer.plans.replicasWait
 }
 
 // notePrimaryPosition keeps the primary's last known position. It outlives the primary, and a leader lost with it.

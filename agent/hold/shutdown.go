@@ -46,7 +46,7 @@ func (s *State) beginShutdown(now Instant) {
 func (s *State) ShutdownDone(now Instant) bool {
 	d := s.shutdown
 	switch {
-	case !d.begun || !s.Known || s.File.Epoch == 0 || s.epoch.unmanaged || s.foreign:
+	case !d.begun || !s.Known || !s.managesDatabase() || s.foreign:
 		return true // the database is not the agent's to stop
 	case s.mayBeCopy():
 		return s.engineObserved && !s.engine.Running && s.op == OpNone
@@ -74,13 +74,14 @@ func (s *State) nextShutdownDeadline(now Instant) Instant {
 
 // asksSwitchover reports whether the witness should move this primary away now.
 func (s *State) asksSwitchover(now Instant) bool {
-	return s.shutdown.begun && !s.shutdown.stopping && !s.epoch.release.begun && !s.epoch.unmanaged && s.isServing(now)
+	waiting := s.shutdown.begun && !s.shutdown.stopping
+	return waiting && !s.epoch.release.begun && !s.epoch.unmanaged && s.isServing(now)
 }
 
 // considerShutdown ends the wait before the stop.
 func (s *State) considerShutdown(now Instant, o *out) {
 	d := &s.shutdown
-	if !d.begun || s.File.Epoch == 0 || s.epoch.unmanaged {
+	if !d.begun || !s.managesDatabase() {
 		return
 	}
 	d.noHandOver = d.noHandOver || now.Sub(d.since) >= ShutdownHandOverTimeout
@@ -88,8 +89,9 @@ func (s *State) considerShutdown(now Instant, o *out) {
 		return
 	}
 	d.stopping = true
+	replaceable := s.epoch.right == RightLeased && s.hasWitnessLease(now) && s.peer.met && s.partnerCanTakeOver(now)
 	switch {
-	case s.isPrimary() && s.epoch.right == RightLeased && s.hasWitnessLease(now) && s.peer.met && s.partnerCanTakeOver(now):
+	case s.isPrimary() && replaceable:
 		// The mirror would be promoted when the leases have run out. An older witness starts no switchover, but it acts
 		// on a release at once.
 		s.beginRelease(false, "the host is shutting down, and no switchover has begun", o)
@@ -123,8 +125,8 @@ func (s *State) waitsBeforeStop(now Instant) bool {
 // needs it to the end, for its leases and so that both copies are equal. A strict primary never releases commits, so
 // waiting for that is pointless.
 func (s *State) primaryNeedsMirror(now Instant) bool {
-	return !s.IsReplica() && s.partnerReachable(now) && s.peer.role == RolePrimary &&
-		(!s.peer.plans.mirrorOptional && !s.strict || s.peer.plans.shuttingDown)
+	willRelease := !s.peer.plans.mirrorOptional && !s.strict
+	return !s.IsReplica() && s.partnerRunsAsPrimary(now) && (willRelease || s.peer.plans.shuttingDown)
 }
 
 func (s *State) noSwitchoverReason(now Instant) string {

@@ -114,8 +114,9 @@ func (s *State) assumeSiteRequest(e WitnessResponse) {
 // answered may be a copy of the standby.
 func (s *State) grantSiteLease(e PartnerRequest, now Instant) time.Duration {
 	f := &s.File
-	if e.Says.AskSiteLease != s.Self || !s.IsReplica() || e.Says.Epoch != f.Epoch || f.Followed != f.Epoch ||
-		f.Site.Withheld || !s.witnessAnswered {
+	asked := e.Says.AskSiteLease == s.Self && e.Says.Epoch == f.Epoch
+	eligible := s.IsReplica() && f.Followed == f.Epoch && s.witnessAnswered
+	if !asked || f.Site.Withheld || !eligible {
 		return 0
 	}
 	s.site.promise = max(s.site.promise, now.Add(f.Site.Limit))
@@ -126,8 +127,8 @@ func (s *State) grantSiteLease(e PartnerRequest, now Instant) time.Duration {
 // everything, whichever is earlier.
 func (s *State) handleSiteLease(e PartnerResponse) {
 	site, msg := &s.site, e.Says
-	if !s.isPrimary() || e.Host != site.granter || msg.Epoch != s.File.Epoch ||
-		msg.SiteLease <= 0 || msg.SiteLease != s.File.Site.Limit {
+	granted := msg.Epoch == s.File.Epoch && msg.SiteLease > 0 && msg.SiteLease == s.File.Site.Limit
+	if !s.isPrimary() || e.Host != site.granter || !granted {
 		return
 	}
 	for _, sample := range [...]siteSample{site.sample, s.latestSample()} {
@@ -181,8 +182,9 @@ func (s *State) updateSiteRequest(now Instant, o *out) {
 }
 
 func (s *State) mayArmSite(now Instant) bool {
-	return s.site.granter != "" && s.site.lease.Sub(now) > s.siteLeaseLength()*3/4 && s.isServing(now) &&
-		s.epoch.order == OrderNone && s.epoch.request == RequestNone && !s.epoch.release.begun && !s.shutdown.begun && !s.isOverridden()
+	leased := s.site.granter != "" && s.site.lease.Sub(now) > s.siteLeaseLength()*3/4
+	settled := s.epoch.order == OrderNone && s.epoch.request == RequestNone && !s.isLeaving() && !s.isOverridden()
+	return leased && settled && s.isServing(now)
 }
 
 // siteLeaseWanted returns the host that is asked for a site lease, or "".

@@ -35,9 +35,10 @@ func (s *State) applyTask(order task.Order, o *out) {
 // nextTask returns the task that remains to be done, if any.
 func (s *State) nextTask() task.Order {
 	t := &s.epoch.task
-	switch kind := t.order.Kind; {
-	case s.engine.UpgradePending && kind != task.Convert && kind != task.Commit && kind != task.Revert &&
-		(t.known || s.isOverridden()):
+	kind := t.order.Kind
+	upgrading := kind == task.Convert || kind == task.Commit || kind == task.Revert
+	switch {
+	case s.engine.UpgradePending && !upgrading && (t.known || s.isOverridden()):
 		return task.Order{Kind: task.Revert} // the procedure has ended, and the new version has taken no write
 	case t.result.Order != t.order, t.result.Err != "" && isRetried(kind):
 		return t.order

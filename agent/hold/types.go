@@ -71,6 +71,9 @@ const (
 	OrderExpose         // exchange of the mirror: expose, and do not arm
 )
 
+// isForced reports whether the order is part of a forced failover.
+func (o Order) isForced() bool { return o == OrderRelease || o == OrderWithhold }
+
 // Request is a change to the right that the primary requests from the witness (rule R8).
 type Request int
 

@@ -130,7 +130,7 @@ func (w *Withholder) recordPositions(e *Observation) {
 func (w *Withholder) Decide(s *State, last LastRequests, now Instant) WithholdDecision {
 	d := WithholdDecision{AskPartner: Never, AskWitness: Never, Recheck: Never}
 	_, sole, allowed := s.rightUntil(now)
-	running := !s.engineObserved || s.engine.Running && s.engine.Role == RolePrimary
+	running := !s.engineObserved || s.runsAsPrimary()
 	if w.withholding {
 		d.Answers = w.reviewWithheld(s, allowed && running, sole, now)
 		w.withholding = d.Answers == AnswersWithheld

@@ -37,7 +37,7 @@ func markMutants() []mutant {
 		{"loss-final-at-decision", "R27", "The mirror had everything when the witness promoted it.",
 			oneEdit("witnessd/pair/cost.go", "if lossUnknown {", "if false {"), restarted},
 		{"resumed-primary-ignores-mark", "R27", "A primary has everything of its own branch.",
-			oneEdit(dataFile, "if d.missing && primary &&", "if false && primary &&"),
+			oneEdit(dataFile, "if d.missing && staysSynchronous &&", "if false && staysSynchronous &&"),
 			[]command{singleTest(holdSuite, "TestMarkBeyondOpenPrimary")}},
 		{"timeline-not-announced", "R27", "The other hosts will see the timeline when they replicate.",
 			oneEdit(dataFile, "case used.Number == 0 || !s.engineObserved", "case true || !s.engineObserved"), timelines},

@@ -39,8 +39,8 @@ func membershipMutants() []mutant {
 			[]command{scenario("TestHostsOfAPairChange")}},
 		{"removed-host-not-fenced", "R16", "A database that is no longer managed should be left as it is.",
 			oneEdit(holdFile,
-				"copying := s.engine.Running && s.engine.Role == RoleMirror; s.File.Epoch > 0",
-				"copying := true; s.File.Epoch > 0"),
+				"copying := s.engine.Running && s.engine.Role == RoleMirror",
+				"copying := true"),
 			[]command{scenario("TestMutantsOfForgetting")}},
 	}
 }

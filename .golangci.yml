@@ -65,7 +65,8 @@ linters:
           allow: [cmp$, errors$, fmt$, iter$, maps$, math$, slices$, strconv$, strings$, time$, unicode$, unicode/utf8$,
             hash/crc32$, github.com/witnessd/witnessd/internal/window$,
             github.com/witnessd/witnessd/internal/reporting$, github.com/witnessd/witnessd/internal/task$,
-            github.com/witnessd/witnessd/internal/timing$, github.com/witnessd/witnessd/internal/lineage$]
+            github.com/witnessd/witnessd/internal/timing$, github.com/witnessd/witnessd/internal/lineage$,
+            github.com/witnessd/witnessd/internal/advice$]
         witness:
           files: ["${config-path}/witnessd/**/*.go", "${config-path}/raftstore/*.go", "!$test"]
           deny:

@@ -23,7 +23,7 @@ const (
 var pure = []string{
 	"witnessd/pair", "witnessd/campaign", "witnessd/internal/cluster", "agent/hold", "internal/reporting",
 	"internal/lineage", "agent/internal/qnet", "internal/task", "internal/timing", "internal/vote", "witnessd/workqueue",
-	"witnessd/internal/fleet", "internal/window", "internal/clientconfig",
+	"witnessd/internal/fleet", "internal/window", "internal/clientconfig", "internal/advice",
 }
 
 var pureStd = []string{

@@ -1,0 +1,248 @@
+package pair
+
+import (
+	"slices"
+
+	"github.com/witnessd/witnessd/internal/advice"
+)
+
+// This file has the advice for a primary that has failed or has lost data. Apart from the adoption of a restored pair,
+// only these steps can give up acknowledged commits.
+
+// adviseLostPrimary is for an unreachable primary. Resuming a paused pair would not help, because its mirror may lack
+// commits.
+func (a *adviser) adviseLostPrimary() {
+	r := a.r
+	if h := a.findHostReachingPrimary(); h != "" {
+		a.add(advice.Fix, advice.FixConnection, r.Primary).Other = string(h)
+		return
+	}
+	if a.failsOver() {
+		code := advice.AwaitFailover
+		if FailoverBlocker(r.withoutProcedure(), *a.w, a.now) != nil {
+			code = advice.AwaitFailoverAttempt
+		}
+		a.addFailoverWait(code, r.Mirror)
+		a.add(advice.BringBack, advice.BringBackPrimary, r.Primary)
+		return
+	}
+	a.add(advice.BringBack, advice.BringBackPrimary, r.Primary)
+	switch mirror := a.host(r.Mirror); {
+	case mirror.Contact == Reporting:
+		if !mirror.Current().Engine.Promotable {
+			a.add(advice.Fix, advice.FixPromotion, r.Mirror)
+		}
+	case r.Policy.SiteLimit > 0 && SiteVerdict(r.withoutProcedure(), *a.w, a.now).Ready():
+		a.add(advice.Wait, advice.AwaitSiteFailover, r.SiteStandby).Lossless = false
+		return
+	case r.Right == RightLeased:
+		a.add(advice.BringBack, advice.BringBackSynchronous, r.Mirror)
+	default:
+		a.add(advice.BringBack, advice.BringBackLagging, r.Mirror)
+	}
+	a.addBestPromotion(advice.ConsiderPromotion)
+}
+
+// addFailoverWait adds the wait for an automatic failover, which is lossless only with a complete mirror.
+func (a *adviser) addFailoverWait(code advice.Code, h HostID) *Advice {
+	complete := a.rankCopies().Find(a.r.Mirror).Complete && a.host(a.r.Mirror).Current().Engine.LossBound == 0
+	step := a.add(advice.Wait, code, h)
+	step.Lossless = complete
+	return step
+}
+
+// findHostReachingPrimary returns a host that reaches the primary's agent, or "".
+func (a *adviser) findHostReachingPrimary() HostID {
+	for _, m := range a.r.Hosts() {
+		if m.Host != a.r.Primary && a.host(m.Host).Current().HearsPartner {
+			return m.Host
+		}
+	}
+	return ""
+}
+
+// adviseStoppedPrimary is for a primary that reports, but accepts no writes.
+func (a *adviser) adviseStoppedPrimary() {
+	r, failsOver := a.r, a.failsOver()
+	primary := a.host(r.Primary).Current()
+	refusesStart := primary.Engine.Stopped && primary.Engine.NotPromotable != ""
+	if refusesStart && !failsOver && a.adviseRefusedStart() {
+		return
+	}
+	switch {
+	case failsOver:
+		a.addFailoverWait(advice.AwaitRecovery, r.Primary).Other = string(r.Mirror)
+	case !a.isReporting(r.Mirror) && r.Right == RightLeased:
+		a.add(advice.BringBack, advice.BringBackSynchronous, r.Mirror)
+	case primary.Complaint == "" && a.isWorking(r.Primary):
+		a.add(advice.Wait, advice.AwaitStart, r.Primary)
+	}
+	a.add(advice.Fix, advice.FixDatabase, r.Primary)
+	if r.Mode != ModeAutomatic {
+		a.adviseResume()
+	}
+	if !failsOver {
+		a.addBestPromotion(advice.ConsiderPromotion)
+	}
+}
+
+// adviseRefusedStart is for a primary whose agent doubts its data. That host's own remedy may be to accept a loss,
+// which would open it on less data than another host has. It reports whether it has added a step.
+func (a *adviser) adviseRefusedStart() bool {
+	r := a.r
+	best, mirrorHasMore := a.rankCopies().Best(func(HostID) bool { return true }), a.reportsMoreThanPrimary(r.Mirror)
+	mirrorUnfit := a.isOlder(r.Mirror) || a.host(r.Mirror).Current().Engine.NotPromotable != ""
+	switch {
+	case best != "" && r.Right == RightSole:
+		fix := a.add(advice.Fix, advice.FixStart, r.Primary)
+		if mirrorHasMore {
+			best = r.Mirror
+		}
+		fix.Other, fix.OtherHasMore = string(best), a.reportsMoreThanPrimary(best)
+		a.addBestPromotion(advice.Promote)
+	case !mirrorUnfit:
+		return false
+	case mirrorHasMore:
+		a.add(advice.Fix, advice.FixBetterMirror, r.Mirror).Other = string(r.Primary)
+		a.addBestPromotion(advice.ConsiderPromotion)
+	default:
+		fix := a.add(advice.Fix, advice.FixStartAlone, r.Primary)
+		if a.mayHaveMoreThanPrimary(r.Mirror) {
+			fix.Other = string(r.Mirror)
+		}
+		a.addBestPromotion(advice.ConsiderPromotion)
+	}
+	return true
+}
+
+// reportsMoreThanPrimary reports whether a standby shows commits that the primary does not. The ranking leaves that
+// open while the primary's end is inexact, but accepting a loss there would make it final. A former primary's abandoned
+// commits do not count, because the ranking has that copy behind.
+func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
+	if !a.mayHaveMoreThanPrimary(h) {
+		return false
+	}
+	own, its := a.host(a.r.Primary).Current().Engine.History, a.host(h).Current().Engine.History.End()
+	showsMore := !own.End().IsZero() && !its.IsZero() && !own.Contains(its)
+	return showsMore || a.rankCopies().Find(a.r.Primary).Behind == h
+}
+
+// mayHaveMoreThanPrimary reports whether the ranking leaves room for commits that a standby has and the primary lacks.
+func (a *adviser) mayHaveMoreThanPrimary(h HostID) bool {
+	primary, standby := a.rankCopies().Find(a.r.Primary), a.rankCopies().Find(h)
+	primaryMayLack := primary.Behind != "" || primary.Diverged != "" || primary.Uncertain != ""
+	return standby.Reachable && standby.Behind == "" && (primaryMayLack || !standby.Exact)
+}
+
+// isOlder reports whether a host lacks acknowledged commits that its role requires (rule R27). Any standby but the
+// mirror of an armed pair may lag.
+func (a *adviser) isOlder(h HostID) bool {
+	rep := a.host(h).Current()
+	needsAll := h == a.r.Primary || h == a.r.Mirror && a.r.Right == RightLeased
+	return needsAll && rep.LacksMark && rep.Epoch == a.r.Epoch
+}
+
+// isKeeper reports whether a standby refuses to rejoin an older primary, and no operator has decided on that yet.
+func (a *adviser) isKeeper(m Member) bool {
+	return a.host(m.Host).Current().KeepsCommits && !a.r.worksOn(m.Host)
+}
+
+// needsChoiceOfData reports whether a host's data went back in time, and the pair does not get past that by itself.
+func (a *adviser) needsChoiceOfData() bool {
+	r := a.r
+	switch {
+	case r.IsBusy() && a.awaitsProcedure():
+		return false
+	case slices.ContainsFunc(r.Hosts(), a.isKeeper):
+		return true
+	case a.service != ServiceDown && a.service != ServiceUnreachable:
+		return false
+	case a.isOlder(r.Primary):
+		return !a.failsOver()
+	}
+	return a.isOlder(r.Mirror) && !a.isReporting(r.Primary) && a.findHostReachingPrimary() == ""
+}
+
+func (a *adviser) adviseChoiceOfData() {
+	r := a.r
+	if slices.ContainsFunc(r.Hosts(), a.isKeeper) {
+		a.adviseKeepers()
+		return
+	}
+	a.add(advice.BringBack, advice.BringBackDisks, r.Primary)
+	if !a.isReporting(r.Mirror) {
+		a.add(advice.BringBack, advice.BringBackCopy, r.Mirror)
+	}
+	for rank, c := range a.rankCopies() {
+		switch {
+		case c.Promotable || !c.Reachable || c.Host == r.Primary:
+		case rank == 0:
+			a.add(advice.Fix, advice.FixBestCopy, c.Host)
+		case a.host(c.Host).Current().Engine.SystemID == "":
+			a.add(advice.Fix, advice.CheckDisk, c.Host)
+		}
+	}
+	a.addBestPromotion(advice.Promote)
+	a.addPromotion(advice.KeepOlderPrimary, r.Primary)
+}
+
+// adviseKeepers lists the choices between an older primary that has opened and the standbys that keep what it lacks
+// (rule R28). Each gives up acknowledged commits, so their order recommends none, and a choice that is blocked for now
+// is still named.
+func (a *adviser) adviseKeepers() {
+	if !a.isReporting(a.r.Primary) {
+		a.add(advice.BringBack, advice.BringBackHost, a.r.Primary)
+	}
+	keepers := slices.DeleteFunc(slices.Clone(a.rankCopies()), func(c Copy) bool {
+		return !a.isKeeper(Member{Host: c.Host})
+	})
+	for _, c := range keepers {
+		if !a.addRequest(advice.Step{Code: advice.RecloneKeeper, Host: string(c.Host)}, RecloneRequest{Host: c.Host}) {
+			a.add(advice.Fix, advice.FixReclone, c.Host)
+		}
+	}
+	for _, c := range keepers {
+		if a.addPromotion(advice.PromoteKeeper, c.Host) {
+			return
+		}
+	}
+	a.add(advice.Fix, advice.FixBestCopy, keepers[0].Host)
+}
+
+// rankCopies is [RankCopies], which the advice for a healthy pair does not need.
+func (a *adviser) rankCopies() Ranking {
+	if a.ranking == nil {
+		a.ranking = RankCopies(*a.r, *a.w, a.now)
+	}
+	return a.ranking
+}
+
+// addBestPromotion adds the forced promotion of the best standby that the pair would accept, if there is one.
+func (a *adviser) addBestPromotion(code advice.Code) {
+	for _, c := range a.rankCopies() {
+		if c.Promotable && a.addPromotion(code, c.Host) {
+			return
+		}
+	}
+}
+
+// addPromotion adds the forced promotion of any host, and reports whether the pair would accept it. The request accepts
+// a loss, so the step is never lossless: the copies can change before it is sent.
+func (a *adviser) addPromotion(code advice.Code, h HostID) bool {
+	plan, bad := PlanForcedPromotion(*a.r, *a.w, h, a.now)
+	if bad != nil {
+		return false
+	}
+	step := advice.Step{Code: code, Host: string(h)}
+	for _, off := range plan.Unreachable {
+		step.HostsOff = append(step.HostsOff, string(off))
+	}
+	if h != a.r.Mirror {
+		return a.addRequest(step, PromoteReplicaRequest{Target: h, AcceptLoss: true, HostsOff: plan.Unreachable})
+	}
+	req := ForcedFailoverRequest{Target: h, AcceptLoss: true}
+	if len(plan.Unreachable) > 0 {
+		req.HostOff = a.r.Primary
+	}
+	return a.addRequest(step, req)
+}

@@ -159,6 +159,67 @@ func (ProtectionState) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_condition_proto_rawDescGZIP(), []int{1}
 }
 
+// AdviceKind is what a step asks of an operator.
+type AdviceKind int32
+
+const (
+	// Never sent.
+	AdviceKind_ADVICE_KIND_UNSPECIFIED AdviceKind = 0
+	// The pair gets on by itself.
+	AdviceKind_ADVICE_KIND_WAIT AdviceKind = 1
+	// Make a host, or its disks, available again.
+	AdviceKind_ADVICE_KIND_BRING_BACK AdviceKind = 2
+	// Find and remove a fault.
+	AdviceKind_ADVICE_KIND_FIX AdviceKind = 3
+	// Send a request, which the pair would have accepted when it gave the advice.
+	AdviceKind_ADVICE_KIND_REQUEST AdviceKind = 4
+)
+
+// Enum value maps for AdviceKind.
+var (
+	AdviceKind_name = map[int32]string{
+		0: "ADVICE_KIND_UNSPECIFIED",
+		1: "ADVICE_KIND_WAIT",
+		2: "ADVICE_KIND_BRING_BACK",
+		3: "ADVICE_KIND_FIX",
+		4: "ADVICE_KIND_REQUEST",
+	}
+	AdviceKind_value = map[string]int32{
+		"ADVICE_KIND_UNSPECIFIED": 0,
+		"ADVICE_KIND_WAIT":        1,
+		"ADVICE_KIND_BRING_BACK":  2,
+		"ADVICE_KIND_FIX":         3,
+		"ADVICE_KIND_REQUEST":     4,
+	}
+)
+
+func (x AdviceKind) Enum() *AdviceKind {
+	p := new(AdviceKind)
+	*p = x
+	return p
+}
+
+func (x AdviceKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AdviceKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_condition_proto_enumTypes[2].Descriptor()
+}
+
+func (AdviceKind) Type() protoreflect.EnumType {
+	return &file_witness_v1_condition_proto_enumTypes[2]
+}
+
+func (x AdviceKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AdviceKind.Descriptor instead.
+func (AdviceKind) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_condition_proto_rawDescGZIP(), []int{2}
+}
+
 // Condition answers three independent questions about a pair: can clients write, would it survive the loss of a
 // machine, and what is running. The witness computes it, so clients need not interpret reports.
 type Condition struct {
@@ -387,6 +448,171 @@ func (x *Activity) GetStopsPrimary() bool {
 	return false
 }
 
+// Advice is what the witness advises an operator to do about a pair.
+type Advice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The safest step comes first, and each later one is for when those before it are impossible. Empty if no more than a
+	// warning needs attention.
+	Steps         []*AdviceStep `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Advice) Reset() {
+	*x = Advice{}
+	mi := &file_witness_v1_condition_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Advice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Advice) ProtoMessage() {}
+
+func (x *Advice) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_condition_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Advice.ProtoReflect.Descriptor instead.
+func (*Advice) Descriptor() ([]byte, []int) {
+	return file_witness_v1_condition_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Advice) GetSteps() []*AdviceStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// AdviceStep is one thing that an operator can do.
+type AdviceStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What it asks of the operator.
+	Kind AdviceKind `protobuf:"varint,1,opt,name=kind,proto3,enum=witness.v1.AdviceKind" json:"kind,omitempty"`
+	// Which step it is, such as "bring_back_primary". A code never changes its meaning, but releases may add codes.
+	Code string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	// The host that it concerns, if any.
+	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	// A second host, if the code names one.
+	Other string `protobuf:"bytes,4,opt,name=other,proto3" json:"other,omitempty"`
+	// That second host reports data that the first does not.
+	OtherHasMore bool `protobuf:"varint,5,opt,name=other_has_more,json=otherHasMore,proto3" json:"other_has_more,omitempty"`
+	// The hosts that the operator must confirm to be off before a request is accepted.
+	HostsOff []string `protobuf:"bytes,6,rep,name=hosts_off,json=hostsOff,proto3" json:"hosts_off,omitempty"`
+	// It gives up no acknowledged commit. Any other step may.
+	Lossless bool `protobuf:"varint,7,opt,name=lossless,proto3" json:"lossless,omitempty"`
+	// Neither writes nor automatic failover depend on it.
+	Routine bool `protobuf:"varint,8,opt,name=routine,proto3" json:"routine,omitempty"`
+	// The database instance of a host that the pair does not list yet.
+	Instance      string `protobuf:"bytes,9,opt,name=instance,proto3" json:"instance,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdviceStep) Reset() {
+	*x = AdviceStep{}
+	mi := &file_witness_v1_condition_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdviceStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdviceStep) ProtoMessage() {}
+
+func (x *AdviceStep) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_condition_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdviceStep.ProtoReflect.Descriptor instead.
+func (*AdviceStep) Descriptor() ([]byte, []int) {
+	return file_witness_v1_condition_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AdviceStep) GetKind() AdviceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return AdviceKind_ADVICE_KIND_UNSPECIFIED
+}
+
+func (x *AdviceStep) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *AdviceStep) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *AdviceStep) GetOther() string {
+	if x != nil {
+		return x.Other
+	}
+	return ""
+}
+
+func (x *AdviceStep) GetOtherHasMore() bool {
+	if x != nil {
+		return x.OtherHasMore
+	}
+	return false
+}
+
+func (x *AdviceStep) GetHostsOff() []string {
+	if x != nil {
+		return x.HostsOff
+	}
+	return nil
+}
+
+func (x *AdviceStep) GetLossless() bool {
+	if x != nil {
+		return x.Lossless
+	}
+	return false
+}
+
+func (x *AdviceStep) GetRoutine() bool {
+	if x != nil {
+		return x.Routine
+	}
+	return false
+}
+
+func (x *AdviceStep) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
 var File_witness_v1_condition_proto protoreflect.FileDescriptor
 
 const file_witness_v1_condition_proto_rawDesc = "" +
@@ -420,7 +646,20 @@ const file_witness_v1_condition_proto_rawDesc = "" +
 	"background\x18\t \x01(\bR\n" +
 	"background\x12#\n" +
 	"\rstops_primary\x18\n" +
-	" \x01(\bR\fstopsPrimary*\xd3\x01\n" +
+	" \x01(\bR\fstopsPrimary\"6\n" +
+	"\x06Advice\x12,\n" +
+	"\x05steps\x18\x01 \x03(\v2\x16.witness.v1.AdviceStepR\x05steps\"\x8b\x02\n" +
+	"\n" +
+	"AdviceStep\x12*\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x16.witness.v1.AdviceKindR\x04kind\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\x12\x14\n" +
+	"\x05other\x18\x04 \x01(\tR\x05other\x12$\n" +
+	"\x0eother_has_more\x18\x05 \x01(\bR\fotherHasMore\x12\x1b\n" +
+	"\thosts_off\x18\x06 \x03(\tR\bhostsOff\x12\x1a\n" +
+	"\blossless\x18\a \x01(\bR\blossless\x12\x18\n" +
+	"\aroutine\x18\b \x01(\bR\aroutine\x12\x1a\n" +
+	"\binstance\x18\t \x01(\tR\binstance*\xd3\x01\n" +
 	"\fServiceState\x12\x1d\n" +
 	"\x19SERVICE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15SERVICE_STATE_UNKNOWN\x10\x01\x12\x19\n" +
@@ -436,7 +675,14 @@ const file_witness_v1_condition_proto_rawDesc = "" +
 	"\x18PROTECTION_STATE_AT_RISK\x10\x03\x12\x1e\n" +
 	"\x1aPROTECTION_STATE_NOT_READY\x10\x04\x12\x1c\n" +
 	"\x18PROTECTION_STATE_EXPOSED\x10\x05\x12\x1b\n" +
-	"\x17PROTECTION_STATE_PAUSED\x10\x06B\xa6\x01\n" +
+	"\x17PROTECTION_STATE_PAUSED\x10\x06*\x89\x01\n" +
+	"\n" +
+	"AdviceKind\x12\x1b\n" +
+	"\x17ADVICE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10ADVICE_KIND_WAIT\x10\x01\x12\x1a\n" +
+	"\x16ADVICE_KIND_BRING_BACK\x10\x02\x12\x13\n" +
+	"\x0fADVICE_KIND_FIX\x10\x03\x12\x17\n" +
+	"\x13ADVICE_KIND_REQUEST\x10\x04B\xa6\x01\n" +
 	"\x0ecom.witness.v1B\x0eConditionProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +
 	"Witness\\V1\xe2\x02\x16Witness\\V1\\GPBMetadata\xea\x02\vWitness::V1b\x06proto3"
@@ -453,27 +699,32 @@ func file_witness_v1_condition_proto_rawDescGZIP() []byte {
 	return file_witness_v1_condition_proto_rawDescData
 }
 
-var file_witness_v1_condition_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_witness_v1_condition_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_witness_v1_condition_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_witness_v1_condition_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_witness_v1_condition_proto_goTypes = []any{
 	(ServiceState)(0),    // 0: witness.v1.ServiceState
 	(ProtectionState)(0), // 1: witness.v1.ProtectionState
-	(*Condition)(nil),    // 2: witness.v1.Condition
-	(*Activity)(nil),     // 3: witness.v1.Activity
-	(*Warning)(nil),      // 4: witness.v1.Warning
-	(ProcedureKind)(0),   // 5: witness.v1.ProcedureKind
+	(AdviceKind)(0),      // 2: witness.v1.AdviceKind
+	(*Condition)(nil),    // 3: witness.v1.Condition
+	(*Activity)(nil),     // 4: witness.v1.Activity
+	(*Advice)(nil),       // 5: witness.v1.Advice
+	(*AdviceStep)(nil),   // 6: witness.v1.AdviceStep
+	(*Warning)(nil),      // 7: witness.v1.Warning
+	(ProcedureKind)(0),   // 8: witness.v1.ProcedureKind
 }
 var file_witness_v1_condition_proto_depIdxs = []int32{
 	0, // 0: witness.v1.Condition.service:type_name -> witness.v1.ServiceState
 	1, // 1: witness.v1.Condition.protection:type_name -> witness.v1.ProtectionState
-	3, // 2: witness.v1.Condition.activities:type_name -> witness.v1.Activity
-	4, // 3: witness.v1.Condition.warnings:type_name -> witness.v1.Warning
-	5, // 4: witness.v1.Activity.kind:type_name -> witness.v1.ProcedureKind
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4, // 2: witness.v1.Condition.activities:type_name -> witness.v1.Activity
+	7, // 3: witness.v1.Condition.warnings:type_name -> witness.v1.Warning
+	8, // 4: witness.v1.Activity.kind:type_name -> witness.v1.ProcedureKind
+	6, // 5: witness.v1.Advice.steps:type_name -> witness.v1.AdviceStep
+	2, // 6: witness.v1.AdviceStep.kind:type_name -> witness.v1.AdviceKind
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_condition_proto_init() }
@@ -487,8 +738,8 @@ func file_witness_v1_condition_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_condition_proto_rawDesc), len(file_witness_v1_condition_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   2,
+			NumEnums:      3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -424,13 +424,14 @@ func (s *Service) AdoptPair(
 	return &witnessv1.AdoptPairResponse{Pair: m}, nil
 }
 
-// pairMessage converts the leader's view of a pair and adds its labels and drains.
+// pairMessage converts the leader's view of a pair and adds its labels, drains and advice.
 func (s *Service) pairMessage(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	if l.Nodes == nil {
 		l.Nodes = s.Nodes()
 	}
 	m := convert.FromLive(l, asOf)
 	m.Labels, m.Drained = s.Ledger.Labels(l.Record.ID), s.hostDrains(l.Record)
+	m.Advice = convert.FromAdvice(l, m)
 	return m
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/advice"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -139,13 +140,14 @@ func TestEveryFieldIsConverted(t *testing.T) {
 		"pair": {FromLive(live, asOf), []string{"Pair.failover_ready", "Precondition.ok", "Precondition.primary_loss",
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate", "HostState.epoch_file_waived", "Pair.scheduled",
-			"Prediction.host", "Prediction.outage", "Pair.condition",
+			"Prediction.host", "Prediction.outage", "Pair.condition", "Pair.advice",
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
 			"DrillOrder.silence", "Policy.sites", "Replica.delay", "ClusterAnswer.partner_report"}},
 		"condition": {fromCondition(newFilled[pair.Condition](r)), []string{ // only agents' warnings have these
 			"Warning.command_host", "Warning.not_ready", "Warning.blocks_switchover", "Warning.blocks_restart"}},
+		"advice":  {fromAdviceStep(newFilled[advice.Step](r)), nil},
 		"replica": {fromReplica(newFilled[pair.Replica](r)), nil},
 		"copy":    {fromCopy(newFilled[pair.Copy](r)), nil},
 		"verdict": {FromVerdict(verdict), nil},

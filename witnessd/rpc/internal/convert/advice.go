@@ -1,0 +1,43 @@
+package convert
+
+import (
+	"github.com/witnessd/witnessd/internal/advice"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/arbiter"
+	"github.com/witnessd/witnessd/witnessd/pair"
+)
+
+// FromAdvice returns the advice for a pair. m is the same pair, with its hosts' full reports and its drains.
+func FromAdvice(l arbiter.PairSnapshot, m *witnessv1.Pair) *witnessv1.Advice {
+	result := &witnessv1.Advice{}
+	for _, a := range pair.Advise(l.Record, l.Watch, l.Now, toAdviceFacts(m)) {
+		result.Steps = append(result.Steps, fromAdviceStep(a.Step))
+	}
+	return result
+}
+
+func fromAdviceStep(s advice.Step) *witnessv1.AdviceStep {
+	return &witnessv1.AdviceStep{
+		Kind: witnessv1.AdviceKind(s.Kind), Code: string(s.Code), Host: s.Host, Instance: s.Instance, Other: s.Other,
+		OtherHasMore: s.OtherHasMore, HostsOff: s.HostsOff, Lossless: s.Lossless, Routine: s.Routine,
+	}
+}
+
+func toAdviceFacts(m *witnessv1.Pair) (facts advice.Facts) {
+	for _, d := range m.GetDrained() {
+		facts.Drained = append(facts.Drained, d.GetHost())
+	}
+	for _, h := range m.GetHosts() {
+		if !h.GetFresh() {
+			continue
+		}
+		e := h.GetReport().GetEngine()
+		if e.GetStep() != "" {
+			facts.Working = append(facts.Working, h.GetHost())
+		}
+		for _, w := range e.GetWarnings() {
+			facts.CloneBlocked = facts.CloneBlocked || w.GetCode() == "clone_blocked"
+		}
+	}
+	return facts
+}

@@ -157,3 +157,13 @@ func forceCommand(p *witnessv1.Pair, target string) string {
 	}
 	return pairCommand(p, "failover", args...)
 }
+
+// hostReachingPrimary returns a host that reaches the primary's agent, or "".
+func hostReachingPrimary(p *witnessv1.Pair) string {
+	for _, h := range AllHosts(p) {
+		if h.GetHost() != p.GetPrimary() && h.GetFresh() && h.GetReport().GetHearsPartner() {
+			return h.GetHost()
+		}
+	}
+	return ""
+}

@@ -53,19 +53,24 @@ func Diagnose(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis
 	case s.Level == Fine:
 		return Diagnosis{Level: Fine}
 	}
-	d := Diagnosis{Level: s.Level, Clients: describeClients(p), Why: describeCause(p, s), Steps: pairSteps(p, witness)}
+	urgent, routine := wordAdvice(p)
+	d := Diagnosis{Level: s.Level, Clients: describeClients(p), Why: describeCause(p, s), Steps: urgent}
+	if len(d.Steps) == 0 && QuorumAtRisk(p) {
+		d.Steps = append(nodeSteps(witness), NextStep{Command: "witnessctl status",
+			Text: "keep all witness nodes up, or add nodes on other machines (docs/guides/nodes.md)"})
+	}
 	if len(d.Steps) > 0 {
 		return d
 	}
 	w := leadingWarning(p)
 	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p)
-	switch d.Steps = hostSteps(p); {
+	switch d.Steps = routine; {
 	case onlyWarns && s.Level == Attention && w.GetSeverity() == witnessv1.Severity_SEVERITY_NOTICE:
 		return Diagnosis{Level: Fine}
 	case w != nil && onlyWarns, checkFailed(p) && w.GetNotReady():
 		d.quoted = formatWarnings([]*witnessv1.Warning{w})[0]
 		d.Why = d.quoted.Label() + " from " + w.GetHost() + " (" + w.GetCode() + "): " + w.GetText()
-		d.Steps = []NextStep{warningStep(p, w)}
+		d.Steps = []NextStep{warningStep(w)}
 	case len(d.Steps) > 0:
 	case p.GetFailoverBlocked().GetReason() == "MIRROR_NOT_PROMOTABLE":
 		d.Steps = []NextStep{fixErrorStep(p, p.GetMirror())}
@@ -179,4 +184,11 @@ func whyNoFailover(p *witnessv1.Pair) string {
 		return mirror + " was not promoted, because " + p.GetPrimary() + " may have committed without it"
 	}
 	return "no failover: " + Blocked(p)
+}
+
+// IsCloneBlocked reports whether the waiting commits of a strict pair keep a clone from finishing.
+func IsCloneBlocked(p *witnessv1.Pair) bool {
+	return CommitsWait(p) && slices.ContainsFunc(currentWarnings(p.GetHosts()), func(w *witnessv1.Warning) bool {
+		return w.GetCode() == "clone_blocked"
+	})
 }

@@ -154,7 +154,7 @@ func TestWaivedHostIsNoBlocker(t *testing.T) {
 		nodetest.Silent("db2", time.Hour))
 	p.Hosts[0].EpochFileWaived = true
 	d := view.Diagnose(p, nil)
-	if text := fmt.Sprint(d.Why, d.Steps); strings.Contains(text, "db1") || !strings.Contains(text, "adopt sales --host db2") {
+	if text := fmt.Sprint(d.Why, d.Steps); strings.Contains(text, "db1") || !strings.Contains(text, "bring db2 back") {
 		t.Errorf("want advice for db2 alone: %s", text)
 	}
 }

@@ -105,23 +105,6 @@ func plugSilence(p *witnessv1.Pair) time.Duration {
 	return 2*p.GetLongestLease().AsDuration() + 5*time.Second
 }
 
-// pulledPlugRemedy is for a host whose silence a drill explains. It returns "" once that host is overdue.
-func pulledPlugRemedy(p *witnessv1.Pair) string {
-	d := p.GetDrill()
-	home := findHost(p, d.GetHome())
-	pulled := d.GetStep() == witnessv1.DrillStep_DRILL_STEP_AWAY ||
-		d.GetStep() == witnessv1.DrillStep_DRILL_STEP_RETURN || d.GetTrouble() != ""
-	if d.GetDegree() != witnessv1.DrillDegree_DRILL_DEGREE_PLUG || !pulled || home.GetFresh() || !home.GetHeard() ||
-		home.GetAge().AsDuration() > plugSilence(p)+p.GetLongestLease().AsDuration() {
-		return ""
-	}
-	text := fmt.Sprintf("wait: %s returns by itself %v after the drill has pulled its plug", d.GetHome(), plugSilence(p))
-	if !findHost(p, d.GetWriter()).GetFresh() {
-		text += "; bring " + d.GetWriter() + " back, which the drill has not stopped"
-	}
-	return text
-}
-
 // AbortedDrill says what still follows from an aborted drill, and how to switch back; "" if nothing does.
 func (v View) AbortedDrill(p *witnessv1.Pair) string {
 	d, text := p.GetDrill(), ""

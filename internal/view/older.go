@@ -2,7 +2,9 @@ package view
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/witnessd/witnessd/internal/advice"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -69,83 +71,21 @@ func olderCause(p *witnessv1.Pair) string {
 	return ""
 }
 
-// olderSteps is for a pair in olderState. A dry run precedes the choices that give up commits.
-func olderSteps(p *witnessv1.Pair) []NextStep {
-	var safe, lossy []NextStep
-	for _, o := range Options(p) {
-		if o.Command == "" {
-			safe = append(safe, NextStep{Text: o.Text})
-		} else {
-			lossy = append(lossy, NextStep{Text: o.Text, Command: o.Command, Loses: true})
-		}
-	}
-	switch {
-	case len(safe)+len(lossy) > 0:
-		compare := NextStep{Text: "compare the copies, to decide which data to keep; this dry run changes nothing",
-			Command: pairCommand(p, "failover", "--dry-run")}
-		return append(append(safe, compare), lossy...)
-	case failsOver(p):
-		return []NextStep{waitStep(p, "wait: "+p.GetMirror()+" takes over automatically")}
-	}
-	return []NextStep{waitStep(p, "wait until "+p.GetMirror()+" has caught up with "+p.GetPrimary())}
-}
-
 // Options lists the operator's choices while a host is older than the pair; none if the pair recovers by itself.
-func Options(p *witnessv1.Pair) []Option {
-	if _, older := olderState(p); !older {
+func Options(p *witnessv1.Pair) (options []Option) {
+	steps := adviceOf(p)
+	offersChoice := func(s *witnessv1.AdviceStep) bool {
+		code := advice.Code(s.GetCode())
+		return code == advice.BringBackDisks || code == advice.RecloneKeeper || code == advice.FixReclone
+	}
+	if !slices.ContainsFunc(steps, offersChoice) {
 		return nil
 	}
-	primary, best := p.GetPrimary(), bestStandby(p)
-	if keepers := findKeepers(p); len(keepers) > 0 {
-		return keeperOptions(p, keepers)
-	}
-	if Serves(p) || failsOver(p) || !isOlder(p, primary) && hostReachingPrimary(p) != "" {
-		return nil
-	}
-	options := []Option{{Text: "bring " + primary + " back with the disks from before the revert, which loses nothing"}}
-	if !findHost(p, p.GetMirror()).GetFresh() {
-		options = append(options, Option{Text: "start " + p.GetMirror() + " and its agent: it may have the commits"})
-	}
-	for rank, c := range p.GetCopies() {
-		switch host, obstacle := c.GetHost(), promotionObstacle(p, c); {
-		case obstacle == "":
-		case rank == 0:
-			options = append(options,
-				Option{Text: "make " + host + ", the best copy, promotable and then promote it; it " + obstacle})
-		case findHost(p, host).GetReport().GetEngine().GetSystemId() == "":
-			options = append(options,
-				Option{Text: "check the data disk of " + host + ", which shows no database: it may have the commits"})
-		}
-	}
-	if best != "" {
-		text := "promote " + best + ", the best standby, and give up whatever it lacks"
-		m := findCopy(p, p.GetMirror())
-		if m.GetHost() != best && hasUnknownEnd(p, m) && m.GetUncertain() != "" {
-			text += "; " + m.GetHost() + " cannot tell where its data ends and may have more: if that lasts, first " +
-				"back up its data directory while its database is stopped"
-		}
-		options = append(options,
-			Option{joinClauses(text, betterChoice(p, best, findCopy(p, best).GetBehind())), forceCommand(p, best)})
-	}
-	if isOlder(p, primary) {
-		options = append(options,
-			Option{"keep the older data of " + primary + ", as after an intended restore", forceCommand(p, primary)})
+	for _, s := range steps {
+		step := wordStep(p, s)
+		options = append(options, Option{Text: step.Text, Command: step.Command})
 	}
 	return options
-}
-
-// keeperOptions lists the choices between an older primary that has opened and the standbys that keep what it lacks.
-// Each gives up acknowledged commits, so none is recommended.
-func keeperOptions(p *witnessv1.Pair, keepers []string) (options []Option) {
-	primary := p.GetPrimary()
-	describe := func(kept, other, saved string) string {
-		return fmt.Sprintf("keep the data of %s, and give up %s; %s", kept, commitsGivenUp(p, kept, other), saved)
-	}
-	for _, h := range keepers {
-		options = append(options, Option{describe(primary, h, h+" saves its whole data directory"),
-			pairCommand(p, "reclone", "--host", h)})
-	}
-	return append(options, Option{describe(keepers[0], primary, howPrimarySaves(p)), forceCommand(p, keepers[0])})
 }
 
 // commitsGivenUp names what is lost of one diverged copy if the other is kept.

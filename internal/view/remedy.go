@@ -6,9 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/advice"
 	"github.com/witnessd/witnessd/internal/shell"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
+
+// This file and remedy_request.go put the witness's advice into words and commands. They choose no step.
 
 // FailoverRemedy returns the steps of a pair's [Diagnosis] as one line, or "" if commits and automatic failover work.
 func FailoverRemedy(p *witnessv1.Pair) string {
@@ -52,251 +55,198 @@ func bringBackStep(p *witnessv1.Pair, host, effect string) NextStep {
 	return s
 }
 
-// pairSteps returns what restores commits or automatic failover, or nil if there is no more than a warning to act on.
-func pairSteps(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) []NextStep {
-	c := conditionOf(p)
-	switch _, older := olderState(p); {
-	case p.GetStage() != witnessv1.Stage_STAGE_READY:
-		return formingSteps(p)
-	case c.GetService() == serviceSplit:
-		return []NextStep{agentStep(p, c.GetSecondWriter(), "status", "cut clients off from "+c.GetSecondWriter()+
-			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")}
-	case hasUnrecordedBreakGlass(p):
-		return []NextStep{waitStep(p, "wait until the witness has recorded the break glass, and start no host meanwhile")}
-	case c.GetReason() == "AGENT_AHEAD_OF_RECORD":
-		return []NextStep{{Command: "witnessctl status", Text: "leave the databases alone; check that these nodes are " +
-			"the current witness, and follow docs/guides/recovery.md, After a recovery or a restore"}}
-	case blockedPrimarySteps(p) != nil:
-		return blockedPrimarySteps(p)
-	case older:
-		return olderSteps(p)
-	case pulledPlugRemedy(p) != "":
-		return []NextStep{waitStep(p, pulledPlugRemedy(p))}
-	case awaitedProcedure(p) != nil:
-		return procedureSteps(p)
-	case CommitsWait(p):
-		return waitingSteps(p)
-	case c.GetService() == serviceUnknown:
-		return []NextStep{waitStep(p, "wait a few seconds for the hosts to report")}
-	case PrimaryUnreachable(p):
-		return lostPrimarySteps(p)
-	case c.GetService() == serviceDown:
-		return stoppedPrimarySteps(p)
-	case QuorumAtRisk(p):
-		return append(nodeSteps(witness), NextStep{Command: "witnessctl status",
-			Text: "keep all witness nodes up, or add nodes on other machines (docs/guides/nodes.md)"})
-	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC && isReplicating(findHost(p, p.GetMirror())):
-		return []NextStep{resumeStep(p)}
-	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
-		return append(mirrorSteps(p), resumeStep(p))
-	case p.GetFailoverReady(), checkFailed(p):
-		return nil
-	}
-	return append(mirrorSteps(p), exchangeSteps(p)...)
-}
-
-// hasUnrecordedBreakGlass reports whether the witness has yet to record a break glass. It never records that of a
-// host outside the pair.
-func hasUnrecordedBreakGlass(p *witnessv1.Pair) bool {
-	return slices.ContainsFunc(AllHosts(p), func(h *witnessv1.HostState) bool {
-		rep := h.GetReport()
-		return rep.GetOverride() && rep.GetEpoch() > p.GetEpoch() && findMember(p, rep.GetEpochPrimary()) != nil
-	})
-}
-
-func resumeStep(p *witnessv1.Pair) NextStep {
-	return NextStep{Command: pairCommand(p, "resume"), Text: "once " + cmp.Or(p.GetPause().GetBy(), "its owner") +
-		" confirms that the work is finished, turn automatic failover on"}
-}
-
-// formingSteps is for a pair that is new, only watched, or restored from a backup of the witness.
-func formingSteps(p *witnessv1.Pair) []NextStep {
-	for _, h := range AllHosts(p) {
-		switch name := h.GetHost(); {
-		case h.GetEpochFileWaived():
-		case h.GetArrival().GetDo() != "":
-			return []NextStep{agentStep(p, name, "doctor", h.GetArrival().GetDo())}
-		case !h.GetFresh() && p.GetStage() == witnessv1.Stage_STAGE_RESTORED:
-			return []NextStep{bringBackStep(p, name, "; if its disks were reverted, read docs/guides/recovery.md first"), {
-				Text:    "only if " + name + " is gone for good and stays off, continue without it",
-				Command: pairCommand(p, "adopt", "--host", name), Loses: true,
-			}}
-		case !h.GetFresh():
-			return []NextStep{bringBackStep(p, name, "")}
+// wordAdvice returns the steps on which writes or automatic failover depend, and the others.
+func wordAdvice(p *witnessv1.Pair) (urgent, routine []NextStep) {
+	for _, s := range adviceOf(p) {
+		if s.GetRoutine() {
+			routine = append(routine, wordStep(p, s))
+			continue
+		}
+		urgent = append(urgent, wordStep(p, s))
+		switch advice.Code(s.GetCode()) {
+		case advice.AwaitCatchUp:
+			urgent = append(urgent, stalledCatchUpSteps(p)...)
+		case advice.Promote:
+			if len(Options(p)) == 0 { // otherwise a comparison of all copies precedes it
+				urgent = slices.Insert(urgent, len(urgent)-1, dryRunStep(p, s.GetHost(), "before you give up any data"))
+			}
+		default:
 		}
 	}
-	if p.GetStage() == witnessv1.Stage_STAGE_RESTORED {
-		return []NextStep{{Command: pairCommand(p, "explain"), Text: "if this lasts, do what the failed checks say; " +
-			"see docs/guides/recovery.md, After a recovery or a restore"}}
+	if len(Options(p)) > 0 {
+		urgent = insertComparison(p, urgent)
 	}
-	return nil
+	return urgent, routine
 }
 
-func procedureSteps(p *witnessv1.Pair) []NextStep {
-	if p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
-		return []NextStep{
-			{Text: "finish the upgrade", Command: pairCommand(p, "upgrade", "--continue")},
-			{Text: "return to the old version", Command: pairCommand(p, "upgrade", "--rollback")},
+func wordStep(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
+	var step NextStep
+	switch advice.Kind(s.GetKind()) {
+	case advice.Wait:
+		return waitStep(p, describeWait(p, s))
+	case advice.BringBack:
+		step = wordBringBack(p, s)
+	case advice.Fix:
+		step = wordFix(p, s)
+	case advice.Request:
+		step = wordRequest(p, s)
+	}
+	if step.Text == "" {
+		step.Text = fmt.Sprintf("upgrade witnessctl, which does not know the step that the witness advises (%s)",
+			strings.TrimSpace(s.GetCode()+" "+s.GetHost()))
+	}
+	// The command of a last resort is its dry run, which states the loss and prints the command that accepts it.
+	step.Loses = !s.GetLossless() && advice.Code(s.GetCode()) != advice.ConsiderPromotion
+	return step
+}
+
+// describeWait mentions a possible loss only in its text, because the operator does not choose that loss.
+func describeWait(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
+	host, text := s.GetHost(), "wait, which needs no action"
+	switch advice.Code(s.GetCode()) {
+	case advice.AwaitReports:
+		text = "wait a few seconds for the hosts to report"
+	case advice.AwaitBreakGlass:
+		text = "wait until the witness has recorded the break glass, and start no host meanwhile"
+	case advice.AwaitProcedure:
+		return "wait for it to finish"
+	case advice.AwaitDrill:
+		text = fmt.Sprintf("wait: %s returns by itself %v after the drill has pulled its plug", host, plugSilence(p))
+		if s.GetOther() != "" {
+			text += "; bring " + s.GetOther() + " back, which the drill has not stopped"
 		}
+	case advice.AwaitFailover:
+		text = "wait: " + host + " takes over automatically"
+	case advice.AwaitFailoverAttempt:
+		text = "wait: " + host + " tries to take over, despite a failed check"
+	case advice.AwaitSiteFailover:
+		text = fmt.Sprintf("wait: %s takes over automatically about %v after its last contact with %s", host, siteLimit(p),
+			p.GetPrimary())
+	case advice.AwaitRecovery:
+		text = "wait: " + host + " recovers, or " + s.GetOther() + " takes over automatically"
+	case advice.AwaitStart:
+		text = "wait until " + host + " has started"
+	case advice.AwaitCatchUp:
+		text = "wait until " + host + " has caught up, which needs no action"
+	default:
 	}
-	return []NextStep{waitStep(p, "wait for it to finish")}
+	if !s.GetLossless() {
+		text += ", and may lack commits"
+	}
+	return text
 }
 
-// awaitedProcedure is foregroundProcedure, unless that has lost a member and would make way for the repair (rule R32).
-func awaitedProcedure(p *witnessv1.Pair) *witnessv1.Activity {
-	a := foregroundProcedure(p)
-	replacesMirror := a.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_EXCHANGE
-	switch {
-	case p.GetCondition() == nil: // in earlier releases nothing makes way
-		return a
-	case PrimaryUnreachable(p) && a.GetCancelable():
-		return nil
-	case a.GetStopsPrimary():
-		return a
-	case PrimaryUnreachable(p), p.GetCondition().GetService() == serviceDown,
-		!findHost(p, p.GetMirror()).GetFresh() && !replacesMirror:
-		return nil
-	}
-	return a
-}
-
-// blockedPrimarySteps is for a stopped primary that its agent refuses to start, while the mirror cannot take over
-// automatically. It returns nil for any other pair.
-func blockedPrimarySteps(p *witnessv1.Pair) []NextStep {
-	primary, m := findHost(p, p.GetPrimary()), findHost(p, p.GetMirror())
-	e, standby := primary.GetReport().GetEngine(), m.GetReport().GetEngine()
-	blocked := primary.GetFresh() && !e.GetRunning() && e.GetNotPromotable() != ""
-	mirrorUnfit := isOlder(p, p.GetMirror()) || m.GetFresh() && standby.GetNotPromotable() != ""
-	// A former primary's abandoned commits raise its position, but the ranking still has it behind.
-	mirrorAhead := standby.GetPosition() > e.GetPosition() && standby.GetSystemId() == e.GetSystemId() &&
-		!isOlder(p, p.GetMirror()) && findCopy(p, p.GetMirror()).GetBehind() == ""
-	fix := agentStep(p, p.GetPrimary(), "doctor",
-		fmt.Sprintf("fix what keeps %s from starting: %s", p.GetPrimary(), e.GetNotPromotable()))
-	switch best := bestStandby(p); {
-	case !blocked || awaitedProcedure(p) != nil || len(Options(p)) > 0:
-	case best != "" && p.GetRight() == witnessv1.Right_RIGHT_SOLE:
-		fix.Text += fmt.Sprintf("; but if %s has lost data, %s may have more", p.GetPrimary(), best)
-		if mirrorAhead && e.GetPosition() > 0 {
-			fix.Text += fmt.Sprintf("; %s reports more data, so accept no loss on %s", p.GetMirror(), p.GetPrimary())
+func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
+	host, effect := s.GetHost(), ""
+	switch advice.Code(s.GetCode()) {
+	case advice.BringBackDisks:
+		return NextStep{Text: "bring " + host + " back with the disks from before the revert, which loses nothing"}
+	case advice.BringBackCopy:
+		return NextStep{Text: "start " + host + " and its agent: it may have the commits"}
+	case advice.BringBackHost:
+		if remedy := findHost(p, host).GetArrival().GetDo(); remedy != "" { // it has never reported
+			return agentStep(p, host, "doctor", remedy)
 		}
-		return []NextStep{fix, dryRunStep(p, best, "before you give up any data"),
-			{Text: "promote " + best + ", and give up whatever it lacks", Command: forceCommand(p, best), Loses: true}}
-	case mirrorUnfit && mirrorAhead && e.GetPosition() > 0:
-		// The primary's own remedy may be to accept a loss, which would open it on the lesser data.
-		return []NextStep{agentStep(p, p.GetMirror(), "doctor", fmt.Sprintf(
-			"%s reports more data than %s, so accept no loss on %[2]s; fix what keeps %[1]s from being promoted: %[3]s",
-			p.GetMirror(), p.GetPrimary(), standby.GetNotPromotable()))}
-	case mirrorUnfit:
-		fix.Text = p.GetMirror() + " cannot take over, so " + fix.Text
-		if mirrorAhead || hasUnknownEnd(p, findCopy(p, p.GetMirror())) { // one of the two positions is unknown
-			fix.Text += "; but " + p.GetMirror() + " may have more"
+		if p.GetStage() == witnessv1.Stage_STAGE_RESTORED {
+			effect = "; if its disks were reverted, read docs/guides/recovery.md first"
 		}
-		return []NextStep{fix}
+	case advice.BringBackPrimary:
+		effect = ": writes then resume, and nothing is lost"
+		if p.GetPolicy().GetStrict() { // its commits also need a mirror
+			effect = ", which loses nothing"
+		}
+	case advice.BringBackSynchronous:
+		effect = ": it was synchronous, so it can take over"
+	case advice.BringBackLagging:
+		effect = "; it may lack commits, and will not take over by itself"
+	case advice.BringBackStandby:
+		effect = ": it then catches up by itself"
+	default:
 	}
-	return nil
+	return bringBackStep(p, host, effect)
 }
 
-// stoppedPrimarySteps is for a primary that reports, but accepts no writes.
-func stoppedPrimarySteps(p *witnessv1.Pair) (steps []NextStep) {
-	primary := p.GetPrimary()
-	switch h := findHost(p, primary); {
-	case failsOver(p):
-		steps = append(steps, waitStep(p, "wait: "+primary+" recovers, or "+p.GetMirror()+" takes over automatically"))
-	case !findHost(p, p.GetMirror()).GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED:
-		steps = append(steps, bringBackStep(p, p.GetMirror(), ", so that it can take over"))
-	case hostError(h) == "" && h.GetReport().GetEngine().GetStep() != "":
-		steps = append(steps, waitStep(p, "wait until "+primary+" has started"))
+func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
+	const recoveryGuide = "docs/guides/recovery.md, After a recovery or a restore"
+	host, other := s.GetHost(), s.GetOther()
+	e := findHost(p, host).GetReport().GetEngine()
+	doctor := func(text string) NextStep { return agentStep(p, host, "doctor", text) }
+	switch advice.Code(s.GetCode()) {
+	case advice.IsolateWriter:
+		return agentStep(p, host, "status", "cut clients off from "+host+
+			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")
+	case advice.CheckWitness:
+		return NextStep{Command: "witnessctl status",
+			Text: "leave the databases alone; check that these nodes are the current witness, and follow " + recoveryGuide}
+	case advice.CheckAdoption:
+		return NextStep{Command: pairCommand(p, "explain"),
+			Text: "if this lasts, do what the failed checks say; see " + recoveryGuide}
+	case advice.CheckDisk:
+		return NextStep{Text: "check the data disk of " + host + ", which shows no database: it may have the commits"}
+	case advice.FixConnection:
+		return doctor(fmt.Sprintf("repair the connection from %s to the witness, and force nothing: %s still reaches it",
+			host, other))
+	case advice.FixDatabase:
+		return doctor("fix what stops the database on " + host + ", which loses nothing; to check the host")
+	case advice.FixStart, advice.FixStartAlone:
+		return doctor(describeRefusedStart(p, s))
+	case advice.FixPromotion:
+		return doctor("fix what keeps " + host + " from being promoted")
+	case advice.FixBetterMirror:
+		return doctor(fmt.Sprintf("%s reports more data than %s, so accept no loss on %[2]s; "+
+			"fix what keeps %[1]s from being promoted: %[3]s", host, other, e.GetNotPromotable()))
+	case advice.FixBestCopy:
+		return NextStep{Text: "make " + host + ", the best copy, promotable and then promote it; it " +
+			cmp.Or(promotionObstacle(p, findCopy(p, host)), "would be refused now")}
+	case advice.FixReclone:
+		return NextStep{Text: "to keep the data of " + p.GetPrimary() + ", first remove what keeps " + host +
+			" from being recloned; the refusal of witnessctl pair reclone names it"}
+	case advice.FixError:
+		if e.GetStep() != "" {
+			return doctor(host + " is retrying; if its error returns, fix the cause")
+		}
+		return fixErrorStep(p, host)
+	case advice.FixReplication:
+		return doctor("find out why " + host + " is not replicating")
+	case advice.RemoveDuplicate:
+		return NextStep{Command: "witnessctl host list",
+			Text: "shut down the copy of " + host + ", or give it a name and a certificate of its own; to check"}
+	case advice.EndDrain:
+		return NextStep{Text: "once the work on " + host + " is finished and it is up, end its drain",
+			Command: "witnessctl host undrain " + shell.Quote(host)}
+	default:
+		return NextStep{}
 	}
-	steps = append(steps, agentStep(p, primary, "doctor", "fix what stops the database on "+primary+
-		", which loses nothing; to check the host"))
-	if p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC {
-		steps = append(steps, resumeStep(p))
-	}
-	if best := bestStandby(p); best != "" && !failsOver(p) {
-		steps = append(steps, dryRunStep(p, best, "only if "+primary+" cannot be repaired"))
-	}
-	return steps
 }
 
-// lostPrimarySteps is for an unreachable primary. Resuming a paused pair would not help, because its mirror may lack
-// commits. The steps end with a dry run, which states the loss and prints the command that accepts it.
-func lostPrimarySteps(p *witnessv1.Pair) []NextStep {
-	primary, mirror := p.GetPrimary(), p.GetMirror()
-	m := findHost(p, mirror)
-	effect := ": writes then resume, and nothing is lost"
-	if p.GetPolicy().GetStrict() { // its commits also need a mirror
-		effect = ", which loses nothing"
+func describeRefusedStart(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
+	host, other := s.GetHost(), s.GetOther()
+	text := "fix what keeps " + host + " from starting: " + findHost(p, host).GetReport().GetEngine().GetNotPromotable()
+	if advice.Code(s.GetCode()) == advice.FixStartAlone {
+		text = p.GetMirror() + " cannot take over, so " + text
 	}
-	steps := []NextStep{bringBackStep(p, primary, effect)}
 	switch {
-	case hostReachingPrimary(p) != "":
-		return []NextStep{agentStep(p, primary, "doctor", fmt.Sprintf(
-			"repair the connection from %s to the witness, and force nothing: %s still reaches it", primary,
-			hostReachingPrimary(p)))}
-	case checkFailed(p):
-		return slices.Insert(steps, 0, waitStep(p, "wait: "+mirror+" tries to take over, despite a failed check"))
-	case failsOver(p):
-		return slices.Insert(steps, 0, waitStep(p, "wait: "+mirror+" takes over automatically"))
-	case !m.GetFresh() && p.GetSiteFailoverReady():
-		return append(steps, waitStep(p, fmt.Sprintf(
-			"wait: %s takes over automatically about %v after its last contact with %s, and may lack commits",
-			p.GetSiteStandby(), siteLimit(p), primary)))
-	case !m.GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED:
-		steps = append(steps, bringBackStep(p, mirror, ": it was synchronous, so it can take over"))
-	case !m.GetFresh():
-		steps = append(steps, bringBackStep(p, mirror, "; it may lack commits, and will not take over by itself"))
-	case !m.GetReport().GetEngine().GetPromotable():
-		steps = append(steps, agentStep(p, mirror, "doctor", "fix what keeps "+mirror+" from being promoted"))
+	case s.GetOtherHasMore():
+		text += fmt.Sprintf("; but %s reports more data, so accept no loss on %s", other, host)
+	case other != "":
+		text += fmt.Sprintf("; but if %s has lost data, %s may have more", host, other)
 	}
-	best := bestStandby(p)
-	switch {
-	case len(p.GetCopies()) > 0: // a node of an earlier release sends no ranking
-	case m.GetFresh():
-		best = mirror
-	case len(p.GetReplicas()) > 0:
-		best = "REPLICA"
-	}
-	if best != "" {
-		steps = append(steps, dryRunStep(p, best, "only if that is impossible"))
-	}
-	return steps
-}
-
-// mirrorSteps returns how to make the mirror a synchronous standby again, or nil if it is one.
-func mirrorSteps(p *witnessv1.Pair) []NextStep {
-	mirror := p.GetMirror()
-	m, e := findHost(p, mirror), findHost(p, mirror).GetReport().GetEngine()
-	switch {
-	case plannedExposure(p) != "" && slices.ContainsFunc(p.GetDrained(),
-		func(d *witnessv1.HostDrain) bool { return d.GetHost() == mirror }):
-		return []NextStep{undrainStep(mirror)}
-	case !m.GetFresh():
-		return []NextStep{bringBackStep(p, mirror, ": it then catches up by itself")}
-	case hostError(m) != "" && e.GetStep() != "":
-		return []NextStep{agentStep(p, mirror, "doctor", mirror+" is retrying; if its error returns, fix the cause")}
-	case hostError(m) != "" && !e.GetFollowing():
-		return []NextStep{fixErrorStep(p, mirror)}
-	case p.GetRight() != witnessv1.Right_RIGHT_SOLE:
-		return nil
-	case e.GetStep() == "" && !e.GetFollowing():
-		return []NextStep{agentStep(p, mirror, "doctor", "find out why "+mirror+" is not replicating")}
-	}
-	steps := []NextStep{waitStep(p, "wait until "+mirror+" has caught up, which needs no action")}
-	if w := leadingWarning(p); w != nil && w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE {
-		fix := warningStep(p, w)
-		fix.Text = "if it makes no progress: " + w.GetHost() + ": " + w.GetText() + "; " + fix.Text
-		steps = append(steps, fix)
-	}
-	return steps
+	return text
 }
 
 func fixErrorStep(p *witnessv1.Pair, host string) NextStep {
 	return agentStep(p, host, "doctor", "fix the error that "+host+" reports, and its agent retries; to check the fix")
 }
 
-func undrainStep(host string) NextStep {
-	return NextStep{Text: "once the work on " + host + " is finished and it is up, end its drain",
-		Command: "witnessctl host undrain " + shell.Quote(host)}
+// stalledCatchUpSteps returns the remedy of a warning that may explain why the mirror does not catch up, or nil.
+func stalledCatchUpSteps(p *witnessv1.Pair) []NextStep {
+	w := leadingWarning(p)
+	if w == nil || w.GetSeverity() == witnessv1.Severity_SEVERITY_NOTICE {
+		return nil
+	}
+	fix := warningStep(w)
+	fix.Text = "if it makes no progress: " + w.GetHost() + ": " + w.GetText() + "; " + fix.Text
+	return []NextStep{fix}
 }
 
 // leadingWarning returns the warning to act on first, or nil. Like the witness, it starts with the mirror's failed
@@ -316,29 +266,7 @@ func leadingWarning(p *witnessv1.Pair) *witnessv1.Warning {
 	return nil
 }
 
-func warningStep(p *witnessv1.Pair, w *witnessv1.Warning) NextStep {
-	text := cmp.Or(w.GetRemedy(), "fix that")
-	if w.GetCommand() == "" {
-		return NextStep{Text: text + "; to check the fix", Command: pairCommand(p, "explain")}
-	}
-	return NextStep{Text: text, Command: w.GetCommand(), Host: w.GetCommandHost()}
-}
-
-// hostSteps returns a step for each host that is duplicated, unreachable, failing or drained.
-func hostSteps(p *witnessv1.Pair) (steps []NextStep) {
-	for _, h := range AllHosts(p) {
-		switch name := h.GetHost(); {
-		case h.GetDuplicate() != nil:
-			steps = append(steps, NextStep{Command: "witnessctl host list",
-				Text: "shut down the copy of " + name + ", or give it a name and a certificate of its own; to check"})
-		case !h.GetFresh():
-			steps = append(steps, bringBackStep(p, name, ": it then catches up by itself"))
-		case hostError(h) != "":
-			steps = append(steps, fixErrorStep(p, name))
-		}
-	}
-	for _, d := range p.GetDrained() {
-		steps = append(steps, undrainStep(d.GetHost()))
-	}
-	return steps
+// warningStep returns a warning's own remedy, which has no command unless one carries it out.
+func warningStep(w *witnessv1.Warning) NextStep {
+	return NextStep{Text: cmp.Or(w.GetRemedy(), "fix that"), Command: w.GetCommand(), Host: w.GetCommandHost()}
 }

@@ -127,7 +127,6 @@ func TestReplicaRemedies(t *testing.T) {
 		{"only remote spares", withReplicas(nodetest.Silent("db5", time.Hour), nodetest.MirrorLost),
 			"commits cross sites (run here): witnessctl pair replace-mirror sales --host db3"},
 		{"leader lost with the site", withReplicas(nodetest.SiteLost, nodetest.NeverHeard), "--to db4 --dry-run"},
-		{"site-armed", withReplicas(nodetest.SiteArmed, nodetest.SiteLost), "wait: db3 takes over automatically"},
 		{"older witness", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { p.Copies = nil }), "--to REPLICA --dry-run"},
 		{"primary is alive", withReplicas(nodetest.SiteLost, func(p *witnessv1.Pair) { reportOf(p, "db3").HearsPartner = true }),
 			"db3 still reaches it"},
@@ -144,60 +143,6 @@ func TestReplicaRemedies(t *testing.T) {
 	} {
 		if got := view.FailoverRemedy(tt.pair); !strings.Contains(got, tt.want) {
 			t.Errorf("%s: got %q, want %q in it", tt.name, got, tt.want)
-		}
-	}
-}
-
-// TestNoAdviceToWaitForever covers states that only an operator can end.
-func TestNoAdviceToWaitForever(t *testing.T) {
-	expect := func(p *witnessv1.Pair, want string) {
-		t.Helper()
-		if got := view.FailoverRemedy(p); !strings.HasPrefix(got, want) {
-			t.Errorf("got %q, want it to begin with %q", got, want)
-		}
-	}
-	p := nodetest.Pair("sales", nodetest.CommitsWait)
-	p.Hosts[1].Fresh, p.Hosts[1].Report.Engine.Step = true, "clone"
-	expect(p, "wait until db2")
-	p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{{Host: "db1", Code: "clone_blocked"}}
-	expect(p, "commit without a synchronous standby")
-
-	p = nodetest.Pair("sales")
-	primary, mirror := p.GetHosts()[0].GetReport(), p.GetHosts()[1].GetReport()
-	p.FailoverReady, primary.Serving, primary.Engine.Running = false, false, false
-	mirror.LacksMark, mirror.HearsPartner = true, true
-	expect(p, "wait until db2")
-	primary.Engine.NotPromotable = "it has rebooted"
-	const blocked = "db2 cannot take over, so fix what keeps db1 from starting: it has rebooted"
-	expect(p, blocked)
-	mirror.LacksMark, mirror.Engine.NotPromotable = false, "it was rolled back"
-	expect(p, blocked)
-	primary.Engine.Position, mirror.Engine.Position = 616, 975
-	expect(p, "db2 reports more data than db1, so accept no loss on db1; fix what keeps db2 from being promoted: it was")
-	primary.Engine.Position = 0
-	expect(p, blocked+"; but db2 may have more")
-	primary.Engine.Position, p.Copies = 616, []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Behind: "db1"}}
-	expect(p, blocked+" (run ")
-	mirror.Engine.Position, p.Copies[1].Behind = 600, ""
-	expect(p, blocked+"; but db2 may have more")
-	p.Hosts[1].Fresh, mirror.Engine.Position = false, 975
-	expect(p, "bring db2 back")
-	p.Hosts[1].Fresh, mirror.Engine.NotPromotable, p.Right = true, "", witnessv1.Right_RIGHT_SOLE
-	p.Copies = []*witnessv1.CopyState{{Host: "db1"}, {Host: "db2", Promotable: true}}
-	expect(p, "fix what keeps db1 from starting: it has rebooted; but if db1 has lost data, db2 may have more; "+
-		"db2 reports more data, so accept no loss on db1")
-}
-
-func TestAdviceAfterBreakGlass(t *testing.T) {
-	for _, reporter := range []int{1, 2} { // the mirror and a replica
-		p := withReplicas()
-		host := view.AllHosts(p)[reporter]
-		p.FailoverReady, p.Hosts[0].Fresh, host.Report.Override, host.Report.Epoch = false, false, true, 2000001
-		for primary, waits := range map[string]bool{host.GetHost(): true, "removed": false} {
-			host.Report.EpochPrimary = primary
-			if got := view.FailoverRemedy(p); strings.Contains(got, "recorded the break glass") != waits {
-				t.Errorf("%s reports a break glass on %s: got %q", host.GetHost(), primary, got)
-			}
 		}
 	}
 }

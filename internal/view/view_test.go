@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/advice"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -55,7 +56,8 @@ func pairsInEveryState() []*witnessv1.Pair {
 		nodetest.Pair("inventory", withWritesBlocked, nodetest.Blocked("MIRROR_SILENT", "db2 has not reported for 5s (limit 3s)")),
 		nodetest.Pair("jobs", mirrorServes),
 		nodetest.Pair("keys", withStage(witnessv1.Stage_STAGE_FORMING), nodetest.NeverHeard),
-		nodetest.Pair("ledger", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db2", time.Hour)),
+		nodetest.Pair("ledger", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db2", time.Hour),
+			advised(safeStep(advice.BringBack, advice.BringBackHost, "db2"), lossyStep(advice.AdoptWithoutHost, "db2"))),
 		nodetest.Pair("mail", nodetest.Silent("db2", 5*time.Second), nodetest.Blocked("MIRROR_SILENT",
 			"db2 has not reported for 5s (limit 3s)")),
 		nodetest.Pair("news", nodetest.NeverHeard, nodetest.Blocked("GRACE", "db1 may hold a lease for another 2.5s")),

@@ -145,6 +145,11 @@ func OlderPrimary(p *witnessv1.Pair) {
 	p.Copies = []*witnessv1.CopyState{
 		{Host: "db2", Promotable: true, Exact: true}, {Host: "db1", Exact: true, Behind: "db2", Lacks: 48 << 10},
 	}
+	p.Advice = &witnessv1.Advice{Steps: []*witnessv1.AdviceStep{
+		{Kind: witnessv1.AdviceKind_ADVICE_KIND_BRING_BACK, Code: "bring_back_disks", Host: "db1", Lossless: true},
+		{Kind: witnessv1.AdviceKind_ADVICE_KIND_REQUEST, Code: "promote", Host: "db2"},
+		{Kind: witnessv1.AdviceKind_ADVICE_KIND_REQUEST, Code: "keep_older_primary", Host: "db1"},
+	}}
 }
 
 // Paused turns automatic failover off.

@@ -9,6 +9,15 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
+// mirrorKeepsCommits makes db2 refuse to rejoin db1, which has opened with older data.
+func mirrorKeepsCommits(p *witnessv1.Pair) {
+	p.Hosts[1].Report.KeepsCommits = true
+	p.Advice = &witnessv1.Advice{Steps: []*witnessv1.AdviceStep{
+		{Kind: witnessv1.AdviceKind_ADVICE_KIND_REQUEST, Code: "reclone_keeper", Host: "db2"},
+		{Kind: witnessv1.AdviceKind_ADVICE_KIND_REQUEST, Code: "promote_keeper", Host: "db2"},
+	}}
+}
+
 func TestOlderThanThePair(t *testing.T) {
 	olderMirror := func(p *witnessv1.Pair) {
 		r := p.GetHosts()[1].GetReport()
@@ -21,13 +30,13 @@ func TestOlderThanThePair(t *testing.T) {
 		c.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: nodetest.Pair("sales", nodetest.OlderPrimary)})
 		c.expect("pair explain sales", exitDone, "db1 is older than the pair", "--to db1 --force --epoch 7 --accept-loss")
 
-		c.setPair(nodetest.Pair("sales", nodetest.Exposed, func(p *witnessv1.Pair) { p.Hosts[1].Report.KeepsCommits = true }))
+		c.setPair(nodetest.Pair("sales", nodetest.Exposed, mirrorKeepsCommits))
 		c.expect("pair show sales", exitDone, "db1 is older than the pair", "--to db2 --force", "pair reclone sales --host db2")
 
 		c.setPair(nodetest.Pair("sales", nodetest.Exposed, olderMirror, func(p *witnessv1.Pair) {
 			p.Right = witnessv1.Right_RIGHT_LEASED
 		}))
-		c.expect("pair show sales", exitDone, "db2 is older than the pair", "--to db2 --force")
+		c.expect("pair show sales", exitDone, "db2 is older than the pair", "--to db2 --dry-run")
 		c.setPair(nodetest.Pair("sales", nodetest.Exposed, olderMirror))
 		if c.expect("pair show sales", exitDone); strings.Contains(c.allOutput(), "older than") {
 			t.Errorf("the mirror of an exposed pair may lag, but:\n%s", c.allOutput())
@@ -55,8 +64,7 @@ func TestFailoverToANamedMember(t *testing.T) {
 }
 
 func TestNeitherDivergedCopyIsRecommended(t *testing.T) {
-	p := nodetest.Pair("sales", nodetest.Exposed)
-	p.Hosts[1].Report.KeepsCommits = true
+	p := nodetest.Pair("sales", nodetest.Exposed, mirrorKeepsCommits)
 	p.Copies = []*witnessv1.CopyState{
 		{Host: "db2", Promotable: true, Diverged: "db1", Lacks: 70 << 10}, {Host: "db1", Behind: "db2", Lacks: 4 << 10},
 	}

@@ -72,14 +72,15 @@ func TestEndedRecloneStaysVisible(t *testing.T) {
 
 func TestStoppedPlugDrill(t *testing.T) {
 	withHarness(t, func(c *harness) {
-		for age, want := range map[time.Duration]string{5 * time.Second: "db2 returns by itself", time.Minute: "bring db2 back"} {
-			p := nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db2", age))
-			p.Drill = &witnessv1.Drill{Degree: witnessv1.DrillDegree_DRILL_DEGREE_PLUG, Home: "db2", Writer: "db1", Trouble: "x"}
-			c.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: p})
-			c.expect("pair drill sales --stop", exitDone, "stays pulled for 11s", "pair switchover sales --to db2")
-			c.setPair(p)
-			c.expect("pair show sales", exitDone, want)
-		}
+		p := nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db2", 5*time.Second))
+		p.Drill = &witnessv1.Drill{Degree: witnessv1.DrillDegree_DRILL_DEGREE_PLUG, Home: "db2", Writer: "db1", Trouble: "x"}
+		p.Advice = &witnessv1.Advice{Steps: []*witnessv1.AdviceStep{
+			{Kind: witnessv1.AdviceKind_ADVICE_KIND_WAIT, Code: "await_drill", Host: "db2", Lossless: true},
+		}}
+		c.Say("StopDrill", &witnessv1.StopDrillResponse{Pair: p})
+		c.expect("pair drill sales --stop", exitDone, "stays pulled for 11s", "pair switchover sales --to db2")
+		c.setPair(p)
+		c.expect("pair show sales", exitDone, "db2 returns by itself")
 	})
 }
 

@@ -1,0 +1,160 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/witnessd/witnessd/internal/advice"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+// This file stands in for nodes before 0.5.0, which send no advice. No witness has checked these steps, so none has a
+// command that gives up a commit: they end with a dry run. As in fallback.go, a new rule never changes them.
+
+// adviceOf returns the witness's advice for a pair.
+func adviceOf(p *witnessv1.Pair) []*witnessv1.AdviceStep {
+	if a := p.GetAdvice(); a != nil || p.GetAsOf().GetStale() {
+		return a.GetSteps()
+	}
+	d := derivedAdvice{pair: p}
+	if d.advisePair(); len(d.steps) == 0 {
+		d.adviseRoutine()
+	}
+	return d.steps
+}
+
+type derivedAdvice struct {
+	pair  *witnessv1.Pair
+	steps []*witnessv1.AdviceStep
+}
+
+func (d *derivedAdvice) add(kind advice.Kind, code advice.Code, host string) *witnessv1.AdviceStep {
+	s := &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind(kind), Code: string(code), Host: host, Lossless: true}
+	d.steps = append(d.steps, s)
+	return s
+}
+
+func (d *derivedAdvice) advisePair() {
+	p := d.pair
+	c, mirror := conditionOf(p), findHost(p, p.GetMirror())
+	procedure := foregroundProcedure(p)
+	switch {
+	case p.GetStage() != witnessv1.Stage_STAGE_READY:
+		d.adviseUnformed()
+	case c.GetService() == serviceSplit:
+		d.add(advice.Fix, advice.IsolateWriter, c.GetSecondWriter())
+	case p.GetFailoverBlocked().GetReason() == "AGENT_AHEAD_OF_RECORD":
+		d.add(advice.Fix, advice.CheckWitness, "")
+	case len(findKeepers(p)) > 0:
+		d.add(advice.Request, advice.ConsiderPromotion, findKeepers(p)[0])
+	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
+		d.add(advice.Request, advice.ContinueUpgrade, "")
+		d.add(advice.Request, advice.RollBackUpgrade, "")
+	case procedure.GetStopsPrimary(), procedure != nil && Serves(p) && mirror.GetFresh():
+		d.add(advice.Wait, advice.AwaitProcedure, "")
+	case c.GetService() == serviceUnknown:
+		d.add(advice.Wait, advice.AwaitReports, "")
+	case !Serves(p) && !CommitsWait(p):
+		d.adviseOutage()
+	case !failsOver(p) && !checkFailed(p), CommitsWait(p):
+		d.adviseMirror()
+	}
+}
+
+func (d *derivedAdvice) adviseUnformed() {
+	for _, h := range AllHosts(d.pair) {
+		if !h.GetFresh() && !h.GetEpochFileWaived() {
+			d.add(advice.BringBack, advice.BringBackHost, h.GetHost())
+			break
+		}
+	}
+	if d.pair.GetStage() == witnessv1.Stage_STAGE_RESTORED {
+		d.add(advice.Fix, advice.CheckAdoption, "")
+	}
+}
+
+func (d *derivedAdvice) adviseOutage() {
+	p := d.pair
+	primary, mirror := p.GetPrimary(), p.GetMirror()
+	if other := hostReachingPrimary(p); other != "" && PrimaryUnreachable(p) {
+		d.add(advice.Fix, advice.FixConnection, primary).Other = other
+		return
+	}
+	if failsOver(p) && PrimaryUnreachable(p) {
+		d.add(advice.Wait, advice.AwaitFailover, mirror)
+	} else if failsOver(p) {
+		d.add(advice.Wait, advice.AwaitRecovery, primary).Other = mirror
+	}
+	switch {
+	case isOlder(p, primary) && !failsOver(p):
+		d.add(advice.BringBack, advice.BringBackDisks, primary)
+		return
+	case PrimaryUnreachable(p):
+		d.add(advice.BringBack, advice.BringBackPrimary, primary)
+	case findHost(p, primary).GetReport().GetEngine().GetNotPromotable() != "": // its remedy may be to accept a loss
+		d.add(advice.Fix, advice.FixStart, primary).Other = mirror
+	default:
+		d.add(advice.Fix, advice.FixDatabase, primary)
+	}
+	if !findHost(p, mirror).GetFresh() && p.GetRight() == witnessv1.Right_RIGHT_LEASED {
+		d.add(advice.BringBack, advice.BringBackSynchronous, mirror)
+	}
+	best := bestStandby(p)
+	switch {
+	case len(p.GetCopies()) > 0 || !PrimaryUnreachable(p): // a node before 0.4.0 sends no ranking
+	case findHost(p, mirror).GetFresh():
+		best = mirror
+	case len(p.GetReplicas()) > 0:
+		best = "REPLICA"
+	}
+	if best != "" && !failsOver(p) {
+		d.add(advice.Request, advice.ConsiderPromotion, best)
+	}
+}
+
+func (d *derivedAdvice) adviseMirror() {
+	p, host := d.pair, d.pair.GetMirror()
+	mirror, paused := findHost(p, host), p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC
+	isDrained := slices.ContainsFunc(p.GetDrained(), func(x *witnessv1.HostDrain) bool { return x.GetHost() == host })
+	switch {
+	case isDrained && plannedExposure(p) != "":
+		d.add(advice.Fix, advice.EndDrain, host)
+	case !mirror.GetFresh():
+		d.add(advice.BringBack, advice.BringBackStandby, host)
+	case hostError(mirror) != "":
+		d.add(advice.Fix, advice.FixError, host)
+	case paused, IsCloneBlocked(p), p.GetRight() != witnessv1.Right_RIGHT_SOLE:
+	case isReplicating(mirror), mirror.GetReport().GetEngine().GetStep() != "":
+		d.add(advice.Wait, advice.AwaitCatchUp, host)
+	default:
+		d.add(advice.Fix, advice.FixReplication, host)
+	}
+	spare := p.GetNextSpare()
+	if i := slices.IndexFunc(p.GetReplicas(), (*witnessv1.ReplicaState).GetUsable); i >= 0 {
+		spare = cmp.Or(spare, ReplicaHost(p.GetReplicas()[i]))
+	}
+	if spare != "" && !isReplicating(mirror) {
+		d.add(advice.Request, advice.ReplaceMirror, spare)
+	}
+	if CommitsWait(p) {
+		d.add(advice.Request, advice.EndStrict, "")
+	} else if paused {
+		d.add(advice.Request, advice.Resume, "")
+	}
+}
+
+func (d *derivedAdvice) adviseRoutine() {
+	for _, h := range AllHosts(d.pair) {
+		switch {
+		case h.GetDuplicate() != nil:
+			d.add(advice.Fix, advice.RemoveDuplicate, h.GetHost()).Routine = true
+		case !h.GetFresh():
+			d.add(advice.BringBack, advice.BringBackStandby, h.GetHost()).Routine = true
+		case hostError(h) != "":
+			d.add(advice.Fix, advice.FixError, h.GetHost()).Routine = true
+		}
+	}
+	for _, drain := range d.pair.GetDrained() {
+		d.add(advice.Fix, advice.EndDrain, drain.GetHost()).Routine = true
+	}
+}

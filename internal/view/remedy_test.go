@@ -1,0 +1,93 @@
+package view_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func safeStep(kind advice.Kind, code advice.Code, host string) *witnessv1.AdviceStep {
+	return &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind(kind), Code: string(code), Host: host, Lossless: true}
+}
+
+func lossyStep(code advice.Code, host string) *witnessv1.AdviceStep {
+	return &witnessv1.AdviceStep{Kind: witnessv1.AdviceKind_ADVICE_KIND_REQUEST, Code: string(code), Host: host}
+}
+
+func advised(steps ...*witnessv1.AdviceStep) func(*witnessv1.Pair) {
+	return func(p *witnessv1.Pair) { p.Advice = &witnessv1.Advice{Steps: steps} }
+}
+
+// TestEveryStepIsWorded takes the codes from the source of package advice, so that a new one cannot be forgotten.
+func TestEveryStepIsWorded(t *testing.T) {
+	source, err := os.ReadFile("../advice/advice.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b strings.Builder
+	for kind, group := range strings.Split(string(source), "// The steps of kind ")[1:] {
+		for _, code := range regexp.MustCompile(`Code = "(\w+)"`).FindAllStringSubmatch(group, -1) {
+			step := safeStep(advice.Kind(kind+1), advice.Code(code[1]), "db2")
+			step.Other, step.Instance = "db1", "main"
+			p := withReplicas(nodetest.Exposed, nodetest.SiteArmed, advised(step))
+			p.Copies[0].Promotable, p.Hosts[1].Report.Engine.NotPromotable = false, "it has rebooted"
+			remedy := view.Diagnose(p, nil).Remedy()
+			if strings.Contains(remedy, "upgrade witnessctl") || strings.HasPrefix(remedy, "wait, which") {
+				t.Errorf("%s has no wording", code[1])
+			}
+			fmt.Fprintf(&b, "%s\n  %s\n", code[1], remedy)
+		}
+	}
+	nodetest.Golden(t, "advice.txt", b.String())
+}
+
+func TestWordingOfSteps(t *testing.T) {
+	off := lossyStep(advice.Promote, "db2")
+	off.HostsOff = []string{"db1"}
+	behind := safeStep(advice.Fix, advice.FixStart, "db1")
+	behind.Other, behind.OtherHasMore = "db2", true
+	doubtful := safeStep(advice.Wait, advice.AwaitFailover, "db2")
+	doubtful.Lossless = false
+	for step, want := range map[*witnessv1.AdviceStep]string{
+		off:      `^before you give up any data.*--dry-run; or MAY LOSE COMMITS: .*first switch off db1.*--accept-loss$`,
+		behind:   `db2 reports more data, so accept no loss on db1`,
+		doubtful: `^wait: db2 takes over automatically, and may lack commits`,
+		// A node of a later release, and a field that was forgotten.
+		lossyStep("new_step", "db2"):                 `^MAY LOSE COMMITS: upgrade witnessctl.*\(new_step db2\)$`,
+		lossyStep(advice.Resume, ""):                 `^MAY LOSE COMMITS: `,
+		safeStep(advice.BringBack, "new_one", "db2"): `^bring db2 back`,
+	} {
+		got := view.Diagnose(nodetest.Pair("sales", nodetest.Exposed, advised(step)), nil).Remedy()
+		if !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("%v: got %q, want %s", step, got, want)
+		}
+	}
+}
+
+func TestEarlierNodesGetNoAdviceThatLosesCommits(t *testing.T) {
+	for _, p := range pairsInTrouble() {
+		p.Advice = nil
+		remedy := view.Diagnose(p, nil).Remedy()
+		if regexp.MustCompile(`MAY LOSE|--force|pair adopt|pair reclone`).MatchString(remedy) {
+			t.Errorf("%s: %s", p.GetName(), remedy)
+		}
+	}
+}
+
+func TestWarningWithoutCommandGetsNone(t *testing.T) {
+	p := nodetest.Pair("sales", advised())
+	p.Hosts[0].Report.Engine.Warning = "a rewind is impossible"
+	p.Hosts[0].Report.Engine.Warnings = []*witnessv1.Warning{{
+		Host: "db1", Severity: witnessv1.Severity_SEVERITY_WARNING, Text: "a rewind is impossible", Remedy: "restart it",
+	}}
+	if got := view.Diagnose(p, nil).Remedy(); got != "restart it" {
+		t.Errorf("got %q, want only the warning's remedy", got)
+	}
+}

@@ -43,6 +43,7 @@ const (
 	prediction                  // machines are lost, with the result that what-if predicts
 	safeDrain                   // a host is drained, and lost as soon as that is reported to be safe
 	operationLoss               // after a recovery, hosts are lost during operations
+	lossForGood                 // after a recovery, hosts are lost for good, and the advice must restore writes
 )
 
 // move is one action in a plan.
@@ -74,7 +75,7 @@ func (c scope) generate(seed uint64) *schedule {
 	if s.ending != recovery { // these compare durations, which a slow log or network would distort
 		s.chance, s.plan = chance{rhythm: s.rhythm, ticks: s.ticks, turns: s.turns}, s.plan[:r.IntN(len(s.plan))]
 	}
-	if s.ending == operationLoss { // it is long, and the recovery undoes most of the plan
+	if s.ending == operationLoss || s.ending == lossForGood { // it is long, and the recovery undoes most of the plan
 		s.plan = s.plan[:len(s.plan)/4]
 	}
 	return s

@@ -118,7 +118,7 @@ func (w *world) proposedRepair(r pair.Record, ev pair.Event) string {
 	return ""
 }
 
-// recoverAll starts all hosts. With only routine help from an operator, every campaign and drill must then end, and
+// recoverAll starts all hosts. With an operator who follows the advice, every campaign and drill must then end, and
 // every pair must arm with all of its commits and replicas.
 func (s *schedule) recoverAll() {
 	first := s.pairs[0]
@@ -168,7 +168,12 @@ func (s *schedule) assistUntil(limit time.Duration, ok func() bool) bool {
 			return false
 		}
 		for _, w := range s.pairs {
-			s.actAsOperator(w)
+			s.followAdvice(w)
+		}
+		for _, a := range s.agents {
+			if len(s.off[a.name]) > 0 { // once its reason to stay off has passed
+				s.revive(a)
+			}
 		}
 	}
 	return true
@@ -191,13 +196,6 @@ func (s *schedule) recoverMembers(w *world) bool {
 // lacksData reports whether the host's data is gone, or older than the pair after a revert.
 func (h *host) lacksData() bool { return !h.db.data || h.w.reverted && h.report().LacksMark }
 
-// keepsRevertedWrites reports whether the host waits for an operator, because the primary that had sent its last write
-// was reverted (rule R28).
-func (h *host) keepsRevertedWrites() bool {
-	last := h.db.recovered().End()
-	return h.file.Data.Keeps && !last.IsZero() && h.w.hosts[h.w.branches[last.Branch-1].host].reverts > 0
-}
-
 // membersLackData reports whether only replicas are left to take over.
 func (w *world) membersLackData() bool {
 	return w.primary().lacksData() && w.hosts[string(w.record.Mirror)].lacksData()
@@ -208,72 +206,4 @@ func (h *host) knowsLaterEpoch() bool { return h.known && pair.Epoch(h.file.Epoc
 func (w *world) isOnListedHost(id int) bool {
 	hasWrite := func(m pair.Member) bool { return w.hosts[string(m.Host)].db.hasWrite(id) }
 	return slices.ContainsFunc(w.record.Hosts(), hasWrite)
-}
-
-// assistAdoption follows docs/guides/recovery.md for a restored pair.
-func (s *schedule) assistAdoption(w *world) {
-	isRestored := func() bool { return w.record.Stage == pair.StageRestored }
-	for _, h := range w.parts {
-		_, listed := w.record.Host(pair.HostID(h.file.Primary))
-		if isRestored() && h.knowsLaterEpoch() && !listed && h.file.Hosts == nil {
-			s.submitRequest(w, w.replicaRequest(h.file.Primary, false, 0))
-			return
-		}
-	}
-	for _, h := range w.parts {
-		if _, listed := w.record.Host(h.id()); isRestored() && !h.known && !listed && h.db.primary {
-			if !slices.ContainsFunc(w.parts, (*host).knowsLaterEpoch) {
-				h.db.kill() // only the operator knows of this primary
-				w.acceptLoss(slices.DeleteFunc(w.missingWrites(w.primary().db), w.isOnListedHost))
-			}
-			s.submitRequest(w, w.replicaRequest(h.name, false, 0)) // naming it in pair adopt would state that it is off
-		} else if isRestored() && !h.known {
-			w.reverted = true // the files that are left may name a primary with older data
-			s.submitRequest(w, pair.WaiveEpochFileRequest{Host: h.id()})
-		}
-		if isRestored() && w.leader != nil && h.alive {
-			p := pair.Explain(w.record, w.leader.watch, w.witnessNow())[0].Blocked()
-			if p != nil && p.Name == "the data of "+h.name+" can be compared" {
-				s.keepOff(h.agent, isRestored)
-			}
-			if p != nil && p.Name == h.name+" is added or given up" {
-				s.submitRequest(w, w.replicaRequest(h.name, false, 0))
-			}
-		}
-		if len(s.off[h.name]) > 0 {
-			s.revive(h.agent)
-		}
-	}
-}
-
-// actAsOperator makes the decisions that the product leaves to an operator.
-func (s *schedule) actAsOperator(w *world) {
-	s.decideUpgrade(w, s.r)
-	s.assistAdoption(w)
-	p, intact := w.primary(), false
-	for _, m := range w.record.Hosts() {
-		h := w.hosts[string(m.Host)]
-		c, isReplica := w.record.Replicas.Find(m.Host)
-		promotable := !h.lacksData() && (!isReplica || h.file.Followed > 0 && c.Delay == 0)
-		switch intact = intact || promotable; {
-		case w.membersLackData() && promotable:
-			s.submitRequest(w, promotionRequest(m.Host))
-		case (w.reverted || s.group > 0 || h.missedUpgrade || w.record.IsOutdated(p.id())) && p.db.isOpen() &&
-			h.db.isForeign(p.db):
-			h.wipe() // its data is from before an upgrade, or from one that a break glass has undone
-			h.restart()
-		case h.keepsRevertedWrites() && p.db.isOpen() && !slices.ContainsFunc(w.missingWrites(p.db), h.db.hasWrite):
-			s.submitRequest(w, pair.RecloneRequest{Host: m.Host})
-		}
-	}
-	switch {
-	case w.record.Procedure != nil || w.record.Stage != pair.StageReady:
-	case !intact && p.db.data:
-		w.acceptLoss(w.missingWrites(p.db))
-		s.submitRequest(w, promotionRequest(p.id()))
-	case (w.record.Right == pair.RightSole || !intact) && p.lacksData():
-		s.submitRequest(w, pair.ForcedFailoverRequest{By: "operator", AcceptLoss: true, Target: w.record.Mirror})
-	default:
-		s.resume(w)
-	}
 }

@@ -34,6 +34,7 @@ var scopes = map[string]scope{
 	"TestSitePredictions":    {replicas, failures, []ending{prediction}},
 	"TestSafeDrains":         {basic, failures, []ending{safeDrain}},
 	"TestRandomLosses":       {basic, replicas, []ending{operationLoss}},
+	"TestAdviceAfterLosses":  {basic, replicas | procedures | campaigns, []ending{lossForGood}},
 }
 
 // TestMain makes garbage collection less frequent, because worlds are small and short-lived.

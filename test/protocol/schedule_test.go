@@ -58,6 +58,8 @@ func (s *schedule) play() {
 		s.drainAndLose()
 	case operationLoss:
 		s.loseDuringOperations()
+	case lossForGood:
+		s.loseHostsForGood()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/saveddata"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -99,13 +100,21 @@ func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
 }
 
 // Critical is the first critical warning of primary or mirror with the host's name, or "". A replica's does not
-// endanger a failover.
+// endanger a failover, and neither does one about saved data.
 func Critical(p *witnessv1.Pair) string {
-	list := currentWarnings(p.GetHosts())
-	if len(list) > 0 && list[0].GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL {
-		return worstWarning(p)
+	if w := firstCritical(p); w != nil {
+		return w.GetHost() + ": " + w.GetText()
 	}
 	return ""
+}
+
+func firstCritical(p *witnessv1.Pair) *witnessv1.Warning {
+	for _, w := range currentWarnings(p.GetHosts()) {
+		if w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && !saveddata.IsWarning(w.GetCode()) {
+			return w
+		}
+	}
+	return nil
 }
 
 // worstWarning returns the most severe warning of primary or mirror with the host's name, or "".

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/saveddata"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -68,7 +69,8 @@ func firstWarning(e *witnessv1.EngineState, matches func(*witnessv1.Warning) boo
 }
 
 func needsFix(w *witnessv1.Warning) bool {
-	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE && !concernsRejoin(w)
+	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE && !concernsRejoin(w) &&
+		!saveddata.IsWarning(w.GetCode())
 }
 
 // concernsRejoin reports whether a warning comes from the dry run of a rewind or a clone. A standby that could not even
@@ -77,8 +79,9 @@ func concernsRejoin(w *witnessv1.Warning) bool {
 	return slices.Contains([]string{"rejoin_files", "rejoin_refused", "clone_source_unusable"}, w.GetCode())
 }
 
+// isCritical reports whether a warning endangers the next change of roles.
 func isCritical(w *witnessv1.Warning) bool {
-	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL
+	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && !saveddata.IsWarning(w.GetCode())
 }
 
 // showDuplicate adds a duplicate host to the host's state, and also as a warning so that clients display it.

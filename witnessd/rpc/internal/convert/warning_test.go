@@ -42,6 +42,16 @@ func TestWarningForRefusals(t *testing.T) {
 	}
 }
 
+// A switchover, drill or campaign after a forced failover must not wait until the saved commits have been reviewed.
+func TestSavedCommitsRefuseNothing(t *testing.T) {
+	for _, code := range []string{"saved_data", "diverged_data_kept"} {
+		w := &witnessv1.Warning{Code: code, Severity: witnessv1.Severity_SEVERITY_CRITICAL}
+		if e := toEngine(&witnessv1.EngineState{Warnings: []*witnessv1.Warning{w}}); e.Critical+e.Warning != "" {
+			t.Errorf("%s: got %+v", code, e)
+		}
+	}
+}
+
 func TestRejoinWarningsAreSeparate(t *testing.T) {
 	for _, code := range []string{"rejoin_files", "rejoin_refused", "clone_source_unusable"} {
 		e := toEngine(&witnessv1.EngineState{Warnings: []*witnessv1.Warning{{Code: code}, {Code: "restart_impossible"}}})

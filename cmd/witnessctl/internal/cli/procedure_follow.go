@@ -136,6 +136,12 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 		// A new clone is not ready, and blocks a switchover, until it has been checked.
 		p = w.run.pollPair(ctx, p, arrivalTimeout, hasPendingChecks)
 	}
+	if q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE && w.outcome.GetDone() {
+		if err := w.run.printInfo("old data is moved to DATA_DIR.diverged-TIME on that host; rejoin.keep_diverged limits " +
+			"those that are proved expendable\n"); err != nil {
+			return err
+		}
+	}
 	return w.run.printInfo("%snow %s\n%s", view.SessionsCut(p, w.outcome), view.LineAfterProcedure(p, w.outcome),
 		w.run.newView().PromotionResult(p, q.GetId()))
 }

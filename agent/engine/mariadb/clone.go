@@ -17,8 +17,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
@@ -47,7 +47,7 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 		Prepare:      f.prepareClone,
 		CheckStopped: f.checkStopped,
 		SaveOld:      f.saveDataDir,
-		Prune:        f.pruneSavedDirs,
+		Prune:        f.savedStore().Prune,
 	})
 	if err != nil {
 		return err
@@ -225,8 +225,8 @@ func (e *Engine) checkStopped() error {
 
 // saveDataDir moves the old copy away, together with the transactions that only its logs have.
 func (f *rejoin) saveDataDir(ctx context.Context) error {
-	if err := f.moveOutdatedReport(); err != nil {
-		return fmt.Errorf("move the report of an earlier rejoin out of %s: %w", f.cfg.DataDir, err)
+	if err := f.moveOutdatedExport(); err != nil {
+		return fmt.Errorf("move the export of an earlier rejoin out of %s: %w", f.cfg.DataDir, err)
 	}
 	logs, aside := f.layout.ExternalLogs(), cmp.Or(f.aside, f.siblingDirs().AsideName())
 	if data, _ := f.inst.DataState(); data == engine.DataEmpty || data == engine.DataIncomplete {
@@ -234,17 +234,15 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 			if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
 				return err
 			}
-			_ = os.RemoveAll(aside) // The clone has the same files. savedDirsNotice reports what is left.
+			_ = os.RemoveAll(aside) // The clone has the same files. A warning names what is left.
 		}
 		return f.installExternal(ctx, nil) // Logs on another disk may be all that is left of a lost one (rule R28).
 	}
 	if err := f.checkTruncatedFiles(ctx); err != nil {
 		return err
 	}
-	was := f.withLogPaths(f.cfg.DataDir)
-	u := f.findUnique(was, f.replaced)
-	s := f.summarize(u, was, discard.SaveAndWarn)
-	interim, err := f.exportExternalLogs(ctx, was, u, s)
+	u, estimate := f.summarizeDataDir(f.cfg.DataDir)
+	interim, err := f.exportExternalLogs(ctx, u, estimate)
 	if err == nil {
 		err = f.checkStopped() // Again, because an export may take minutes.
 	}
@@ -252,22 +250,42 @@ func (f *rejoin) saveDataDir(ctx context.Context) error {
 		return err
 	}
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
-	if s.Directory = aside; s.onlyCopy() && !f.saved.outweighs(s) {
-		discard.DraftReport(f.peer, s.divergence())
-	}
-	if err := copies.Rename(f.cfg.DataDir, aside); err != nil {
+	estimate.Directory = aside
+	s, complete, err := f.moveDataDir(ctx, estimate)
+	if err != nil {
 		return err
 	}
-	exported := f.summarizeReplaced(ctx, aside)
-	if exported && interim != "" {
-		if err := os.RemoveAll(interim); err != nil {
-			return err
-		}
+	if complete && s.contains(f.tail) {
+		err = os.RemoveAll(f.tail.Directory)
 	}
-	if !exported || readSavedDir(aside).Incomplete != "" {
+	if complete && interim != "" {
+		err = errors.Join(err, os.RemoveAll(interim))
+	}
+	if err != nil {
+		f.log.WarnContext(ctx, "could not delete a second copy of the saved transactions", slog.Any("error", err))
+	}
+	if !complete || !s.Verified {
 		logs = nil // They may hold more than was exported (rule R28).
 	}
 	return f.installExternal(ctx, logs)
+}
+
+// moveDataDir moves the old copy to the estimate's directory, and makes the rejoin's one report. complete is true if
+// the directory then has an export of all its unique transactions, and a summary.
+func (f *rejoin) moveDataDir(ctx context.Context, estimate summary) (s summary, complete bool, err error) {
+	defer f.notices.Expire()
+	var exported bool
+	summarized, err := f.savedStore().Move(f.peer, f.cfg.DataDir, estimate.Directory, f.toReport(estimate).divergence(),
+		func() saved.Description {
+			s, exported = f.exportReplaced(ctx, estimate.Directory)
+			report := f.toReport(s)
+			if exported && s.contains(f.tail) {
+				report = s // The caller deletes the other directory.
+			}
+			f.saved = summary{}
+			return s.forStore(report)
+		})
+	return s, summarized && exported && s.Incomplete == "", err
 }
 
 // installExternal replaces the files outside the data directory with the clone's. It saves all but the obsolete ones.
@@ -285,12 +303,16 @@ func (e *Engine) installExternal(ctx context.Context, obsolete []string) error {
 
 // exportExternalLogs saves the unique transactions if a log is outside the data directory, and returns where, or "".
 // Once the directory has moved, a crash or a failed export would leave them undescribed (rule R28).
-func (f *rejoin) exportExternalLogs(ctx context.Context, was instance.Meta, u unique, s summary) (string, error) {
+func (f *rejoin) exportExternalLogs(ctx context.Context, u unique, s summary) (string, error) {
+	was := f.withLogPaths(f.cfg.DataDir)
 	isExternal := func(log string) bool { return log != "" && !fsutil.IsWithin(f.cfg.DataDir, log) }
 	if !s.onlyCopy() || !isExternal(was.Binlog) && !isExternal(was.Relay) {
 		return "", nil
 	}
-	err := f.exportToNewDir(ctx, u, &s)
+	// The originals stay for now, so the draft does too. The export is temporary, and needs no summary.
+	s, err := f.extract(ctx, u, s, func(summary) saved.Description {
+		return saved.Description{Report: f.saved.divergence()}
+	})
 	return s.Directory, err
 }
 

@@ -46,6 +46,11 @@ type serverState struct {
 	received binlog.Position // nil if the server does not know the end of its relay log
 	// binlogReverted is true if the tables may hold transactions that neither the server nor its binlog shows.
 	binlogReverted bool
+	// accepted is true if the primary has not refused its position, nor its tables a transaction. Otherwise equal GTIDs
+	// do not prove equal rows.
+	accepted bool
+	// aheadOfMirror is true if the copy is a replica whose unique transactions are no sign of a loss.
+	aheadOfMirror bool
 }
 
 func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
@@ -57,6 +62,7 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 		return serverState{}, err
 	}
 	s := serverState{tables: tableHistory(logged, applied, f.inst.ReadMeta().WroteLast()), applied: applied}
+	s.accepted = at.Code != codeNotInLog && at.ApplyError == ""
 	if at.KnowsRelayEnd() {
 		s.received = at.Received
 	}
@@ -129,6 +135,7 @@ func (f *rejoin) findReceived(was instance.Meta, server serverState, except binl
 func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiting bool) (discard.Verdict, error) {
 	evidence := discard.Evidence{
 		Requested: f.reclone, NoUniqueCommits: u.incomplete == nil && u.clients().Commits == 0, Unacknowledged: waiting,
+		Replicated: f.isReplicated(u, f.inst.ReadMeta()),
 	}
 	if !evidence.NoUniqueCommits {
 		own := server.tables.With(server.received).With(u.logged.Before)
@@ -144,6 +151,16 @@ func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiti
 		f.refusal = refusal{own: evidence.Own, received: evidence.Received, stamp: stampLogs(f.inst.ReadMeta())}
 	}
 	return verdict, err
+}
+
+// isReplicated reports whether a standby has received all the transactions from a primary. It writes its own under a
+// server ID that no primary has used.
+func (f *rejoin) isReplicated(u unique, was instance.Meta) bool {
+	primary := f.up.tables()
+	return was.Role == instance.WasMirror && !was.Written && u.incomplete == nil &&
+		!slices.ContainsFunc(u.transactions(), func(t binlog.Transaction) bool {
+			return primary[binlog.Source{Domain: t.Domain, Server: t.Server}] == 0
+		})
 }
 
 // refusal remembers the history of a copy that had to stay as it is.
@@ -238,7 +255,7 @@ func (f *rejoin) settleTail(ctx context.Context, first string, rolledBack bool) 
 		}
 		if f.tail.unacknowledged() && !rolledBack {
 			f.tail.Acknowledged, f.tail.CanceledWaits = true, -1
-			if err := f.recordDiscarded(ctx, f.tail); err != nil {
+			if err := f.replaceSummary(ctx, f.tail); err != nil {
 				return err
 			}
 		}
@@ -283,7 +300,7 @@ func (f *rejoin) isRelayWithin(ctx context.Context, files []string, server serve
 	})
 }
 
-// permitClone fails if the data directory must stay. summarizeReplaced later describes what it holds.
+// permitClone fails if the data directory must stay. exportReplaced later describes what it holds.
 func (f *rejoin) permitClone(ctx context.Context) error {
 	f.replaced = serverState{}
 	if data, _ := f.inst.DataState(); data != engine.DataPresent {
@@ -291,7 +308,8 @@ func (f *rejoin) permitClone(ctx context.Context) error {
 	}
 	f.replaced, _ = f.queryServerState(ctx) // The files must do for a server that is stopped or hangs.
 	f.replaced.binlogReverted = errors.Is(f.inst.CheckStamps(), instance.ErrBinlogReverted)
-	_, err := f.decide(ctx, f.findUnique(f.withLogPaths(f.cfg.DataDir), f.replaced), f.replaced, false)
+	verdict, err := f.decide(ctx, f.findUnique(f.withLogPaths(f.cfg.DataDir), f.replaced), f.replaced, false)
+	f.replaced.aheadOfMirror = verdict == discard.SaveAndNotify
 	return err
 }
 

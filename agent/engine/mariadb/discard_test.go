@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -75,7 +76,7 @@ func TestRevertedPrimary(t *testing.T) {
 	if reported.Commits != 2 || reported.Unacknowledged {
 		t.Fatalf("reported %+v", reported)
 	}
-	b.awaitWarning("diverged_data_kept", "2001 in shop.t")
+	b.awaitSaved("2001 in shop.t", engine.SeverityCritical)
 
 	// The command in the manual.
 	replay := exec.CommandContext(t.Context(), "sh", "-c",
@@ -145,7 +146,7 @@ func TestKilledWait(t *testing.T) {
 	if reported.Commits != 1 || reported.Unacknowledged || reported.CanceledWaits == 0 || !fsutil.Exists(reported.SavedIn) {
 		t.Errorf("reported %+v", reported)
 	}
-	a.awaitWarning("diverged_data_kept", "1 in shop.t")
+	a.awaitSaved("1 in shop.t", engine.SeverityCritical)
 }
 
 // TestEncryptedTail: a binlog that the agent cannot read is saved whole, and the rejoin needs no clone and no warning.
@@ -173,8 +174,8 @@ func TestEncryptedTail(t *testing.T) {
 	if notice, err := a.savedDirsNotice(); err != nil || notice != "" || len(saved) == 0 || strings.Contains(steps, "clone") {
 		t.Errorf("rejoined by %q, saved %v, warned %q: %v", steps, saved, notice, err)
 	}
-	if a.savedSizeNotice(t.Context(), savedSizeLimit) != "" || a.savedSizeNotice(t.Context(), 1) == "" {
-		t.Error("the notice does not depend on the size")
+	if large, err := a.savedDirWarnings(t.Context(), 1); len(large) != 1 || large[0].Code != "diverged_data_large" {
+		t.Errorf("above the size limit: %+v, %v", large, err)
 	}
 
 	// A restarted standby meets a new term. Only its server can read the relay log.
@@ -216,7 +217,7 @@ func TestDelayedTail(t *testing.T) {
 	if cloned := r.rejoin(c); cloned || len(r.diverged) != 1 || r.diverged[0].Commits != 1 {
 		t.Fatalf("cloned %v, reported %+v", cloned, r.diverged)
 	}
-	c.awaitWarning("diverged_data_kept", "1 in shop.t")
+	c.awaitSaved("1 in shop.t", engine.SeverityNotice)
 	output, err := exec.Command("sh", "-c", "cd "+r.diverged[0].SavedIn+"; cat summary.json; grep '^###' transactions.sql").Output()
 	if err != nil || !strings.Contains(string(output), "only on c") {
 		t.Errorf("the commands in the manual print %s: %v", output, err)
@@ -299,30 +300,32 @@ func TestSavedTwice(t *testing.T) {
 	a.mustExec("insert into shop.t values (1, 'only here')")
 	awaitSameRows(t, a, b)
 	b.crash()
-	check(t, errors.Join(os.WriteFile(b.inst.Path(summaryFile), []byte(`{"time":"t","transactions":0}`), 0o600),
+	f.aside = b.siblingDirs().AsideName() + "x"
+	stale := summary{Time: "t", Directory: f.aside, Verified: true}.forStore(summary{}).Summary
+	check(t, errors.Join(os.WriteFile(b.inst.Path(saved.SummaryFile), stale, 0o600),
 		os.WriteFile(b.inst.Path(statementsFile), nil, 0o600), os.WriteFile(b.inst.Path(receivedFile), nil, 0o600)))
 	var verdicts []discard.Verdict
 	f.progress = func(engine.Progress) { // A crash can follow any step.
-		saved, err := b.listSavedDirs()
+		dirs, err := b.savedStore().List()
 		check(t, err)
-		for _, dir := range saved {
-			verdicts = append(verdicts, dir.verdict())
+		for _, dir := range dirs {
+			verdicts = append(verdicts, dir.Verdict)
 		}
 	}
 	check(t, f.saveDataDir(t.Context()))
 	if len(verdicts) == 0 || slices.Contains(verdicts, discard.Delete) {
 		t.Errorf("the verdicts before the new summary are %v, want the directory kept", verdicts)
 	}
-	if f.saved.Rows["shop.t"] != 1 || f.saved.Incomplete != "" {
-		t.Errorf("the row was not exported: %+v", f.saved)
-	}
-	saved, err := b.listSavedDirs()
+	dirs, err := b.listSavedDirs()
 	check(t, err)
-	if !slices.ContainsFunc(saved, func(k savedDir) bool {
+	if !slices.ContainsFunc(dirs, func(k savedDir) bool { return k.Rows["shop.t"] == 1 && k.Incomplete == "" }) {
+		t.Errorf("the row was not exported: %+v", dirs)
+	}
+	if !slices.ContainsFunc(dirs, func(k savedDir) bool {
 		files, _ := os.ReadDir(k.path)
-		return len(files) == 2 && k.verdict() == discard.SaveAndWarn
+		return len(files) == 2 && !k.known
 	}) {
-		t.Errorf("the old export is not kept in a directory of its own: %+v", saved)
+		t.Errorf("the old export is not kept in a directory of its own: %+v", dirs)
 	}
 }
 
@@ -345,7 +348,7 @@ func TestJoinedMirrorWithLocalWrites(t *testing.T) {
 			t.Errorf("crash %t: rejoined by %q", crash, steps)
 		}
 	}
-	b.awaitWarning("diverged_data_kept", "2 in shop.t")
+	b.awaitSaved("2 in shop.t", engine.SeverityCritical)
 }
 
 // TestPurgedErrantTransaction: the local write has the sequence number of an acknowledged commit, which must not count

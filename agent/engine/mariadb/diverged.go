@@ -20,18 +20,18 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // summarize describes the transactions of a copy with the metadata was.
 func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict) summary {
 	clients := u.clients()
 	s := summary{
-		Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host, Acknowledged: verdict == discard.SaveAndWarn,
+		Time: clock.Now().UTC().Format(time.RFC3339), Primary: f.peer.Host,
+		Acknowledged: verdict != discard.Save && verdict != discard.Delete, Replicated: verdict == discard.SaveAndNotify,
 		ClientTransactions: &clients.Commits, CanceledWaits: cmp.Or(was.CanceledWaits, f.tail.CanceledWaits),
 		ClientBytes: clients.Bytes, clients: clients,
 	}
@@ -50,7 +50,6 @@ func (f *rejoin) summarize(u unique, was instance.Meta, verdict discard.Verdict)
 // saveUnique saves transactions in a directory of their own if the verdict requires it, and then returns its summary.
 // After an error, the rejoin must not go on.
 func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdict) (summary, error) {
-	defer f.draftReport()
 	was := f.inst.ReadMeta()
 	s := f.summarize(u, was, verdict)
 	if verdict == discard.Delete {
@@ -59,90 +58,110 @@ func (f *rejoin) saveUnique(ctx context.Context, u unique, verdict discard.Verdi
 	// A server that fails to start must not fill the disk with one copy for each attempt.
 	earlier, _ := f.listSavedDirs() // Without the list, the transactions are saved again.
 	if n := len(earlier) - 1; was.Behind && n >= 0 && earlier[n].isTailOf(s) {
-		s.Directory, s.Rows, s.Acknowledged = earlier[n].path, earlier[n].Rows, s.Acknowledged || earlier[n].Acknowledged
-		return s, f.recordDiscarded(ctx, s)
+		k := earlier[n]
+		s.Directory, s.Rows = k.path, k.Rows
+		s.Acknowledged, s.Replicated = s.Acknowledged || k.Acknowledged, s.Replicated && k.Replicated
+		return s, f.replaceSummary(ctx, s)
 	}
-	if err := f.exportToNewDir(ctx, u, &s); err != nil {
+	s, err := f.extract(ctx, u, s, func(s summary) saved.Description { return s.forStore(s) })
+	if err != nil {
 		return summary{}, err
 	}
 	if err := f.recordDiscarded(ctx, s); err != nil {
+		f.draftReport()
 		return summary{}, errors.Join(fmt.Errorf("record the saved transactions: %w", err), os.RemoveAll(s.Directory))
+	}
+	f.saved = s
+	return s, nil
+}
+
+// extract exports the transactions to a new directory, and returns their summary with its name and the rows.
+func (f *rejoin) extract(
+	ctx context.Context, u unique, s summary, describe func(summary) saved.Description,
+) (summary, error) {
+	s.Directory = f.siblingDirs().AsideName()
+	if err := f.savedStore().Extract(f.peer, s.Directory, func(dir string) (saved.Description, error) {
+		err := f.exportUnique(ctx, u, dir, &s)
+		return describe(s), err
+	}); err != nil {
+		return summary{}, fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err)
 	}
 	return s, nil
 }
 
-// exportToNewDir creates the summary's directory with the transactions in it. After an error, nothing is left.
-func (f *rejoin) exportToNewDir(ctx context.Context, u unique, s *summary) error {
-	s.Directory = f.siblingDirs().AsideName()
-	err := errors.Join(os.Mkdir(s.Directory, 0o700), os.Lchown(s.Directory, f.user.UID, f.user.GID))
-	if err == nil {
-		err = errors.Join(f.exportUnique(ctx, u, s), safefile.SyncDir(s.Directory),
-			safefile.SyncDir(filepath.Dir(s.Directory)))
+// replaceSummary updates the summary of a directory that an earlier attempt has saved, and drafts its report.
+func (f *rejoin) replaceSummary(ctx context.Context, s summary) error {
+	if err := errors.Join(f.savedStore().Summarize(s.Directory, s.forStore(s)), f.recordDiscarded(ctx, s)); err != nil {
+		return err
 	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("save %d transactions that only this host has: %w", s.Transactions, err),
-			os.RemoveAll(s.Directory))
-	}
+	f.saved = s
+	f.draftReport()
 	return nil
 }
 
 // reportDiverged passes the last saved transactions to the agent. A rejoin may save the same ones twice: before it
 // truncates the binlog, and before it clones.
 func (f *rejoin) reportDiverged() {
-	s := f.saved
-	if f.peer.OnDiverged == nil || s.Transactions == 0 && !s.onlyCopy() {
+	if f.saved.Directory == "" {
 		return
 	}
-	if s.unacknowledged() && f.inst.ReadMeta().Tail != "" {
-		return // That is not proved before checkTruncation, which a later rejoin runs.
+	f.notices.Expire()
+	// That they are unacknowledged is not proved before checkTruncation, which a later rejoin runs.
+	if s := f.saved; s.onlyCopy() && (!s.unacknowledged() || f.inst.ReadMeta().Tail == "") {
+		saved.Report(f.peer, s.divergence())
 	}
-	f.peer.OnDiverged(s.divergence())
 }
 
 // draftReport keeps the report of the last saved transactions safe from a crash before reportDiverged.
-func (f *rejoin) draftReport() { discard.DraftReport(f.peer, f.saved.divergence()) }
+func (f *rejoin) draftReport() { saved.Draft(f.peer, f.saved.divergence()) }
 
-// summarizeReplaced writes the diverged transactions and their summary into a replaced data directory. What no
-// truncation has removed was committed, so it may have been acknowledged.
-func (f *rejoin) summarizeReplaced(ctx context.Context, dir string) (exported bool) {
+// toReport returns the summary that the rejoin's one report describes: s, or that of the transactions saved before.
+func (f *rejoin) toReport(s summary) summary {
+	if f.saved.outweighs(s) {
+		return f.saved
+	}
+	return s
+}
+
+// summarizeDataDir describes the transactions that only the data directory has, while it is at dir. What no truncation
+// has removed was committed, so it may have been acknowledged.
+func (f *rejoin) summarizeDataDir(dir string) (unique, summary) {
 	was := f.withLogPaths(dir)
 	u := f.findUnique(was, f.replaced)
 	s := f.summarize(u, was, discard.SaveAndWarn)
-	s.Directory, s.Acknowledged = dir, s.onlyCopy()
-	errExport := f.exportUnique(ctx, u, &s)
-	if errExport != nil && s.onlyCopy() {
-		s.Incomplete = errExport.Error()
-	}
-	earlier := f.saved
-	f.saved = s // Report the directory even if recordDiscarded fails, as on a full disk.
-	err := f.recordDiscarded(ctx, s)
-	if err == nil && f.tail.Directory != "" && f.tail.Incomplete+s.Incomplete == "" &&
-		f.tail.From == s.From && f.tail.clients.Commits == s.clients.Commits {
-		err = os.RemoveAll(f.tail.Directory) // The replaced directory contains the same transactions.
-	} else if earlier.outweighs(s) {
-		f.saved = earlier
-	}
-	if err != nil {
-		f.log.WarnContext(ctx, "failed to summarize the discarded transactions", slog.Any("error", err))
-	}
-	f.draftReport()
-	return errExport == nil && err == nil
+	s.Acknowledged, s.Verified = s.onlyCopy(), f.replaced.accepted
+	s.Replicated = f.replaced.aheadOfMirror && f.isReplicated(u, was)
+	return u, s
 }
 
-// exportUnique writes the transactions into the summary's directory as SQL. It copies logs that cannot be decoded.
-func (f *rejoin) exportUnique(ctx context.Context, u unique, s *summary) (err error) {
+// exportReplaced writes the diverged transactions into a replaced data directory, and returns its summary.
+func (f *rejoin) exportReplaced(ctx context.Context, dir string) (s summary, exported bool) {
+	u, s := f.summarizeDataDir(dir)
+	s.Directory = dir
+	err := f.exportUnique(ctx, u, dir, &s)
+	if err != nil && s.onlyCopy() {
+		s.Incomplete = err.Error()
+	}
+	if err := f.recordDiscarded(ctx, s); err != nil {
+		f.log.WarnContext(ctx, "could not record the discarded transactions", slog.Any("error", err))
+	}
+	return s, err == nil
+}
+
+// exportUnique writes the transactions into dir as SQL. It copies logs that cannot be decoded.
+func (f *rejoin) exportUnique(ctx context.Context, u unique, dir string, s *summary) (err error) {
 	if s.Transactions > 0 {
-		err = f.writeStatements(ctx, u, s)
+		err = f.writeStatements(ctx, u, dir, s)
 	}
 	if ctx.Err() != nil || err == nil && u.incomplete == nil {
 		return context.Cause(ctx)
 	}
 	f.log.WarnContext(ctx, "saving whole log files", slog.Any("error", errors.Join(err, u.incomplete)))
 	for _, name := range slices.Concat(u.logged.Files, u.received.Files) {
-		if fsutil.IsWithin(s.Directory, name) {
+		if fsutil.IsWithin(dir, name) {
 			continue
 		}
-		if err := f.writeSaved(filepath.Join(s.Directory, filepath.Base(name)), func(out *os.File) error {
+		if err := f.writeSaved(filepath.Join(dir, filepath.Base(name)), func(out *os.File) error {
 			in, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW, 0)
 			if err != nil {
 				return err
@@ -158,15 +177,15 @@ func (f *rejoin) exportUnique(ctx context.Context, u unique, s *summary) (err er
 }
 
 // writeStatements writes the transactions as SQL, and counts the rows that they change.
-func (f *rejoin) writeStatements(ctx context.Context, u unique, s *summary) (err error) {
+func (f *rejoin) writeStatements(ctx context.Context, u unique, dir string, s *summary) (err error) {
 	if len(u.received.Transactions) > 0 {
-		name := filepath.Join(s.Directory, receivedFile)
+		name := filepath.Join(dir, receivedFile)
 		if err := f.writeSaved(name, func(out *os.File) error { return binlog.Extract(out, u.received) }); err != nil {
 			return err
 		}
 		u.received.Files = []string{name}
 	}
-	name := filepath.Join(s.Directory, statementsFile)
+	name := filepath.Join(dir, statementsFile)
 	err = f.writeSaved(name, func(out *os.File) error {
 		return errors.Join(f.decodeBinlog(ctx, u.logged, out), f.decodeBinlog(ctx, u.received, out))
 	})
@@ -185,8 +204,8 @@ func (f *rejoin) writeSaved(name string, write func(*os.File) error) error {
 	return errors.Join(write(out), out.Chown(f.user.UID, f.user.GID), out.Sync(), out.Close())
 }
 
-// recordDiscarded records discarded transactions in the agent's log, the progress report, the saved directory, and a
-// file next to the data directory, which outlives the saved directory.
+// recordDiscarded records discarded transactions in the agent's log, the progress report, and a file next to the data
+// directory, which outlives the saved directory.
 func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	switch {
 	case s.Transactions != 0 || s.Incomplete != "":
@@ -205,18 +224,5 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	if err != nil {
 		return err
 	}
-	err = f.siblingDirs().AppendBeside(".discarded", string(line))
-	if s.Directory == "" {
-		return err
-	}
-	files, open := owner.Open(s.Directory, f.user)
-	if open != nil {
-		return errors.Join(err, open)
-	}
-	defer files.Close()
-	if err = errors.Join(err, files.Write(summaryFile, append(line, '\n'), 0o600, true)); err == nil {
-		f.saved = s
-		f.notices.Expire()
-	}
-	return err
+	return f.siblingDirs().AppendBeside(".discarded", string(line))
 }

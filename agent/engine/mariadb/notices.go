@@ -91,22 +91,14 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 	})
 	skipped, errSkipped := e.skippedRowsWarning()
 	found = append(found, skipped...)
-	kept, errKept := e.savedDirsNotice()
+	kept, errKept := e.savedDirWarnings(ctx, savedSizeLimit)
 	if _, err := owner.LoadEnvironment(e.inst.EnvironmentFile()); err != nil {
 		add(warning.EnvironmentUnreadable, "the server's next start will lack its environment variables: "+err.Error(), "")
 	}
 	if err = errors.Join(err, errKept, errSkipped, e.inst.CheckArguments()); err != nil {
 		add(warning.CheckFailed, "the warning checks failed: "+engine.OneLine(err.Error()), "")
 	}
-	if kept != "" {
-		found = append(found, warning.DivergedDataKept.With(
-			kept, "review "+statementsFile+" there, then move or delete the directory; the agent never does"))
-	}
-	if large := e.savedSizeNotice(ctx, savedSizeLimit); large != "" {
-		found = append(found, warning.DivergedDataLarge.With(
-			large, "move or delete the directories; the agent never does"))
-	}
-	return found
+	return append(found, kept...)
 }
 
 // updateWarnings reports a server that still runs a binary or library which an update has replaced.

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,14 +16,14 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 const (
-	summaryFile = "summary.json"
 	// statementsFile contains the transactions as executable statements, with decoded rows in comments.
 	statementsFile = "transactions.sql"
 	// receivedFile is a binlog with the transactions that were only in the relay log.
@@ -52,6 +51,11 @@ type summary struct {
 	Rows       map[string]int `json:"rows,omitempty"`
 	Directory  string         `json:"directory,omitempty"`
 	Incomplete string         `json:"incomplete,omitempty"` // why not all of it was read
+	// Verified means that the GTIDs were compared on a running server without a replication error. Releases up to 0.4.0
+	// did not record it.
+	Verified bool `json:"verified,omitempty"`
+	// Replicated means that a replica has received the transactions, and was merely ahead of the mirror.
+	Replicated bool `json:"replicated,omitempty"`
 
 	clients engine.Divergence // the transactions that are not the agent's own
 }
@@ -69,6 +73,12 @@ func (s summary) onlyCopy() bool {
 
 // unacknowledged reports whether it was proved that no client saw one of the transactions succeed.
 func (s summary) unacknowledged() bool { return !s.Acknowledged && s.ClientTransactions != nil }
+
+// contains reports whether a replaced data directory is proved to have the transactions that were saved in tail.
+func (s summary) contains(tail summary) bool {
+	return tail.Directory != "" && tail.Incomplete+s.Incomplete == "" && tail.From == s.From &&
+		tail.clients.Commits == s.clients.Commits
+}
 
 // outweighs reports whether s matters more in the rejoin's one report than a directory that is replaced afterwards.
 func (s summary) outweighs(later summary) bool {
@@ -103,6 +113,39 @@ func (s summary) describe() string {
 	return text
 }
 
+// forStore returns the summary in the form that package saved writes. report is the summary to report with it.
+func (s summary) forStore(report summary) saved.Description {
+	text, _ := json.Marshal(s) // Its fields can always be encoded.
+	return saved.Description{Summary: text, Report: report.divergence()}
+}
+
+// parseSummary interprets a summary of any release; see [saved.Store].
+func parseSummary(text []byte) saved.Summary {
+	var s summary
+	if json.Unmarshal(text, &s) != nil || s.Time == "" {
+		return saved.Summary{}
+	}
+	parsed := saved.Summary{Directory: s.Directory, Evidence: discard.Evidence{
+		NoUniqueCommits: s.Verified && !s.onlyCopy(),
+		Unacknowledged:  s.onlyCopy() && s.unacknowledged(),
+		NoSignOfLoss:    s.Replicated || !s.onlyCopy(),
+	}}
+	if !s.onlyCopy() {
+		parsed.Text = "logged no client transaction that " + s.Primary + " lacks, but is not proved to have the same rows"
+	} else if s.Transactions > 0 {
+		parsed.Text = "holds " + s.describe()
+	}
+	return parsed
+}
+
+// savedStore returns the store of the directories that rejoins save.
+func (e *Engine) savedStore() saved.Store {
+	return saved.Store{
+		Place: e.siblingDirs(), Keep: e.cfg.Rejoin.KeepDiverged, Log: e.log, Parse: parseSummary,
+		Remove: layout.Layout{User: e.user}.Remove, Warning: warning.DivergedDataKept, ReviewFile: statementsFile,
+	}
+}
+
 // savedDir is a directory that an earlier rejoin saved, with its summary.
 type savedDir struct {
 	path string
@@ -116,13 +159,7 @@ func (k savedDir) isTailOf(s summary) bool {
 		!fsutil.Exists(filepath.Join(k.path, "mysql"))
 }
 
-// verdict returns what may happen to the directory (rule R28). A missing or torn summary proves nothing.
-func (k savedDir) verdict() discard.Verdict {
-	return discard.Evidence{
-		NoUniqueCommits: k.known && !k.onlyCopy(), Unacknowledged: k.known && k.unacknowledged(),
-	}.Verdict()
-}
-
+// listSavedDirs returns the full summaries, oldest first, with which a rejoin resumes an interrupted one.
 func (e *Engine) listSavedDirs() ([]savedDir, error) {
 	found, err := e.siblingDirs().Kept()
 	all := make([]savedDir, len(found))
@@ -134,15 +171,15 @@ func (e *Engine) listSavedDirs() ([]savedDir, error) {
 
 func readSavedDir(dir string) savedDir {
 	k := savedDir{path: dir}
-	text, err := os.ReadFile(filepath.Join(dir, summaryFile))
+	text, err := os.ReadFile(filepath.Join(dir, saved.SummaryFile))
 	k.known = err == nil && json.Unmarshal(text, &k.summary) == nil && k.Time != ""
 	return k
 }
 
-// moveOutdatedReport prepares a saved directory that was put back into use for being saved again. Its old summary could
-// get it pruned. Its old export would block the new one, but may be the only copy of transactions that were never
-// applied. That moves to a directory without a summary, which is never pruned.
-func (e *Engine) moveOutdatedReport() error {
+// moveOutdatedExport prepares a saved directory that was put back into use for being saved again. Its old export would
+// block the new one, but may be the only copy of transactions that were never applied. That moves to a directory
+// without a summary, which is never pruned.
+func (e *Engine) moveOutdatedExport() error {
 	dir := e.siblingDirs().AsideName()
 	for _, name := range []string{statementsFile, receivedFile} {
 		if !fsutil.Exists(e.inst.Path(name)) {
@@ -155,71 +192,27 @@ func (e *Engine) moveOutdatedReport() error {
 			return err
 		}
 	}
-	return copies.RemoveFiles(e.cfg.DataDir, summaryFile)
-}
-
-// pruneSavedDirs deletes saved directories beyond rejoin.keep_diverged, except those that may hold the only copy of a
-// commit, or a mounted disk.
-func (e *Engine) pruneSavedDirs() error {
-	all, err := e.listSavedDirs()
-	if err != nil {
-		return err
-	}
-	spare := slices.DeleteFunc(all, func(k savedDir) bool {
-		return k.verdict() != discard.Delete || layout.MayHoldMount(k.path)
-	})
-	for _, dir := range spare[:max(0, len(spare)-e.cfg.Rejoin.KeepDiverged)] {
-		e.log.Info("deleting a saved directory beyond rejoin.keep_diverged; it holds no unique commits",
-			slog.String("dir", dir.path))
-		if err := (layout.Layout{User: e.user}).Remove(dir.path); err != nil {
-			return fmt.Errorf("delete a saved directory: %w", err)
-		}
-	}
 	return nil
-}
-
-// maxListedDirs limits the saved directories that a notice lists.
-const maxListedDirs = 3
-
-// savedDirsNotice lists the saved directories that an administrator must review and delete.
-func (e *Engine) savedDirsNotice() (string, error) {
-	all, err := e.listSavedDirs()
-	if err != nil {
-		return "", err
-	}
-	all = slices.DeleteFunc(all, func(k savedDir) bool { return k.verdict() != discard.SaveAndWarn })
-	var reported []string
-	for _, k := range all[max(0, len(all)-maxListedDirs):] {
-		if !k.known || k.Transactions == 0 {
-			reported = append(reported, k.path+" may hold transactions that are nowhere else")
-		} else {
-			reported = append(reported, fmt.Sprintf("%s holds %s", k.path, k.describe()))
-		}
-	}
-	if more := len(all) - len(reported); more > 0 {
-		reported = append(reported, fmt.Sprintf("so do %d older ones", more))
-	}
-	return strings.Join(reported, "; "), nil
 }
 
 // savedSizeLimit is the size, in bytes, above which unacknowledged transactions are worth a notice. One failover stays
 // below it even with encrypt_binlog, which saves two whole files.
 const savedSizeLimit = 3 << 30
 
-// savedSizeNotice describes the directories that are kept without a warning, if together they exceed limit bytes.
-func (e *Engine) savedSizeNotice(ctx context.Context, limit uint64) string {
-	all, _ := e.listSavedDirs() // savedDirsNotice reports the error.
-	var paths []string
-	var total uint64
-	for _, k := range all {
-		if k.verdict() == discard.Save {
-			size, _ := fsutil.DirSize(ctx, k.path) // An administrator may be deleting it.
-			paths, total = append(paths, k.path), total+size
+// savedDirWarnings names the saved directories that need an operator's decision. sizeLimit is as savedSizeLimit.
+func (e *Engine) savedDirWarnings(ctx context.Context, sizeLimit uint64) ([]engine.Warning, error) {
+	store := e.savedStore()
+	dirs, err := store.List()
+	if base := e.inst.ReadMeta().Binlog; base != "" && base != e.cfg.DataDir { // See saveBinlog.
+		binlogs, errList := copies.Place{Dir: base}.Kept()
+		for _, path := range binlogs {
+			dirs = append(dirs, saved.Dir{Path: path, Text: "holds a binlog that did not match the tables"})
 		}
+		err = errors.Join(err, errList)
 	}
-	if total <= limit {
-		return ""
+	list := store.Warnings(dirs)
+	if large := saved.DescribeUnacknowledged(ctx, dirs, sizeLimit); large != "" {
+		list = append(list, warning.DivergedDataLarge.With(large, "move or delete the directories; the agent never does"))
 	}
-	return fmt.Sprintf("unacknowledged transactions from earlier failovers take %d MiB in %s", total>>20,
-		textlist.JoinFew(paths))
+	return list, err
 }

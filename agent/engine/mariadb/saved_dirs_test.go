@@ -3,43 +3,76 @@
 package mariadb
 
 import (
-	"log/slog"
-	"os"
-	"path/filepath"
 	"testing"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestPruneNeedsProof: only a complete summary without client transactions allows deleting a saved directory.
+// TestPruneNeedsProof: only a verified, complete summary without client transactions allows deleting a directory.
 func TestPruneNeedsProof(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]struct{ kept, warned bool }{
-		`missing`:                               {true, true},
-		``:                                      {true, true},
-		`{}`:                                    {true, true},
-		`{"time":"t","transa`:                   {true, true},
-		`{"time":"t","transactions":0}`:         {},
-		`{"time":"t","incomplete":"encrypted"}`: {true, true},
+	for text, want := range map[string]discard.Verdict{
+		``:                    discard.SaveAndWarn,
+		`{}`:                  discard.SaveAndWarn,
+		`{"verified":true}`:   discard.SaveAndWarn,
+		`{"time":"t","transa`: discard.SaveAndWarn,
 
-		`{"time":"t","transactions":2,"acknowledged":false,"rows":{"shop.t":2}}`:     {true, true},
-		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":1}}`:             {true, true},
-		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":2}}`:             {},
-		`{"time":"t","transactions":2,"client_transactions":0,"acknowledged":true}`:  {},
-		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":true}`:  {true, true},
-		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":false}`: {kept: true},
+		// As releases before 0.4.0 wrote them.
+		`{"time":"t","transactions":0}`:                                          discard.SaveAndNotify,
+		`{"time":"t","incomplete":"encrypted"}`:                                  discard.SaveAndWarn,
+		`{"time":"t","transactions":2,"acknowledged":false,"rows":{"shop.t":2}}`: discard.SaveAndWarn,
+		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":1}}`:         discard.SaveAndWarn,
+		`{"time":"t","transactions":2,"rows":{"witness_agent.proof":2}}`:         discard.SaveAndNotify,
+
+		// As 0.4.0 wrote them.
+		`{"time":"t","transactions":2,"client_transactions":0,"acknowledged":false}`:         discard.SaveAndNotify,
+		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":true}`:          discard.SaveAndWarn,
+		`{"time":"t","transactions":2,"client_transactions":1,"acknowledged":false}`:         discard.Save,
+		`{"time":"t","client_transactions":0,"acknowledged":false,"incomplete":"encrypted"}`: discard.Save,
+
+		`{"time":"t","transactions":2,"client_transactions":0,"verified":true}`:                     discard.Delete,
+		`{"time":"t","client_transactions":0,"acknowledged":true,"incomplete":"x","verified":true}`: discard.SaveAndWarn,
+		`{"time":"t","client_transactions":1,"acknowledged":true,"verified":true}`:                  discard.SaveAndWarn,
+		`{"time":"t","client_transactions":1,"acknowledged":true,"replicated":true}`:                discard.SaveAndNotify,
 	} {
-		e := &Engine{cfg: Config{DataDir: filepath.Join(t.TempDir(), "data")}, log: slog.New(slog.DiscardHandler)}
-		dir := e.siblingDirs().AsideName()
-		check(t, os.Mkdir(dir, 0o700))
-		if text != "missing" {
-			check(t, os.WriteFile(filepath.Join(dir, summaryFile), []byte(text), 0o600))
-		}
-		check(t, e.pruneSavedDirs())
-		notice, err := e.savedDirsNotice()
-		check(t, err)
-		if fsutil.Exists(dir) != want.kept || (notice != "") != want.warned {
-			t.Errorf("%s: kept %v with the notice %q, want %+v", text, fsutil.Exists(dir), notice, want)
+		if got := parseSummary([]byte(text)).Evidence.Verdict(); got != want {
+			t.Errorf("%s: verdict %d, want %d", text, got, want)
 		}
 	}
 }
+
+// TestUnloggedRowIsKept: a mirror that cannot apply a transaction may have rows of which its GTIDs show nothing.
+func TestUnloggedRowIsKept(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t, func(c *Config) { c.Rejoin.KeepDiverged = 0 })
+	a.mustRelease()
+	awaitSameRows(t, a, b)
+	b.mustExec("set statement sql_log_bin = 0 for insert into shop.t values (1, 'only copy')")
+	a.mustExec("insert into shop.t values (1, 'conflicts')")
+	b.awaitState("has stopped", func(s engine.State) bool { return !s.Following })
+	b.becomeMirror(a)
+	check(t, b.reclone(a))
+	kept, err := b.listSavedDirs()
+	if err != nil || len(kept) != 1 {
+		t.Fatalf("kept %+v, want only the directory with the row: %v", kept, err)
+	}
+	b.awaitSaved(kept[0].path, engine.SeverityNotice)
+}
+
+// awaitSaved checks the warning about a saved directory.
+func (h *host) awaitSaved(words string, want engine.Severity) {
+	h.t.Helper()
+	if w := h.awaitWarning("diverged_data_kept", words); w.Severity != want {
+		h.t.Errorf("got %+v, want the severity %v", w, want)
+	}
+}
+
+// savedDirsNotice returns the warnings about saved directories as one line.
+func (h *host) savedDirsNotice() (string, error) {
+	list, err := h.savedDirWarnings(h.t.Context(), savedSizeLimit)
+	return hold.JoinWarnings(list), err
+}
+
+func (h *host) pruneSavedDirs() error { return h.savedStore().Prune() }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
@@ -37,6 +36,9 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	if !f.cfg.Rejoin.AllowClone && !f.reclone {
 		return fmt.Errorf("%w: %s; set rejoin.allow_clone, or copy the data manually", engine.ErrNeedsClone, why)
 	}
+	if f.lost != nil && !f.lost.Diverged && f.cloneHistory().IsInstalled() {
+		f.lost.Unverified = false // A clone that fell behind before it streamed has only what this primary has sent.
+	}
 	// A backup gets one attempt, because the same backup would fail in the same way.
 	mayRestore := f.cfg.Rejoin.CloneCommand != "" && !f.cloneHistory().Tried()
 	began, step := clock.Now(), "clone"
@@ -58,7 +60,7 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 		Prepare:      func(ctx context.Context, dir string) error { return f.prepareClone(ctx, dir, step, layout) },
 		CheckStopped: f.checkStopped,
 		SaveOld:      f.saveDataDirs,
-		Prune:        f.pruneSavedDirs,
+		Prune:        f.savedStore().Prune,
 	})
 	if err != nil {
 		return err
@@ -74,8 +76,8 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	return f.startCopy(ctx)
 }
 
-// cloneOnRequest clones a standby that may be healthy. If it has nothing that the primary lacks, its old directory
-// counts towards rejoin.keep_diverged; otherwise that is kept.
+// cloneOnRequest clones a standby that may be healthy. If the primary is proved to have all of its WAL, its old
+// directory counts towards rejoin.keep_diverged; otherwise that is kept.
 func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) error {
 	if r, _ := f.currentRun(); r != nil {
 		ctx, cancel := context.WithTimeout(ctx, streamTimeout) // The server may hang.
@@ -87,11 +89,10 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 		replayed := len(detached) > 0 && f.awaitLocalReplay(ctx, r) == nil // Only then is the end of its WAL known.
 		own, err := f.queryHistory(ctx, r)
 		if err == nil && up.Refresh(ctx) == nil {
-			// Equal histories prove equal WAL only while it streams.
 			rel := pgwal.Relate(own, up.History)
 			if len(streaming) > 0 || rel.Diverged && !rel.SameTimeline && replayed {
 				f.lost = &walreport.Divergence{Own: own, Relation: rel, SegmentSize: f.archive.SegmentSize}
-				f.lost.Unverified = len(streaming) == 0
+				f.lost.Unverified = f.compareTail(ctx, up.Fetch, own, rel.Common.At, f.lost.SegmentSize) != nil
 			}
 		}
 	}
@@ -313,31 +314,18 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, dir := range []string{f.cfg.DataDir, f.cfg.DataDir + instance.RewindingSuffix} {
-		if empty, err := fsutil.EmptyDir(dir); err != nil {
-			return err
-		} else if empty {
-			continue
-		}
-		aside := f.inst.Beside().AsideName()
-		f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
-		if dir != f.cfg.DataDir || fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)) {
-			// This directory has never run as a primary, and diverged WAL is saved before a rewind begins.
-			f.lost = &walreport.Divergence{Own: pgwal.History{{}}}
-		}
-		// A saved directory that was put back into use has an outdated report, which could get it deleted.
-		if err := copies.RemoveFiles(dir, walreport.SummaryFile, walreport.ReadmeFile); err != nil {
-			return fmt.Errorf("remove the report of an earlier rejoin: %w", err)
-		}
-		discard.DraftReport(f.peer, f.estimateDivergence(aside))
-		if err := copies.Rename(dir, aside); err != nil {
-			return err
-		}
-		f.moveTablespacesAside(ctx, aside)
-		f.summarizeReplaced(ctx, aside)
-		discard.WithdrawDraft(f.peer)
+	empty, err := fsutil.EmptyDir(f.cfg.DataDir)
+	switch {
+	case err != nil, empty:
+	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
+		err = f.saveUnfinished(ctx, f.cfg.DataDir)
+	default:
+		err = f.saveDatabase(ctx)
 	}
-	return nil
+	if err != nil {
+		return err
+	}
+	return f.saveUnfinished(ctx, f.cfg.DataDir+instance.RewindingSuffix)
 }
 
 // finishSwap completes a swap that a crash interrupted after the data directory was moved away and before the clone or

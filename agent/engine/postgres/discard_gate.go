@@ -24,8 +24,9 @@ func (f *follower) decideDiscard(lost walreport.Divergence, s *walreport.Summary
 	}
 	evidence.Received = evidence.Own.End()
 	if s != nil {
-		evidence.NoUniqueCommits = !walreport.KeptDir{Summary: *s, Known: true}.OnlyCopy()
-		evidence.Unacknowledged = lost.AllWaited(*s)
+		// This covers the WAL after the divergence. Only a clone removes earlier WAL, and saves it in any case.
+		evidence.NoUniqueCommits = s.Incomplete == "" && !s.HasCommits()
+		evidence.Unacknowledged, evidence.Replicated = lost.AllWaited(*s), lost.Replicated
 	}
 	return discard.Decide(f.peer, evidence)
 }
@@ -39,6 +40,7 @@ func (f *follower) checkDiscard(ctx context.Context) error {
 	if lost.Unverified {
 		f.loadDivergence(lost)
 	}
+	lost.Replicated = lost.Replicated || f.hasReceivedUpTo(ctx, lost.Own.End().At)
 	if _, err := f.decideDiscard(*lost, nil); err == nil {
 		return nil
 	}
@@ -51,6 +53,18 @@ func (f *follower) checkDiscard(ctx context.Context) error {
 		return fmt.Errorf("the WAL from %s to %s is kept: %w", s.From, s.To, errors.Join(err, f.saveDivergence(lost)))
 	}
 	return nil
+}
+
+// hasReceivedUpTo reports whether a running replica has streamed the end of its WAL, and so has not written it.
+func (f *follower) hasReceivedUpTo(ctx context.Context, end pgwal.LSN) bool {
+	r, _ := f.currentRun()
+	if r == nil || !f.peer.Async || f.lost == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, streamTimeout)
+	defer cancel()
+	rows, err := f.actionConn.Query(ctx, r, "select where pg_last_wal_receive_lsn() >= $1::pg_lsn", end.String())
+	return err == nil && len(rows) > 0
 }
 
 // compareFiles compares the WAL files of a server that cannot be asked with the primary's history.

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,7 +50,7 @@ func TestKeepsCommits(t *testing.T) {
 	if len(reported) != 1 || reported[0].Commits != 1 || reported[0].Unacknowledged {
 		t.Fatalf("reported %+v, want one acknowledged commit", reported)
 	}
-	b.awaitWarning("saved_data", reported[0].SavedIn)
+	b.awaitSaved(reported[0].SavedIn, engine.SeverityCritical)
 }
 
 // splitOnSameTimeline lets two hosts begin the same timeline and commit, so that only their WAL shows the difference.
@@ -97,10 +96,22 @@ func TestKeepsCommitsOnSameTimeline(t *testing.T) {
 	}
 	b.awaitWarning("saved_data", saved.SavedIn)
 
-	// The new copy only lags, so it is neither kept nor saved for good.
+	// The new copy only lags. Nothing proves that, so it stays too, but is no reason for alarm.
 	peer.Keep, peer.LossAccepted, peer.Joined = []lineage.Point{b.awaitExactEnd().History.End()}, false, true
-	if dirs := b.returnLate(a, peer); !slices.Equal(dirs, []string{saved.SavedIn}) {
-		t.Errorf("saved %v, want only %s", dirs, saved.SavedIn)
+	peer.OnDiverged = func(d engine.Divergence) { t.Errorf("a loss is reported: %+v", d) }
+	dirs := b.returnLate(a, peer)
+	if len(dirs) != 2 || dirs[0] != saved.SavedIn {
+		t.Fatalf("saved %v, want %s and another", dirs, saved.SavedIn)
+	}
+	b.awaitSaved(dirs[0], engine.SeverityCritical)
+	b.awaitSaved(dirs[1], engine.SeverityNotice)
+}
+
+// awaitSaved checks the warning that names a saved directory.
+func (h *host) awaitSaved(dir string, want engine.Severity) {
+	h.t.Helper()
+	if w := h.awaitWarning("saved_data", dir); w.Severity != want {
+		h.t.Errorf("got %+v, want the severity %v", w, want)
 	}
 }
 
@@ -122,6 +133,7 @@ func TestLateReturnOnSameTimeline(t *testing.T) {
 		if restart { // The histories then differ, but only after the commit.
 			b.becomePrimary(a)
 		}
+		peer.Joined = !restart // As if the primary had resumed from a memory snapshot.
 		if dirs := b.returnLate(a, peer); len(dirs) != 1 {
 			t.Fatalf("restart %v: saved %v, want one directory", restart, dirs)
 		}
@@ -132,6 +144,24 @@ func TestLateReturnOnSameTimeline(t *testing.T) {
 			t.Errorf("a clone that has never streamed was saved for good: %v", dirs)
 		}
 	}
+}
+
+// TestReplicaAheadIsNoLoss: a replica and the former primary save the same commit, but only the latter can tell that its
+// client was told of it.
+func TestReplicaAheadIsNoLoss(t *testing.T) {
+	t.Parallel()
+	g, a, b, c := newGroup(t)
+	b.disconnect()
+	a.mustWait(insertSQL)
+	g.awaitCount("1", c)
+	a.crashServer()
+	g.promote(b, a)
+	g.releaseCommits()
+	g.follow(c, "rewind")
+	c.awaitSaved(g.wantSaved(c, 1).SavedIn, engine.SeverityNotice)
+	g.exchange(c) // The former primary rejoins as a replica too.
+	g.follow(a, "rewind")
+	a.awaitSaved(g.wantSaved(a, 1).SavedIn, engine.SeverityCritical)
 }
 
 // TestRestartInsideRecord restarts a primary that has sent half a record. Its mirror has no commit to keep or report.

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -30,12 +30,12 @@ import (
 func (f *follower) newSummary(what walreport.Divergence) walreport.Summary {
 	return walreport.Summary{Discarded: walreport.Discarded{
 		Time: clock.Now().UTC().Format(time.RFC3339), From: what.Common.At.String(), To: what.Own.End().At.String(),
-		Timeline: what.Own.End().Timeline, Bytes: what.Discard, Primary: f.peer.Host,
+		Timeline: what.Own.End().Timeline, Bytes: what.Discard, Primary: f.peer.Host, Verified: !what.Unverified,
 	}}
 }
 
-// saveTail saves and records the WAL that a rewind is about to discard. An error means that the rewind would lose
-// committed transactions.
+// saveTail saves the WAL that a rewind is about to discard, and drafts its report. An error means that the rewind would
+// lose committed transactions.
 func (f *follower) saveTail(ctx context.Context) error {
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "reading the diverged WAL"})
 	s := f.newSummary(*f.lost)
@@ -45,64 +45,95 @@ func (f *follower) saveTail(ctx context.Context) error {
 	}
 	if verdict != discard.Delete {
 		s.Directory = f.inst.Beside().AsideName()
-		err := f.copyTail(ctx, s.Directory, *f.lost)
-		if err == nil {
-			err = f.writeSummary(s.Directory, s, f.lost.TailText(f.inst.BinDir()))
-		}
-		if err != nil {
-			// This removes only the copy; the WAL is still in place.
-			return errors.Join(fmt.Errorf("save the WAL of %d committed transactions that only this host has: %w",
-				s.Committed, err), os.RemoveAll(s.Directory))
+		if err := f.savedStore().Extract(f.peer, s.Directory, func(dir string) (saved.Description, error) {
+			return s.Describe(f.lost.TailText(f.inst.BinDir())), f.copyTail(ctx, dir, *f.lost)
+		}); err != nil {
+			return fmt.Errorf("save the WAL of %d committed transactions that only this host has: %w", s.Committed, err)
 		}
 	}
 	f.recordDiscarded(ctx, "rewind", s)
 	return nil
 }
 
-// estimateDivergence returns what a replaced directory may hold, before its WAL is read.
-func (f *follower) estimateDivergence(dir string) engine.Divergence {
+// saveDir moves a directory aside with its tablespaces. describe examines it there.
+func (f *follower) saveDir(
+	ctx context.Context, dir string, estimate engine.Divergence, describe func(aside string) saved.Description,
+) error {
+	aside := f.inst.Beside().AsideName()
+	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: "saving the old data directory as " + aside})
+	estimate.SavedIn = aside
+	_, err := f.savedStore().Move(f.peer, dir, aside, estimate, func() saved.Description {
+		if !fsutil.Exists(f.inst.Path("PG_VERSION")) { // Otherwise the data directory may share them.
+			f.moveTablespacesAside(ctx, aside)
+		}
+		return describe(aside)
+	})
+	return err
+}
+
+// saveUnfinished moves aside what a clone or rewind has left unfinished, unless dir is empty. It has never run as a
+// primary. Only an interrupted rewind of the current data is expendable, because that began after the WAL was compared
+// with the primary's and the diverged part was saved.
+func (f *follower) saveUnfinished(ctx context.Context, dir string) error {
+	if empty, err := fsutil.EmptyDir(dir); err != nil || empty {
+		return err
+	}
+	s := f.newSummary(walreport.Divergence{Own: pgwal.History{{}}})
+	s.Verified = dir != f.cfg.DataDir && !fsutil.Exists(f.inst.Path("PG_VERSION"))
+	if !s.Verified {
+		s.MarkIncomplete("the WAL of an unfinished clone or rewind could not be compared with the primary's")
+	}
+	return f.saveDir(ctx, dir, engine.Divergence{}, func(aside string) saved.Description {
+		s.Directory = aside
+		f.recordDiscarded(ctx, "clone", s)
+		return s.Describe(walreport.WholeText)
+	})
+}
+
+// saveDatabase moves the data directory aside.
+func (f *follower) saveDatabase(ctx context.Context) error {
+	estimate := engine.Divergence{Commits: -1}
+	if !f.canCountCommits() {
+		return f.saveDir(ctx, f.cfg.DataDir, estimate, func(aside string) saved.Description {
+			f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
+				slog.String("directory", aside))
+			return saved.Description{Report: engine.Divergence{Commits: -1, SavedIn: aside}}
+		})
+	}
+	known := cmp.Or(f.lost, f.lostInFiles)
+	estimate.CanceledWaits = known.Canceled.Count
+	if !known.Diverged {
+		estimate.Commits = 0
+	}
+	return f.saveDir(ctx, f.cfg.DataDir, estimate, func(aside string) saved.Description {
+		return f.summarizeReplaced(ctx, aside, *known).Describe(walreport.WholeText)
+	})
+}
+
+// canCountCommits reports whether the bounds of the diverged WAL are known.
+func (f *follower) canCountCommits() bool {
 	known := cmp.Or(f.lost, f.lostInFiles)
 	switch {
 	case known == nil:
-		return engine.Divergence{Commits: -1, SavedIn: dir}
-	case known.Diverged:
-		return engine.Divergence{Commits: -1, SavedIn: dir, CanceledWaits: known.Canceled.Count}
+		return false
+	case known.Diverged: // The files of a stopped server do not show for certain where its WAL ends.
+		return f.lost != nil
 	}
-	return engine.Divergence{}
+	return !known.Unverified || !f.hasDivergenceRecord() // Equal histories may hide what an earlier rejoin has found.
 }
 
-// summarizeReplaced writes a summary of the diverged WAL into a replaced directory.
-func (f *follower) summarizeReplaced(ctx context.Context, dir string) {
-	if f.lost == nil {
-		f.log.WarnContext(ctx, "the replaced data directory is saved; it may hold transactions that the primary lacks",
-			slog.String("directory", dir))
-		if f.lostInFiles == nil || f.lostInFiles.Diverged {
-			f.saved = walreport.Summary{Discarded: walreport.Discarded{Directory: dir}, Uncounted: true}
-			f.reportDivergence()
-		}
-		return
-	}
-	s := f.newSummary(*f.lost)
+// summarizeReplaced reads the diverged WAL of a replaced directory.
+func (f *follower) summarizeReplaced(ctx context.Context, dir string, what walreport.Divergence) walreport.Summary {
+	s := f.newSummary(what)
 	s.Directory = dir
-	if _, err := f.judgeTail(ctx, filepath.Join(dir, "pg_wal"), *f.lost, &s); err != nil {
+	if _, err := f.judgeTail(ctx, filepath.Join(dir, "pg_wal"), what, &s); err != nil {
 		s.MarkIncomplete("%v", err) // checkDiscard has allowed the clone, but could read more of the WAL.
 	}
-	if f.mayHaveEarlierCommits() {
+	if !s.Verified {
 		s.MarkIncomplete("the WAL before %s could not be compared with the primary's", s.From)
 	}
-	if err := f.writeSummary(dir, s, walreport.WholeText); err != nil {
-		f.log.WarnContext(ctx, "could not write the summary of the discarded WAL", slog.Any("error", err))
-	}
 	f.recordDiscarded(ctx, "clone", s)
-	f.reportDivergence()
-}
-
-// reportDivergence reports the saved commits when they have left the data directory. A rewind that fails before that
-// is repeated or replaced by a clone, and would count them twice.
-func (f *follower) reportDivergence() {
-	if d := f.saved.Divergence(); d.Commits != 0 && f.peer.OnDiverged != nil {
-		f.peer.OnDiverged(d)
-	}
+	return s
 }
 
 // judgeTail lists the transactions in the diverged WAL, and returns what may happen to them.
@@ -125,6 +156,7 @@ func (f *follower) judgeTail(
 	dump.Fill(s)
 	verdict, err := f.decideDiscard(what, s)
 	s.Unacknowledged = verdict == discard.Save || verdict == discard.Delete && what.AllWaited(*s)
+	s.NoSignOfLoss = verdict != discard.SaveAndWarn
 	if s.CanceledWaits = what.Canceled.Count; what.WaitingLimit > 0 { // Otherwise commits may not have waited at all.
 		s.CanceledUnknown = what.Canceled.Unknown
 	}
@@ -135,13 +167,8 @@ func (f *follower) judgeTail(
 // recycles segment files.
 func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Divergence) error {
 	wal := filepath.Join(dir, "pg_wal")
-	for _, name := range []string{dir, wal} {
-		if err := os.Mkdir(name, 0o700); err != nil {
-			return err
-		}
-		if err := os.Lchown(name, f.user.UID, f.user.GID); err != nil {
-			return err
-		}
+	if err := errors.Join(os.Mkdir(wal, 0o700), os.Lchown(wal, f.user.UID, f.user.GID)); err != nil {
+		return err
 	}
 	free, err := fsutil.FreeSpace(dir)
 	if err != nil {
@@ -169,7 +196,7 @@ func (f *follower) copyTail(ctx context.Context, dir string, what walreport.Dive
 			}
 		}
 	}
-	return errors.Join(safefile.SyncDir(wal), safefile.SyncDir(filepath.Dir(dir)))
+	return safefile.SyncDir(wal)
 }
 
 func (f *follower) copyOne(to, from string) error {
@@ -186,26 +213,12 @@ func (f *follower) copyOne(to, from string) error {
 	return errors.Join(err, target.Chown(f.user.UID, f.user.GID), target.Sync(), target.Close())
 }
 
-// writeSummary writes a summary next to the saved data.
-func (f *follower) writeSummary(dir string, s walreport.Summary, how string) error {
-	text, err := json.MarshalIndent(s, "", "  ")
-	if err != nil {
-		return err
-	}
-	files, err := owner.Open(dir, f.user)
-	if err != nil {
-		return err
-	}
-	defer files.Close()
-	return errors.Join(files.Write(walreport.ReadmeFile, []byte(s.Text(how)), 0o600, true),
-		files.Write(walreport.SummaryFile, append(text, '\n'), 0o600, true))
-}
-
 // recordDiscarded records discarded WAL in the agent's log, in the progress, and in a file beside the data directory.
 func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport.Summary) {
 	f.saved = s
-	if s.IsEmpty() {
-		f.log.InfoContext(ctx, "found no diverged WAL in the replaced data", slog.String("directory", s.Directory))
+	if s.Bytes == 0 && s.Records == 0 {
+		f.log.InfoContext(ctx, "found no diverged WAL in the replaced data", slog.String("directory", s.Directory),
+			slog.Bool("verified", s.Verified))
 	} else {
 		f.log.WarnContext(ctx, "discarding WAL that the primary does not have", slog.String("by", step),
 			slog.String("from", s.From),

@@ -9,11 +9,9 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"slices"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
-	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -36,8 +34,8 @@ func (f *follower) saveDivergence(lost *walreport.Divergence) error {
 	return safefile.Replace(f.divergenceFile(), text, true)
 }
 
-// loadDivergence extends lost to the recorded point. If the record is unusable, mayHaveEarlierCommits still keeps the
-// replaced directory.
+// loadDivergence extends lost to the recorded point. If the record is unusable, the replaced directory is still kept;
+// see canCountCommits.
 func (f *follower) loadDivergence(lost *walreport.Divergence) {
 	var r divergenceRecord
 	text, err := os.ReadFile(f.divergenceFile())
@@ -60,12 +58,4 @@ func (f *follower) removeDivergence(ctx context.Context) {
 	if err := safefile.Remove(f.divergenceFile()); err != nil {
 		f.log.WarnContext(ctx, "could not remove the record of an earlier divergence", slog.Any("error", err))
 	}
-}
-
-// mayHaveEarlierCommits reports whether equal histories may hide commits that the primary lacks. They are trusted if
-// the standby has joined this primary and has never refused it. They are also trusted in a pair that uses no marks,
-// because Joined is then unknown. An accepted loss voids the marks, but shows that they are in use.
-func (f *follower) mayHaveEarlierCommits() bool {
-	usesMarks := f.peer.LossAccepted || slices.ContainsFunc(f.peer.Keep, func(p lineage.Point) bool { return !p.IsZero() })
-	return f.lost.Unverified && (usesMarks && !f.peer.Joined || f.hasDivergenceRecord())
 }

@@ -245,7 +245,8 @@ func TestNoRoom(t *testing.T) {
 		!fsutil.Exists(kept) {
 		t.Errorf("a directory that may be the only copy: %v", err)
 	}
-	check(t, os.WriteFile(filepath.Join(kept, walreport.SummaryFile), []byte("{}"), 0o600))
+	proof := walreport.Summary{Discarded: walreport.Discarded{Time: "t", Directory: kept, Verified: true}}
+	check(t, b.savedStore().Summarize(kept, proof.Describe("")))
 	b.becomeMirror(a)
 	if fsutil.Exists(kept) {
 		t.Error("a prunable directory still exists")

@@ -12,9 +12,9 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
@@ -50,9 +50,19 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 		return err
 	}
 	f.fetchDivergedWAL(ctx) // Again, because the shutdown may have removed it.
+	dir := f.cfg.DataDir + instance.RewindingSuffix
+	if err := f.saveUnfinished(ctx, dir); err != nil {
+		return err
+	}
 	if err := f.saveTail(ctx); err != nil {
 		return fmt.Errorf("%w: %w", errNoRewind, err) // A clone keeps the whole directory.
 	}
+	defer func() {
+		// The commits have been reported, or are still in place. The next rewind or clone would then count them again.
+		if fsutil.Exists(f.cfg.DataDir) {
+			saved.Withdraw(f.peer)
+		}
+	}()
 	f.reportProgress(engine.Progress{Step: "rewind", Detail: "begins"})
 	// Read again: a correction may have been made since the call began.
 	if err := f.readOwn(); err != nil {
@@ -65,37 +75,25 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 	if err := f.checkStopped(); err != nil {
 		return err
 	}
-	dir := f.cfg.DataDir + instance.RewindingSuffix
-	if fsutil.Exists(dir) {
-		if err := copies.Rename(dir, f.inst.Beside().AsideName()); err != nil {
-			return err
-		}
-	}
-	discard.DraftReport(f.peer, f.saved.Divergence())
-	defer func() {
-		if fsutil.Exists(f.cfg.DataDir) { // The commits have been reported, or are still in place.
-			discard.WithdrawDraft(f.peer)
-		}
-	}()
 	if err := copies.Rename(f.cfg.DataDir, dir); err != nil {
 		return err
 	}
 	if changed, err := f.rewindDirectory(ctx, dir, primary); err != nil {
 		if changed {
-			f.reportDivergence()
+			saved.Report(f.peer, f.saved.Divergence())
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
 		err = errors.Join(err, copies.Rename(dir, f.cfg.DataDir))
 		return f.classifyRewindError(ctx, err)
 	}
-	f.reportDivergence()
+	saved.Report(f.peer, f.saved.Divergence())
 	if err := f.prepareCopy(dir, "rewind"); err != nil {
 		return err
 	}
 	if err := copies.Rename(dir, f.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := f.pruneSavedDirs(); err != nil {
+	if err := f.savedStore().Prune(); err != nil {
 		return err
 	}
 	return f.startCopy(ctx)

@@ -66,7 +66,8 @@ var (
 	ReadOnlyBypass = mariadb.declare("read_only_bypass", warning,
 		"accounts may write despite `read_only`")
 	DivergedDataKept = mariadb.declare("diverged_data_kept", notice,
-		"a saved directory may hold the only copy of commits")
+		"a saved directory is not proved to be expendable").
+		vary("if it may hold acknowledged commits that the primary lacks", critical)
 	DivergedDataLarge = mariadb.declare("diverged_data_large", notice,
 		"saved unacknowledged transactions take over 3 GiB")
 	VersionUnsupported = mariadb.declare("version_unsupported", critical|notReady|noSwitchover,

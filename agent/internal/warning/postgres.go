@@ -53,7 +53,8 @@ var (
 	PrimaryStorage = postgres.declare("primary_storage", critical|notReady,
 		"the primary may be unable to store new data")
 	SavedData = postgres.declare("saved_data", notice,
-		"a saved directory may hold the only copy of commits")
+		"a saved directory is not proved to be expendable").
+		vary("if it may hold acknowledged commits that the primary lacks", critical)
 	ListenDiffers = postgres.declare("listen_differs", notice,
 		"the server will lose a listen address at the next start")
 	ListenIgnored = postgres.declare("listen_ignored", notice,

@@ -32,7 +32,7 @@ type Source struct {
 	Prepare func(ctx context.Context, dir string) error
 	// CheckStopped returns [StartedError] if a server runs on the data directory.
 	CheckStopped func() error
-	// SaveOld moves the data directory aside, unless it is empty.
+	// SaveOld moves the data directory aside, unless it is empty; see package saved.
 	SaveOld func(context.Context) error
 	// Prune deletes the saved directories that are no longer needed.
 	Prune func() error

@@ -22,6 +22,11 @@ type Evidence struct {
 	// Unacknowledged is set if all such transactions are proved to have been waiting for the mirror: replication was
 	// synchronous throughout, and no wait was canceled.
 	Unacknowledged bool
+	// Replicated is set if all such transactions are proved to have come by replication.
+	Replicated bool
+	// NoSignOfLoss is set if the data was examined and nothing suggests that an acknowledged commit is lost, although
+	// there is no proof.
+	NoSignOfLoss bool
 }
 
 // Verdict is what must be done with the data.
@@ -29,9 +34,10 @@ type Verdict int
 
 // The verdicts, from the most careful.
 const (
-	SaveAndWarn Verdict = iota // keep it until an operator deletes it, and name it in a warning
-	Save                       // keep it, without a warning
-	Delete                     // it may be deleted
+	SaveAndWarn   Verdict = iota // keep it until an operator deletes it: acknowledged commits may be lost
+	SaveAndNotify                // keep it likewise, with a notice: no loss is known
+	Save                         // keep it, without a warning
+	Delete                       // it may be deleted
 )
 
 // Decide returns the verdict, or an error that wraps [engine.ErrKeepsCommits] if the copy must stay as it is.
@@ -43,8 +49,12 @@ func Decide(peer engine.Peer, e Evidence) (Verdict, error) {
 	case protected && !e.Requested:
 		return SaveAndWarn, fmt.Errorf("%w, so %s probably runs on an older disk or snapshot", engine.ErrKeepsCommits,
 			peer.Host)
-	case e.Unacknowledged && !protected && !peer.LossAccepted:
+	case protected, peer.LossAccepted:
+		return SaveAndWarn, nil
+	case e.Unacknowledged:
 		return Save, nil
+	case e.NoSignOfLoss, e.Replicated && peer.Async: // A replica is often ahead of the mirror, for which commits wait.
+		return SaveAndNotify, nil
 	}
 	return SaveAndWarn, nil
 }
@@ -54,13 +64,3 @@ func (e Evidence) Verdict() Verdict {
 	verdict, _ := Decide(engine.Peer{}, e) // It fails only for protected data.
 	return verdict
 }
-
-// DraftReport tells the agent what to report if the rejoin is interrupted; see [engine.Peer.OnSaving].
-func DraftReport(peer engine.Peer, d engine.Divergence) {
-	if peer.OnSaving != nil {
-		peer.OnSaving(d)
-	}
-}
-
-// WithdrawDraft tells the agent that nothing is left to report.
-func WithdrawDraft(peer engine.Peer) { DraftReport(peer, engine.Divergence{}) }

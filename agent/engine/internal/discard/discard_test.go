@@ -26,6 +26,10 @@ func TestDecide(t *testing.T) {
 		"the primary lacks the mark": {marked, Evidence{Unacknowledged: true}, SaveAndWarn, true},
 		"received without a mark":    {engine.Peer{Joined: true}, Evidence{Received: upTo(110).End()}, SaveAndWarn, true},
 		"written on the standby":     {engine.Peer{Joined: true}, Evidence{Received: upTo(100).End()}, SaveAndWarn, false},
+		"a replica that was ahead":   {engine.Peer{Async: true}, Evidence{Replicated: true}, SaveAndNotify, false},
+		"a replica after a loss":     {engine.Peer{Async: true, LossAccepted: true}, Evidence{Replicated: true}, SaveAndWarn, false},
+		"a replica that has written": {engine.Peer{Async: true}, Evidence{}, SaveAndWarn, false},
+		"a mirror that was ahead":    {evidence: Evidence{Replicated: true}, want: SaveAndWarn},
 		"a requested reclone":        {marked, Evidence{Unacknowledged: true, Requested: true}, SaveAndWarn, false},
 	} {
 		tt.evidence.Own, tt.evidence.Primary = upTo(120), upTo(100)

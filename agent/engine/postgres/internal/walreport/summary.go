@@ -3,6 +3,7 @@
 package walreport
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/canceled"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
@@ -24,8 +26,8 @@ const (
 	DumpTimeout = 10 * time.Second
 	tailListed  = 1000 // transactions in the summary
 	tailShown   = 50   // transactions in the text
-	SummaryFile = "summary.json"
-	ReadmeFile  = "README.txt"
+	SummaryFile = saved.SummaryFile
+	ReadmeFile  = saved.ReadmeFile
 )
 
 // Divergence is the part of this host's WAL that the primary lacks.
@@ -37,6 +39,8 @@ type Divergence struct {
 	Unverified bool
 	// WaitingLimit is how many commits in it can have been waiting for the primary; 0: any may have been acknowledged.
 	WaitingLimit int
+	// Replicated is set if all of it is known to have come by replication.
+	Replicated bool
 	// Canceled counts the commits in it that stopped waiting.
 	Canceled canceled.Tally
 }
@@ -78,7 +82,7 @@ func (l *Divergence) FromBegin() {
 // ExtendTo moves the divergence back to an earlier point, after which any commit may have been acknowledged.
 func (l *Divergence) ExtendTo(common pgwal.Point) {
 	l.Common, l.Discard = common, uint64(l.Own.End().At-common.At)
-	l.Diverged, l.WaitingLimit = true, 0
+	l.Diverged, l.WaitingLimit, l.Replicated = true, 0, false
 }
 
 // Discarded is one line of the record of discarded WAL, and the header of a summary.
@@ -100,6 +104,13 @@ type Discarded struct {
 	// CanceledWaits counts the waits for the mirror that were canceled. CanceledUnknown is why it may be too low.
 	CanceledWaits   int64  `json:"canceled_waits,omitempty"`
 	CanceledUnknown string `json:"canceled_unknown,omitempty"`
+
+	// Releases up to 0.4.0 did not record the following.
+
+	// Verified means that the primary is proved to have the WAL before From.
+	Verified bool `json:"verified,omitempty"`
+	// NoSignOfLoss means that the WAL after From suggests no loss of an acknowledged commit.
+	NoSignOfLoss bool `json:"no_sign_of_loss,omitempty"`
 }
 
 // Summary describes discarded WAL.
@@ -137,6 +148,13 @@ func (s *Summary) MarkIncomplete(format string, args ...any) {
 
 // Sentence describes the discarded WAL in one line.
 func (s Discarded) Sentence() string {
+	if s.Directory == "" {
+		return s.describeCommits()
+	}
+	return s.describeCommits() + ", kept in " + s.Directory
+}
+
+func (s Discarded) describeCommits() string {
 	text := fmt.Sprintf("%d committed transactions (%s of WAL) that %s does not have were discarded", s.Committed,
 		engine.Bytes(int64(s.Bytes)), s.Primary)
 	if s.Committed == 1 {
@@ -146,9 +164,6 @@ func (s Discarded) Sentence() string {
 		text += ", none of them acknowledged"
 	} else if note := s.describeCanceled(); note != "" && s.Committed > 0 {
 		text += ", possibly acknowledged (" + note + ")"
-	}
-	if s.Directory != "" {
-		text += ", kept in " + s.Directory
 	}
 	return text
 }
@@ -168,9 +183,16 @@ synchronous_commit. If your clients do that, compare these commits with their re
 
 `
 
-const unverifiedText = `POSSIBLY ACKNOWLEDGED: the WAL that was not compared may hold commits that the primary lacks.
-That happens only if two servers have written the same timeline, as after a break glass, a manual promotion or the
-revert of a snapshot. If you can rule those out, you may delete this directory. Otherwise compare the data first.
+const replicaText = `PROBABLY NOT ACKNOWLEDGED: this host was a replica, and had received more than the
+mirror. Commits wait for the mirror, so no client was told of these, unless a wait was canceled or
+synchronous_commit was lowered. The former primary reports that when it rejoins.
+
+`
+
+const unverifiedText = `NOT COMPARED: no loss is known, but the agent could not prove that the primary has
+all earlier WAL of this directory, and so never deletes it. The WAL can differ only if two servers
+have written the same timeline, as after a break glass, a manual promotion or the revert of a snapshot.
+If you can rule those out, you may delete this directory. Otherwise compare the data first.
 
 `
 
@@ -178,12 +200,11 @@ revert of a snapshot. If you can rule those out, you may delete this directory. 
 func (s Summary) Text(how string) string {
 	if s.IsEmpty() {
 		return fmt.Sprintf("On %s this host was cloned from %s. No diverged WAL was found in this directory,\n"+
-			"so a later rejoin may delete it. Directories that were saved earlier may still hold commits.\n"+
-			"If the primary was reverted to a snapshot, move this directory elsewhere and compare the data.\n\n%s",
+			"so a later rejoin may delete it. Directories that were saved earlier may still hold commits.\n\n%s",
 			s.Time, s.Primary, how)
 	}
 	if s.Bytes == 0 && s.Records == 0 {
-		return fmt.Sprintf("On %s this host was cloned from %s. The timeline histories agree, but\n%s.\n\n%s",
+		return fmt.Sprintf("On %s this host was cloned from %s, and\n%s.\n\n%s",
 			s.Time, s.Primary, s.Incomplete, unverifiedText+how)
 	}
 	var b strings.Builder
@@ -195,12 +216,18 @@ func (s Summary) Text(how string) string {
 		fmt.Fprintf(&b, "This summary is incomplete: %s.\n\n", s.Incomplete)
 	}
 	switch {
-	case !s.Unacknowledged:
+	case !s.Unacknowledged && !s.NoSignOfLoss:
 		b.WriteString(possiblyAcknowledgedText)
-	case s.Incomplete == "":
+	case !s.HasCommits():
+	case !s.Unacknowledged:
+		b.WriteString(replicaText)
+	case s.Verified:
 		b.WriteString(unacknowledgedText)
 	default:
-		b.WriteString(waitingText + unverifiedText)
+		b.WriteString(waitingText)
+	}
+	if !s.Verified && s.NoSignOfLoss {
+		b.WriteString(unverifiedText)
 	}
 	if note := s.describeCanceled(); note != "" {
 		fmt.Fprintf(&b, "A commit succeeds when a query timeout cancels its wait (%s).\n\n", note)
@@ -222,39 +249,41 @@ func (s Summary) Text(how string) string {
 // IsEmpty reports whether the comparison with the primary found no diverged WAL.
 func (s Summary) IsEmpty() bool { return s.Bytes == 0 && s.Records == 0 && s.Incomplete == "" }
 
-// KeptDir is a directory that an earlier rejoin saved, with the summary of its diverged WAL.
-type KeptDir struct {
-	Path string
-	Summary
-	Known bool // there is a summary
+// HasCommits reports whether a transaction was found that is committed, or prepared to be.
+func (s Summary) HasCommits() bool {
+	return s.Committed > 0 ||
+		slices.ContainsFunc(s.Transactions, func(t transaction) bool { return t.Outcome == outcomePrepared })
 }
 
-// OnlyCopy reports whether the directory may hold the only copy of a committed transaction. The agent never deletes
-// such a directory.
-func (k KeptDir) OnlyCopy() bool {
-	return !k.Known || k.Committed > 0 || k.Incomplete != "" ||
-		slices.ContainsFunc(k.Transactions, func(t transaction) bool { return t.Outcome == outcomePrepared })
+// Describe returns the summary for the store. how tells an operator how to read the saved data.
+func (s Summary) Describe(how string) saved.Description {
+	text, _ := json.MarshalIndent(s, "", "  ") // Its fields can always be encoded.
+	return saved.Description{Summary: text, Readme: s.Text(how), Report: s.Divergence()}
 }
 
-// Verdict returns whether the directory may be deleted, and whether it needs a warning (rule R28).
-func (k KeptDir) Verdict() discard.Verdict {
-	return discard.Evidence{
-		NoUniqueCommits: !k.OnlyCopy(), Unacknowledged: k.Known && k.Unacknowledged && k.Incomplete == "",
-	}.Verdict()
-}
-
-// Prunable returns the directories without unique transactions, except for the newest ones; stay is how many to
-// keep.
-func Prunable(kept []KeptDir, stay int) []KeptDir {
-	left := slices.DeleteFunc(slices.Clone(kept), func(k KeptDir) bool { return k.Verdict() != discard.Delete })
-	return left[:max(0, len(left)-max(0, stay))]
-}
-
-// Paths returns the directories' paths.
-func Paths(kept []KeptDir) []string {
-	names := make([]string, len(kept))
-	for i, k := range kept {
-		names[i] = k.Path
+// Parse interprets a summary of any release; see [saved.Store].
+func Parse(text []byte) saved.Summary {
+	var s Summary
+	if json.Unmarshal(text, &s) != nil || s.Time == "" {
+		return saved.Summary{}
 	}
-	return names
+	complete, found := s.Incomplete == "", s.HasCommits()
+	// An incomplete summary may have missed commits, unless there was no diverged WAL to read.
+	nothingFound := !found && (complete || s.Bytes == 0)
+	parsed := saved.Summary{Directory: s.Directory, Evidence: discard.Evidence{
+		NoUniqueCommits: s.Verified && complete && !found,
+		Unacknowledged:  s.Unacknowledged && complete && found,
+		NoSignOfLoss:    s.NoSignOfLoss || s.Unacknowledged || nothingFound,
+	}}
+	switch {
+	case s.Committed > 0 && !s.Unacknowledged:
+		parsed.Text = fmt.Sprintf("is from %s, when %s", s.Time, s.describeCommits())
+	case !complete:
+		parsed.Text = "is not proved to be expendable (" + s.Incomplete + ")"
+	case found:
+		parsed.Text = "holds prepared transactions that " + s.Primary + " lacks"
+	default:
+		parsed.Text = "was saved by an earlier release, which recorded no proof that the primary has all of it"
+	}
+	return parsed
 }

@@ -15,36 +15,49 @@ func TestTextWithoutDivergence(t *testing.T) {
 		t.Errorf("nothing was discarded, but the text is:\n%s", text)
 	}
 	s.MarkIncomplete("unreadable")
-	if text := s.Text(WholeText); !strings.Contains(text, "POSSIBLY ACKNOWLEDGED") {
+	if text := s.Text(WholeText); !strings.Contains(text, "NOT COMPARED") || strings.Contains(text, "may delete it") {
 		t.Errorf("the WAL is unknown, but the text is:\n%s", text)
 	}
 }
 
-func TestIncompleteSummaryWarns(t *testing.T) {
-	s := Summary{Discarded: Discarded{Bytes: 100, Committed: 1, Unacknowledged: true, Incomplete: "not compared"}}
-	verdict, text := KeptDir{Summary: s, Known: true}.Verdict(), s.Text(WholeText)
-	if verdict != discard.SaveAndWarn || !strings.Contains(text, "POSSIBLY ACKNOWLEDGED") {
-		t.Errorf("earlier commits are unknown, but the verdict is %v and the text is:\n%s", verdict, text)
+func TestTextOfUnverifiedCommits(t *testing.T) {
+	s := Summary{Discarded: Discarded{Bytes: 100, Committed: 1, Unacknowledged: true, NoSignOfLoss: true}}
+	text := s.Text(WholeText)
+	if !strings.Contains(text, "NOT COMPARED") || strings.Contains(text, "NOT ACKNOWLEDGED") {
+		t.Errorf("earlier commits are unknown, but the text is:\n%s", text)
 	}
 	if !strings.Contains(text, "synchronous_commit") {
 		t.Errorf("the text omits that a session can commit without waiting:\n%s", text)
 	}
 }
 
-func TestKeptOnlyCopy(t *testing.T) {
-	for _, test := range []struct {
-		k    KeptDir
-		want bool
-	}{
-		{KeptDir{}, true},
-		{KeptDir{Known: true}, false},
-		{KeptDir{Known: true, Summary: Summary{Discarded: Discarded{Unfinished: 1}}}, false},
-		{KeptDir{Known: true, Summary: Summary{Discarded: Discarded{Committed: 1}}}, true},
-		{KeptDir{Known: true, Summary: Summary{Discarded: Discarded{Incomplete: "not read"}}}, true},
-		{KeptDir{Known: true, Summary: Summary{Transactions: []transaction{{Outcome: outcomePrepared}}}}, true},
+func TestParse(t *testing.T) {
+	const head = `{"time":"2026-01-01T00:00:00Z","from":"0/3000148","to":"0/3000148","timeline":1,"primary":"a",`
+	for text, want := range map[string]discard.Verdict{
+		``:                        discard.SaveAndWarn,
+		`{}`:                      discard.SaveAndWarn,
+		`{"verified":true}`:       discard.SaveAndWarn,
+		head + `"verified":true,`: discard.SaveAndWarn,
+
+		// As 0.4.0 wrote them. It called a directory empty without comparing the WAL.
+		head + `"bytes":0,"committed":0,"unfinished":0,"unacknowledged":false,"records":0,"transactions":null}`: discard.SaveAndNotify,
+		head + `"bytes":0,"committed":0,"incomplete":"not compared","unacknowledged":false}`:                    discard.SaveAndNotify,
+		head + `"bytes":9,"committed":0,"unacknowledged":true}`:                                                 discard.SaveAndNotify,
+		head + `"bytes":9,"committed":0,"incomplete":"not read","unacknowledged":false}`:                        discard.SaveAndWarn,
+		head + `"bytes":9,"committed":1,"unacknowledged":true}`:                                                 discard.Save,
+		head + `"bytes":9,"committed":1,"incomplete":"not compared","unacknowledged":true}`:                     discard.SaveAndNotify,
+		head + `"bytes":9,"committed":1,"unacknowledged":false,"canceled_waits":1}`:                             discard.SaveAndWarn,
+
+		head + `"verified":true,"no_sign_of_loss":true}`:                            discard.Delete,
+		head + `"verified":true,"bytes":9,"unfinished":1}`:                          discard.Delete,
+		head + `"verified":true,"bytes":9,"committed":1}`:                           discard.SaveAndWarn,
+		head + `"verified":true,"bytes":9,"incomplete":"not read"}`:                 discard.SaveAndWarn,
+		head + `"verified":true,"bytes":9,"transactions":[{"outcome":"prepared"}]}`: discard.SaveAndWarn,
+		head + `"verified":true,"bytes":9,"committed":1,"no_sign_of_loss":true}`:    discard.SaveAndNotify,
+		head + `"bytes":9,"incomplete":"not compared","no_sign_of_loss":true}`:      discard.SaveAndNotify,
 	} {
-		if got := test.k.OnlyCopy(); got != test.want {
-			t.Errorf("%+v: %v", test.k, got)
+		if got := Parse([]byte(text)).Evidence.Verdict(); got != want {
+			t.Errorf("%s: verdict %d, want %d", text, got, want)
 		}
 	}
 }

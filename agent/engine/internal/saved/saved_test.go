@@ -1,0 +1,208 @@
+//go:build linux
+
+package saved
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/test/need"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newStore returns a store whose summaries are a kind of evidence and the directory, and whose data is the file "row".
+func newStore(t *testing.T) Store {
+	dir := filepath.Join(t.TempDir(), "data")
+	check(t, errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(dir+"/row", nil, 0o600)))
+	return Store{
+		Place: copies.Place{Dir: dir, User: owner.User{UID: os.Getuid(), GID: os.Getgid()}},
+		Log:   slog.New(slog.DiscardHandler), Remove: os.RemoveAll, Warning: warning.SavedData,
+		Parse: func(text []byte) Summary {
+			kind, dir, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
+			return Summary{Directory: dir, Evidence: discard.Evidence{
+				NoUniqueCommits: kind == "spare", Unacknowledged: kind == "waiting", NoSignOfLoss: kind == "unproved",
+			}}
+		},
+	}
+}
+
+func describeAs(kind, dir string) Description {
+	return Description{Summary: []byte(kind + " " + dir), Readme: kind, Report: engine.Divergence{Commits: 1, SavedIn: dir}}
+}
+
+func addDir(t *testing.T, s Store, name, kind string) string {
+	dir := s.Dir + ".diverged-" + name
+	check(t, errors.Join(os.Mkdir(dir, 0o700), s.Summarize(dir, describeAs(kind, dir))))
+	return dir
+}
+
+// crash ends a call as the agent's death does: nothing after it runs.
+type crash struct{}
+
+// interruption crashes at one step of a call, and records what the agent would report afterwards.
+type interruption struct {
+	stepsLeft int
+	pending   engine.Divergence
+}
+
+func (i *interruption) step() {
+	if i.stepsLeft--; i.stepsLeft < 0 {
+		panic(crash{})
+	}
+}
+
+func (i *interruption) run(call func(engine.Peer)) (finished bool) {
+	defer func() {
+		if cause := recover(); cause != nil && cause != (crash{}) {
+			panic(cause)
+		}
+	}()
+	record := func(d engine.Divergence) {
+		i.step()
+		i.pending = d
+		i.step()
+	}
+	call(engine.Peer{OnSaving: record, OnDiverged: record})
+	return true
+}
+
+// checkNothingLost prunes, as the next rejoin would, and checks that the row is in place or saved, reported and named.
+func checkNothingLost(t *testing.T, s Store, to string, i *interruption, step int) {
+	t.Helper()
+	check(t, s.Prune())
+	if fsutil.Exists(s.Dir + "/row") {
+		return
+	}
+	dirs, err := s.List()
+	check(t, err)
+	warnings := s.Warnings(dirs)
+	if !fsutil.Exists(to+"/row") || i.pending.Commits == 0 || i.pending.SavedIn != to || len(warnings) != 1 ||
+		warnings[0].Severity != engine.SeverityCritical {
+		t.Errorf("after step %d: saved %+v, reported %+v, warned %+v", step, dirs, i.pending, warnings)
+	}
+}
+
+func TestInterruptedMove(t *testing.T) {
+	for step, finished := 0, false; !finished; step++ {
+		s, i := newStore(t), &interruption{stepsLeft: step}
+		to := s.AsideName()
+		check(t, s.Summarize(s.Dir, describeAs("spare", to))) // It is outdated, whatever name it has.
+		finished = i.run(func(peer engine.Peer) {
+			summarized, err := s.Move(peer, s.Dir, to, engine.Divergence{Commits: -1, SavedIn: to}, func() Description {
+				i.step()
+				return describeAs("lost", to)
+			})
+			if !summarized || err != nil || i.pending.Commits != 1 {
+				t.Errorf("summarized %v, reported %+v: %v", summarized, i.pending, err)
+			}
+		})
+		checkNothingLost(t, s, to, i, step)
+	}
+}
+
+func TestInterruptedExtract(t *testing.T) {
+	for step, finished := 0, false; !finished; step++ {
+		s, i := newStore(t), &interruption{stepsLeft: step}
+		var to string
+		rejoin := func(peer engine.Peer) {
+			to = s.AsideName()
+			check(t, s.Extract(peer, to, func(dir string) (Description, error) {
+				i.step()
+				check(t, os.Link(s.Dir+"/row", dir+"/row"))
+				i.step()
+				return describeAs("lost", to), nil
+			}))
+			check(t, os.Remove(s.Dir+"/row"))
+			Report(peer, describeAs("lost", to).Report)
+		}
+		finished = i.run(rejoin)
+		checkNothingLost(t, s, to, i, step)
+		if fsutil.Exists(to) {
+			continue
+		}
+		if i.stepsLeft = 100; !i.run(rejoin) || fsutil.Exists(s.Dir+savingSuffix) {
+			t.Errorf("after step %d: the next rejoin has not replaced the unfinished copy", step)
+		}
+		checkNothingLost(t, s, to, i, step)
+	}
+}
+
+func TestFailedExtractLeavesNothing(t *testing.T) {
+	s, full := newStore(t), errors.New("no space")
+	peer := engine.Peer{OnSaving: func(d engine.Divergence) { t.Errorf("drafted %+v", d) }}
+	err := s.Extract(peer, s.AsideName(), func(dir string) (Description, error) { return describeAs("lost", dir), full })
+	if left, _ := filepath.Glob(s.Dir + ".*"); !errors.Is(err, full) || len(left) > 0 {
+		t.Errorf("got %v, and %v are left", err, left)
+	}
+}
+
+func TestMoveReportsWithoutSummary(t *testing.T) {
+	s, i := newStore(t), &interruption{stepsLeft: 100}
+	to := s.AsideName()
+	check(t, os.MkdirAll(filepath.Join(s.Dir, SummaryFile+".draft", "in the way"), 0o700))
+	i.run(func(peer engine.Peer) {
+		summarized, err := s.Move(peer, s.Dir, to, engine.Divergence{}, func() Description { return describeAs("spare", to) })
+		if summarized || err != nil {
+			t.Errorf("summarized %v: %v", summarized, err)
+		}
+	})
+	checkNothingLost(t, s, to, i, 0)
+}
+
+func TestPruneAndWarn(t *testing.T) {
+	s := newStore(t)
+	s.Keep = 1
+	addDir(t, s, "0", "spare")
+	renamed, waiting, unproved := s.Dir+".diverged-1", addDir(t, s, "2", "waiting"), addDir(t, s, "3", "unproved")
+	check(t, os.Rename(addDir(t, s, "other", "spare"), renamed))
+	newest := addDir(t, s, "4", "spare")
+	check(t, s.Prune())
+	if kept, err := s.Kept(); !slices.Equal(kept, []string{renamed, waiting, unproved, newest}) {
+		t.Fatalf("kept %v: %v", kept, err)
+	}
+	for _, want := range []struct {
+		dir      string
+		severity engine.Severity
+	}{{renamed, engine.SeverityCritical}, {unproved, engine.SeverityNotice}} {
+		dirs, err := s.List()
+		check(t, err)
+		w := s.Warnings(dirs)[0]
+		if w.Severity != want.severity || !strings.Contains(w.Text, want.dir) || strings.Count(w.Text, s.Dir) != 1 {
+			t.Errorf("got %+v, want %+v", w, want)
+		}
+		check(t, os.RemoveAll(want.dir))
+	}
+	if dirs, err := s.List(); err != nil || len(s.Warnings(dirs)) > 0 {
+		t.Errorf("still warned of %+v: %v", dirs, err)
+	}
+}
+
+func TestPruneSparesMountedDisk(t *testing.T) {
+	need.Root(t, "mounts")
+	s := newStore(t)
+	disk := addDir(t, s, "0", "spare") + "/disk"
+	check(t, errors.Join(os.Mkdir(disk, 0o700), unix.Mount("tmpfs", disk, "tmpfs", 0, "size=1m")))
+	t.Cleanup(func() { check(t, unix.Unmount(disk, unix.MNT_DETACH)) })
+	if paths, err := s.Prunable(0); err != nil || len(paths) > 0 {
+		t.Errorf("would delete %v: %v", paths, err)
+	}
+}

@@ -1,0 +1,114 @@
+//go:build linux
+
+package saved
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+)
+
+// The files that describe a saved directory.
+const (
+	SummaryFile = "summary.json"
+	ReadmeFile  = "README.txt"
+)
+
+// Store manages the saved directories of one instance.
+type Store struct {
+	copies.Place
+	Keep int // how many expendable directories stay; rejoin.keep_diverged
+	Log  *slog.Logger
+
+	// Parse interprets the content of a SummaryFile. It returns the zero Summary if it cannot.
+	Parse func(text []byte) Summary
+	// Remove deletes a directory with its parts on other disks.
+	Remove func(dir string) error
+	// Warning names the directories that need an operator. Its variant is for commits that may have been acknowledged.
+	Warning *warning.Kind
+	// ReviewFile is the file in a directory that an operator should read first.
+	ReviewFile string
+}
+
+// Summary is what an engine's summary establishes. The zero value proves nothing.
+type Summary struct {
+	Directory string // for which it was written
+	Evidence  discard.Evidence
+	Text      string // what the directory holds, as a clause whose subject is the directory; may be empty
+}
+
+// Dir is a saved directory.
+type Dir struct {
+	Path    string
+	Verdict discard.Verdict
+	Text    string // as in Summary
+}
+
+// List returns the saved directories, oldest first.
+func (s Store) List() ([]Dir, error) {
+	paths, err := s.Kept()
+	dirs := make([]Dir, len(paths))
+	for i, path := range paths {
+		dirs[i] = s.read(path)
+	}
+	return dirs, err
+}
+
+func (s Store) read(path string) Dir {
+	var summary Summary
+	if text, err := os.ReadFile(filepath.Join(path, SummaryFile)); err == nil {
+		summary = s.Parse(text)
+	}
+	if filepath.Base(summary.Directory) != filepath.Base(path) { // It may have been in use under another name.
+		summary = Summary{}
+	}
+	return Dir{Path: path, Verdict: summary.Evidence.Verdict(), Text: summary.Text}
+}
+
+// Prunable returns the directories that are proved expendable, except for the newest keep.
+func (s Store) Prunable(keep int) ([]string, error) {
+	dirs, err := s.List()
+	if err != nil {
+		return nil, err
+	}
+	paths := slices.DeleteFunc(pathsWith(dirs, discard.Delete), mayHoldMount)
+	return paths[:max(0, len(paths)-max(0, keep))], nil
+}
+
+// Prune deletes the expendable directories beyond Keep.
+func (s Store) Prune() error {
+	paths, err := s.Prunable(s.Keep)
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
+		s.Log.Info("deleting a saved directory beyond rejoin.keep_diverged; the primary had all of its commits",
+			slog.String("dir", path))
+		if err := s.Remove(path); err != nil {
+			return fmt.Errorf("delete a saved directory: %w", err)
+		}
+	}
+	return nil
+}
+
+func pathsWith(dirs []Dir, verdict discard.Verdict) (paths []string) {
+	for _, d := range dirs {
+		if d.Verdict == verdict {
+			paths = append(paths, d.Path)
+		}
+	}
+	return paths
+}
+
+// mayHoldMount reports whether deleting dir could empty a mounted disk, of which its summary says nothing.
+func mayHoldMount(dir string) bool {
+	mounted, err := fsutil.MountPoints()
+	return err != nil || slices.ContainsFunc(mounted, func(mount string) bool { return fsutil.IsWithin(dir, mount) })
+}

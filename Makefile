@@ -129,7 +129,7 @@ macos:
 	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go vet -trimpath ./...
 
 alerts:
-	cd deploy/monitoring && promtool check rules alerts.yaml pairs.yaml && promtool test rules pairs_test.yaml
+	cd deploy/monitoring && promtool check rules alerts.yaml pairs.yaml && promtool test rules alerts_test.yaml pairs_test.yaml
 
 # The failure matrix. Each needs root and resumes from its file in bin/.
 

@@ -1,4 +1,5 @@
-# Prometheus alert rules for certificates, rejected callers, and node backups and disks. See pairs.yaml for pairs.
+# Prometheus alert rules for certificates, rejected callers, lost commits, and node backups and disks.
+# See pairs.yaml for the availability of pairs.
 groups:
   - name: witness-security
     rules:
@@ -65,6 +66,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting callers ({{ $labels.reason }})"
           do: "The log identifies most of them. Reason handshake: an expired or revoked certificate, or a port scanner. Reason stranger: a host requested a lease from an agent that is not its partner."
+  - name: witness-data
+    rules:
+      - alert: WitnessCommitsMayBeLost
+        # An agent reports this without a witness. The 5 minutes span a restart of its database, or a leader change.
+        expr: >-
+          max by (job, pair, host) (max_over_time(
+          witnessd_pair_host_warning_info{code=~"saved_data|diverged_data_kept", severity="critical"}[5m]))
+          or max by (job, instance, instance_name) (max_over_time(
+          witness_agent_warning_info{code=~"saved_data|diverged_data_kept", severity="critical"}[5m]))
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.host $labels.instance }} has saved commits that the primary lacks, and that clients may have seen succeed"
+          do: "witnessctl pair show names the directory. Review its commits and apply what is needed to the primary, then move or delete the directory."
   - name: witness-nodes
     rules:
       - alert: WitnessNodeBackupOverdue

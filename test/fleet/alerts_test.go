@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -10,6 +11,9 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
+
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // checkAlerts checks that every metric in the Prometheus rules exists, and that rules cover agents as well as
@@ -24,17 +28,7 @@ func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 		}
 	}
 	must(t, yaml.Unmarshal(raw, &file))
-	var shown strings.Builder
-	for _, address := range addresses {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
-		must(t, err)
-		answer, err := http.DefaultClient.Do(request)
-		must(t, err)
-		if _, err := io.Copy(&shown, answer.Body); err != nil {
-			t.Fatal(err)
-		}
-		_ = answer.Body.Close()
-	}
+	shown := scrapeMetrics(ctx, t, addresses...)
 	ours, rules := regexp.MustCompile(`witness[a-z_]+`), 0
 	for _, g := range file.Groups {
 		for _, r := range g.Rules {
@@ -47,7 +41,7 @@ func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 				t.Errorf("alert %s covers only nodes or only agents: %s", r.Alert, r.Expr)
 			}
 			for _, name := range names {
-				if !strings.Contains(shown.String(), "\n# TYPE "+name+" ") {
+				if !strings.Contains(shown, "\n# TYPE "+name+" ") {
 					t.Errorf("alert %s: no program has metric %s", r.Alert, name)
 				}
 			}
@@ -57,4 +51,38 @@ func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 	if rules < 5 {
 		t.Errorf("%d rules found", rules)
 	}
+}
+
+// raiseWarning gives a new pair a warning, because some metrics exist only then. It returns the addresses to scrape.
+func (f *Fleet) raiseWarning(ctx context.Context, t *testing.T) []string {
+	t.Helper()
+	p, err := f.AddPair(ctx, "warned", Setup{})
+	must(t, err)
+	files, err := f.Files(identity.Host, p.Hosts[0].Name)
+	must(t, err)
+	must(t, os.WriteFile(files.Key, []byte("damaged"), 0o600))
+	addresses := []string{p.Hosts[0].HTTP}
+	for _, n := range f.Nodes {
+		addresses = append(addresses, n.HTTP)
+	}
+	if !poll.True(ctx, waitTimeout, func() bool {
+		return strings.Contains(scrapeMetrics(ctx, t, addresses[1:]...), `code="host_certificate"`)
+	}) {
+		t.Fatal("no node shows the warning")
+	}
+	return addresses
+}
+
+func scrapeMetrics(ctx context.Context, t *testing.T, addresses ...string) string {
+	t.Helper()
+	var shown strings.Builder
+	for _, address := range addresses {
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
+		must(t, err)
+		answer, err := http.DefaultClient.Do(request)
+		must(t, err)
+		_, err = io.Copy(&shown, answer.Body)
+		must(t, errors.Join(err, answer.Body.Close()))
+	}
+	return shown.String()
 }

@@ -99,7 +99,7 @@ func TestEnroll(t *testing.T) {
 		t.Errorf("tokens: %v: %s", err, out)
 	}
 	f.checkRenewal(ctx, t, h, config, tls)
-	checkAlerts(ctx, t, f.Nodes[0].HTTP, h.HTTP)
+	checkAlerts(ctx, t, append(f.raiseWarning(ctx, t), h.HTTP)...)
 }
 
 // checkRenewal starts the agent with a certificate that is past two thirds of its lifetime.

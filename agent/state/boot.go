@@ -58,11 +58,3 @@ func (m Store) hasFileOfThisBoot(name string) bool {
 	}
 	return false
 }
-
-// saveBootName makes the result of nameBoot final, because its evidence depends on the wall clock and on files that
-// come and go. After a failure the next agent process weighs the evidence again.
-func (m Store) saveBootName() {
-	if _, err := os.Stat(m.bootNamePath()); err != nil && m.current != "" {
-		_ = safefile.Replace(m.bootNamePath(), []byte(m.current+" "+m.boot), false)
-	}
-}

@@ -5,6 +5,7 @@ package state
 import (
 	"crypto/rand"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
@@ -33,3 +34,11 @@ func (m Store) RenewIncarnation() error {
 }
 
 func (m Store) saltPath() string { return filepath.Join(m.runDir, "incarnation-salt") }
+
+// saveBootName makes the result of nameBoot final, because its evidence depends on the wall clock and on files that
+// come and go. After a failure the next agent process weighs the evidence again.
+func (m Store) saveBootName() {
+	if _, err := os.Stat(m.bootNamePath()); err != nil && m.current != "" {
+		_ = safefile.Replace(m.bootNamePath(), []byte(m.current+" "+m.boot), false)
+	}
+}

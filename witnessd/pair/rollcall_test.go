@@ -82,6 +82,13 @@ func TestExplainNamesEachWait(t *testing.T) {
 			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Engine.Primary = false, false, false })
 			l.sendReport("b", brokeGlass)
 		}, []string{"of a is restarting"}},
+		"break glass, long report interval": {formedLeader, func(l *leader) {
+			l.after(time.Minute)
+			l.sendReport("b", func(r *pair.Report) { r.Interval = 10 * time.Second })
+			l.sendReport("a", func(r *pair.Report) { r.Serving, r.Sole, r.Interval = false, true, 10*time.Second })
+			l.after(2 * time.Second)
+			l.sendReport("b", brokeGlass)
+		}, []string{"a has been asked for a new report"}},
 		"break glass, primary off": {formedLeader, func(l *leader) {
 			l.after(time.Minute)
 			l.sendReport("b", brokeGlass)

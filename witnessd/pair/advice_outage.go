@@ -220,7 +220,7 @@ func (a *adviser) rankCopies() Ranking {
 // addBestPromotion adds the forced promotion of the best standby that the pair would accept, if there is one.
 func (a *adviser) addBestPromotion(code advice.Code) {
 	for _, c := range a.rankCopies() {
-		if c.Promotable && a.addPromotion(code, c.Host) {
+		if c.Host != a.r.Primary && a.addPromotion(code, c.Host) {
 			return
 		}
 	}
@@ -229,20 +229,28 @@ func (a *adviser) addBestPromotion(code advice.Code) {
 // addPromotion adds the forced promotion of any host, and reports whether the pair would accept it. The request accepts
 // a loss, so the step is never lossless: the copies can change before it is sent.
 func (a *adviser) addPromotion(code advice.Code, h HostID) bool {
-	plan, bad := PlanForcedPromotion(*a.r, *a.w, h, a.now)
-	if bad != nil {
-		return false
+	r := a.r
+	if h != r.Primary && !a.rankCopies().Find(h).Promotable {
+		return false // the procedure would start, and then fail
+	}
+	var off []HostID
+	mayStillServe := !a.isReporting(r.Primary) && !a.w.epochReleased(*r)
+	if mayStillServe && (r.IsReplica(h) || r.Right == RightSole) { // otherwise its leases expire
+		off = append(off, r.Primary)
+	}
+	if r.IsReplica(h) && !a.isReporting(r.Mirror) {
+		off = append(off, r.Mirror)
 	}
 	step := advice.Step{Code: code, Host: string(h)}
-	for _, off := range plan.Unreachable {
-		step.HostsOff = append(step.HostsOff, string(off))
+	for _, name := range off {
+		step.HostsOff = append(step.HostsOff, string(name))
 	}
-	if h != a.r.Mirror {
-		return a.addRequest(step, PromoteReplicaRequest{Target: h, AcceptLoss: true, HostsOff: plan.Unreachable})
+	if h != r.Mirror {
+		return a.addRequest(step, PromoteReplicaRequest{Target: h, AcceptLoss: true, HostsOff: off})
 	}
 	req := ForcedFailoverRequest{Target: h, AcceptLoss: true}
-	if len(plan.Unreachable) > 0 {
-		req.HostOff = a.r.Primary
+	if len(off) > 0 {
+		req.HostOff = r.Primary
 	}
 	return a.addRequest(step, req)
 }

@@ -218,3 +218,12 @@ func TestAdviceForRecordBehindHosts(t *testing.T) {
 	l.sendReport("c", func(r *pair.Report) { r.Epoch, r.EpochPrimary = 5, "c" })
 	l.wantAdvice(noFacts, "add_host c")
 }
+
+// Listings ask for the advice of thousands of pairs, most of them healthy.
+func TestAdviceForHealthyPairIsCheap(t *testing.T) {
+	l := armedLeader(t)
+	advise := testing.AllocsPerRun(10, func() { pair.Advise(l.r, l.w, l.now, noFacts) })
+	if condition := testing.AllocsPerRun(10, func() { pair.ConditionOf(l.r, l.w, l.now, nil) }); advise > condition {
+		t.Errorf("the advice takes %v allocations, and the condition only %v", advise, condition)
+	}
+}

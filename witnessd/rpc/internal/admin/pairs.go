@@ -424,14 +424,20 @@ func (s *Service) AdoptPair(
 	return &witnessv1.AdoptPairResponse{Pair: m}, nil
 }
 
-// pairMessage converts the leader's view of a pair and adds its labels, drains and advice.
+// pairMessage is pairState with the advice for an operator.
 func (s *Service) pairMessage(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
+	m := s.pairState(l, asOf)
+	m.Advice = convert.FromAdvice(l, m)
+	return m
+}
+
+// pairState converts the leader's view of a pair and adds its labels and drains.
+func (s *Service) pairState(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	if l.Nodes == nil {
 		l.Nodes = s.Nodes()
 	}
 	m := convert.FromLive(l, asOf)
 	m.Labels, m.Drained = s.Ledger.Labels(l.Record.ID), s.hostDrains(l.Record)
-	m.Advice = convert.FromAdvice(l, m)
 	return m
 }
 

@@ -54,7 +54,7 @@ func (s *Service) TakeSamples(ctx context.Context) error {
 	defer done()
 	round, asOf := &witnessv1.SampleRound{At: timestamppb.New(now.Start())}, s.asOf(false)
 	for i := range all {
-		round.Pairs = append(round.Pairs, samples.Measure(s.pairMessage(all[i], asOf)))
+		round.Pairs = append(round.Pairs, samples.Measure(s.pairState(all[i], asOf)))
 	}
 	s.samples.Add(round)
 	return nil

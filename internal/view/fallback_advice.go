@@ -46,7 +46,7 @@ func (d *derivedAdvice) advisePair() {
 	case p.GetFailoverBlocked().GetReason() == "AGENT_AHEAD_OF_RECORD":
 		d.add(advice.Fix, advice.CheckWitness, "")
 	case len(findKeepers(p)) > 0:
-		d.add(advice.Request, advice.ConsiderPromotion, findKeepers(p)[0])
+		d.add(advice.Fix, advice.CheckCopies, findKeepers(p)[0])
 	case p.GetProcedure().GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM:
 		d.add(advice.Request, advice.ContinueUpgrade, "")
 		d.add(advice.Request, advice.RollBackUpgrade, "")

@@ -75,8 +75,8 @@ func olderCause(p *witnessv1.Pair) string {
 func Options(p *witnessv1.Pair) (options []Option) {
 	steps := adviceOf(p)
 	offersChoice := func(s *witnessv1.AdviceStep) bool {
-		code := advice.Code(s.GetCode())
-		return code == advice.BringBackDisks || code == advice.RecloneKeeper || code == advice.FixReclone
+		codes := []advice.Code{advice.BringBackDisks, advice.RecloneKeeper, advice.FixReclone, advice.CheckCopies}
+		return slices.Contains(codes, advice.Code(s.GetCode()))
 	}
 	if !slices.ContainsFunc(steps, offersChoice) {
 		return nil

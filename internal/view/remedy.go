@@ -183,6 +183,9 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 			Text: "if this lasts, do what the failed checks say; see " + recoveryGuide}
 	case advice.CheckDisk:
 		return NextStep{Text: "check the data disk of " + host + ", which shows no database: it may have the commits"}
+	case advice.CheckCopies:
+		return NextStep{Text: "keeping either " + p.GetPrimary() + " or " + host + " gives up commits; read " +
+			"docs/operations.md, Both hosts have commits of their own"}
 	case advice.FixConnection:
 		return doctor(fmt.Sprintf("repair the connection from %s to the witness, and force nothing: %s still reaches it",
 			host, other))

@@ -72,7 +72,12 @@ func TestWordingOfSteps(t *testing.T) {
 }
 
 func TestEarlierNodesGetNoAdviceThatLosesCommits(t *testing.T) {
-	for _, p := range pairsInTrouble() {
+	diverged := nodetest.Pair("diverged", nodetest.Exposed)
+	diverged.Hosts[1].Report.KeepsCommits = true
+	if remedy := view.FailoverRemedy(diverged); !strings.HasPrefix(remedy, "keeping either") {
+		t.Errorf("neither copy may be recommended: %s", remedy)
+	}
+	for _, p := range append(pairsInTrouble(), diverged) {
 		p.Advice = nil
 		remedy := view.Diagnose(p, nil).Remedy()
 		if regexp.MustCompile(`MAY LOSE|--force|pair adopt|pair reclone`).MatchString(remedy) {

@@ -25,6 +25,21 @@ func (w *world) advise() []pair.Advice {
 	return pair.Advise(w.record, w.leader.watch, w.witnessNow(), facts)
 }
 
+// checkAdvice applies at any moment, also amid faults: a pair that is not known to accept writes has a step, and no
+// request that may lose writes comes first, unless each choice does.
+func (w *world) checkAdvice() {
+	if w.leader == nil || w.leader.frozen || w.record.Stage != pair.StageReady {
+		return
+	}
+	steps := w.advise()
+	switch serves := w.leader.watch.Host(&w.record, w.record.Primary, w.witnessNow()).Serves(); {
+	case !serves && (len(steps) == 0 || steps[0].Routine):
+		w.violate("advice: an outage has no step: %s", w.summary())
+	case len(steps) > 0 && steps[0].Request != nil && !steps[0].Lossless && steps[0].Code != advice.RecloneKeeper:
+		w.violate("advice: the first step may lose writes: %+v", steps[0].Step)
+	}
+}
+
 // followAdvice takes the first step that is possible, or every routine one.
 func (s *schedule) followAdvice(w *world) {
 	if w.leader == nil || w.leader.frozen {

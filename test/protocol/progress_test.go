@@ -29,6 +29,7 @@ const yieldSeconds = 10
 
 // watchPriority checks each second that whatever restores service or protection does not wait for planned work.
 func (w *world) watchPriority(before string, seconds int) {
+	w.checkAdvice()
 	blocked := w.blockedRepair()
 	if seconds++; blocked == "" || blocked != before {
 		seconds = 0

@@ -2,6 +2,7 @@ package hook
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os/exec"
 	"strconv"
@@ -16,6 +17,8 @@ const (
 	grace = 2 * time.Second
 	// closeGrace replaces grace while the agent shuts down, because its unit is waiting.
 	closeGrace = time.Second
+	// retryGrace replaces grace for a superseded retry, because the hooks of the next event are waiting.
+	retryGrace = 100 * time.Millisecond
 	// pipeWait is how long output is still read from a command's leftover child processes.
 	pipeWait = 500 * time.Millisecond
 )
@@ -62,7 +65,7 @@ func buildEnv(e Event, sequence uint64, inherited func(string) (string, bool)) [
 }
 
 // run runs one command to completion.
-func (r *Runner) run(h Hook, env []string) Result {
+func (r *Runner) run(ctx context.Context, h Hook, env []string) Result {
 	var output tail
 	cmd := newCommand(h.Command)
 	cmd.Env, cmd.Dir = env, "/"
@@ -71,7 +74,7 @@ func (r *Runner) run(h Hook, env []string) Result {
 	if err := cmd.Start(); err != nil {
 		return Result{Detail: "not started: " + err.Error()}
 	}
-	cut, err := r.waitOrKill(cmd, h.effectiveTimeout())
+	cut, err := r.waitOrKill(ctx, cmd, h.effectiveTimeout())
 	left := errors.Is(err, exec.ErrWaitDelay)
 	if left {
 		err = nil // it succeeded, but a child process keeps its output open

@@ -1,6 +1,7 @@
 package hook
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -32,7 +33,7 @@ func setCloseOnExec() {
 }
 
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
-func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
+func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	pid := cmd.Process.Pid
 	resetPriority(pid)
 	over := make(chan struct{})
@@ -46,8 +47,11 @@ func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err
 		return "", cmd.Wait()
 	case <-r.after(limit):
 		cut = fmt.Sprintf("timed out after %v", limit)
-	case <-r.closing.Done():
-		cut, wait = "terminated because the agent is stopping", closeGrace
+	case <-ctx.Done():
+		cut, wait = context.Cause(ctx).Error(), closeGrace
+		if errors.Is(context.Cause(ctx), errSuperseded) {
+			wait = retryGrace
+		}
 	}
 	// The leader is not reaped yet, so its process group ID cannot be reused and the signals reach only the hook.
 	_ = syscall.Kill(-pid, syscall.SIGTERM)

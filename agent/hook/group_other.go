@@ -3,6 +3,7 @@
 package hook
 
 import (
+	"context"
 	"fmt"
 	"os/exec"
 	"time"
@@ -17,7 +18,7 @@ func newCommand(words []string) *exec.Cmd {
 func setCloseOnExec() {}
 
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
-func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
+func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	select {
@@ -25,8 +26,8 @@ func (r *Runner) waitOrKill(cmd *exec.Cmd, limit time.Duration) (cut string, err
 		return "", err
 	case <-r.after(limit):
 		cut = fmt.Sprintf("timed out after %v", limit)
-	case <-r.closing.Done():
-		cut = "terminated because the agent is stopping"
+	case <-ctx.Done():
+		cut = context.Cause(ctx).Error()
 	}
 	_ = cmd.Process.Kill()
 	select {

@@ -3,6 +3,7 @@ package hook
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,6 +12,9 @@ import (
 
 	"github.com/witnessd/witnessd/internal/clock"
 )
+
+// errStopping is the cause with which Close cancels the commands.
+var errStopping = errors.New("terminated because the agent is stopping")
 
 // Hook is one command and when it runs.
 type Hook struct {
@@ -87,14 +91,18 @@ type queue struct {
 	running uint64   // sequence of the running command; 0: none
 	pair    string   // pair ID of the newest event
 	kept    []Result // not confirmed, oldest first
+
+	progress *progress // nil until a Primary event is run or retried
 }
 
 // job is an event with the commands that it runs, and the sequence of the first of them.
 type job struct {
+	ctx      context.Context // its cancellation terminates the commands
 	event    Event
 	hooks    []Hook
 	sequence uint64
 	ended    chan struct{} // nil without a waiter
+	progress *progress     // nil unless the event is Primary
 }
 
 func (j job) signalDone() {
@@ -110,7 +118,8 @@ func New(ctx context.Context, options Options) *Runner {
 		r.options.Logger = slog.New(slog.DiscardHandler)
 	}
 	setCloseOnExec()
-	r.closing, r.close = context.WithCancel(context.WithoutCancel(ctx))
+	closing, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	r.closing, r.close = closing, func() { cancel(errStopping) }
 	return r
 }
 
@@ -133,39 +142,38 @@ func (r *Runner) Await(ctx context.Context, event Event) {
 // submitEvent queues the matching hooks and reports whether there are any. ended, if not nil, is closed after the
 // last one.
 func (r *Runner) submitEvent(event Event, ended chan struct{}) bool {
-	var hooks []Hook
-	for _, h := range r.options.Hooks {
-		if h.matchesEvent(event) {
-			hooks = append(hooks, h)
-		}
+	next := job{ctx: r.closing, event: event, hooks: r.matchHooks(event), ended: ended}
+	var dropped job
+	r.mu.Lock()
+	q := r.queueLocked(event.Instance, event.PairID)
+	if q.progress != nil {
+		q.progress.cancel() // a retry must not delay this event's hooks, nor undo them
 	}
-	if len(hooks) == 0 {
-		return false
+	if event.Name == Primary {
+		q.progress = newProgress(next.hooks)
+		next.progress = q.progress
 	}
-	if dropped, gone := r.enqueue(job{event: event, hooks: hooks, ended: ended}); gone {
+	queued := len(next.hooks) > 0 && !r.closed
+	if queued {
+		dropped = r.enqueueLocked(q, next)
+	}
+	r.mu.Unlock()
+	for k, h := range dropped.hooks {
 		detail := fmt.Sprintf("not run: %d later events are already queued", queueLimit)
-		for k, h := range dropped.hooks {
-			r.finishCommand(dropped.event, h, Result{Sequence: dropped.sequence + uint64(k), Detail: detail})
-		}
-		dropped.signalDone()
+		r.finishCommand(dropped, h, Result{Sequence: dropped.sequence + uint64(k), Detail: detail})
 	}
-	return true
+	dropped.signalDone()
+	return queued
 }
 
-// enqueue queues an event and returns the one dropped to make room, if any.
-func (r *Runner) enqueue(next job) (dropped job, gone bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
-		return job{}, false
-	}
-	q := r.queueLocked(next.event.Instance, next.event.PairID)
+// enqueueLocked queues a job. It returns the one dropped to make room, or else the zero job.
+func (r *Runner) enqueueLocked(q *queue, next job) (dropped job) {
 	next.sequence = r.sequence + 1
 	q.waiting = append(q.waiting, next)
 	r.sequence += uint64(len(next.hooks))
 	if len(q.waiting) > queueLimit {
 		// Drop the oldest event: later ones supersede it.
-		dropped, gone = q.waiting[0], true
+		dropped = q.waiting[0]
 		q.waiting = slices.Delete(q.waiting, 0, 1)
 		r.dropped++
 	}
@@ -173,7 +181,16 @@ func (r *Runner) enqueue(next job) (dropped job, gone bool) {
 		q.busy = true
 		r.running.Go(func() { r.drainQueue(q) })
 	}
-	return dropped, gone
+	return dropped
+}
+
+func (r *Runner) matchHooks(event Event) (hooks []Hook) {
+	for _, h := range r.options.Hooks {
+		if h.matchesEvent(event) {
+			hooks = append(hooks, h)
+		}
+	}
+	return hooks
 }
 
 func (h Hook) matchesEvent(e Event) bool {
@@ -201,16 +218,16 @@ func (r *Runner) drainQueue(q *queue) {
 		q.waiting = slices.Delete(q.waiting, 0, 1)
 		r.mu.Unlock()
 		for k, h := range j.hooks {
-			if r.closing.Err() != nil {
+			if j.ctx.Err() != nil {
 				break
 			}
 			sequence := j.sequence + uint64(k)
 			r.setRunning(q, sequence)
 			began := clock.Now()
-			result := r.run(h, buildEnv(j.event, sequence, r.options.Environ))
+			result := r.run(j.ctx, h, buildEnv(j.event, sequence, r.options.Environ))
 			result.Sequence, result.Took = sequence, clock.Since(began)
 			r.setRunning(q, 0)
-			r.finishCommand(j.event, h, result)
+			r.finishCommand(j, h, result)
 		}
 		j.signalDone()
 	}
@@ -223,7 +240,8 @@ func (r *Runner) setRunning(q *queue, sequence uint64) {
 }
 
 // finishCommand completes, stores and reports a result.
-func (r *Runner) finishCommand(event Event, h Hook, result Result) {
+func (r *Runner) finishCommand(j job, h Hook, result Result) {
+	event := j.event
 	result.Event, result.Epoch, result.Instance = event.Name, event.Epoch, event.Instance
 	result.PairID, result.Command = event.PairID, h.Command[0]
 	log := r.options.Logger.With("instance", result.Instance, "event", string(result.Event), "epoch", result.Epoch,
@@ -233,7 +251,12 @@ func (r *Runner) finishCommand(event Event, h Hook, result Result) {
 	} else {
 		log.ErrorContext(r.closing, "hook failed", "detail", result.Detail)
 	}
-	r.storeResult(result)
+	r.mu.Lock()
+	isNews := j.progress == nil || j.progress.recordResult(result, j.ctx.Err() != nil)
+	r.mu.Unlock()
+	if isNews {
+		r.storeResult(result)
+	}
 	if r.options.OnDone != nil {
 		r.options.OnDone(result)
 	}

@@ -207,9 +207,15 @@ func scrapeReplicaMetrics(t *testing.T) (healthy string) {
 				`witnessd_pair_commits_wait{pair="sales"}`:                 1 - good,
 			})
 		}
+		w.c.updateReport(func(r *witnessv1.PairReport) {
+			r.Risks = &witnessv1.Risks{Warnings: []*witnessv1.Warning{{Code: "fence_fallback"}}}
+		})
+		time.Sleep(time.Second)
 		healthy = w.scrapeMetrics(t, w.waitLeader())
 		expectHealth(healthy, 1)
 		expectSeries(t, healthy, map[string]float64{
+			`witnessd_pair_replica_warning_info{code="fence_fallback",host="c",pair="sales",severity="warning"}`: 1,
+
 			`witnessd_pair_replica_lag_seconds{host="c",pair="sales"}`: 2,
 			`witnessd_pair_replica_lag_bytes{host="c",pair="sales"}`:   1000,
 		})

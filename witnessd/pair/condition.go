@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -10,7 +11,7 @@ type ServiceState int
 
 // The states of service.
 const (
-	ServiceUnknown     ServiceState = iota + 1 // not formed, or the primary has yet to report in this term or epoch
+	ServiceUnknown     ServiceState = iota + 1 // not formed, or the primary's agent has yet to report on its database
 	ServiceServing                             // the primary accepts writes and commits them
 	ServiceCommitsWait                         // the pair is strict and has no mirror
 	ServiceDown                                // the primary reports that it accepts no writes
@@ -119,7 +120,7 @@ func (w *Watch) classifyService(r *Record, now Instant) (ServiceState, HostID) {
 		return ServiceCommitsWait, ""
 	case p.Serves():
 		return ServiceServing, ""
-	case r.Stage != StageReady, p.Contact == Awaited, p.Current().Serving:
+	case r.Stage != StageReady, p.Contact == Awaited, p.Current().Serving, p.Current().Starting:
 		return ServiceUnknown, ""
 	case w.servesInLaterEpoch(r, now):
 		return ServiceUnknown, ""
@@ -145,8 +146,8 @@ func (w *Watch) findSecondWriter(r *Record, now Instant) HostID {
 	}
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
-		if h := s.Report.Host; s.Report.Serving && h != r.Primary && w.Fresh(*r, h, now) &&
-			s.At > w.epochSince.Add(pollInterval(&r.Policy)) {
+		h, describesThisEpoch := s.Report.Host, s.At > w.epochSince.Add(pollInterval(&r.Policy))
+		if h != r.Primary && describesThisEpoch && w.Host(r, h, now).Current().Serving {
 			return h
 		}
 	}
@@ -162,7 +163,7 @@ func (c *Condition) classifyProtection(r Record, w Watch, now Instant) (Protecti
 	case c.NextFault.Fate != FateMoves:
 		return ProtectionUnknown, c.NextFault.Reason, c.NextFault.Detail
 	}
-	if text := failedCheck(r, w, now, func(e Engine) string { return e.Critical }); text != "" {
+	if text := failedCheck(r, w, now, func(e Engine) string { return cmp.Or(e.Critical, e.Risk) }); text != "" {
 		return ProtectionAtRisk, ReasonCriticalWarning, text
 	}
 	for _, x := range r.Replicas.All() {

@@ -62,6 +62,32 @@ func TestDetachedMirrorIsNotReady(t *testing.T) {
 	}
 }
 
+func TestStartingAgentIsNotDown(t *testing.T) {
+	for starting, want := range map[bool]pair.ServiceState{true: pair.ServiceUnknown, false: pair.ServiceDown} {
+		l := armedLeader(t)
+		l.sendReports("a", "b")
+		l.sendReport("a", func(r *pair.Report) { r.Serving, r.Starting, r.Engine = false, starting, pair.Engine{Stopped: true} })
+		if c := pair.ConditionOf(l.r, l.w, l.now, nil); c.Service != want || c.Protection != pair.ProtectionUnknown {
+			t.Errorf("starting %t: got %+v, want service %v and unknown protection", starting, c, want)
+		}
+	}
+}
+
+func TestRiskChangesOnlyTheCondition(t *testing.T) {
+	for _, host := range []pair.HostID{"a", "b"} {
+		l := armedLeader(t)
+		l.sendReports("a", "b")
+		l.sendReport(host, func(r *pair.Report) { r.Engine.Risk = "no fence" })
+		c := pair.ConditionOf(l.r, l.w, l.now, nil)
+		if c.Protection != pair.ProtectionAtRisk || c.Detail != string(host)+": no fence" || c.Blocked != nil {
+			t.Errorf("%s: got %+v, want a pair that is at risk, and would fail over", host, c)
+		}
+		if bad := cmp.Or(pair.SwitchoverVerdict(l.r, l.w, l.now).Refusal(), pair.CheckNoWarnings(l.r, l.w, l.now)); bad != nil {
+			t.Errorf("%s: a planned operation is refused: %v", host, bad)
+		}
+	}
+}
+
 func TestSiteReadinessDoubtsUnplacedNodes(t *testing.T) {
 	for place, want := range map[pair.Place]bool{"site=e": true, "site=n": false, "": false} {
 		l, nodes := armedLeader(t), votersOn("x y z")

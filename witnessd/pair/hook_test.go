@@ -209,7 +209,7 @@ func TestFenceVerdict(t *testing.T) {
 		{"kernel", false, "", true, "a fences at level kernel"},
 		{"gate", false, "no nf_tables here", true, "a fences at level gate; why not stronger: no nf_tables here"},
 		{"watchdog", true, "", true, "a fences at level watchdog, with a watchdog"},
-		{"engine", true, "", true, "a fences at level engine, with a watchdog"},
+		{"engine", true, "", false, "a fences at level engine, with a watchdog: only its agent can stop writes there"},
 		{"engine", false, "not root", false,
 			"a fences at level engine: only its agent can stop writes there; why not stronger: not root"},
 		{"", false, "", false, "a fences at level none: only its agent can stop writes there"},

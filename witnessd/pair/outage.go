@@ -99,35 +99,44 @@ func outageCause(r Record, w Watch, e *ReportReceived, restarted bool) string {
 	stopped := !e.Report.Serving
 	mirror := w.Host(&r, r.Mirror, e.Receipt)
 	promised := mirror.Current().Promise > 0 || mirror.Contact == Awaited
+	leasesExpired := r.Right == RightLeased && e.Receipt >= w.LeaseUntil && !promised
 	switch {
-	case stopped && r.Right == RightLeased && e.Receipt >= w.LeaseUntil && !promised:
+	case stopped && leasesExpired:
 		return "its lease ran out, and it was fenced"
 	case e.Report.Released == r.Epoch:
 		return "its database stopped, and it stepped down"
 	case restarted:
 		return "its database was restarted"
+	case e.Report.Starting:
+		return "" // however long its first check takes, the database may be accepting writes
 	case stopped && w.outage.more && !agentMayBeStarting(r, w, e):
 		return "it had stopped before it first reported to this leader"
-	case w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Lease:
+	case w.isKnownDown(r, e.Receipt):
 		return causeUnexplained
 	}
 	return ""
 }
 
-// agentMayBeStarting reports whether a primary that this leader has never seen serving may merely have a
-// restarted agent that has not checked its running database yet. An agent that has had a response from an earlier
-// leader is not new.
+// isKnownDown reports whether the primary has not been reported as serving for a lease, and its agent has checked.
+func (w *Watch) isKnownDown(r Record, now Instant) bool {
+	return w.idle && now.Sub(w.idleSince) >= r.Policy.Lease && !w.lastKnown(r, r.Primary).Report.Starting
+}
+
+// agentMayBeStarting stands in for Report.Starting, which agents of earlier releases do not send. It is for a primary
+// that this leader has never seen serving. An agent that has had a response from an earlier leader is not new.
 func agentMayBeStarting(r Record, w Watch, e *ReportReceived) bool {
 	knewEarlierLeader := e.Report.TermHeard != 0 && e.Report.TermHeard != w.Term
-	noDatabase := e.Report.Engine.Run == "" && (w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat ||
-		w.Fresh(r, r.Mirror, e.Receipt) && !w.lastKnown(r, r.Mirror).Report.Engine.Following)
+	hadTimeToCheck := w.idle && e.Receipt.Sub(w.idleSince) >= r.Policy.Heartbeat
+	mirrorDisconnected := w.Fresh(r, r.Mirror, e.Receipt) && !w.lastKnown(r, r.Mirror).Report.Engine.Following
+	noDatabase := e.Report.Engine.Run == "" && (hadTimeToCheck || mirrorDisconnected)
 	return !knewEarlierLeader && !noDatabase
 }
 
 // closingNote returns the note to record once the primary serves again, or the zero Note.
 func (o *outageWatch) closingNote(r Record, now Instant) Note {
-	promoting := r.Procedure != nil && r.Procedure.Step == StepPromote || r.Cost != nil && !r.Cost.Served
-	if o.cause == "" || o.expected || promoting {
+	promoting := r.Procedure != nil && r.Procedure.Step == StepPromote
+	awaitsFirstService := r.Cost != nil && !r.Cost.Served
+	if o.cause == "" || o.expected || promoting || awaitsFirstService {
 		return o.ended
 	}
 	t := &Toll{Outage: now.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
@@ -175,7 +184,7 @@ func outageDue(r Record, w Watch, now Instant) (Watch, Note) {
 	p, m := &w.lastKnown(r, r.Primary).Report, &w.lastKnown(r, r.Mirror).Report
 	var why string
 	switch hasReport := w.Fresh(r, r.Primary, now); {
-	case hasReport && !p.Serving && w.idle && now.Sub(w.idleSince) >= r.Policy.Lease:
+	case hasReport && !p.Serving && w.isKnownDown(r, now):
 		why = "does not accept writes: " + cmp.Or(p.Complaint, p.Engine.NotPromotable, "its agent gives no reason")
 	case !hasReport && w.Fresh(r, r.Mirror, now) && !m.HearsPartner && !m.Engine.Following:
 		why = fmt.Sprintf("is unreachable from the witness and from %s", r.Mirror)

@@ -44,6 +44,19 @@ func TestOutages(t *testing.T) {
 			l.reportRun("", false)
 			l.reportRun("1", true)
 		}, 0, ""},
+		{"agent restart with a slow first check", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
+			l.startTerm()
+			reportFrom("b")
+			for range 24 {
+				l.sendReport("a", func(r *pair.Report) { r.Serving, r.Starting = false, true })
+				l.requestLease("a")
+				l.advanceTime(500*ms, reportFrom)
+			}
+			l.reportRun("1", true)
+			if down := l.factsOf(pair.FactPrimaryDown); len(down) > 0 {
+				l.t.Errorf("events: %q", down)
+			}
+		}, 0, ""},
 		{"reboot within the lease", armedLeader, func(l *leader, reportFrom func(pair.HostID)) {
 			l.advanceTime(2*time.Second, reportFrom)
 			l.reportRun("", false)

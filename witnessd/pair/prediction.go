@@ -54,7 +54,8 @@ func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 	}
 	// The primary can notice a dead mirror before that host's report is overdue.
 	primary := w.Host(&r, r.Primary, now)
-	if p.Fate == FateMoves && p.To == "" && primary.Serves() && primary.Current().Engine.MirrorDetached {
+	mirrorTakesOver := p.Fate == FateMoves && p.To == ""
+	if mirrorTakesOver && primary.Serves() && primary.Current().Engine.MirrorDetached {
 		return unknownFate(ReasonNotFollowing, fmt.Sprintf("%s does not see %s replicating", r.Primary, r.Mirror))
 	}
 	return p
@@ -86,6 +87,9 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 			fmt.Sprintf("%s has not reported since the drill was stopped, so its plug may still be pulled", r.Primary))
 	case !p.Heard, now > p.freshUntil(&r.Policy).Add(-r.Policy.Lease/3): // its report is overdue, so it may be gone
 		return unknownFate(ReasonPrimarySilent, w.reportAgeText(r, r.Primary, now))
+	case p.Report.Starting && !p.Report.Serving:
+		return unknownFate(ReasonGrace, fmt.Sprintf("the agent of %s has just started, and is checking its database",
+			r.Primary))
 	case !w.Host(&r, r.Primary, now).Serves():
 		return unknownFate(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
 			r.Primary)))
@@ -140,9 +144,10 @@ func unknownFate(reason Reason, detail string) Prediction {
 // leasesExpired reports whether the primary is unreachable and both its leases have expired, so that it cannot be
 // serving.
 func (w *Watch) leasesExpired(r Record, now Instant) bool {
-	m := w.lastKnown(r, r.Mirror)
-	return r.Right == RightLeased && now >= w.LeaseUntil && !w.Fresh(r, r.Primary, now) &&
-		w.Fresh(r, r.Mirror, now) && m.Report.Epoch == r.Epoch && m.Report.Promise <= 0
+	m := &w.lastKnown(r, r.Mirror).Report
+	witnessLeaseExpired := r.Right == RightLeased && now >= w.LeaseUntil
+	partnerLeaseExpired := w.Fresh(r, r.Mirror, now) && m.Epoch == r.Epoch && m.Promise <= 0
+	return witnessLeaseExpired && partnerLeaseExpired && !w.Fresh(r, r.Primary, now)
 }
 
 // predictTakeover handles the case in which the primary is lost.

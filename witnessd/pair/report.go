@@ -67,6 +67,9 @@ type Engine struct {
 	RestartBlocked    string // why the database would not start again
 	RejoinBlocked     string // why a rewind or a clone could fail; not counted in Warning
 	Critical          string // a critical warning
+	// Risk is a critical warning that a guarantee lacks something, such as a fence. It is not counted in the fields
+	// above, because only the condition may depend on it.
+	Risk string
 
 	// MaxReplicas is how many replicas the instance could feed. ReplicaLimit explains why not more.
 	MaxReplicas  int
@@ -127,6 +130,7 @@ type Report struct {
 	Promise      time.Duration // time left on the lease that this host granted the primary; 0: none
 	HearsPartner bool          // the partner's agent answered within one lease
 	Serving      bool          // lets clients write as primary of Epoch
+	Starting     bool          // the agent has yet to check the database, so what Serving and Engine deny is unknown
 	Unmanaged    bool          // confirms a removal: the agent no longer manages the instance
 	OtherRight   bool          // a right or a promise is outstanding under another pair id (R16)
 	FenceLevel   string        // kernel, gate, watchdog, engine

@@ -301,6 +301,8 @@ func promotableText(s LastReport) string {
 	switch {
 	case !s.Heard:
 		return "has not reported its database"
+	case s.Report.Starting && !s.Report.Engine.Promotable:
+		return "has not checked its database since its agent started"
 	case !s.Report.Engine.Promotable:
 		return "cannot be promoted: " + orElse(s.Report.Engine.NotPromotable, "its database is not running")
 	case s.Report.Engine.ServeIn > 0:

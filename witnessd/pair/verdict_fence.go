@@ -23,14 +23,10 @@ func FenceVerdict(r Record, w Watch, now Instant) Verdict {
 	return q.verdict
 }
 
-// fencesWithoutAgent reports whether the host stops serving even if its agent is dead or frozen.
+// fencesWithoutAgent reports whether the host stops serving even if its agent is dead or frozen. A watchdog at level
+// engine does not suffice: the agent reports level watchdog if it would stop the database within the lease.
 func (r Report) fencesWithoutAgent() bool {
-	switch r.FenceLevel {
-	case "kernel", "gate", "watchdog":
-		return true
-	default:
-		return r.Watchdog
-	}
+	return r.FenceLevel == "kernel" || r.FenceLevel == "gate" || r.FenceLevel == "watchdog"
 }
 
 func fenceText(s LastReport) string {

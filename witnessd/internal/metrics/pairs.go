@@ -107,8 +107,9 @@ func newPairMetrics() *pairMetrics {
 			"if losing it would cost the quorum."),
 		primary:   desc("host_primary", "1 if the host is the recorded primary, 0 if it is the mirror."),
 		reporting: desc("host_heard", "1 if the host's agent is reporting, 0 if its report is overdue."),
-		serving:   desc("host_serving", "1 if the host accepts writes as the primary; absent while it is unreachable."),
-		fence:     desc("host_fence_info", "1 for the fence level in the host's last report."),
+		serving: desc("host_serving", "1 if the host accepts writes as the primary; absent while it is unreachable, or "+
+			"its agent is starting."),
+		fence: desc("host_fence_info", "1 for the fence level in the host's last report."),
 		restart: desc("host_restart_pending_settings",
 			"Settings that need a database restart, according to the host's last report."),
 		warning:   desc("host_warning_info", "1 for each code and severity of the warnings that a reporting host has."),
@@ -218,9 +219,11 @@ func (m *pairMetrics) addHost(name *dto.LabelPair, p *witnessv1.Pair, h *witness
 	labels := []*dto.LabelPair{host, name}
 	m.primary.add(boolValue(h.GetHost() == p.GetPrimary()), labels)
 	m.reporting.add(boolValue(h.GetFresh()), labels)
-	if h.GetFresh() {
-		m.serving.add(boolValue(h.GetReport().GetServing()), labels)
-		m.addWarnings(name, host, h.GetReport().GetEngine().GetWarnings())
+	if r := h.GetReport(); h.GetFresh() {
+		if r.GetServing() || !r.GetStarting() {
+			m.serving.add(boolValue(r.GetServing()), labels)
+		}
+		m.warning.addWarnings(name, host, r.GetEngine().GetWarnings())
 	}
 	m.addMachine(labels, h)
 }
@@ -239,13 +242,13 @@ func (m *pairMetrics) addMachine(labels []*dto.LabelPair, h *witnessv1.HostState
 	}
 }
 
-func (m *pairMetrics) addWarnings(name, host *dto.LabelPair, list []*witnessv1.Warning) {
+func (f *family) addWarnings(name, host *dto.LabelPair, list []*witnessv1.Warning) {
 	for i, w := range list {
 		sameSeries := func(other *witnessv1.Warning) bool {
 			return other.GetCode() == w.GetCode() && other.GetSeverity() == w.GetSeverity()
 		}
 		if !slices.ContainsFunc(list[:i], sameSeries) {
-			m.warning.add(1, []*dto.LabelPair{newLabel("code", w.GetCode()), host, name, newSeverityLabel(w)})
+			f.add(1, []*dto.LabelPair{newLabel("code", w.GetCode()), host, name, newSeverityLabel(w)})
 		}
 	}
 }

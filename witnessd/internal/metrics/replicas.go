@@ -13,6 +13,7 @@ import (
 // host_warning_info, whose alerts are critical: no failover depends on a replica.
 type replicaMetrics struct {
 	reporting, replicating, lag, behind, delay *family // of a replica
+	warning                                    *family // of each of its warnings
 	spareReady, siteReady, commitsWait         *family // of a pair
 }
 
@@ -24,7 +25,8 @@ func newReplicaMetrics(desc func(name, help string) *family) replicaMetrics {
 			"configured delay. Absent if unknown."),
 		behind: desc("replica_lag_bytes", "Bytes of WAL (MariaDB: transactions) that the replica has yet to apply; "+
 			"absent if unknown."),
-		delay: desc("replica_delay_seconds", "How long the replica is configured to wait before it applies a commit."),
+		delay:   desc("replica_delay_seconds", "How long the replica is configured to wait before it applies a commit."),
+		warning: desc("replica_warning_info", "1 for each code and severity of the warnings that a reporting replica has."),
 		spareReady: desc("spare_ready", "1 if a spare could replace the mirror now. Absent if the pair is paused, has "+
 			"spare-after off, or has no spare in the site of its primary or its mirror."),
 		siteReady: desc("site_failover_ready", "1 if the site standby would take over if primary and mirror were lost "+
@@ -40,6 +42,9 @@ func (m *pairMetrics) addReplica(name *dto.LabelPair, c *witnessv1.ReplicaState)
 	m.addMachine(labels, h)
 	if h.GetFresh() && h.GetReport().GetServing() { // a former primary that was wrongly confirmed to be off
 		m.serving.add(1, labels)
+	}
+	if h.GetFresh() {
+		m.replicas.warning.addWarnings(name, labels[0], h.GetReport().GetEngine().GetWarnings())
 	}
 	m.replicas.reporting.add(boolValue(h.GetFresh()), labels)
 	m.replicas.replicating.add(boolValue(c.GetReplicating()), labels)

@@ -88,8 +88,9 @@ func needsLease(r *witnessv1.PairReport) bool {
 // witness without code changes. State that belongs to another pair is left out.
 func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	report, _ := r.Shown.(*witnessv1.PairReport)
+	needsEditing := len(report.GetHooks()) > 0 || len(report.GetRisks().GetWarnings()) > 0
 	switch {
-	case report == nil || report.GetPair() == string(id) && len(report.GetHooks()) == 0:
+	case report == nil || report.GetPair() == string(id) && !needsEditing:
 		return report
 	case report.GetPair() == string(id) || report.GetPair() == "":
 		report = proto.CloneOf(report)
@@ -98,7 +99,10 @@ func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 			FenceNote: report.GetFenceNote(), Watchdog: report.GetWatchdog(), Member: report.GetMember(),
 			Engine: report.GetEngine()}
 	}
-	report.Pair, report.Hooks = string(id), nil
+	for _, w := range report.GetRisks().GetWarnings() {
+		addWarning(report.GetEngine(), w)
+	}
+	report.Pair, report.Hooks, report.Risks = string(id), nil, nil
 	fillZeroDurations(report)
 	return report
 }
@@ -146,8 +150,10 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	}
 	displayTrimmer().Trim(m.ProtoReflect())
 	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
+	normalizeRisks(m)
 	fillZeroDurations(m)
-	program := toProgram(m.GetProgram())
+	program, engine := toProgram(m.GetProgram()), toEngine(m.GetEngine())
+	engine.Risk = firstWarning(m.GetRisks(), isCritical)
 	return arbiter.Report{Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: program, Said: pair.Report{
 		Member:                    toMember(m.GetMember()),
 		FileKnown:                 m.GetFileKnown(),
@@ -166,6 +172,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Promise:                   m.GetPromise().AsDuration(),
 		HearsPartner:              m.GetHearsPartner(),
 		Serving:                   m.GetServing(),
+		Starting:                  m.GetStarting(),
 		Unmanaged:                 m.GetUnmanaged(),
 		OtherRight:                m.GetOtherRight(),
 		ShuttingDown:              m.GetShuttingDown(),
@@ -176,7 +183,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Complaint:                 m.GetComplaint(),
 		FenceNote:                 m.GetFenceNote(),
 		Watchdog:                  m.GetWatchdog(),
-		Engine:                    toEngine(m.GetEngine()),
+		Engine:                    engine,
 		Shared:                    toSharedState(m.GetShared()),
 		Drill:                     toDrilled(m.GetDrill()),
 		Established:               m.GetEstablished(),

@@ -141,6 +141,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate", "HostState.epoch_file_waived", "Pair.scheduled",
 			"Prediction.host", "Prediction.outage", "Pair.condition", "Pair.advice",
+			"PairReport.risks", // shown among the warnings
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
@@ -168,6 +169,8 @@ func TestReports(t *testing.T) {
 	sent.Engine.Role, sent.Engine.Commits, sent.Engine.MirrorAttached = "primary", "held", false
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"})
+	sent.Risks.Warnings = sent.GetRisks().GetWarnings()[:1]
+	sent.Risks.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	got, bad := toReport(sent)
 	if bad != nil {
 		t.Fatal(bad)
@@ -182,7 +185,8 @@ func TestReports(t *testing.T) {
 	}
 	shown := DisplayReport(got.Pair, got.Said)
 	want := proto.CloneOf(sent)
-	want.Hooks = nil
+	addWarning(want.GetEngine(), want.GetRisks().GetWarnings()[0])
+	want.Hooks, want.Risks = nil, nil
 	if _, err := protojson.Marshal(shown); err != nil {
 		t.Error(err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/saveddata"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
@@ -27,6 +28,23 @@ func normalizeWarnings(e *witnessv1.EngineState, host string) {
 		e.Warnings = append(e.Warnings, w)
 	}
 	normalizeWarningList(e.GetWarnings(), host)
+}
+
+// normalizeRisks is normalizeWarnings for the risks. An agent of an earlier release reports none, but its fence level
+// implies one.
+func normalizeRisks(m *witnessv1.PairReport) {
+	if m.GetRisks() == nil && m.GetEpoch() > 0 && m.GetFenceLevel() == "engine" && m.GetFenceNote() != "" {
+		w := &witnessv1.Warning{
+			Code: "fence_fallback", Severity: witnessv1.Severity_SEVERITY_CRITICAL,
+			Text:   "the fence is at level engine, so split brain is possible if the agent is killed or frozen",
+			Remedy: "run witness-agent doctor on this host",
+		}
+		if oldtext.IsFenceChosen(m.GetFenceNote()) {
+			w.Code, w.Severity, w.Remedy = "fence_level_chosen", witnessv1.Severity_SEVERITY_NOTICE, ""
+		}
+		m.Risks = &witnessv1.Risks{Warnings: []*witnessv1.Warning{w}}
+	}
+	normalizeWarningList(m.GetRisks().GetWarnings(), m.GetMember().GetHost())
 }
 
 func normalizeWarningList(list []*witnessv1.Warning, host string) {
@@ -59,8 +77,8 @@ func validCode(code string) bool {
 }
 
 // firstWarning returns the text of the most severe warning that matches; "" if none does.
-func firstWarning(e *witnessv1.EngineState, matches func(*witnessv1.Warning) bool) string {
-	for _, w := range e.GetWarnings() {
+func firstWarning(of interface{ GetWarnings() []*witnessv1.Warning }, matches func(*witnessv1.Warning) bool) string {
+	for _, w := range of.GetWarnings() {
 		if matches(w) {
 			return cmp.Or(w.GetText(), w.GetCode())
 		}
@@ -91,13 +109,22 @@ func showDuplicate(m *witnessv1.HostState, d pair.Duplicate) {
 		return
 	}
 	m.Report = proto.CloneOf(m.GetReport()) // the original is shared with the leader's watch
-	e := m.GetReport().GetEngine()
-	w := &witnessv1.Warning{
+	addWarning(m.GetReport().GetEngine(), &witnessv1.Warning{
 		Code: "duplicate_host", Severity: witnessv1.Severity_SEVERITY_WARNING, Host: m.GetHost(),
 		Text:   d.Describe(pair.HostID(m.GetHost())),
 		Remedy: "switch the copy off, or disable its agent",
+	})
+}
+
+// addWarning puts a normalized warning before the others of its severity. Unless it is a notice, it also goes into the
+// single text that clients of earlier releases display.
+func addWarning(e *witnessv1.EngineState, w *witnessv1.Warning) {
+	if e == nil {
+		return
 	}
 	e.Warnings = slices.Insert(e.Warnings, 0, w)
-	e.Warning, e.OnlyKept = strings.TrimSuffix(w.GetText()+"; "+e.GetWarning(), "; "), false
-	normalizeWarnings(e, m.GetHost())
+	sortWarnings(e.GetWarnings())
+	if w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE {
+		e.Warning, e.OnlyKept = strings.TrimSuffix(w.GetText()+"; "+e.GetWarning(), "; "), false
+	}
 }

@@ -60,3 +60,38 @@ func TestRejoinWarningsAreSeparate(t *testing.T) {
 		}
 	}
 }
+
+func TestRisksAreShownButRefuseNothing(t *testing.T) {
+	const critical = witnessv1.Severity_SEVERITY_CRITICAL
+	for name, c := range map[string]struct {
+		risks  *witnessv1.Risks
+		note   string
+		code   string
+		atRisk bool
+	}{
+		"reported": {&witnessv1.Risks{Warnings: []*witnessv1.Warning{{Code: "agent_unreachable", Severity: critical}}},
+			"kernel: no", "agent_unreachable", true},
+		"none yet":              {&witnessv1.Risks{}, "kernel: no", "", false},
+		"older agent, fallback": {nil, "kernel: operation not permitted", "fence_fallback", true},
+		"older agent, chosen": {nil, "kernel: the configuration chose a weaker level (fence.level); watchdog: not enabled",
+			"fence_level_chosen", false},
+	} {
+		m := &witnessv1.PairReport{
+			Pair: "id", Epoch: 1, Member: &witnessv1.Member{Host: "db1"}, Engine: &witnessv1.EngineState{},
+			FenceLevel: "engine", FenceNote: c.note, Risks: c.risks,
+		}
+		for range 2 { // a heartbeat may repeat the previous message
+			r, bad := toReport(m)
+			if e := r.Said.Engine; bad != nil || e.Critical != "" || e.Warning != "" || (e.Risk != "") != c.atRisk {
+				t.Errorf("%s: got %+v, %v; want a risk: %t, and nothing else", name, e, bad, c.atRisk)
+			}
+			var shown string
+			for _, w := range DisplayReport("id", r.Said).GetEngine().GetWarnings() {
+				shown += w.GetHost() + " " + w.GetCode()
+			}
+			if want := "db1 " + c.code; shown != want && (c.code != "" || shown != "") {
+				t.Errorf("%s: shows %q, want the code %q", name, shown, c.code)
+			}
+		}
+	}
+}

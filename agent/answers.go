@@ -217,6 +217,7 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 		return nil
 	}
 	delete(p.sent, e.seq)
+	p.answered = a.clock()
 	p.roundTrips.recordAnswer(sent, a.clock())
 	for _, says := range e.says {
 		if i := a.byPair(says.Pair); i != nil && !i.drill.isSilent(a.clock()) {
@@ -258,6 +259,9 @@ func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 
 // handlePartnerRequest answers a partner's request for every pair in it that this host knows.
 func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) error {
+	if p := a.peers[e.from]; p != nil {
+		p.called = a.clock()
+	}
 	var answers []hold.PartnerMessage
 	for _, says := range e.says {
 		i := a.byPair(says.Pair)

@@ -53,6 +53,8 @@ type partnerRequests struct {
 	sequence   uint64
 	sent       map[uint64]hold.Instant
 	roundTrips roundTrips
+
+	answered, called hold.Instant // when its latest answer and its latest own request arrived; 0: never
 }
 
 // heartbeatInterval returns the shortest heartbeat interval among the host's pairs.
@@ -184,7 +186,7 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 			Drill:   i.drill.State(),
 			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "", Delays: a.readDelays(i, now),
 		}
-		r.GateSessions = i.router.countSessions()
+		r.GateSessions, r.Starting, r.Risks = i.router.countSessions(), i.isStarting(), i.warnings.risks
 		r.GateAddress, r.SessionsCut = i.router.address, i.sessionsCut()
 		_, r.CanReclone = i.engine.(engine.Recloner)
 		_, r.CanUpgrade = i.engine.(engine.Upgrader)

@@ -1,10 +1,14 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // maxHookResults is how many hook results one heartbeat carries.
@@ -56,6 +61,25 @@ type hookNotifier struct {
 
 	notified    hook.State // the state last announced to hooks
 	fenceReason string     // why the instance was last fenced
+
+	oldRole string      // before the latest Primary event; empty if an earlier agent process emitted that
+	routed  bool        // the instance is the primary, and all its primary hooks have succeeded
+	failure hook.Result // the latest failure of one that has not
+
+	// unroutedPath names a file that exists unless routed is set, so that the next agent process finishes the hooks.
+	// It is written long before a promotion, which therefore cannot outrun it. Empty if the host has no hooks.
+	unroutedPath string
+	hasUnrouted  bool
+}
+
+func (a *Agent) newHookNotifier(i *instance) hookNotifier {
+	h := hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
+	if len(a.config.Hooks) > 0 {
+		h.unroutedPath = filepath.Join(a.config.RunDir, i.name+".unrouted")
+		_, err := os.Stat(h.unroutedPath)
+		h.hasUnrouted = !errors.Is(err, fs.ErrNotExist)
+	}
+	return h
 }
 
 // restoreState infers from the state files which role the previous agent process last announced to hooks.
@@ -65,12 +89,13 @@ func (h *hookNotifier) restoreState(file hold.File, mark hold.Mark, now hold.Ins
 	if h.notified.Role == hook.RoleMirror && file.Hosts != nil && file.Mirror != h.host {
 		h.notified.Role = hook.RoleReplica
 	}
+	h.routed = h.notified.Role == hook.RolePrimary && !h.hasUnrouted
 }
 
 // notifyChanges starts the hooks for each role change. It does not wait for them.
 func (h *hookNotifier) notifyChanges(file *hold.File, st hold.Status) {
 	if file == nil {
-		h.notified = hook.State{}
+		h.notified, h.routed = hook.State{}, false
 		return
 	}
 	next, changes := hook.Changes(h.notified, hook.Seen{
@@ -83,7 +108,40 @@ func (h *hookNotifier) notifyChanges(file *hold.File, st hold.Status) {
 		if c.Name == hook.Fenced {
 			reason = h.fenceReason
 		}
+		h.oldRole, h.routed, h.failure = c.OldRole, false, hook.Result{}
 		h.runner.Run(h.hookEvent(file, c, reason))
+	}
+}
+
+// retryPrimaryHooks retries the primary hooks that have not succeeded, for as long as the instance accepts writes. A
+// primary whose mirror is replaced gets no new event, so its retries continue in the new epoch.
+func (h *hookNotifier) retryPrimaryHooks(ctx context.Context, file *hold.File, st hold.Status) {
+	switch {
+	case h.routed:
+	case st.Serving && !st.HandingOver:
+		change := hook.Change{Name: hook.Primary, Role: hook.RolePrimary, OldRole: cmp.Or(h.oldRole, hook.RoleNone)}
+		h.failure, h.routed = h.runner.Retry(h.hookEvent(file, change, fmt.Sprintf("epoch %d", st.Epoch)))
+	default:
+		h.runner.StopRetry(h.instance)
+	}
+	h.saveUnrouted(ctx)
+}
+
+// saveUnrouted creates or removes the file at unroutedPath when routed has changed.
+func (h *hookNotifier) saveUnrouted(ctx context.Context) {
+	if h.unroutedPath == "" || h.hasUnrouted != h.routed {
+		return
+	}
+	h.hasUnrouted = !h.routed
+	var err error
+	if h.routed {
+		err = safefile.Remove(h.unroutedPath)
+	} else {
+		err = safefile.Replace(h.unroutedPath, nil, false)
+	}
+	if err != nil {
+		h.log.WarnContext(ctx, "could not record the state of the primary hooks; a restarted agent may skip or repeat them",
+			"error", err)
 	}
 }
 

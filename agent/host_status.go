@@ -2,6 +2,7 @@ package agent
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -41,7 +42,7 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 		WitnessReachable: isRecent(a.heartbeat.answered),
 	}
 	for _, w := range e.Warnings {
-		if w.NotReady || w.Severity == hold.SeverityCritical {
+		if w.NotReady || w.Severity == hold.SeverityCritical && !slices.Contains(i.warnings.risks, w) {
 			s.Blocker = cmp.Or(s.Blocker, w.Text)
 		} else if w.BlocksRestart || s.Warning == "" && w.Severity != hold.SeverityNotice {
 			s.Warning = w.Text
@@ -64,7 +65,7 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 		s.Blocker = "there is no automatic failover: the witness responds, but does not confirm this pair, as after a restore"
 	}
 	s.PartnerReachable, s.Armed, s.HandingOver = report.HearsPartner, st.Right == hold.RightLeased, st.HandingOver
-	s.MayWrite = st.ServesFor != 0
+	s.MayWrite, s.Starting = st.ServesFor != 0, i.isStarting()
 	s.CommitsWait = st.Serving && (st.CommitsWait || e.Commits == hold.CommitsHeld && !e.MirrorAttached)
 	s.Writable = published.IsServing(now) && report.Serving && !s.CommitsWait
 	s.Responsive = s.Responsive && report.HungFor < probeTimeout

@@ -89,6 +89,7 @@ type instance struct {
 	paired    chan struct{} // triggers a health check when the instance joins a pair
 
 	warnings  hostWarnings
+	risks     riskFilter
 	hooks     hookNotifier
 	drill     drillParticipant
 	stopOrder stopOrder
@@ -188,7 +189,7 @@ func (a *Agent) initComponents(i *instance) {
 	i.router = gateRouter{dns: a.names}
 	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm, changed: reportNow}
 	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.currentKernel()}
-	i.hooks = hookNotifier{runner: a.hooks, log: i.log, host: a.config.Host, instance: i.name, engine: i.config.Engine}
+	i.hooks = a.newHookNotifier(i)
 	i.saved = &divergenceReporter{
 		instance: i.name, runner: a.hooks, file: a.store.Unconfirmed(i.name), log: i.log, spawn: i.ended.Go,
 	}

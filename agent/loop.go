@@ -384,8 +384,9 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		i.vip.followRole(st)
 		i.routeClients(st, now)
 		i.hooks.notifyChanges(i.pairFile(), st)
+		i.hooks.retryPrimaryHooks(ctx, i.pairFile(), st)
 		i.reach.setTarget(i.reachTarget(st, now))
-		i.warnings.fence = a.fenceWarnings(i)
+		i.warnings.fence, i.warnings.risks = a.fenceWarnings(i), a.findRisks(i, st, now)
 		if i.warnings.refreshWarnings(i.withTimeouts(ctx), i.managed, &i.lastSeen, i.state.Started, now) {
 			a.heartbeat.sendNow = true // the next report may be many seconds away
 		}

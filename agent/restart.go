@@ -79,6 +79,14 @@ func (i *instance) updateResumption(now hold.Instant) {
 	}
 }
 
+// isStarting reports whether the agent has yet to find out what its database is doing. A primary keeps accepting
+// writes through the agent's restart, but is reported as serving only after a health check and a new lease.
+func (i *instance) isStarting() bool {
+	unchecked := i.lastSeen.Began == 0 && i.warnings.healthError == ""
+	unconfirmedPrimary := i.resume.isPending() && i.state.File.Primary == i.state.Self
+	return i.managed && (unchecked || unconfirmedPrimary)
+}
+
 // inheritSessions gives the gate the sessions of the previous agent process, if it left any.
 func (a *Agent) inheritSessions(ctx context.Context, i *instance) {
 	file := a.sockets.InheritedSessions(i.config.Gate.Listen)

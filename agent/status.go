@@ -34,7 +34,7 @@ func (a *Agent) buildStatus(i *instance, now hold.Instant) httpapi.InstanceStatu
 		return st
 	}
 	st.Status = i.balancerStatus(i.state.Status(now))
-	st.Status.Engine = i.warnings.withWarnings(st.Status.Engine)
+	st.Status.Engine = i.warnings.withRisks(st.Status.Engine)
 	if st.Status.Serving && !st.Status.Engine.RefusesClients && !i.state.Report(now).Serving {
 		st.Status.CommitsWait = true // for the disk, or for a lost mirror because they cannot be released
 	}

@@ -27,6 +27,7 @@ type hostWarnings struct {
 
 	list        []hold.Warning
 	fence       []hold.Warning
+	risks       []hold.Warning // see findRisks; withWarnings leaves them out
 	healthError string         // of the latest health check, if it failed
 	logged      []hold.Warning // all warnings, as of the last change that was logged
 }
@@ -46,7 +47,7 @@ func (h *hostWarnings) refreshWarnings(
 		h.list = append(h.list, h.fence...)
 	}
 
-	all := h.withWarnings(*seen).Warnings
+	all := h.withRisks(*seen).Warnings
 	for _, one := range all {
 		if !slices.ContainsFunc(h.logged, func(old hold.Warning) bool { return sameKind(old, one) }) {
 			h.logWarning(ctx, one)
@@ -87,13 +88,25 @@ func (h *hostWarnings) healthWarnings(ctx context.Context, checkAge time.Duratio
 // that earlier releases read in their place.
 func (h *hostWarnings) withWarnings(e hold.Observation) hold.Observation {
 	e.Warnings = slices.Concat(e.Warnings, h.list)
-	slices.SortStableFunc(e.Warnings, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
+	sortBySeverity(e.Warnings)
 	e.Warning = hold.JoinWarnings(e.Warnings)
 	e.OnlyKept = len(e.Warnings) > 0 && e.Warnings[0].Severity == hold.SeverityNotice
 	e.CertWarning = slices.ContainsFunc(e.Warnings, func(w hold.Warning) bool {
 		return w.Code == warning.HostCertificate.Code
 	})
 	return e
+}
+
+// withRisks is withWarnings for local display, where the list also has the risks.
+func (h *hostWarnings) withRisks(e hold.Observation) hold.Observation {
+	e = h.withWarnings(e)
+	e.Warnings = append(e.Warnings, h.risks...)
+	sortBySeverity(e.Warnings)
+	return e
+}
+
+func sortBySeverity(list []hold.Warning) {
+	slices.SortStableFunc(list, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
 }
 
 // engineWarnings returns a state's warnings on one line each. An engine may still report a single text.

@@ -96,6 +96,8 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		GateSessions:              p.GateSessions,
 		GateAddress:               wire.LimitText(p.GateAddress),
 		SessionsCut:               encodeSessionsCut(p.SessionsCut),
+		Starting:                  p.Starting,
+		Risks:                     &witnessv1.Risks{Warnings: wire.EncodeWarnings(p.Risks)},
 	}
 }
 

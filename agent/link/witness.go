@@ -77,6 +77,9 @@ type PairReport struct {
 
 	GateAddress string // where clients reach the gate; empty if there is none
 	SessionsCut SessionsCut
+
+	Starting bool           // the agent has yet to find out what the database is doing
+	Risks    []hold.Warning // what a guarantee needs and the host lacks; no operation is refused for them
 }
 
 // SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.

@@ -40,6 +40,7 @@ type Instance struct {
 	WitnessReachable, PartnerReachable bool
 
 	Responsive  bool // a recent health check has returned; if not, the facts about the database are outdated
+	Starting    bool // the agent has just started, so the facts about the database are not known yet
 	Running     bool
 	Watched     bool // another product manages its failovers
 	MayWrite    bool // it has a write lease, or needs none

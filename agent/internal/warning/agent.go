@@ -1,6 +1,27 @@
 package warning
 
-const agent section = "The agent and several engines"
+const (
+	agent section = "The agent and several engines"
+	risk  section = "Risks, for which no operation is refused"
+)
+
+// Risks. The witness, its screens and its alert rules know these codes.
+var (
+	FenceFallback = risk.declare("fence_fallback", critical,
+		"the fence is at level engine, although `fence.level` asks for more").
+		vary("on a replica", warning)
+	FenceLevelChosen = risk.declare("fence_level_chosen", notice,
+		"`fence.level` is `engine`")
+	AgentUnreachable = risk.declare("agent_unreachable", critical,
+		"the partner is up, but its agent has not answered this one for a lease and 8 s").
+		vary("if either host is a replica", warning)
+	PrimaryHookFailed = risk.declare("primary_hook_failed", critical,
+		"a `primary` hook has failed and is being retried, or is unfinished after 8 s")
+	VirtualIPFailed = risk.declare("virtual_ip_failed", critical,
+		"a virtual IP could not be added, announced or removed for 8 s")
+	PoolerNotResumed = risk.declare("pooler_not_resumed", warning,
+		"a PgBouncer has not accepted `RESUME` for 8 s")
+)
 
 // The agent and several engines.
 var (

@@ -24,7 +24,7 @@ func EngineState(e hold.Observation) *witnessv1.EngineState {
 		Step:           LimitText(e.Step),
 		Replayed:       e.Replayed,
 		Warning:        LimitText(e.Warning),
-		Warnings:       encodeWarnings(e.Warnings),
+		Warnings:       EncodeWarnings(e.Warnings),
 		LossBound:      EncodeDuration(e.LossBound),
 		NeedsRelease:   e.NeedsRelease,
 		ServeIn:        EncodeDuration(e.ServeIn),

@@ -12,7 +12,8 @@ const maxWarningBytes = 6 << 10
 // maxWarnings bounds their number. They are sorted, so the least severe are dropped.
 const maxWarnings = 32
 
-func encodeWarnings(list []hold.Warning) []*witnessv1.Warning {
+// EncodeWarnings converts a list of warnings, within those limits.
+func EncodeWarnings(list []hold.Warning) []*witnessv1.Warning {
 	var out []*witnessv1.Warning
 	size := 0
 	for n, w := range list {

@@ -95,6 +95,11 @@ func (h host) diagnoseInstance(s hoststatus.Instance) view.Diagnosis {
 	if s.Role == "" {
 		return h.diagnoseUnpaired(s)
 	}
+	if s.Starting {
+		return view.Diagnosis{Level: view.Attention, Clients: "unknown",
+			Why:   "the agent has just started, and is checking the database",
+			Steps: []view.NextStep{h.agentStep("ask again in a few seconds", "status")}}
+	}
 	d := view.Diagnosis{Level: view.Attention, Clients: h.describeClients(s)}
 	if s.WitnessReachable && !s.BreakGlassActive {
 		d.Why, d.Steps = h.findCause(s)

@@ -40,14 +40,52 @@ groups:
           summary: "Two machines run as host {{ $labels.host }} of pair {{ $labels.pair }}: the original at {{ $labels.address }}, and a copy at {{ $labels.copy_address }}"
           do: "The copy is fenced. Switch it off, or disable its agent: docs/reference/fencing.md, copies of a host."
       - alert: WitnessPairAtRisk
-        # A pair that is not ready has its own alert.
+        # A pair that is not ready has its own alert, and so have the codes that are left out.
         expr: >-
-          max by (job, pair, host, code) (max_over_time(witnessd_pair_host_warning_info{severity="critical"}[1m]))
+          max by (job, pair, host, code) (max_over_time(witnessd_pair_host_warning_info{severity="critical",
+          code!~"fence_fallback|agent_unreachable|primary_hook_failed|virtual_ip_failed"}[1m]))
           and on (job, pair) max_over_time(witnessd_pair_failover_ready[1m]) == 1
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "A failover of pair {{ $labels.pair }} would lose rows or lock clients out: {{ $labels.code }} on {{ $labels.host }}"
+          do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
+      - alert: WitnessHostNotFenced
+        expr: max by (job, pair, host) (max_over_time(witnessd_pair_host_warning_info{code="fence_fallback"}[1m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The fence of {{ $labels.host }} (pair {{ $labels.pair }}) fell back to level engine: split brain is possible if its agent fails"
+          do: "witness-agent doctor on that host shows what the kernel fence lacks, usually CAP_NET_ADMIN. To accept the risk, set fence.level to engine."
+      - alert: WitnessAgentsDisconnected
+        # An agent that does not report to the witness either has its own alert.
+        expr: >-
+          max by (job, pair, host) (max_over_time(witnessd_pair_host_warning_info{code="agent_unreachable", severity="critical"}[1m]))
+          unless on (job, pair) min_over_time(witnessd_pair_host_heard[1m]) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The agent on {{ $labels.host }} cannot reach its partner in pair {{ $labels.pair }}: a healthy primary may stop while the witness is unreachable"
+          do: "Open the agents' link port (7412 by default) in both directions. witnessctl pair show {{ $labels.pair }} names the address."
+      - alert: WitnessClientsNotRouted
+        expr: >-
+          max by (job, pair, host, code)
+          (max_over_time(witnessd_pair_host_warning_info{code=~"primary_hook_failed|virtual_ip_failed"}[30s]))
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients may not reach the primary of pair {{ $labels.pair }}: {{ $labels.code }} on {{ $labels.host }}"
+          do: "witnessctl pair show {{ $labels.pair }} has the error. Fix its cause, and the agent retries."
+      - alert: WitnessPairIncomplete
+        # The risks that do not endanger the next failover.
+        expr: >-
+          max by (job, pair, host, code) (
+          max_over_time(witnessd_pair_host_warning_info{code=~"agent_unreachable|pooler_not_resumed", severity="warning"}[1m])
+          or max_over_time(witnessd_pair_replica_warning_info{code=~"fence_fallback|agent_unreachable|virtual_ip_failed|pooler_not_resumed"}[1m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica or a PgBouncer of pair {{ $labels.pair }} is not working as configured: {{ $labels.code }} on {{ $labels.host }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessPairPaused
         expr: max by (job, pair) (max_over_time(witnessd_pair_failover_blocked_info{reason="MODE_NOT_AUTOMATIC"}[5m])) == 1

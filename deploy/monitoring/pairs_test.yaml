@@ -59,6 +59,44 @@ tests:
         exp_samples: [{labels: '{alertname="WitnessDrillFailed", pair="sales"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 45m, exp_samples: []}
 
+  - name: each risk has one alert, and a chosen fence level has none
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x60"}
+      - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="sales"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_heard{job="w", instance="n1", pair="sales", host="b"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="fence_level_chosen", severity="notice"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="b", code="fence_fallback", severity="critical"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="b", code="agent_unreachable", severity="critical"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="primary_hook_failed", severity="critical"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="virtual_ip_failed", severity="critical"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="pooler_not_resumed", severity="warning"}', values: "1x60"}
+      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="fence_fallback", severity="warning"}', values: "1x60"}
+      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="d", code="fence_level_chosen", severity="notice"}', values: "1x60"}
+    promql_expr_test:
+      - expr: 'sum by (alertname, host, code) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="WitnessHostNotFenced", host="b"}', value: 1}
+          - {labels: '{alertname="WitnessAgentsDisconnected", host="b"}', value: 1}
+          - {labels: '{alertname="WitnessClientsNotRouted", host="a", code="primary_hook_failed"}', value: 1}
+          - {labels: '{alertname="WitnessClientsNotRouted", host="a", code="virtual_ip_failed"}', value: 1}
+          - {labels: '{alertname="WitnessPairIncomplete", host="a", code="pooler_not_resumed"}', value: 1}
+          - {labels: '{alertname="WitnessPairIncomplete", host="c", code="fence_fallback"}', value: 1}
+
+  - name: a hook that succeeds at a retry fires nothing, and a stopped agent is no broken link
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x40"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="primary_hook_failed", severity="critical"}', values: "1 stale"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="agent_unreachable", severity="critical"}', values: "1x40"}
+      - {series: 'witnessd_pair_host_heard{job="w", instance="n1", pair="sales", host="b"}', values: "0x40"}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
+      - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="WitnessAgentSilent"}', value: 1}]
+
   - name: a paused pair alerts only after 12 hours
     interval: 1m
     input_series:

@@ -93,7 +93,7 @@ func (m *hostSummary) addPair(e *entry) {
 			m.Fences = append(m.Fences, level)
 		}
 		m.Certificate = m.Certificate || r.GetEngine().GetCertWarning()
-		if r.GetComplaint() != "" || r.GetEngine().GetWarning() != "" {
+		if view.Complaint(h) != "" || r.GetEngine().GetWarning() != "" {
 			m.Problems++
 		}
 	}
@@ -224,7 +224,7 @@ func (m *hostSummary) groupMessages() []hostMessage {
 		for _, h := range view.AllHosts(e.Pair) {
 			if h.GetHost() == m.Name {
 				r := h.GetReport()
-				add(e.GetName(), oldtext.HostError(r.GetComplaint()), table.Bad)
+				add(e.GetName(), oldtext.HostError(view.Complaint(h)), table.Bad)
 				for _, w := range view.HostWarnings(h) {
 					add(e.GetName(), w.GetText(), view.Remark{Severity: w.GetSeverity()}.Style())
 				}

@@ -25,7 +25,6 @@ type pairData struct {
 	Diagnoses    []diagnosis
 	Drill        string // the running drill
 	Remarks      []view.Remark
-	Fences       []string
 	Titles       []table.Cell
 	Hosts        []view.Fact
 	Databases    []view.Database
@@ -140,7 +139,7 @@ func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry
 // addReports adds what only current host reports can tell.
 func (d *pairData) addReports(p *witnessv1.Pair) {
 	d.Writer, d.Replication = view.Writer(p), view.Replication(p)
-	d.Remarks, d.Fences, d.Databases = view.Remarks(p), view.FenceWarnings(p), view.DatabasesOf(p, view.Choice{})
+	d.Remarks, d.Databases = view.Remarks(p), view.DatabasesOf(p, view.Choice{})
 	if lines := view.Hosts(p); len(p.GetHosts()) > 0 {
 		d.Titles, d.Hosts = lines[0].Cells, slices.DeleteFunc(lines[1:], isEmptyRow)
 	}

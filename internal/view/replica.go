@@ -95,6 +95,8 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 		return table.Cell{Text: "joining", Style: table.Warn}, "waiting for its agent"
 	case !h.GetFresh():
 		return table.Cell{Text: "unreachable", Style: table.Bad}, notReportedFor(h.GetHeard(), h.GetAge().AsDuration())
+	case isStarting(h):
+		return table.Cell{Text: "unknown", Style: table.Warn}, startingText
 	case h.GetReport().GetServing():
 		state = table.Cell{Text: "accepting writes", Style: table.Bad}
 	case c.GetReplicating() && !CaughtUp(p, ReplicaHost(c)):
@@ -155,8 +157,8 @@ func replicaTrouble(p *witnessv1.Pair) string {
 		if state, detail := replicaStatus(p, c); state.Style != table.Plain || detail != "" {
 			return "replica " + ReplicaHost(c) + ": " + cmp.Or(detail, state.Text)
 		}
-		if list := HostWarnings(c.GetHost()); len(list) > 0 {
-			return "replica " + ReplicaHost(c) + ": " + list[0].GetText()
+		if w := firstConcern(HostWarnings(c.GetHost())); w != nil {
+			return "replica " + ReplicaHost(c) + ": " + w.GetText()
 		}
 	}
 	return ""

@@ -26,9 +26,6 @@ func (v View) Show(p *witnessv1.Pair) string {
 	if text := v.Databases(p, Choice{}); text != "" {
 		b.WriteString(text + "\n")
 	}
-	for _, text := range FenceWarnings(p) {
-		b.WriteString(v.Screen.Paint(table.Wrap(text, v.Screen.Width, ""), table.Warn) + "\n\n")
-	}
 	b.WriteString(v.renderVerdict(p) + "\n")
 	return b.String()
 }

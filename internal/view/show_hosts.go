@@ -76,10 +76,12 @@ type hostLine struct {
 	name   string
 	always bool // does not depend on a report
 	rare   bool // shown only if a host has a value
-	cell   func(*witnessv1.Pair, *witnessv1.HostState) table.Cell
+	cell   cellFunc
 }
 
-func reportCell(text func(*witnessv1.PairReport) string) func(*witnessv1.Pair, *witnessv1.HostState) table.Cell {
+type cellFunc = func(*witnessv1.Pair, *witnessv1.HostState) table.Cell
+
+func reportCell(text func(*witnessv1.PairReport) string) cellFunc {
 	return func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 		return table.Cell{Text: text(h.GetReport())}
 	}
@@ -90,15 +92,15 @@ func hostLines() []hostLine {
 		{"recorded role", true, false, recordedRole},
 		{"joining", true, true, arrivalCell},
 		{"location", true, true, placeCell},
-		{"reported role", false, false, reportedRole},
-		{"accepts writes", false, false, servingCell},
-		{"write lease", false, false, leaseCell},
-		{"replicating", false, false, replicatingCell},
+		{"reported role", false, false, checkedCell(reportedRole)},
+		{"accepts writes", false, false, checkedCell(servingCell)},
+		{"write lease", false, false, checkedCell(leaseCell)},
+		{"replicating", false, false, checkedCell(replicatingCell)},
 		{"position", false, false, func(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 			return table.Cell{Text: formatPosition(h.GetReport().GetEngine(), findMember(p, h.GetHost()).GetEngine())}
 		}},
-		{"commits", false, false, commitsCell},
-		{"can be promoted", false, false, promotableCell},
+		{"commits", false, false, checkedCell(commitsCell)},
+		{"can be promoted", false, false, checkedCell(promotableCell)},
 		{"possible data loss", false, true, lossBound},
 		{"promotion time", false, true, timeToServe},
 		{"shared settings", false, true, appliedCell},
@@ -114,7 +116,7 @@ func hostLines() []hostLine {
 		{"known epoch", false, false, epochCell},
 		{"report age", true, false, reportAgeCell},
 		{"error", false, false, func(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
-			return table.Cell{Text: h.GetReport().GetComplaint(), Style: table.Bad}
+			return table.Cell{Text: Complaint(h), Style: table.Bad}
 		}},
 		{"warning", false, false, warningCodes},
 		{"agent", true, false, agentCell},
@@ -244,52 +246,24 @@ func promotableCell(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
 	}
 }
 
-const (
-	fenceNone   = ""
-	fenceEngine = "engine"
-)
-
-// needsAgent reports whether a host's fence depends on its agent, and so fails with it.
-func needsAgent(r *witnessv1.PairReport) bool {
-	level := r.GetFenceLevel()
-	return (level == fenceNone || level == fenceEngine) && !r.GetWatchdog()
-}
-
+// fencingCell highlights a fence that depends on the agent. The host's warnings explain it.
 func fencingCell(_ *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
-	level := cmp.Or(h.GetReport().GetFenceLevel(), "none")
-	if needsAgent(h.GetReport()) {
-		return table.Cell{Text: level + " (see below)", Style: table.Warn}
+	c := table.Cell{Text: cmp.Or(h.GetReport().GetFenceLevel(), "none")}
+	if c.Text == "none" || c.Text == "engine" {
+		c.Style = table.Warn
 	}
-	return table.Cell{Text: level}
+	return c
 }
 
-// FenceWarnings returns one warning per fencing level that depends on the agent. Such a fence does not enforce an
-// expired lease if the agent fails.
-func FenceWarnings(p *witnessv1.Pair) []string {
-	hosts := map[string][]string{}
-	for _, h := range p.GetHosts() {
-		if level := h.GetReport().GetFenceLevel(); h.GetHeard() && needsAgent(h.GetReport()) {
-			hosts[level] = append(hosts[level], h.GetHost())
+// checkedCell is for a property of the database, which is unknown while the agent is starting.
+func checkedCell(cell cellFunc) cellFunc {
+	return func(p *witnessv1.Pair, h *witnessv1.HostState) table.Cell {
+		c := cell(p, h)
+		if isStarting(h) && c.Text != "" {
+			return table.Cell{Text: "unknown", Style: table.Warn}
 		}
+		return c
 	}
-	var texts []string
-	if on := hosts[fenceEngine]; len(on) > 0 {
-		verb, where := "fences", "this host"
-		if len(on) > 1 {
-			verb, where = "fence", "either host"
-		}
-		texts = append(texts, strings.Join(on, " and ")+" "+verb+" at level \"engine\" without a watchdog: split brain "+
-			"is possible if the agent is killed or frozen on "+where)
-	}
-	if on := hosts[fenceNone]; len(on) > 0 {
-		verb, whose := "reports", "its agent"
-		if len(on) > 1 {
-			verb, whose = "report", "either agent"
-		}
-		texts = append(texts, strings.Join(on, " and ")+" "+verb+
-			" no fence: split brain is possible if "+whose+" fails")
-	}
-	return texts
 }
 
 // virtualIPCell lists a host's virtual IP addresses and their errors.

@@ -254,8 +254,24 @@ func bothOrAll(p *witnessv1.Pair) string {
 	return "both"
 }
 
+const startingText = "its agent is starting"
+
+// isStarting reports whether a host's agent has yet to find out what its database is doing.
+func isStarting(h *witnessv1.HostState) bool {
+	return h.GetReport().GetStarting() && !h.GetReport().GetServing()
+}
+
+// Complaint returns a host's error in its agent's words, or "". A starting agent complains that the database has not
+// answered yet, which is no error.
+func Complaint(h *witnessv1.HostState) string {
+	if isStarting(h) && !h.GetReport().GetEngine().GetRunning() {
+		return ""
+	}
+	return h.GetReport().GetComplaint()
+}
+
 // hostError returns the error that a host reports, or "".
-func hostError(h *witnessv1.HostState) string { return oldtext.HostError(h.GetReport().GetComplaint()) }
+func hostError(h *witnessv1.HostState) string { return oldtext.HostError(Complaint(h)) }
 
 // firstHostError returns the first error that a host reports, or "".
 func firstHostError(p *witnessv1.Pair) string {
@@ -326,6 +342,8 @@ func exposureCause(p *witnessv1.Pair) string {
 		return firstHostError(p)
 	case !m.GetFresh():
 		return overdueText(m, p.GetMirror())
+	case isStarting(m):
+		return p.GetMirror() + ": " + startingText
 	case !e.GetFollowing():
 		return p.GetMirror() + " is not replicating"
 	case describeDetachment(p) != "":
@@ -348,7 +366,7 @@ func describeLag(p *witnessv1.Pair) (text string, isSize bool) {
 	h := findHost(p, p.GetPrimary())
 	e := h.GetReport().GetEngine()
 	switch {
-	case p.GetAsOf().GetStale() || !h.GetFresh() || e == nil:
+	case p.GetAsOf().GetStale() || !h.GetFresh() || e == nil || isStarting(h):
 		return "?", false
 	case !e.GetMirrorAttached():
 		return "detached", false

@@ -139,6 +139,8 @@ func memberState(p *witnessv1.Pair, name string) table.Cell {
 		state, style = "unknown", table.Warn
 	case !h.GetFresh():
 		state = "unreachable"
+	case isStarting(h):
+		state, style = "unknown: "+startingText, table.Warn
 	case !e.GetRunning():
 		state = "database not running"
 	case e.GetWatched():
@@ -312,9 +314,6 @@ func (v View) renderTopWarnings(p *witnessv1.Pair, shown Remark) string {
 	if n := len(omitted); n > 0 {
 		slices.Sort(omitted)
 		text := fmt.Sprintf("%d more (%s): see pair show --verbose", n, strings.Join(slices.Compact(omitted), ", "))
-		b.WriteString(v.renderParagraph(text, "  ", table.Warn))
-	}
-	for _, text := range FenceWarnings(p) {
 		b.WriteString(v.renderParagraph(text, "  ", table.Warn))
 	}
 	return b.String()

@@ -119,17 +119,31 @@ func firstCritical(p *witnessv1.Pair) *witnessv1.Warning {
 
 // worstWarning returns the most severe warning of primary or mirror with the host's name, or "".
 func worstWarning(p *witnessv1.Pair) string {
-	if list := currentWarnings(p.GetHosts()); len(list) > 0 {
-		return list[0].GetHost() + ": " + list[0].GetText()
+	if w := firstConcern(currentWarnings(p.GetHosts())); w != nil {
+		return w.GetHost() + ": " + w.GetText()
 	}
 	return ""
+}
+
+// codeFenceChosen is the notice of a setting that its owner chose. It never passes, so it is listed with a pair's
+// warnings, but does not make the pair stand out.
+const codeFenceChosen = "fence_level_chosen"
+
+// firstConcern returns the first warning that belongs in a pair's state, or nil.
+func firstConcern(list []*witnessv1.Warning) *witnessv1.Warning {
+	for _, w := range list {
+		if w.GetCode() != codeFenceChosen {
+			return w
+		}
+	}
+	return nil
 }
 
 // Beforehand shows the warnings and expected promotion time of a host that is about to become primary, if there
 // are any.
 func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 	name := cmp.Or(target, p.GetMirror())
-	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name })
+	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name && m.Code != codeFenceChosen })
 	if text != "" {
 		text = v.renderParagraph(name+" would become primary, and has warnings:", "", table.Warn) + text
 	}

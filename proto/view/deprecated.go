@@ -112,8 +112,15 @@ func EndsDrill(e *witnessv1.Event) bool { return view.EndsDrill(e) }
 // EventStyle calls [view.EventStyle].
 func EventStyle(kind string) table.Style { return view.EventStyle(kind) }
 
-// FenceWarnings calls [view.FenceWarnings].
-func FenceWarnings(p *witnessv1.Pair) []string { return view.FenceWarnings(p) }
+// FenceWarnings returns a text for each host whose fence depends on its agent. [view.Remarks] now has such warnings.
+func FenceWarnings(p *witnessv1.Pair) (texts []string) {
+	for _, h := range p.GetHosts() {
+		if level := h.GetReport().GetFenceLevel(); h.GetHeard() && (level == "" || level == "engine") {
+			texts = append(texts, h.GetHost()+" has no fence without its agent: split brain is possible if that fails")
+		}
+	}
+	return texts
+}
 
 // Hosts calls [view.Hosts].
 func Hosts(p *witnessv1.Pair) []Fact { return view.Hosts(p) }

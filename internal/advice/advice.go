@@ -48,6 +48,7 @@ const (
 	CheckAdoption   Code = "check_adoption"    // a precondition of a restored pair's adoption fails
 	CheckDisk       Code = "check_disk"        // Host shows no database, but may have what an older primary lacks
 	CheckCopies     Code = "check_copies"      // the primary and Host each have commits that the other lacks
+	CheckPromotion  Code = "check_promotion"   // Host is the best standby, but the pair would refuse to promote it
 	FixConnection   Code = "fix_connection"    // the witness cannot reach Host, although Other can
 	FixDatabase     Code = "fix_database"      // the database of Host, the primary, has stopped
 	FixStart        Code = "fix_start"         // the agent of Host refuses to start it; Other may have more data

@@ -186,6 +186,9 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	case advice.CheckCopies:
 		return NextStep{Text: "keeping either " + p.GetPrimary() + " or " + host + " gives up commits; read " +
 			"docs/operations.md, Both hosts have commits of their own"}
+	case advice.CheckPromotion:
+		return NextStep{Command: pairCommand(p, "failover", "--to", host, "--dry-run"),
+			Text: "only if that is impossible, see why " + host + " cannot be promoted; this dry run changes nothing"}
 	case advice.FixConnection:
 		return doctor(fmt.Sprintf("repair the connection from %s to the witness, and force nothing: %s still reaches it",
 			host, other))

@@ -91,7 +91,7 @@ func (s *schedule) fix(w *world, h *host, step pair.Advice) bool {
 		}
 	case advice.FixDatabase, advice.FixStart, advice.FixStartAlone, advice.FixPromotion, advice.FixBetterMirror:
 		return !h.lacksData()
-	case advice.CheckDisk, advice.FixBestCopy, advice.FixReclone:
+	case advice.CheckDisk, advice.CheckPromotion, advice.FixBestCopy, advice.FixReclone:
 		return false
 	default:
 	}

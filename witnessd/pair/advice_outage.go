@@ -90,7 +90,7 @@ func (a *adviser) adviseStoppedPrimary() {
 // which would open it on less data than another host has. It reports whether it has added a step.
 func (a *adviser) adviseRefusedStart() bool {
 	r := a.r
-	best, mirrorHasMore := a.rankCopies().Best(func(HostID) bool { return true }), a.reportsMoreThanPrimary(r.Mirror)
+	best, mirrorHasMore := a.findBestStandby(), a.reportsMoreThanPrimary(r.Mirror)
 	mirrorUnfit := a.isOlder(r.Mirror) || a.host(r.Mirror).Current().Engine.NotPromotable != ""
 	switch {
 	case best != "" && r.Right == RightSole:
@@ -217,13 +217,21 @@ func (a *adviser) rankCopies() Ranking {
 	return a.ranking
 }
 
-// addBestPromotion adds the forced promotion of the best standby that the pair would accept, if there is one.
+// addBestPromotion adds the forced promotion of the best standby that the pair would accept. If it would refuse all,
+// the refusal of the best one names what is left to do.
 func (a *adviser) addBestPromotion(code advice.Code) {
 	for _, c := range a.rankCopies() {
-		if c.Host != a.r.Primary && a.addPromotion(code, c.Host) {
+		if c.Promotable && a.addPromotion(code, c.Host) {
 			return
 		}
 	}
+	if best := a.findBestStandby(); best != "" {
+		a.add(advice.Fix, advice.CheckPromotion, best)
+	}
+}
+
+func (a *adviser) findBestStandby() HostID {
+	return a.rankCopies().Best(func(HostID) bool { return true })
 }
 
 // addPromotion adds the forced promotion of any host, and reports whether the pair would accept it. The request accepts

@@ -105,6 +105,12 @@ func TestAdviceForLostPrimary(t *testing.T) {
 	l.reportCutOff("b", afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_primary a", "fix_promotion b")
 
+	l = formedLeader(t)
+	l.r.Members[0].LinkAddress = "" // a has yet to learn of a new mirror
+	l.after(5 * time.Second)
+	l.reportCutOff("b")
+	l.wantAdvice(noFacts, "bring_back_primary a", "check_promotion b")
+
 	l = leaderWithSpare(t, "c")
 	l.runWithoutPrimary(5, 90, 80)
 	l.wantAdvice(noFacts, "bring_back_primary a", "consider_promotion b -a!")

@@ -237,7 +237,7 @@ func (a *adviser) adviseMirror() {
 	switch {
 	case a.host(a.r.Primary).Current().MirrorOptional && slices.Contains(a.facts.Drained, string(h)):
 		a.add(advice.Fix, advice.EndDrain, h)
-	case mirror.Contact == Awaited:
+	case mirror.Contact == Awaited, mirror.Current().Starting:
 		a.add(advice.Wait, advice.AwaitReports, h)
 	case mirror.Contact == Unreachable:
 		a.add(advice.BringBack, advice.BringBackStandby, h)

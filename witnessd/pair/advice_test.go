@@ -233,3 +233,11 @@ func TestAdviceForHealthyPairIsCheap(t *testing.T) {
 		t.Errorf("the advice takes %v allocations, and the condition only %v", advise, condition)
 	}
 }
+
+func TestAdviceForStartingAgent(t *testing.T) {
+	for _, h := range []pair.HostID{"a", "b"} {
+		l := formedLeader(t)
+		l.sendReport(h, func(r *pair.Report) { r.Starting, r.Serving, r.Engine = true, false, pair.Engine{Stopped: true} })
+		l.wantAdvice(noFacts, "await_reports "+string(h))
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -162,7 +163,7 @@ func (i *instance) observeEngine(ctx context.Context, clock func() hold.Instant)
 	}
 	e := toObservation(st, began)
 	e.StateDiskStalled = i.disk.readStall()
-	e.Lacks, e.LacksMore = i.lag.addSample(e)
+	i.lag.measure(&e)
 	if _, ok := i.engine.(engine.Replicator); !ok {
 		e.ReplicaLimit = explainNoReplicas(i.engine.Kind())
 	}
@@ -189,4 +190,17 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)
 	}
 	return e
+}
+
+// lagMeter is a [hold.LagTracker] for the several goroutines that run health checks.
+type lagMeter struct {
+	mu      sync.Mutex
+	tracker hold.LagTracker
+}
+
+// measure adds the mirror's lag to an observation.
+func (m *lagMeter) measure(e *hold.Observation) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	e.Lacks, e.LacksMore = m.tracker.AddSample(e, probeInterval)
 }

@@ -188,6 +188,9 @@ func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
 		}
 		r.GateSessions, r.Starting, r.Risks = i.router.countSessions(), i.isStarting(), i.warnings.risks
 		r.GateAddress, r.SessionsCut = i.router.address, i.sessionsCut()
+		if len(r.Hooks) == 0 { // one of them may be an earlier agent process's report of lost commits
+			r.Examination = i.examiner.readResult()
+		}
 		_, r.CanReclone = i.engine.(engine.Recloner)
 		_, r.CanUpgrade = i.engine.(engine.Upgrader)
 		r.Engine = i.state.Report(now).Engine

@@ -24,27 +24,28 @@ const fenceTimeout = 190 * time.Millisecond
 
 // instance is one database instance and its pair. The loop owns its fields unless noted otherwise.
 type instance struct {
-	name   string
-	config config.Instance
-	engine engine.Engine
-	fence  *fence.Fence
-	kernel kernelRules
-	barred *barredHosts
-	router gateRouter
-	vip    virtualIPs          // goroutine-safe
-	pools  *pooler.Poolers     // goroutine-safe
-	extend *leaseExtender      // goroutine-safe
-	reach  *partnerProbe       // goroutine-safe
-	shared *settingsSync       // goroutine-safe
-	former *formerMirror       // goroutine-safe
-	units  *packageUnits       // goroutine-safe
-	disk   *stateDisk          // goroutine-safe
-	saved  *divergenceReporter // goroutine-safe
-	file   state.EpochFile
-	writer epochWriter // of file
-	mark   state.MarkFile
-	log    *slog.Logger
-	post   func(name string, ev hold.Event) // sends an event to the loop; goroutine-safe
+	name     string
+	config   config.Instance
+	engine   engine.Engine
+	fence    *fence.Fence
+	kernel   kernelRules
+	barred   *barredHosts
+	router   gateRouter
+	vip      virtualIPs          // goroutine-safe
+	pools    *pooler.Poolers     // goroutine-safe
+	extend   *leaseExtender      // goroutine-safe
+	reach    *partnerProbe       // goroutine-safe
+	shared   *settingsSync       // goroutine-safe
+	former   *formerMirror       // goroutine-safe
+	units    *packageUnits       // goroutine-safe
+	disk     *stateDisk          // goroutine-safe
+	saved    *divergenceReporter // goroutine-safe
+	examiner examiner            // goroutine-safe
+	file     state.EpochFile
+	writer   epochWriter // of file
+	mark     state.MarkFile
+	log      *slog.Logger
+	post     func(name string, ev hold.Event) // sends an event to the loop; goroutine-safe
 	// postAndWait is like post, but returns after the loop has handled the event.
 	postAndWait func(ctx context.Context, name string, ev hold.Event) error
 	// askPassword fetches the replication password from a partner's agent; see [engine.Peer].
@@ -84,7 +85,7 @@ type instance struct {
 	beats     chan struct{} // triggers a health check with each heartbeat
 	mayIdle   atomic.Bool   // health checks may slow down; see minChecksPerTimeout
 	lease     atomic.Int64  // the pair's lease duration, for withTimeouts
-	lag       lagTracker
+	lag       lagMeter
 	unpaired  atomic.Bool   // the engine keeps no connection, see engine.PairAware
 	paired    chan struct{} // triggers a health check when the instance joins a pair
 

@@ -15,13 +15,15 @@ import (
 
 // operation is one engine call, requested by a hold.Do.
 type operation struct {
-	ctx     context.Context
-	id      uint64
-	op      hold.Op
-	epoch   hold.Epoch
-	peer    engine.Peer
-	task    task.Order
-	inPlace bool // see hold.Do.InPlace
+	ctx      context.Context
+	id       uint64
+	op       hold.Op
+	epoch    hold.Epoch
+	peer     engine.Peer
+	task     task.Order
+	inPlace  bool       // see hold.Do.InPlace
+	ownData  bool       // see instance.hasOwnData
+	followed hold.Epoch // as in the epoch file
 	// notice runs the hooks that precede a handover, and waits for them.
 	notice func(ctx context.Context)
 }
@@ -56,7 +58,9 @@ func (i *instance) runOperation(op operation, clock func() hold.Instant) hold.En
 	var err error
 	switch op.op {
 	case hold.OpFollow:
-		err = i.engine.Follow(op.ctx, op.peer, i.setProgress)
+		err = i.examiner.observeRejoin(op, func(peer engine.Peer) error {
+			return i.engine.Follow(op.ctx, peer, i.setProgress)
+		})
 	case hold.OpPromote:
 		err = i.fence.Within(op.ctx, func(ctx context.Context) error { return i.engine.Promote(ctx, op.peer) })
 	case hold.OpHold:
@@ -134,6 +138,6 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 	peer.OnSaving, peer.OnDiverged = i.saved.newCallbacks(&i.state.File, do.Async)
 	i.ops <- operation{
 		ctx: opCtx, id: do.ID, op: do.Op, epoch: i.state.File.Epoch, task: do.Task, inPlace: do.InPlace, notice: notice,
-		peer: peer,
+		peer: peer, ownData: do.Op == hold.OpFollow && i.hasOwnData(), followed: i.state.File.Followed,
 	}
 }

@@ -137,7 +137,10 @@ func (n *Node) lockFormatLevel(ctx context.Context) (unlock func(), err error) {
 
 // disabledFeatures lists the features that are unavailable at a log format level.
 func disabledFeatures(level uint32) []string {
-	missing := []string{"detection of hosts that are older than their pair"}
+	missing := []string{"confirming a failover's loss when the former primary rejoins"}
+	if level < 9 {
+		missing = append(missing, "detection of hosts that are older than their pair")
+	}
 	if level < 7 {
 		missing = append(missing, "corosync clusters")
 	}

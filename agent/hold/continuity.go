@@ -26,8 +26,8 @@ func (s *State) trackContinuity(former, e *Observation) {
 	case e.Role == RolePrimary:
 		*c = continuityPrimary
 	}
-	// What a reconnected mirror lacks shows in the marks, and in the lag that its primary measures.
-	caughtUp := !s.IsReplica() || goal.position > 0 && goal.isReachedBy(e)
+	// What a reconnected mirror lacks shows in the marks.
+	caughtUp := !s.IsReplica() && !s.data.missing || goal.position > 0 && goal.isReachedBy(e)
 	if caughtUp && e.Following && e.History != nil && s.op != OpFollow { // until then, the primary may be resending
 		*c = continuityStandby
 	}

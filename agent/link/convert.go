@@ -80,6 +80,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		EpochHosts:                encodeRoster(p.Hosts),
 		Followed:                  uint64(p.Followed),
 		Marks:                     lineagepb.FromMarks(p.Marks),
+		Examination:               lineagepb.FromExamination(p.Examination),
 		LacksMark:                 p.LacksMark,
 		KeepsCommits:              p.KeepsCommits,
 		OnlyMarksChecked:          p.OnlyMarksChecked,

@@ -105,6 +105,7 @@ func TestHeartbeatIsWhole(t *testing.T) {
 	m := heartbeatRequest(h).GetHeartbeat()
 	m.Same = []*witnessv1.Pulse{pulse.Extract(m.GetPairs()[0])} // only agents of an earlier release send it
 	m.GetPairs()[0].GetEngine().GetWarnings()[0].Host = "filled in by the witness"
+	m.GetPairs()[0].GetRisks().GetWarnings()[0].Host = "likewise"
 	m.GetPairs()[0].GetEpochHosts()[0].Member = m.GetPairs()[0].GetMember() // sent without addresses
 	if forgotten := unsetFields(m.ProtoReflect()); len(forgotten) > 0 {
 		t.Errorf("not converted: %v", forgotten)

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -78,8 +79,9 @@ type PairReport struct {
 	GateAddress string // where clients reach the gate; empty if there is none
 	SessionsCut SessionsCut
 
-	Starting bool           // the agent has yet to find out what the database is doing
-	Risks    []hold.Warning // what a guarantee needs and the host lacks; no operation is refused for them
+	Starting    bool           // the agent has yet to find out what the database is doing
+	Risks       []hold.Warning // what a guarantee needs and the host lacks; no operation is refused for them
+	Examination lineage.Examination
 }
 
 // SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.

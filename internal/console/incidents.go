@@ -130,6 +130,9 @@ func recordedIncident(i output.Incident) incidentRow {
 	}
 	if r.Lost = i.LossMs > 0 || i.LossMore; i.Measured && !r.Lost {
 		r.Cost = view.IncidentDowntime(i) + " without a primary, nothing lost"
+		if i.Unexamined {
+			r.Cost = view.IncidentDowntime(i) + " without a primary, no loss known"
+		}
 	}
 	return r
 }

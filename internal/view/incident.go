@@ -94,5 +94,8 @@ func EventImpact(e *witnessv1.Event) string {
 	if i.Measured = true; i.LossMs > 0 || i.LossMore {
 		return e.GetCause() // only the text has the size of the loss
 	}
+	if i.Unexamined {
+		return "clients were without a primary for " + IncidentDowntime(i) + "; no loss is known"
+	}
 	return "clients were without a primary for " + IncidentDowntime(i) + " and lost nothing"
 }

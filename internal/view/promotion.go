@@ -73,8 +73,11 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 // zero never means that nothing is lost.
 func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 	p := a.GetPair()
-	switch c := findCopy(p, target); {
-	case c.GetComplete() && a.GetLossLimit() == nil && !findHost(p, target).GetReport().GetEngine().GetNeedsRelease():
+	c := findCopy(p, target)
+	lossless := c.GetComplete() && a.GetLossLimit() == nil && !findHost(p, target).GetReport().GetEngine().GetNeedsRelease()
+	armedMirror := target == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED
+	switch doubt := lossDoubt(p); {
+	case lossless && doubt == "":
 		return "none"
 	case slices.Contains(findKeepers(p), target):
 		return commitsGivenUp(p, target, p.GetPrimary()) + "; " + howPrimarySaves(p)
@@ -82,6 +85,8 @@ func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 		return "everything that " + p.GetPrimary() + " has committed since the two diverged"
 	case target == p.GetPrimary():
 		return "the acknowledged commits that " + target + " lacks"
+	case doubt != "" && (lossless || armedMirror):
+		return "unknown: " + doubt
 	}
 	text := leastLoss(primaryEngine(p), a.GetLoss().AsDuration(), a.GetLog())
 	if text == "" {

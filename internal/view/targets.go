@@ -1,8 +1,11 @@
 package view
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/durability/durabilitypb"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -27,14 +30,26 @@ func rpoText(p *witnessv1.Pair) string {
 	text := "unknown"
 	switch {
 	case e == nil:
-	case e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" && Critical(p) != "":
-		text = "cannot be estimated while there is a critical warning"
-	case e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "":
+	case e.GetLoss().AsDuration() == 0 && lossDoubt(p) == "":
 		text = "zero: no acknowledged commit would be lost"
 	default:
-		text = estimateText(target, e.GetLoss(), e.GetLossOpen(), "a failover now would lose the commits of about ")
+		text = estimateText(target, e.GetLoss(), lossDoubt(p), "a failover now would lose the commits of about ")
 	}
 	return text + " (alert threshold " + target.AsDuration().String() + ")"
+}
+
+// lossDoubt returns why a failover may lose more than the estimate, or "". A node of an earlier release ignores warnings.
+func lossDoubt(p *witnessv1.Pair) string {
+	if open := p.GetEstimate().GetLossOpen(); open != "" || p.GetEstimate().GetLoss().AsDuration() > 0 {
+		return open
+	}
+	for _, host := range []string{p.GetPrimary(), p.GetMirror()} {
+		findings := durabilitypb.ToFindings(findHost(p, host).GetReport().GetEngine().GetWarnings())
+		if text := cmp.Or(findings.Unconfirmed, findings.Unreplicated); text != "" {
+			return "rows may be missing, as " + host + " warns: " + text
+		}
+	}
+	return ""
 }
 
 func estimateText(target, guess *durationpb.Duration, open, would string) string {
@@ -83,7 +98,7 @@ func lossText(p *witnessv1.Pair) string {
 	case PromotesReplica(c.GetKind()):
 		return promotionLoss(p)
 	case c.GetLoss().AsDuration() == 0 && !c.GetLossMore():
-		return "nothing lost"
+		return noLossText(c)
 	case c.GetLoss().AsDuration() == 0:
 		text = "an unknown number of commits lost"
 	case c.GetLossMore():
@@ -93,6 +108,17 @@ func lossText(p *witnessv1.Pair) string {
 		text += " (" + formatSize(p, c.GetLog()) + " not replicated)"
 	}
 	return text
+}
+
+// noLossText claims no more than is proved of a change of primary that shows no loss.
+func noLossText(c *witnessv1.Cost) string {
+	switch {
+	case c.GetFormer() == "":
+		return "nothing lost"
+	case c.GetExamined():
+		return "no loss found when " + c.GetFormer() + " rejoined"
+	}
+	return "no loss known"
 }
 
 // Impact describes the downtime and data loss of the last change of primary or outage.

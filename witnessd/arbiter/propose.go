@@ -49,8 +49,13 @@ func (t *Term) proposeCommand(ps *pairState, p pair.Propose) {
 		// an older node would then forget the last cost.
 		if !t.Ledger.SupportsSharedConfig() || t.Ledger.SupportsOutages() && ps.record.MeasuredByDrill() {
 			b.Toll = nil
-			c.Body = b
 		}
+		if b.Toll != nil && !t.Ledger.SupportsExaminations() {
+			toll := *b.Toll
+			toll.Former, toll.FormerEpoch = "", 0
+			b.Toll = &toll
+		}
+		c.Body = b
 	}
 	ps.waiter = nil
 	if p.Token != 0 {

@@ -167,6 +167,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeMaintenance()
 	n.writeMarks()
 	n.writeRestartAndBoots()
+	n.writeExamination()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

@@ -48,7 +48,7 @@ func isLongTerm(f pair.Fact) bool {
 		pair.FactProcedureDone, pair.FactProcedureFailed, pair.FactMirrorReplaced, pair.FactRemoved, pair.FactRestored,
 		pair.FactAdopted, pair.FactRescued, pair.FactRescueFailed, pair.FactShared, pair.FactTargetMissed, pair.FactChange,
 		pair.FactCampaignDone, pair.FactCampaignFailed, pair.FactOutage, pair.FactBreakGlass, pair.FactReplicaSet,
-		pair.FactReplicaRemoved, pair.FactCommitsSaved:
+		pair.FactReplicaRemoved, pair.FactCommitsSaved, pair.FactLossChecked:
 		return !pair.OfDrill(f.Procedure)
 	default:
 		return slices.Contains(clusterFactKinds(), f.Kind)

@@ -16,6 +16,12 @@ const levelOutages = 5
 // SupportsOutages reports whether every node can decode the costs of outages.
 func (l *Ledger) SupportsOutages() bool { return l.Level() >= levelOutages }
 
+// levelExaminations is the format level that adds [pair.Toll.Former] and the event that confirms such a cost.
+const levelExaminations = 10
+
+// SupportsExaminations reports whether every node can decode a cost that awaits the former primary's rejoin.
+func (l *Ledger) SupportsExaminations() bool { return l.Level() >= levelExaminations }
+
 // measuredCost returns the cost that a command has completed, as JSON, or "". The hash chain covers the result,
 // so every release must produce the same bytes, and below levelOutages it is always empty.
 func (s *state) measuredCost(before, after pair.Record) string {
@@ -27,9 +33,13 @@ func (s *state) measuredCost(before, after pair.Record) string {
 	if c.Procedure != "" {
 		kind = c.Kind.String()
 	}
-	return fmt.Sprintf(`{"kind":%q,"outage_ms":%d,"outage_more":%t,"loss_ms":%d,"loss_more":%t,"rto_ms":%d,"rpo_ms":%d}`,
+	unexamined := ""
+	if c.Former != "" && !c.Examined && !c.LossMore {
+		unexamined = `,"unexamined":true`
+	}
+	return fmt.Sprintf(`{"kind":%q,"outage_ms":%d,"outage_more":%t,"loss_ms":%d,"loss_more":%t,"rto_ms":%d,"rpo_ms":%d%s}`,
 		kind, c.Outage.Milliseconds(), c.OutageMore, c.Loss.Milliseconds(), c.LossMore, after.Policy.RTO.Milliseconds(),
-		after.Policy.RPO.Milliseconds())
+		after.Policy.RPO.Milliseconds(), unexamined)
 }
 
 // endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill, or moves or

@@ -43,3 +43,26 @@ func TestIncidents(t *testing.T) {
 		t.Errorf("incidents after a break glass: %+v", events)
 	}
 }
+
+// writeExamination logs a failover without a known loss, and the rejoin that confirms it.
+func (n *node) writeExamination() {
+	n.applyEntry(EncodeRaise(levelExaminations))
+	n.createReadyPair("id-examined", "examined")
+	n.mustApply("id-examined", pair.Promote{To: "beta", Procedure: "f1",
+		Toll: &pair.Toll{Former: "alpha", FormerEpoch: 1}})
+	n.mustApply("id-examined", pair.EndProcedure{ID: "f1", Done: true})
+	n.mustApply("id-examined", pair.Note{Kind: pair.FactLossChecked, Host: "alpha"})
+}
+
+func TestExaminationIsStored(t *testing.T) {
+	n := newNode(t)
+	n.writeExamination()
+	if r, _ := restoreFrom(t, n.snapshotBytes()).Pair("id-examined"); r.Cost.Former != "alpha" || !r.Cost.Examined {
+		t.Errorf("cost %+v", r.Cost)
+	}
+	events := n.Events(EventFilter{})
+	done, checked := events[len(events)-2], events[len(events)-1]
+	if !strings.HasSuffix(done.Asked.Request, `"unexamined":true}`) || strings.Contains(checked.Asked.Request, "unexamined") {
+		t.Errorf("figures of the failover: %s; of the rejoin: %s", done.Asked.Request, checked.Asked.Request)
+	}
+}

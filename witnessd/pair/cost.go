@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/durability"
 )
 
 // Toll is the write downtime and the data loss that a change of primary causes.
@@ -18,6 +20,11 @@ type Toll struct {
 	Loss     time.Duration
 	LossMore bool
 	Log      uint64
+	// Former is the old primary, if only its data could show a loss that nothing else does, such as a commit whose wait
+	// for the mirror was canceled. Until Examined is set, no loss is known, rather than none proved.
+	Former      HostID
+	FormerEpoch Epoch // the last in which it was the primary
+	Examined    bool  // Former has rejoined, and its data showed no loss
 }
 
 // Cost describes the latest change of primary, from the moment it is decided, or the latest outage without a
@@ -31,23 +38,46 @@ type Cost struct {
 	Toll
 }
 
-// tollSoFar returns the downtime and the loss at the moment a promotion is decided.
+// tollSoFar returns the downtime and the loss at the moment the mirror's promotion is decided.
 func tollSoFar(r Record, w Watch, now Instant) *Toll {
-	t := &Toll{Outage: now.Sub(w.outageStart(r)), OutageMore: w.lastServed(r) == 0}
-	lost, open := estimateLoss(r, w)
-	switch {
-	case open != certain || r.Right != RightSole:
-	case !w.epochReleased(r):
-		open = mayCommitAlone // nothing shows when the primary stopped
-	case lost > 0:
-		lost += w.lastKnown(r, r.Primary).Report.Interval // the primary may have committed this long after its last report
+	l := w.lossIfPromoted(&r, r.Mirror, now)
+	if w.mayReleaseCommits(&r, l) {
+		l = loss{} // nothing shows when the primary stopped
 	}
-	t.Loss, t.LossMore = lost, open != certain
-	p, m := w.lastKnown(r, r.Primary).Report.Engine, w.lastKnown(r, r.Mirror).Report.Engine
-	if (lost > 0 || t.LossMore) && p.SystemID == m.SystemID && p.Timeline == m.Timeline {
-		t.Log = m.measureLoss(p.knownEnd())
+	t := &Toll{
+		Outage: now.Sub(w.outageStart(r)), OutageMore: w.lastServed(r) == 0, Loss: l.span, LossMore: !l.isProved(),
+	}
+	switch {
+	case t.Loss > 0 || t.LossMore:
+		t.Log = w.measureUnreplicated(&r, r.Mirror)
+	case l.proof != provedByHandover:
+		t.Former, t.FormerEpoch = r.Primary, r.Epoch
 	}
 	return t
+}
+
+// awaitsExamination reports whether the former primary's rejoin has yet to confirm or correct the loss.
+func (t *Toll) awaitsExamination() bool { return t.Former != "" && !t.Examined && !t.LossMore }
+
+// examinationDue returns the note that confirms the cost of the last failover, once the former primary has rejoined
+// without commits that may have been acknowledged. A rejoin with such commits corrects the cost; see withCorrection.
+func (w *Watch) examinationDue(r *Record, now Instant) Note {
+	c := r.Cost
+	if c == nil || !c.Served || !c.awaitsExamination() || c.To != r.Primary || !r.hasHost(c.Former) {
+		return Note{}
+	}
+	former := w.Host(r, c.Former, now).Current()
+	// Rows that were never replicated do not show in a rejoin. This leader may not have seen the warning in time.
+	noFindings := former.Engine.Durability == durability.Findings{} && w.lastKnown(*r, r.Primary).durability == durability.Findings{}
+	firstRejoin := former.Examination.Epoch == uint64(r.Epoch) && former.Examination.Followed <= uint64(c.FormerEpoch)
+	if !firstRejoin || !former.Engine.Following || !noFindings {
+		return Note{}
+	}
+	cause := fmt.Sprintf("%s has rejoined, and its data shows no loss in the %v to %s", c.Former, c.Kind, c.To)
+	if n := former.Examination.Waiting; n > 0 {
+		cause += fmt.Sprintf(" (commits that were still waiting for the mirror, and are saved there: %d)", n)
+	}
+	return Note{Kind: FactLossChecked, Host: c.Former, Cause: cause}
 }
 
 // startCost returns the initial cost of a promotion, or nil if the command carries no Toll.
@@ -118,6 +148,10 @@ func (r *Record) serveLate(b EndProcedure, at int64) Fact {
 func (r *Record) applyNote(b Note, at int64) Fact {
 	host := cmp.Or(b.Host, r.Primary)
 	switch {
+	case b.Kind == FactLossChecked && r.Cost != nil:
+		examined := *r.Cost
+		examined.Examined = true
+		r.Cost = &examined
 	case b.Toll == nil:
 	case b.Kind == FactCommitsSaved:
 		r.correctCost()
@@ -130,6 +164,9 @@ func (r *Record) applyNote(b Note, at int64) Fact {
 // costText describes the cost of the latest change of primary. Apply stores the result in the record, so the
 // wording here and in outageText and lossText must never change; see [Record.Apply].
 func (r *Record) costText() string {
+	if r.Cost.Former != "" && !r.Cost.LossMore {
+		return r.Cost.outageText() + "; no loss is known"
+	}
 	return r.Cost.outageText() + " and lost " + r.lossText()
 }
 

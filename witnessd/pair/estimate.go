@@ -33,15 +33,8 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 	default:
 		e.Outage = DurationEstimate{AtLeast: downtimeSoFar(r, w, now), Open: "there would be no failover: " + blocked.Detail}
 	}
-	lost, open := estimateLossAt(r, w, now)
-	e.Loss = DurationEstimate{AtLeast: lost, Open: open.text(r)}
-	if why := agentAhead(r, w); why != "" {
-		e.Loss.Open = why
-	} else if w.keepsCommits(r, &w.lastKnown(r, r.Mirror).Report, now) {
-		e.Loss.Open = fmt.Sprintf("%s lacks everything that %s has committed since the two diverged", r.Mirror, r.Primary)
-	} else if lost == 0 && open == certain {
-		e.Loss.Open = w.mirrorDoubt(r, now)
-	}
+	l := w.lossIfPromoted(&r, r.Mirror, now)
+	e.Loss = DurationEstimate{AtLeast: l.span, Open: l.describe(&r)}
 	return e
 }
 
@@ -125,102 +118,10 @@ func estimateOutage(r Record, w Watch, now Instant) time.Duration {
 	return gone + max(rest, mirror.ServeIn) + promotionTime
 }
 
-// uncertainty is the reason why a loss may exceed its estimate.
-type uncertainty int
-
-const (
-	certain           uncertainty = iota
-	noPrimaryReport               // the primary has not reported to this leader
-	lagNotReported                // the primary does not report its mirror's lag
-	notCaughtUp                   // the mirror may lack what was committed before commits were held
-	lagPredatesAgent              // the lag began before the primary's agent started, or the mirror went back
-	mayCommitAlone                // a standalone primary may have committed without its mirror since its last report
-	staleMirrorReport             // the mirror's copy is not confirmed by a fresh report
-	olderMirror                   // the mirror lacks the mark
-	staleMark                     // the mirror may have booted, and only a lagging mark is left
-)
-
-func (d uncertainty) text(r Record) string {
-	switch d {
-	case noPrimaryReport:
-		return fmt.Sprintf("%s has not reported to this leader", r.Primary)
-	case lagNotReported:
-		return fmt.Sprintf("%s does not report the replication lag of %s", r.Primary, r.Mirror)
-	case notCaughtUp:
-		return fmt.Sprintf("%s is not known to have caught up with %s", r.Mirror, r.Primary)
-	case lagPredatesAgent:
-		return fmt.Sprintf("%s had fallen behind before the agent of %s started, or has lost data since",
-			r.Mirror, r.Primary)
-	case mayCommitAlone:
-		return fmt.Sprintf("%s may have committed alone since its last report", r.Primary)
-	case olderMirror:
-		return fmt.Sprintf("%s is older than the pair", r.Mirror)
-	case staleMark:
-		return fmt.Sprintf("%s has stopped or restarted, and may not have caught up with %s", r.Mirror, r.Primary)
-	case staleMirrorReport:
-		return fmt.Sprintf("%s is not reporting", r.Mirror)
-	default:
-		return ""
-	}
-}
-
 // rtoDeadline returns the instant after which an ongoing outage exceeds the RTO even if the mirror takes over
 // immediately.
 func (w *Watch) rtoDeadline(r Record) Instant {
 	return w.unservedSince(r).Add(r.Policy.RTO - w.lastKnown(r, r.Mirror).Report.Engine.ServeIn - promotionTime)
-}
-
-// estimateLoss returns the minimum time span of commits that the mirror lacks, and why the span may be longer.
-func estimateLoss(r Record, w Watch) (time.Duration, uncertainty) {
-	p, m := w.lastKnown(r, r.Primary), w.lastKnown(r, r.Mirror).Report.Engine
-	switch {
-	case w.epochReleased(r) && (w.ReleasedEverything || r.Right == RightLeased):
-		return 0, w.doubtAboutMirror(&r)
-	case r.Right == RightLeased && m.NeedsRelease:
-		return 0, certain // the mirror would not be promoted
-	case r.Right == RightLeased:
-		return m.LossBound, w.doubtAboutMirror(&r)
-	case !p.Heard:
-		return 0, noPrimaryReport
-	case r.Policy.Strict:
-		return 0, lagNotReported // commits wait even for a new mirror that lacks earlier ones
-	case p.Report.Engine.Commits == "held" && (p.heldBeyond(&m) || !m.Following && !w.epochReleased(r)):
-		return 0, notCaughtUp
-	case p.Report.Engine.Commits == "held" && w.epochReleased(r):
-		return 0, w.doubtAboutMirror(&r)
-	case p.Report.Engine.Commits == "held" && (p.Report.Engine.MirrorDetached || p.Report.Request == RequestExpose):
-		return m.LossBound, notCaughtUp // the report predates the release of commits
-	case p.Report.Engine.Commits == "held":
-		return m.LossBound, mayCommitAlone // a standalone primary releases commits without asking the witness
-	case p.Report.Engine.Lacks == 0:
-		return 0, lagNotReported
-	case p.Report.Engine.LacksMore:
-		return p.Report.Engine.Lacks, lagPredatesAgent
-	case w.lastKnown(r, r.Mirror).Report.OnlyMarksChecked:
-		return p.Report.Engine.Lacks, staleMark // the primary counts from what the mirror had before its restart
-	}
-	return p.Report.Engine.Lacks, certain
-}
-
-// heldBeyond reports whether a primary began to hold commits at a position that its mirror has not reached. A
-// SQL Server primary may number the same data higher than its mirror, which errs toward an unknown loss.
-func (s *LastReport) heldBeyond(mirror *Engine) bool {
-	return mirror.Timeline != s.Report.Engine.Timeline || mirror.Position < s.heldFrom
-}
-
-// estimateLossAt is estimateLoss with the age of the reports taken into account. A standalone primary keeps accepting
-// writes while it is unreachable, so only a fresh report bounds the loss. A loss of zero also needs the mirror's copy.
-func estimateLossAt(r Record, w Watch, now Instant) (time.Duration, uncertainty) {
-	lost, open := estimateLoss(r, w)
-	switch {
-	case open != certain && open != mayCommitAlone:
-		return lost, open
-	case r.Right == RightSole && !w.epochReleased(r) && !w.Fresh(r, r.Primary, now):
-		return lost, mayCommitAlone
-	case lost == 0 && !w.Fresh(r, r.Mirror, now):
-		return 0, staleMirrorReport
-	}
-	return lost, certain
 }
 
 // risk debounces the warning that a failover would miss a target. over is the current state, since is when that
@@ -257,7 +158,7 @@ func (k risk) nextDeadline() Instant {
 // no note.
 func checkTargets(r Record, w Watch, now Instant) (Watch, Note) {
 	takes, automatic := estimateOutage(r, w, now), r.Mode == ModeAutomatic
-	lost, _ := estimateLoss(r, w)
+	lost := w.boundMirrorLoss(&r).span
 	// If no failover is possible, only the downtime so far counts.
 	long := takes > r.Policy.RTO && (downtimeSoFar(r, w, now) > r.Policy.RTO || mayFailOverOnLoss(r, w, now))
 	if w.risks[0].updateEstimate(automatic && long, now) {

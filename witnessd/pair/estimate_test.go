@@ -46,7 +46,7 @@ func TestEstimate(t *testing.T) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
 		}, 0, 0, [2]string{"no failover: b cannot be promoted: it is a clone", "b cannot be promoted"}},
 		{"exposed", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(time.Minute) },
-			0, time.Minute, [2]string{"may lack acknowledged commits", ""}},
+			0, time.Minute, [2]string{"may lack acknowledged commits", "commits on a do not wait for b"}},
 		{"exposed, and the agent knows only a part of it", func(l *leader) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.sendReport("a", func(r *pair.Report) {
@@ -55,10 +55,11 @@ func TestEstimate(t *testing.T) {
 		}, 0, 9 * time.Second, [2]string{"pair is exposed", "b had fallen behind before the agent of a started"}},
 		{"exposed, and the agent reports no lag", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(0) },
 			0, 0, [2]string{"pair is exposed", "a does not report the replication lag of b"}},
-		{"paused, with a mirror that has everything", func(l *leader) {
+		{"paused, with a mirror that has everything", (*leader).pauseSynchronous, 0, 0, [2]string{"the pair is paused", ""}},
+		{"paused, and the primary reports no position", func(l *leader) {
 			l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
 			l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })
-		}, 0, 0, [2]string{"the pair is paused", ""}},
+		}, 0, 0, [2]string{"the pair is paused", "b is not known to have caught up"}},
 		{"a break glass is undecided", func(l *leader) { l.sendReport("b", brokeGlass) },
 			0, 0, [2]string{"break glass on b", "break glass on b"}},
 		{"a new leader, and the primary is silent", func(l *leader) {
@@ -92,7 +93,7 @@ func TestLossNeedsAFreshReport(t *testing.T) {
 	}{
 		{"paused, primary unreachable", (*leader).pauseSynchronous, "b", 0, "a may have committed alone since its last report"},
 		{"exposed, primary unreachable", func(l *leader) { l.applyCommand(pair.Expose{Host: "a"}); l.reportLag(time.Minute) },
-			"b", time.Minute, "a may have committed alone since its last report"},
+			"b", time.Minute, "commits on a do not wait for b"},
 		{"armed, mirror unreachable", func(*leader) {}, "a", 0, "b is not reporting"},
 		{"armed, primary unreachable", func(*leader) {}, "b", 0, ""},
 	} {
@@ -100,7 +101,7 @@ func TestLossNeedsAFreshReport(t *testing.T) {
 			l := armedLeader(t)
 			test.to(l)
 			l.after(2 * time.Second)
-			l.sendReports(test.reporting)
+			l.sendReport(test.reporting, atPosition)
 			got := pair.EstimateOf(l.r, l.w, l.now.Add(2*time.Second), nil).Loss
 			if want := (pair.DurationEstimate{AtLeast: test.loss, Open: test.open}); got != want {
 				t.Errorf("got %+v, want %+v", got, want)
@@ -149,8 +150,8 @@ func TestLossIsUnknownWhileCommitsAreBeingReleased(t *testing.T) {
 	} {
 		l := armedLeader(t)
 		l.applyCommand(pair.Expose{Host: "a"})
-		l.sendReport("b")
-		l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" }, change)
+		l.sendReport("b", atPosition)
+		l.sendReport("a", atPosition, func(r *pair.Report) { r.Engine.Commits = "held" }, change)
 		if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; got.Open == "" {
 			t.Errorf("%s: got %+v", name, got)
 		}
@@ -160,7 +161,7 @@ func TestLossIsUnknownWhileCommitsAreBeingReleased(t *testing.T) {
 func TestPausedPairKeepsItsLossBound(t *testing.T) {
 	l := armedLeader(t)
 	l.pauseSynchronous()
-	l.sendReport("b", func(r *pair.Report) { r.Engine.LossBound = 3 * time.Second })
+	l.sendReport("b", atPosition, func(r *pair.Report) { r.Engine.LossBound = 3 * time.Second })
 	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; got != (pair.DurationEstimate{AtLeast: 3 * time.Second}) {
 		t.Errorf("got %+v", got)
 	}
@@ -169,8 +170,11 @@ func TestPausedPairKeepsItsLossBound(t *testing.T) {
 // pauseSynchronous pauses the pair while commits still wait for the mirror.
 func (l *leader) pauseSynchronous() {
 	l.applyCommand(pair.SetMode{Mode: pair.ModeManual})
-	l.sendReport("a", func(r *pair.Report) { r.Engine.Commits = "held" })
+	l.sendReport("a", atPosition, func(r *pair.Report) { r.Engine.Commits = "held" })
+	l.sendReport("b", atPosition)
 }
+
+func atPosition(r *pair.Report) { r.Engine.Position = 100 }
 
 // TestCostOfForceWhilePaused checks that the loss is unknown if a synchronous standalone primary never stepped down.
 func TestCostOfForceWhilePaused(t *testing.T) {

@@ -57,6 +57,8 @@ const (
 	FactSiteDisarmed   FactKind = "SITE_DISARMED"
 	// FactCommitsSaved reports the commits that only a rejoining host had, and where it has saved them.
 	FactCommitsSaved FactKind = "COMMITS_SAVED"
+	// FactLossChecked reports that a former primary has rejoined, and that its data shows no loss in the last failover.
+	FactLossChecked FactKind = "LOSS_CHECKED"
 
 	// Campaign facts belong to no pair.
 	FactCampaignStarted FactKind = "CAMPAIGN_STARTED"
@@ -78,7 +80,7 @@ func FactKinds() []FactKind {
 		FactDrillFailed, FactCampaignStarted, FactCampaignDone, FactCampaignFailed, FactChange, FactChangeRefused,
 		FactDuplicateHost, FactBreakGlass,
 		FactOutage, FactPrimaryDown,
-		FactReplicaSet, FactReplicaRemoved, FactSiteArmed, FactSiteDisarmed, FactCommitsSaved,
+		FactReplicaSet, FactReplicaRemoved, FactSiteArmed, FactSiteDisarmed, FactCommitsSaved, FactLossChecked,
 	}
 }
 

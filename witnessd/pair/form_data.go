@@ -9,50 +9,62 @@ import (
 // checkPrimaryIsNewer protects the data of a new pair's mirror, which the primary's replaces. When a pair is
 // re-created, it is easy to name the wrong host as primary, and there are no marks yet.
 func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
-	g := measureFirstGap(p, m)
-	q.require(g.excluded, "primary has the newer data", ReasonPrimaryData, func() string {
+	relation := compareFirstCopies(p, m)
+	q.require(relation == lineage.HasAll, "primary has the newer data", ReasonPrimaryData, func() string {
 		text := fmt.Sprintf("%s is at %d:%X, %s at %d:%X", r.Primary, p.Timeline, p.Position, r.Mirror, m.Timeline,
 			m.Position)
-		switch {
-		case g.excluded:
+		switch relation {
+		case lineage.HasAll:
 			return text
-		case g.proved:
+		case lineage.LacksSome:
 			return fmt.Sprintf("%s; nothing was touched: remove the pair and create it with %s as primary, or, if that "+
 				"host's data is not needed, empty its data directory", text, r.Mirror)
+		case lineage.Unknown:
 		}
 		return fmt.Sprintf("%s, which does not show who has more; nothing was touched: if this lasts, and %s was the "+
 			"last to accept writes, move the data directory of %s away", text, r.Primary, r.Mirror)
 	})
 }
 
-// measureFirstGap tells whether a new pair's primary is older than its mirror.
-func measureFirstGap(p, m *Engine) gap {
+// compareFirstCopies tells whether a new pair's primary has all that counts of its mirror's data. On one branch that is
+// [lineage.Compare]. Otherwise no epoch shows which branch was given up, so the one that began later counts.
+func compareFirstCopies(p, m *Engine) lineage.Relation {
+	own, mirror := p.holding(), m.holding()
 	end, mirrorEnd := p.History.End(), m.History.End()
-	further := m.knownEnd() > p.knownEnd()
+	further := mirror.End() > own.End()
 	switch {
 	case m.SystemID != p.SystemID || m.Following:
-		return gap{excluded: true}
+		return lineage.HasAll
 	case end.IsZero() || mirrorEnd.IsZero():
-		return measureFirstGapByPosition(p, m)
-	case end.SameBranch(mirrorEnd) && further:
-		return gap{proved: p.hasExactEnd()}
+		return compareFirstPositions(p, m)
 	case end.SameBranch(mirrorEnd):
-		return gap{excluded: m.hasExactEnd() || p.runsAsPrimary()}
+		if further && mirrorEnd.Offset < end.Offset { // each has more of another GTID domain
+			return knownIf(own.HasExactEnd(), lineage.LacksSome)
+		}
+		relation := lineage.Compare(own, mirror).Relation
+		return knownIf(relation != lineage.HasAll || mirror.HasExactEnd() || p.runsAsPrimary(), relation)
 	case !m.History.EndOf(end).IsZero() && (further || p.History.EndOf(mirrorEnd).IsZero()):
 		// The mirror was promoted later. Both have the other's branch if they kept their server IDs through switchovers.
-		return gap{proved: p.hasExactEnd() && m.History.Contains(end)}
+		return knownIf(own.HasExactEnd() && m.History.Contains(end), lineage.LacksSome)
 	case !p.History.EndOf(mirrorEnd).IsZero(): // the primary was, but clients may have stayed with the other host
-		return gap{excluded: !further || !m.runsAsPrimary()}
+		return knownIf(!further || !m.runsAsPrimary(), lineage.HasAll)
 	}
-	return gap{excluded: mirrorEnd.Offset < end.Offset && !p.History.Lacks(mirrorEnd)}
+	return knownIf(mirrorEnd.Offset < end.Offset && !p.History.Lacks(mirrorEnd), lineage.HasAll)
+}
+
+func knownIf(proved bool, relation lineage.Relation) lineage.Relation {
+	if !proved {
+		return lineage.Unknown
+	}
+	return relation
 }
 
 // maxCountedTimeline is more than any count of promotions. A higher timeline is a random number.
 const maxCountedTimeline = 10_000
 
-// measureFirstGapByPosition is measureFirstGap if a history is missing. A higher timeline proves nothing by itself,
+// compareFirstPositions is compareFirstCopies if a history is missing. A higher timeline proves nothing by itself,
 // because MariaDB draws its numbers at random.
-func measureFirstGapByPosition(p, m *Engine) gap {
+func compareFirstPositions(p, m *Engine) lineage.Relation {
 	further := m.Position > p.Position
 	ahead := m.Timeline > p.Timeline || further && (m.Timeline == p.Timeline || m.runsAsPrimary())
 	mirrorEnd := lineage.Point{Series: p.History.End().Series, Branch: m.Timeline, Offset: m.Position}
@@ -62,9 +74,9 @@ func measureFirstGapByPosition(p, m *Engine) gap {
 		ahead = ahead || further
 	}
 	if m.Timeline == 0 || p.Timeline == 0 || !ahead {
-		return gap{excluded: true}
+		return lineage.HasAll
 	}
-	return gap{proved: further && p.hasExactEnd()}
+	return knownIf(further && p.holding().HasExactEnd(), lineage.LacksSome)
 }
 
 // runsAsPrimary reports whether the instance commits transactions of its own.

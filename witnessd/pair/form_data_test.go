@@ -18,10 +18,12 @@ func TestMeasureFirstGap(t *testing.T) {
 	type at = [2]uint64
 	running := holding(false, at{9, 20})
 	running.Stopped, running.Commits = false, "alone"
-	newer, older, unknown := gap{excluded: true}, gap{proved: true}, gap{}
+	otherDomain := holding(true, at{9, 10})
+	otherDomain.History.Extra = 50
+	newer, older, unknown := lineage.HasAll, lineage.LacksSome, lineage.Unknown
 	for name, test := range map[string]struct {
 		primary, mirror Engine
-		want            gap
+		want            lineage.Relation
 	}{
 		"equal":                     {holding(true, at{9, 20}), holding(true, at{9, 20}), newer},
 		"mirror has more":           {holding(true, at{9, 10}), holding(true, at{9, 20}), older},
@@ -34,6 +36,7 @@ func TestMeasureFirstGap(t *testing.T) {
 		"checkpoint of an old host": {Engine{Timeline: 9, Position: 10, Stopped: true}, running, unknown},
 		"mirror runs unmanaged":     {holding(true, at{9, 10}), Engine{Timeline: 3, Position: 20, Commits: "alone"}, older},
 
+		"more in another domain": {otherDomain, holding(true, at{9, 20}), older},
 		"mirror reused its ID":   {holding(true, at{2, 10}, at{1, 20}), holding(true, at{1, 20}, at{2, 30}), older},
 		"and the two diverged":   {holding(true, at{2, 10}, at{1, 21}), holding(true, at{1, 20}, at{2, 30}), unknown},
 		"primary reused its ID":  {holding(true, at{1, 20}, at{2, 30}), holding(true, at{2, 10}, at{1, 20}), newer},
@@ -46,7 +49,7 @@ func TestMeasureFirstGap(t *testing.T) {
 		"base backup":            {holding(true, at{9, 20}), Engine{Timeline: 9, Position: 10, Stopped: true}, newer},
 		"old copy, higher ID":    {holding(true, at{9, 10}, at{3, 20}), Engine{Timeline: 9, Position: 10}, newer},
 	} {
-		if got := measureFirstGap(&test.primary, &test.mirror); got != test.want {
+		if got := compareFirstCopies(&test.primary, &test.mirror); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)
 		}
 	}

@@ -1,112 +1,94 @@
 package pair_test
 
 import (
-	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/durability"
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestFailoverOfAnEngineThatCannotHold checks that the possible loss is reported, and that a strict policy
-// requires a release.
-func TestFailoverOfAnEngineThatCannotHold(t *testing.T) {
-	over := 3 * time.Second
-	bounded := func(r *pair.Report) { r.Engine.LossBound, r.Promise = 3500*ms, 0 }
-	strict := func(r *pair.Report) { bounded(r); r.Engine.NeedsRelease = true }
-	for _, test := range []struct {
-		name   string
-		mirror func(*pair.Report)
-		to     func(l *leader)
-		want   []pair.Reason
-		asked  bool // the precondition is listed
+func withFindings(findings durability.Findings) func(*pair.Report) {
+	return func(r *pair.Report) { r.Engine.Durability = findings }
+}
+
+// TestWarningMakesLossUnknown checks that estimate, ranking and dry run agree.
+func TestWarningMakesLossUnknown(t *testing.T) {
+	lowered, filter := withFindings(durability.Findings{Unconfirmed: "lowered"}), withFindings(durability.Findings{Unreplicated: "filter"})
+	crashed := func(r *pair.Report) { r.Serving, r.Engine.Stopped = false, true }
+	handedOver := func(r *pair.Report) { crashed(r); r.Released, r.ReleasedEverything = 1, true }
+	type reports []func(*pair.Report)
+	for name, tt := range map[string]struct {
+		host    pair.HostID
+		reports reports
+		want    string
 	}{
-		{"an engine that holds is not asked", func(r *pair.Report) { r.Promise = 0 }, func(*leader) {}, nil, false},
-		{"bounded: promoted, and reported", bounded, func(*leader) {}, nil, true},
-		{"strict: not without a release", strict, func(*leader) {}, []pair.Reason{pair.ReasonLossNotExcluded}, true},
-		{"strict: on the primary's release", strict, func(l *leader) {
-			l.sendReport("a", func(r *pair.Report) { r.Released, r.Serving = r.Epoch, false })
-		}, nil, true},
+		"on the primary":          {"a", reports{lowered}, "as a warns: lowered"},
+		"on the mirror":           {"b", reports{filter}, "as b warns: filter"},
+		"withdrawn":               {"a", reports{lowered, withFindings(durability.Findings{})}, ""},
+		"before a crash":          {"a", reports{lowered, crashed}, "lowered"},
+		"before checks failed":    {"a", reports{lowered, withFindings(durability.Findings{Unchecked: true})}, "lowered"},
+		"cured by a handover":     {"a", reports{lowered, handedOver}, ""},
+		"not cured by a handover": {"a", reports{filter, handedOver}, "filter"},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			l := armedLeader(t)
-			l.requestLease("a")
-			l.sendReports("b")
-			l.wait = true
-			test.to(l)
-			l.at(over)
-			l.sendReport("b", test.mirror)
-			v := pair.FailoverVerdict(l.r, l.w, l.now)
-			var got []pair.Reason
-			asked := false
-			for _, p := range v.Preconditions {
-				asked = asked || p.Name == "loss is excluded, or bounded and accepted"
-				if !p.OK && p.Reason != pair.ReasonProcedureUnderWay {
-					got = append(got, p.Reason)
-				}
+			for _, report := range tt.reports {
+				l.sendReport(tt.host, report)
 			}
-			if !slices.Equal(got, test.want) || asked != test.asked {
-				t.Errorf("got %v, asked %t; want %v, %t", got, asked, test.want, test.asked)
+			unknown := tt.want != ""
+			if open := pair.EstimateOf(l.r, l.w, l.now, nil).Loss.Open; !strings.Contains(open, tt.want) || (open != "") != unknown {
+				t.Errorf("the estimate is open because of %q, want %q", open, tt.want)
 			}
-			if bad := len(test.want) > 0; bad == v.Ready() && bad {
-				t.Error("ready, although the loss of the primary would not be enough")
+			if c := pair.RankCopies(l.r, l.w, l.now).Find("b"); c.Complete == unknown || c.PresumedComplete != unknown {
+				t.Errorf("the mirror is ranked as %+v", c)
+			}
+			if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); plan.Toll.LossMore != unknown {
+				t.Errorf("the dry run states %+v", plan.Toll)
 			}
 		})
 	}
 }
 
-// TestStrictPairIsNotFailedOverByItself lets the leases of a strict pair run out.
-func TestStrictPairIsNotFailedOverByItself(t *testing.T) {
-	for _, strict := range []bool{false, true} {
-		l := armedLeader(t)
-		l.requestLease("a")
-		for d := 500 * ms; d <= 5*time.Second; d += 500 * ms {
-			l.at(d)
-			l.sendReport("b", func(r *pair.Report) {
-				r.Promise = max(0, 3*time.Second-d)
-				r.Engine.LossBound, r.Engine.NeedsRelease = 3500*ms, strict
-			})
-			l.tick()
-		}
-		if moved := l.r.Primary == "b"; moved == strict {
-			t.Errorf("strict %t: primary is %s", strict, l.r.Primary)
-		}
+func TestRejoinConfirmsTheLoss(t *testing.T) {
+	examined := func(epoch uint64) func(*pair.Report) {
+		return func(r *pair.Report) { r.Examination = lineage.Examination{Epoch: epoch} }
+	}
+	for name, tt := range map[string]struct {
+		rejoin []func(*pair.Report)
+		want   bool
+	}{
+		"examined":          {[]func(*pair.Report){examined(2)}, true},
+		"a second rejoin":   {rejoin: []func(*pair.Report){examined(2), func(r *pair.Report) { r.Examination.Followed = 2 }}},
+		"only replicating":  {},
+		"an earlier rejoin": {rejoin: []func(*pair.Report){examined(1)}},
+		"checks pending":    {rejoin: []func(*pair.Report){examined(2), withFindings(durability.Findings{Unchecked: true})}},
+		"with a filter":     {rejoin: []func(*pair.Report){examined(2), withFindings(durability.Findings{Unreplicated: "filter"})}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := armedLeader(t)
+			for range 10 {
+				l.after(500 * time.Millisecond)
+				l.sendReport("b", func(r *pair.Report) { r.Promise, r.HearsPartner = 0, false })
+			}
+			if detail := l.r.Last.Detail; !strings.HasSuffix(detail, "; no loss is known") {
+				t.Errorf("before the rejoin: %s", detail)
+			}
+			l.sendReport("a", tt.rejoin...)
+			if c := l.r.Cost; c.Examined != tt.want || c.LossMore {
+				t.Errorf("after the rejoin: %+v", c)
+			}
+		})
 	}
 }
 
-// TestWatchedPairNeverBegins: a watched pair gets no epoch, but its history is recorded.
-func TestWatchedPairNeverBegins(t *testing.T) {
-	l := newLeader(t)
-	watched := func(r *pair.Report) { r.Engine.Watched, r.Engine.SystemID = true, "mirroring:1" }
-	for range 4 {
-		l.after(time.Second)
-		l.sendReport("a", watched)
-		l.sendReport("b", watched)
-		l.step(pair.HooksReported{Host: "a", Start: "1", Hooks: []pair.Hook{
-			{Sequence: 1, Event: "rescue", Command: "SET WITNESS OFF", OK: true, Detail: "witness silent for 10s"},
-			{Sequence: 2, Event: "rescue", Command: "SET WITNESS = spare", Detail: "Msg 1426"},
-		}})
-	}
-	if l.r.Stage != pair.StageForming {
-		t.Errorf("pair is %v", l.r.Stage)
-	}
-	reasons := map[pair.Reason]bool{}
-	for _, p := range pair.FormVerdict(l.r, l.w, l.now).Preconditions {
-		reasons[p.Reason] = true
-	}
-	if !reasons[pair.ReasonWatched] {
-		t.Errorf("reasons %v", reasons)
-	}
-	var got []string
-	for _, f := range l.facts {
-		if f.Kind == pair.FactRescued || f.Kind == pair.FactRescueFailed {
-			got = append(got, string(f.Kind)+" "+f.Cause)
-		}
-	}
-	want := []string{
-		"RESCUED a: SET WITNESS OFF: witness silent for 10s", "RESCUE_FAILED a failed: SET WITNESS = spare: Msg 1426",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("history %q, want %q", got, want)
+func TestRestoredRecordProvesNoLoss(t *testing.T) {
+	l := armedLeader(t)
+	l.applyCommand(pair.Restore{Generation: 1})
+	l.sendReport("b")
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; !strings.Contains(got.Open, "restored") {
+		t.Errorf("got %+v", got)
 	}
 }

@@ -29,8 +29,9 @@ func (w *Watch) trackMarks(r *Record, rep *Report) {
 func (w *Watch) MarksAreUrgent(r *Record, logged lineage.Marks, now Instant) bool {
 	logged = logged.Merge(r.Marks)
 	latest := logged.Merge(w.marks)
-	if latest == logged || w.Pending.Active || r.Procedure != nil && !r.InMaintenance() || w.Waiting() != PriorityNone {
-		return false // the next command carries them
+	commandFollows := w.Pending.Active || r.Procedure != nil && !r.InMaintenance() || w.Waiting() != PriorityNone
+	if latest == logged || commandFollows {
+		return false // that command carries them
 	}
 	relayed := w.Host(r, r.Mirror, now).Current().HearsPartner
 	return latest.Timeline.Compare(logged.Timeline) > 0 || !w.Fresh(*r, r.Primary, now) && !relayed
@@ -92,11 +93,16 @@ func (w *Watch) adoptMarks(r *Record, b Adopt) (m lineage.Marks) {
 // nothing, or more of that primary's last branch. The adopted one then counts as older than the pair.
 func (w *Watch) markUnknownBranch(r *Record, b Adopt) (m lineage.Marks) {
 	primary := &w.lastKnown(*r, b.Primary).Report
+	if b.Override || primary.Serving {
+		return m
+	}
 	for i := range w.hostCount() {
 		rep := &w.reportAt(i).Report
 		end, own := rep.Engine.History.End(), primary.Engine.History
-		if !b.Override && !primary.Serving && !rep.FileKnown && !rep.Engine.isOtherDatabase(&primary.Engine) &&
-			!end.IsZero() && !own.Contains(end) && (own.EndOf(end).IsZero() || end.SameBranch(own.End())) {
+		hasOnlyData := !rep.FileKnown && !end.IsZero() && !rep.Engine.isOtherDatabase(&primary.Engine)
+		// The rest of a branch that the primary has left was given up in a failover.
+		givenUp := !own.EndOf(end).IsZero() && !end.SameBranch(own.End())
+		if hasOnlyData && !own.Contains(end) && !givenUp {
 			m = m.Merge(lineage.Marks{Acknowledged: lineage.Mark{Epoch: uint64(b.Epoch), Point: end}})
 		}
 	}
@@ -138,22 +144,6 @@ func (q *checklist) checkMark(r *Record, w *Watch) {
 	})
 }
 
-// doubtAboutMirror returns why a mirror that should have every acknowledged commit is not proved to have them.
-func (w *Watch) doubtAboutMirror(r *Record) uncertainty {
-	m, p := &w.lastKnown(*r, r.Mirror).Report, w.lastKnown(*r, r.Primary)
-	switch {
-	case m.LacksMark || m.Engine.acceptsLoss():
-		return olderMirror
-	case w.epochReleased(*r) && w.ReleasedEverything && m.HearsPartner:
-		return certain
-	case m.OnlyMarksChecked && m.EpochPrimary != r.Mirror &&
-		!(m.HearsPartner && p.Report.Serving), // a primary that has booted has no mark either
-		m.Engine.History != nil && m.Engine.Stopped && !p.Heard:
-		return staleMark
-	}
-	return certain
-}
-
 // planOlderPrimary gives a new epoch to a primary that has stepped down because it is older than the pair.
 func planOlderPrimary(r Record, w Watch, req PromoteReplicaRequest, now Instant) (Body, *Refusal) {
 	switch primary := &w.lastKnown(r, r.Primary).Report; {
@@ -183,7 +173,7 @@ func (n Note) withCorrection(r *Record) Note {
 	return n
 }
 
-// correctCost withdraws "lost nothing" from the last change of primary. See [Record.Apply] before changing the wording.
+// correctCost withdraws the bound on the loss of the last change of primary. See [Record.Apply] before changing the wording.
 func (r *Record) correctCost() {
 	if r.Cost == nil {
 		return

@@ -307,6 +307,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	if b.Forced {
 		b.Cause += passedOverText(r, &w, r.Mirror, now)
 	}
+	b.Cause += w.lossIfPromoted(&r, r.Mirror, now).warningText(&r)
 	return b
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // Rule R21: an operator promotes a replica. That is rule R14 for both members: the mirror may have been the primary a
@@ -26,8 +28,8 @@ type ReplicaPromotion struct {
 // PlanReplicaPromotion describes the promotion of a replica, whether or not it is allowed.
 func PlanReplicaPromotion(r Record, w Watch, target HostID, now Instant) ReplicaPromotion {
 	plan := ReplicaPromotion{Mirror: chooseNewMirror(r, &w, target, nil, now), Toll: replicaToll(r, &w, target, now)}
-	if r.SiteStandby == target {
-		plan.LossLimit = w.provedSiteLimit(r)
+	if l := w.lossIfPromoted(&r, target, now); l.isProved() {
+		plan.LossLimit = l.span
 	}
 	plan.Further = RankCopies(r, w, now).Find(target).Behind
 	for _, h := range [...]HostID{r.Primary, r.Mirror} {
@@ -53,7 +55,7 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 	for i := range w.hostCount() {
 		s := w.reportAt(i)
 		if rep := &s.Report; rep.Epoch == r.Epoch && rep.Followed == r.Epoch {
-			end = max(end, rep.Engine.knownEnd(), rep.PrimaryPosition)
+			end = max(end, rep.Engine.holding().End(), rep.PrimaryPosition)
 			if rep.Lag.Contact > 0 {
 				served = later(served, s.At.Add(-rep.Lag.Contact))
 			}
@@ -61,9 +63,11 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 	}
 	t := Toll{Outage: max(0, now.Sub(cmp.Or(served, w.Since))), OutageMore: served == 0, LossMore: true}
 	s := w.lastKnown(r, target)
-	t.Log = s.Report.Engine.measureLoss(end)
+	own := s.Report.Engine.holding()
+	t.Log = lineage.Shortfall(own, lineage.Holding{Position: end})
 	// The agent derives the lag from Position, which may be far before the end of a stopped server's data.
-	if e := &s.Report.Engine; t.Log > 0 && e.Position >= e.knownEnd() && s.Report.Lag.Missing > 0 && served != 0 {
+	lagIsKnown := own.Position >= own.End() && s.Report.Lag.Missing > 0
+	if t.Log > 0 && lagIsKnown && served != 0 {
 		t.Loss = max(0, served.Sub(s.At.Add(-s.Report.Lag.Missing)))
 	}
 	return t

@@ -126,7 +126,7 @@ func (w *Watch) awaitedCopy(r Record, now Instant) HostID {
 
 // checkRanking is rule R29 for the promotion of the mirror.
 func (q *checklist) checkRanking(r Record, w Watch, now Instant) {
-	if w.isMirrorComplete(r, now) {
+	if w.hasWholeLog(&r, w.lossIfPromoted(&r, r.Mirror, now)) {
 		return
 	}
 	awaited, bad := w.awaitedCopy(r, now), checkBestCopy(r, w, r.Mirror, r.Procedure.HostOff, now)

@@ -2,7 +2,6 @@ package pair
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -20,7 +19,8 @@ type Copy struct {
 	Complete   bool // it is a mirror that has every acknowledged commit
 	Exact      bool // the end of its data is known
 	Receiving  bool // it still replicates from a running primary, so its report is already outdated
-	// PresumedComplete is set on a mirror that is complete unless its disks went back, of which no copy shows a sign.
+	// PresumedComplete is set on a synchronous mirror that has restarted, or of whose rows a host warns, although no copy
+	// is known to have more.
 	PresumedComplete bool
 	// Behind is the best copy that is known to have more; empty: none.
 	Behind HostID
@@ -63,6 +63,8 @@ type rankedCopy struct {
 	report                 *Report
 	primary, mirror, spare bool
 	outranked              int // by how many copies
+	loss                   loss
+	hasWholeLog            bool // see Watch.hasWholeLog
 }
 
 // RankCopies compares the primary, the mirror and the replicas. Where the data does not decide, the mirror goes first,
@@ -84,14 +86,15 @@ func RankCopies(r Record, w Watch, now Instant) Ranking {
 			cmp.Compare(a.outranked, b.outranked),
 			compareBools(b.report.KeepsCommits, a.report.KeepsCommits), compareBools(a.report.LacksMark, b.report.LacksMark),
 			compareBools(b.primary, a.primary), compareBools(b.isFavoredMirror(), a.isFavoredMirror()),
-			cmp.Compare(b.report.Engine.knownEnd(), a.report.Engine.knownEnd()),
+			cmp.Compare(b.holding().End(), a.holding().End()),
 			compareBools(b.mirror, a.mirror), compareBools(b.spare, a.spare))
 	})
 	ranking := make(Ranking, len(copies))
 	for i, c := range copies {
 		ranking[i] = c.compareWithAll(copies)
-		ranking[i].PresumedComplete = c.mirror && c.Promotable && ranking[i].Behind == "" && ranking[i].Diverged == "" &&
-			w.mirrorWasComplete(&r) && w.doubtAboutMirror(&r) == staleMark
+		onlySuspected := c.loss.doubt.kind == staleMark || c.loss.doubt.isWarning()
+		unrivaled := ranking[i].Behind == "" && ranking[i].Diverged == ""
+		ranking[i].PresumedComplete = c.mirror && c.Promotable && w.mirrorWasComplete(&r) && onlySuspected && unrivaled
 	}
 	return ranking
 }
@@ -101,10 +104,8 @@ func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
 	e := &s.Report.Engine
 	replica, isReplica := r.Replicas.Find(h)
 	c := &rankedCopy{report: &s.Report, primary: h == r.Primary, mirror: h == r.Mirror, spare: replica.Spare}
-	c.Host, c.Reachable, c.Exact = h, w.Fresh(r, h, now), e.hasExactEnd()
-	if p := &w.lastKnown(r, r.Primary).Report.Engine; p.SystemID == e.SystemID {
-		c.Unreplicated = e.measureUnreplicated(p)
-	}
+	c.Host, c.Reachable, c.Exact = h, w.Fresh(r, h, now), e.holding().HasExactEnd()
+	c.Unreplicated = w.measureUnreplicated(&r, h)
 	if s.replicatedAt != 0 {
 		c.ReplicatedAgo = max(1, now.Sub(s.replicatedAt))
 	}
@@ -118,31 +119,26 @@ func describeCopy(r Record, w *Watch, h HostID, now Instant) *rankedCopy {
 		q.checkPromotableReplica(r, w, h, now)
 		c.Promotable = !q.failed
 	} else if c.mirror {
-		c.Promotable, c.Complete = c.Reachable && e.Promotable && !w.isBarredByUpgrade(&r, h), w.isMirrorComplete(r, now)
+		c.Promotable = c.Reachable && e.Promotable && !w.isBarredByUpgrade(&r, h)
+		c.loss = w.lossIfPromoted(&r, h, now)
+		c.Complete, c.hasWholeLog = c.loss.isSynchronous(), w.hasWholeLog(&r, c.loss)
 	}
 	return c
 }
 
-// isMirrorComplete reports whether the mirror can take over with every acknowledged commit. Whatever another copy has
-// beyond it was then never acknowledged.
-func (w *Watch) isMirrorComplete(r Record, now Instant) bool {
-	return w.mirrorWasComplete(&r) && w.Fresh(r, r.Mirror, now) && w.mirrorDoubt(r, now) == ""
+// hasWholeLog reports whether a mirror with this loss can take over with every acknowledged commit of the WAL or
+// binlog. Whatever another copy has beyond it was then never acknowledged.
+func (w *Watch) hasWholeLog(r *Record, l loss) bool {
+	return l.isSynchronous() || l.doubt.kind == unreplicatedRows && w.mirrorWasComplete(r)
 }
 
-// mirrorDoubt returns why even a synchronous mirror may lack acknowledged commits, or "".
-func (w *Watch) mirrorDoubt(r Record, now Instant) string {
-	if doubt := w.doubtAboutMirror(&r); doubt != certain {
-		return doubt.text(r)
+// measureUnreplicated returns the least that a host lacks of the primary's last report; 0: nothing, or unknown.
+func (w *Watch) measureUnreplicated(r *Record, h HostID) uint64 {
+	own, primary := &w.lastKnown(*r, h).Report.Engine, &w.lastKnown(*r, r.Primary).Report.Engine
+	if own.SystemID != primary.SystemID {
+		return 0
 	}
-	if !w.lastKnown(r, r.Mirror).Report.Engine.Promotable {
-		return fmt.Sprintf("%s cannot be promoted", r.Mirror)
-	}
-	for i := range w.hostCount() {
-		if rep := &w.reportAt(i).Report; w.keepsCommits(r, rep, now) {
-			return fmt.Sprintf("%s has acknowledged commits that %s lacks", rep.Host, r.Primary)
-		}
-	}
-	return ""
+	return lineage.Shortfall(own.holding(), primary.holding())
 }
 
 // keepsCommits reports whether a standby currently refuses to rejoin the primary (rule R28).
@@ -157,13 +153,13 @@ func (c *rankedCopy) compareWithAll(sorted []*rankedCopy) Copy {
 		if !c.isComparedWith(other) {
 			continue
 		}
-		switch g := c.measureGap(other); {
+		switch gap := c.measureGap(other); {
 		case other.outranks(c):
-			result.Behind, result.Diverged, result.Lacks = other.Host, "", g.size
+			result.Behind, result.Diverged, result.Lacks = other.Host, "", gap.Size
 			return result
-		case g.proved && result.Diverged == "":
-			result.Diverged, result.Lacks = other.Host, g.size
-		case !g.proved && !g.excluded:
+		case gap.Relation == lineage.LacksSome && result.Diverged == "":
+			result.Diverged, result.Lacks = other.Host, gap.Size
+		case gap.Relation == lineage.Unknown:
 			result.Uncertain = cmp.Or(result.Uncertain, other.Host)
 		}
 	}
@@ -174,19 +170,22 @@ func (c *rankedCopy) compareWithAll(sorted []*rankedCopy) Copy {
 func (c *rankedCopy) isComparedWith(other *rankedCopy) bool {
 	related := !c.report.Engine.isOtherDatabase(&other.report.Engine) ||
 		other.report.Followed > c.report.Followed // a major upgrade changes the identity
-	return c != other && c.Reachable && other.Reachable && !c.Complete && related
+	reachable := c.Reachable && other.Reachable
+	return c != other && reachable && related && !c.hasWholeLog
 }
 
 // outranks reports whether c is known to have more than other. If each has commits of its own, the acknowledged ones
 // count, and then those of the later epoch: the earlier ones were given up when that epoch began.
 func (c *rankedCopy) outranks(other *rankedCopy) bool {
-	if !other.isComparedWith(c) || !other.measureGap(c).proved {
+	if !other.isComparedWith(c) || other.measureGap(c).Relation != lineage.LacksSome {
 		return false
 	}
+	if c.hasWholeLog || c.measureGap(other).Relation == lineage.HasAll {
+		return true
+	}
 	a, b := c.report, other.report
-	return c.Complete || c.measureGap(other).excluded || cmp.Or(compareBools(a.KeepsCommits, b.KeepsCommits),
-		compareBools(b.LacksMark, a.LacksMark), cmp.Compare(a.Followed, b.Followed),
-		compareBools(c.primary, other.primary)) >= 0
+	return cmp.Or(compareBools(a.KeepsCommits, b.KeepsCommits), compareBools(b.LacksMark, a.LacksMark),
+		cmp.Compare(a.Followed, b.Followed), compareBools(c.primary, other.primary)) >= 0
 }
 
 // isBlank reports whether a reachable host shows no data. That proves no gap, because its disk may only be unmounted,
@@ -201,98 +200,21 @@ func (c *rankedCopy) isFavoredMirror() bool {
 	return c.mirror && (!c.Reachable || c.Promotable || c.Exact)
 }
 
-// isGrowing reports whether the copy may have grown since its report, so that even an exact end is a lower bound.
-func (c *rankedCopy) isGrowing() bool { return c.Receiving || c.report.Serving }
-
-// gap tells whether one copy lacks what another is known to hold. If neither flag is set, that is unknown.
-type gap struct {
-	proved, excluded bool
-	size             uint64 // 0: unknown
+func (c *rankedCopy) holding() lineage.Holding {
+	h := c.report.Engine.holding()
+	h.Epoch, h.Growing = uint64(c.report.Followed), c.Receiving || c.report.Serving
+	return h
 }
 
-// measureGap returns what c lacks of other.
-func (c *rankedCopy) measureGap(other *rankedCopy) gap {
-	own, its := &c.report.Engine, &other.report.Engine
-	end, otherEnd := own.History.End(), its.History.End()
-	switch {
-	case end.IsZero() || otherEnd.IsZero() || end.Series != otherEnd.Series:
-		return c.measureGapByPosition(other)
-	case end == otherEnd && own.History.Extra < its.History.Extra:
-		if !c.Exact || c.isGrowing() {
-			return gap{}
-		}
-		return gap{proved: true, size: its.History.Extra - own.History.Extra}
-	case own.History.Contains(otherEnd):
-		return gap{excluded: true}
-	case !own.History.Lacks(otherEnd), c.isGrowing() && !other.report.KeepsCommits:
-		return gap{}
+// measureGap returns what c lacks of other, and will not receive from it.
+func (c *rankedCopy) measureGap(other *rankedCopy) lineage.Gap {
+	own := c.holding()
+	if own.History.IsComparable(other.report.Engine.History) {
+		own.Growing = own.Growing && !other.report.KeepsCommits // no primary sends what a standby keeps
+	} else if other.primary {
+		own.Growing = true // some engines fetch the rest from a stopped primary when they promote
 	}
-	if common := findCommonEnd(own.History, its.History); common > 0 && common < otherEnd.Offset {
-		return gap{proved: true, size: otherEnd.Offset - common}
-	}
-	return gap{proved: true}
-}
-
-// measureGapByPosition is measureGap without histories. Positions can be compared only within one epoch.
-func (c *rankedCopy) measureGapByPosition(other *rankedCopy) gap {
-	a, b := c.report, other.report
-	end, otherEnd := a.Engine.knownEnd(), b.Engine.knownEnd()
-	switch {
-	case otherEnd == 0, a.Followed == 0 && a.Engine.Timeline != b.Engine.Timeline:
-		return gap{}
-	case a.Followed > b.Followed, a.Followed == b.Followed && end >= otherEnd:
-		return gap{excluded: true}
-	case c.isGrowing(), other.primary: // some engines fetch the rest from a stopped primary when they promote
-		return gap{}
-	case a.Followed < b.Followed:
-		return gap{proved: true}
-	case !c.Exact:
-		return gap{}
-	}
-	return gap{proved: true, size: otherEnd - end}
-}
-
-// findCommonEnd returns the offset up to which two copies hold the same data; 0: unknown.
-func findCommonEnd(a, b *lineage.History) (offset uint64) {
-	for _, end := range a.Ends {
-		offset = max(offset, min(end.Offset, b.EndOf(end).Offset))
-	}
-	return offset
-}
-
-// knownEnd returns how far the data is known to reach, in the units of Position; 0: unknown.
-func (e *Engine) knownEnd() uint64 {
-	if end := e.History.End(); !end.IsZero() {
-		return end.Offset + e.History.Extra
-	}
-	return e.Position
-}
-
-// hasExactEnd reports whether the data ends at knownEnd. A stopped server's Position is only that of its last
-// checkpoint.
-func (e *Engine) hasExactEnd() bool {
-	if !e.History.End().IsZero() {
-		return e.History.Exact
-	}
-	return e.Position > 0 && !e.Stopped
-}
-
-// measureLoss returns the least that the copy lacks of the data up to end; 0: nothing, or unknown.
-func (e *Engine) measureLoss(end uint64) uint64 {
-	if !e.hasExactEnd() {
-		return 0
-	}
-	return end - min(end, e.knownEnd())
-}
-
-// measureUnreplicated is measureLoss for the primary's data. If the two have diverged, it counts from where they did.
-func (e *Engine) measureUnreplicated(primary *Engine) uint64 {
-	if end := primary.History.End(); e.History.Lacks(end) {
-		if common := findCommonEnd(e.History, primary.History); common > 0 && common < e.History.End().Offset {
-			return end.Offset - min(end.Offset, common)
-		}
-	}
-	return e.measureLoss(primary.knownEnd())
+	return lineage.Compare(own, other.holding())
 }
 
 // compareBools orders false before true.

@@ -265,8 +265,9 @@ func TestRestartedMirrorGoesFirst(t *testing.T) {
 	}
 }
 
-// TestRestartedMirrorHasNoLossLimit: the primary counts the lag from what the mirror had before its restart.
-func TestRestartedMirrorHasNoLossLimit(t *testing.T) {
+// TestLagIsNoLossLimit: the primary counts the lag from what a mirror once confirmed, which may since have been
+// replaced or restarted.
+func TestLagIsNoLossLimit(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		l := armedLeader(t)
 		l.applyCommand(pair.Expose{Host: "a"})
@@ -275,7 +276,7 @@ func TestRestartedMirrorHasNoLossLimit(t *testing.T) {
 			r.Serving, r.Released, r.Engine.Promotable = false, 1, false
 			r.Engine.Commits, r.Engine.Lacks = "alone", 9*time.Second
 		})
-		if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); (plan.LossLimit == 0) != restarted {
+		if plan, _ := pair.PlanForcedPromotion(l.r, l.w, "b", l.now); plan.LossLimit != 0 || plan.Toll.Loss != 9*time.Second {
 			t.Errorf("restarted %t: %+v", restarted, plan)
 		}
 	}

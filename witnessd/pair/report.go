@@ -3,6 +3,7 @@ package pair
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
@@ -70,6 +71,8 @@ type Engine struct {
 	// Risk is a critical warning that a guarantee lacks something, such as a fence. It is not counted in the fields
 	// above, because only the condition may depend on it.
 	Risk string
+	// Durability is what the warnings say about acknowledged rows.
+	Durability durability.Findings
 
 	// MaxReplicas is how many replicas the instance could feed. ReplicaLimit explains why not more.
 	MaxReplicas  int
@@ -78,6 +81,11 @@ type Engine struct {
 
 // showsData reports whether the instance is known to hold a database.
 func (e *Engine) showsData() bool { return e.SystemID != "" || !e.History.End().IsZero() }
+
+// holding returns what the copy holds, for a comparison that ignores epochs and growth.
+func (e *Engine) holding() lineage.Holding {
+	return lineage.Holding{History: e.History, Timeline: e.Timeline, Position: e.Position, Stopped: e.Stopped}
+}
 
 // isOtherDatabase reports whether both instances know their identity, and the two differ.
 func (e Engine) isOtherDatabase(than *Engine) bool {
@@ -176,6 +184,7 @@ type Report struct {
 	// It outlasts a promotion.
 	OnlyMarksChecked bool
 	Marks            lineage.Marks
+	Examination      lineage.Examination
 
 	Task                   task.Result
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures

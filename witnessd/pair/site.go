@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
+
+	"github.com/witnessd/witnessd/internal/lineage"
 )
 
 // Rules R23 and R24: automatic site failover. While the pair is site-armed, its primary needs a site lease from
@@ -136,8 +137,10 @@ func (q *checklist) checkSiteFailover(r Record, w *Watch, now Instant) {
 func findRivalOfStandby(r Record, w Watch, now Instant) (rival HostID) {
 	standby := describeCopy(r, &w, r.SiteStandby, now)
 	for _, replica := range r.Replicas.All() {
-		switch c := describeCopy(r, &w, replica.Host, now); {
-		case c.Host == standby.Host, !c.Reachable, c.report.Followed != r.Epoch, standby.measureGap(c).excluded:
+		c := describeCopy(r, &w, replica.Host, now)
+		isCurrent := c.Host != standby.Host && c.Reachable && c.report.Followed == r.Epoch
+		switch {
+		case !isCurrent, standby.measureGap(c).Relation == lineage.HasAll:
 		case c.spare && c.Promotable && r.Marks.Since > 0 && c.outranks(standby):
 			return "" // see chooseSiteTarget
 		default:
@@ -211,8 +214,9 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 			to = p.Target
 		}
 		plan := PlanReplicaPromotion(r, w, to, now)
-		plan.Toll.Loss, plan.Toll.LossMore = w.provedSiteLimit(r), restarted
-		cause := p.Reason + passedOverText(r, &w, to, now)
+		l := w.lossIfPromoted(&r, r.SiteStandby, now)
+		plan.Toll.Loss, plan.Toll.LossMore = l.span, !l.isProved()
+		cause := p.Reason + passedOverText(r, &w, to, now) + l.warningText(&r)
 		return propose(r, w, PromoteReplica{To: to, Mirror: plan.Mirror, Cause: cause, Toll: &plan.Toll}, 0, nil)
 	}
 	switch {
@@ -225,17 +229,9 @@ func advanceSiteFailover(r Record, w Watch, now Instant, late bool) (Watch, []Ac
 	return w, nil
 }
 
-// provedSiteLimit returns the most that the site standby lacks, or 0 if it may have lost what it had confirmed.
-func (w *Watch) provedSiteLimit(r Record) time.Duration {
-	if w.lastKnown(r, r.SiteStandby).Report.OnlyMarksChecked {
-		return 0
-	}
-	return r.Policy.SiteLimit
-}
-
 func (w *Watch) siteLossText(r Record) string {
-	limit := w.provedSiteLimit(r)
-	return either(limit > 0, "at most "+limit.String(), "an unknown number")
+	l := w.boundReplicaLoss(&r, r.SiteStandby)
+	return either(l.isProved(), "at most "+l.span.String(), "an unknown number")
 }
 
 // chooseSiteTarget returns the site standby, or a spare that has more of the same epoch (rule R29). The limit on the

@@ -91,6 +91,7 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 	}
 	latest.trackReplication(seen.replicatedAt)
 	latest.trackHeld(seen, &r.Policy)
+	latest.trackDurability(seen.durability)
 	latest.trackOlderNote(seen.olderNoted)
 	if r.IsReplica(e.Report.Host) {
 		*seen = latest
@@ -408,6 +409,9 @@ func decideRoutine(r Record, w Watch, now Instant) (Watch, []Action) {
 		return propose(r, w, LowerLongest{To: r.Policy.Lease}, 0, nil)
 	}
 	note := w.olderDue(&r, now)
+	if note.Kind == "" {
+		note = w.examinationDue(&r, now)
+	}
 	if note.Kind == "" {
 		w, note = outageDue(r, w, now)
 	}

@@ -3,6 +3,7 @@ package pair
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/lineage"
 )
 
@@ -20,6 +21,8 @@ type LastReport struct {
 	replicatedAt Instant // of the last report in which the host replicated; for display only
 	heldFrom     uint64  // a primary's position when it first reported that commits wait; for estimates only
 	olderNoted   Epoch   // in which olderDue has returned a note about this host; 0: none since it last replicated
+
+	durability durability.Findings // see trackDurability
 }
 
 // trackReplication sets replicatedAt from the report, or else from its previous value.

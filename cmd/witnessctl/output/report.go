@@ -71,6 +71,8 @@ type Incident struct {
 	LossMore   bool  `json:"loss_more"`
 	RTOMs      int64 `json:"rto_ms"`
 	RPOMs      int64 `json:"rpo_ms"`
+	// Unexamined is set if no loss was known, but only the former primary's rejoin could confirm that.
+	Unexamined bool `json:"unexamined,omitempty"`
 }
 
 // Missed reports whether the incident is known to have cost more than a target.

@@ -57,3 +57,16 @@ func ToMarks(m *witnessv1.DataMarks) lineage.Marks {
 		Timeline: lineage.Timeline{Series: m.GetTimelineSeries(), Number: m.GetTimeline(), Claim: m.GetTimelineClaim()},
 	}
 }
+
+// FromExamination encodes the result of a rejoin.
+func FromExamination(e lineage.Examination) *witnessv1.Examination {
+	if e == (lineage.Examination{}) {
+		return nil
+	}
+	return &witnessv1.Examination{Epoch: e.Epoch, Followed: e.Followed, WaitingCommits: e.Waiting}
+}
+
+// ToExamination decodes the result of a rejoin.
+func ToExamination(m *witnessv1.Examination) lineage.Examination {
+	return lineage.Examination{Epoch: m.GetEpoch(), Followed: m.GetFollowed(), Waiting: m.GetWaitingCommits()}
+}

@@ -843,7 +843,12 @@ type Cost struct {
 	// loss may be understated, because the primary's reports were incomplete.
 	LossMore bool `protobuf:"varint,9,opt,name=loss_more,json=lossMore,proto3" json:"loss_more,omitempty"`
 	// Amount of the old primary's log that was lost (PostgreSQL: bytes of WAL, demo: bytes); zero: none, or unknown.
-	Log           uint64 `protobuf:"varint,10,opt,name=log,proto3" json:"log,omitempty"`
+	Log uint64 `protobuf:"varint,10,opt,name=log,proto3" json:"log,omitempty"`
+	// The old primary, if it did not hand over. A loss of zero then means that none is known: only that host's data can
+	// show a commit that was acknowledged without the mirror, as after a canceled wait.
+	Former *string `protobuf:"bytes,11,opt,name=former,proto3,oneof" json:"former,omitempty"`
+	// That host has rejoined, and its data showed no loss.
+	Examined      *bool `protobuf:"varint,12,opt,name=examined,proto3,oneof" json:"examined,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -946,6 +951,20 @@ func (x *Cost) GetLog() uint64 {
 		return x.Log
 	}
 	return 0
+}
+
+func (x *Cost) GetFormer() string {
+	if x != nil && x.Former != nil {
+		return *x.Former
+	}
+	return ""
+}
+
+func (x *Cost) GetExamined() bool {
+	if x != nil && x.Examined != nil {
+		return *x.Examined
+	}
+	return false
 }
 
 // SetLabelsRequest replaces a pair's labels.
@@ -7187,7 +7206,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\voutage_open\x18\x02 \x01(\tR\n" +
 	"outageOpen\x12-\n" +
 	"\x04loss\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04loss\x12\x1b\n" +
-	"\tloss_open\x18\x04 \x01(\tR\blossOpen\"\xd9\x02\n" +
+	"\tloss_open\x18\x04 \x01(\tR\blossOpen\"\xaf\x03\n" +
 	"\x04Cost\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x12-\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x19.witness.v1.ProcedureKindR\x04kind\x12\x0e\n" +
@@ -7200,7 +7219,11 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04loss\x18\b \x01(\v2\x19.google.protobuf.DurationR\x04loss\x12\x1b\n" +
 	"\tloss_more\x18\t \x01(\bR\blossMore\x12\x10\n" +
 	"\x03log\x18\n" +
-	" \x01(\x04R\x03log\"N\n" +
+	" \x01(\x04R\x03log\x12\x1b\n" +
+	"\x06former\x18\v \x01(\tH\x00R\x06former\x88\x01\x01\x12\x1f\n" +
+	"\bexamined\x18\f \x01(\bH\x01R\bexamined\x88\x01\x01B\t\n" +
+	"\a_formerB\v\n" +
+	"\t_examined\"N\n" +
 	"\x10SetLabelsRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x16\n" +
 	"\x06labels\x18\x02 \x03(\tR\x06labels\x12\x0e\n" +
@@ -8073,6 +8096,7 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_pair_proto_init()
 	file_witness_v1_samples_proto_init()
 	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[58].OneofWrappers = []any{}

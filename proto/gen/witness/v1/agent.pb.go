@@ -1028,7 +1028,10 @@ type PairReport struct {
 	// What serving and engine deny is then unknown.
 	Starting bool `protobuf:"varint,82,opt,name=starting,proto3" json:"starting,omitempty"`
 	// Absent: the agent is older. The admin API lists the risks in EngineState.warnings instead.
-	Risks         *Risks `protobuf:"bytes,83,opt,name=risks,proto3" json:"risks,omitempty"`
+	Risks *Risks `protobuf:"bytes,83,opt,name=risks,proto3" json:"risks,omitempty"`
+	// Standby: what its rejoin has found; absent: it has not compared data of its own with the primary's, or it has found
+	// commits that may have been acknowledged.
+	Examination   *Examination `protobuf:"bytes,84,opt,name=examination,proto3,oneof" json:"examination,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1539,6 +1542,13 @@ func (x *PairReport) GetRisks() *Risks {
 	return nil
 }
 
+func (x *PairReport) GetExamination() *Examination {
+	if x != nil {
+		return x.Examination
+	}
+	return nil
+}
+
 // Risks are the warnings that something is missing which a guarantee needs, such as a fence. They travel apart from
 // EngineState.warnings, for which nodes of every release refuse planned operations. No operation is refused for a risk.
 type Risks struct {
@@ -1586,6 +1596,70 @@ func (x *Risks) GetWarnings() []*Warning {
 	return nil
 }
 
+// Examination is the result of a rejoin that has found no acknowledged commit which the new primary lacks.
+type Examination struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The epoch in which the host rejoined.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// How many commits the new primary lacks because they were still waiting for the mirror.
+	WaitingCommits uint64 `protobuf:"varint,2,opt,name=waiting_commits,json=waitingCommits,proto3" json:"waiting_commits,omitempty"`
+	// PairReport.followed before the rejoin.
+	Followed      uint64 `protobuf:"varint,3,opt,name=followed,proto3" json:"followed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Examination) Reset() {
+	*x = Examination{}
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Examination) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Examination) ProtoMessage() {}
+
+func (x *Examination) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Examination.ProtoReflect.Descriptor instead.
+func (*Examination) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Examination) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Examination) GetWaitingCommits() uint64 {
+	if x != nil {
+		return x.WaitingCommits
+	}
+	return 0
+}
+
+func (x *Examination) GetFollowed() uint64 {
+	if x != nil {
+		return x.Followed
+	}
+	return 0
+}
+
 // SessionsCut counts the client sessions that were open just before a primary stopped for a handover.
 type SessionsCut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1601,7 +1675,7 @@ type SessionsCut struct {
 
 func (x *SessionsCut) Reset() {
 	*x = SessionsCut{}
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1687,7 @@ func (x *SessionsCut) String() string {
 func (*SessionsCut) ProtoMessage() {}
 
 func (x *SessionsCut) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[10]
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1700,7 @@ func (x *SessionsCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsCut.ProtoReflect.Descriptor instead.
 func (*SessionsCut) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SessionsCut) GetEpoch() uint64 {
@@ -1667,7 +1741,7 @@ type Delays struct {
 
 func (x *Delays) Reset() {
 	*x = Delays{}
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1753,7 @@ func (x *Delays) String() string {
 func (*Delays) ProtoMessage() {}
 
 func (x *Delays) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1766,7 @@ func (x *Delays) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delays.ProtoReflect.Descriptor instead.
 func (*Delays) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Delays) GetWitnessMs() uint32 {
@@ -1736,7 +1810,7 @@ type ProgramOrder struct {
 
 func (x *ProgramOrder) Reset() {
 	*x = ProgramOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1822,7 @@ func (x *ProgramOrder) String() string {
 func (*ProgramOrder) ProtoMessage() {}
 
 func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1835,7 @@ func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramOrder.ProtoReflect.Descriptor instead.
 func (*ProgramOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ProgramOrder) GetCampaign() string {
@@ -1795,7 +1869,7 @@ type ProgramState struct {
 
 func (x *ProgramState) Reset() {
 	*x = ProgramState{}
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1881,7 @@ func (x *ProgramState) String() string {
 func (*ProgramState) ProtoMessage() {}
 
 func (x *ProgramState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1894,7 @@ func (x *ProgramState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramState.ProtoReflect.Descriptor instead.
 func (*ProgramState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ProgramState) GetOrder() *ProgramOrder {
@@ -1866,7 +1940,7 @@ type VirtualAddress struct {
 
 func (x *VirtualAddress) Reset() {
 	*x = VirtualAddress{}
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +1952,7 @@ func (x *VirtualAddress) String() string {
 func (*VirtualAddress) ProtoMessage() {}
 
 func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +1965,7 @@ func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualAddress.ProtoReflect.Descriptor instead.
 func (*VirtualAddress) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *VirtualAddress) GetAddress() string {
@@ -1939,7 +2013,7 @@ type HookResult struct {
 
 func (x *HookResult) Reset() {
 	*x = HookResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1951,7 +2025,7 @@ func (x *HookResult) String() string {
 func (*HookResult) ProtoMessage() {}
 
 func (x *HookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1964,7 +2038,7 @@ func (x *HookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HookResult.ProtoReflect.Descriptor instead.
 func (*HookResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HookResult) GetSequence() uint64 {
@@ -2050,7 +2124,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2136,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2149,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Answer) GetSequence() uint64 {
@@ -2230,7 +2304,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2316,7 @@ func (x *PairAnswer) String() string {
 func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2329,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PairAnswer) GetPair() string {
@@ -2497,7 +2571,7 @@ type ReplicaLag struct {
 
 func (x *ReplicaLag) Reset() {
 	*x = ReplicaLag{}
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2583,7 @@ func (x *ReplicaLag) String() string {
 func (*ReplicaLag) ProtoMessage() {}
 
 func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2596,7 @@ func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaLag.ProtoReflect.Descriptor instead.
 func (*ReplicaLag) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReplicaLag) GetReplayed() *durationpb.Duration {
@@ -2561,7 +2635,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[19]
+	mi := &file_witness_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2647,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[19]
+	mi := &file_witness_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2660,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TaskOrder) GetKind() TaskKind {
@@ -2623,7 +2697,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[20]
+	mi := &file_witness_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2709,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[20]
+	mi := &file_witness_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2722,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskResult) GetOrder() *TaskOrder {
@@ -2722,7 +2796,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xb7\x15\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x87\x16\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2802,10 +2876,16 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\fgate_address\x18P \x01(\tR\vgateAddress\x12?\n" +
 	"\fsessions_cut\x18Q \x01(\v2\x17.witness.v1.SessionsCutH\x00R\vsessionsCut\x88\x01\x01\x12\x1a\n" +
 	"\bstarting\x18R \x01(\bR\bstarting\x12'\n" +
-	"\x05risks\x18S \x01(\v2\x11.witness.v1.RisksR\x05risksB\x0f\n" +
-	"\r_sessions_cut\"8\n" +
+	"\x05risks\x18S \x01(\v2\x11.witness.v1.RisksR\x05risks\x12>\n" +
+	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x01R\vexamination\x88\x01\x01B\x0f\n" +
+	"\r_sessions_cutB\x0e\n" +
+	"\f_examination\"8\n" +
 	"\x05Risks\x12/\n" +
-	"\bwarnings\x18\x01 \x03(\v2\x13.witness.v1.WarningR\bwarnings\"S\n" +
+	"\bwarnings\x18\x01 \x03(\v2\x13.witness.v1.WarningR\bwarnings\"h\n" +
+	"\vExamination\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12'\n" +
+	"\x0fwaiting_commits\x18\x02 \x01(\x04R\x0ewaitingCommits\x12\x1a\n" +
+	"\bfollowed\x18\x03 \x01(\x04R\bfollowed\"S\n" +
 	"\vSessionsCut\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\rR\bsessions\x12\x12\n" +
@@ -2942,7 +3022,7 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
 	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
@@ -2957,101 +3037,103 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*Pulse)(nil),               // 10: witness.v1.Pulse
 	(*PairReport)(nil),          // 11: witness.v1.PairReport
 	(*Risks)(nil),               // 12: witness.v1.Risks
-	(*SessionsCut)(nil),         // 13: witness.v1.SessionsCut
-	(*Delays)(nil),              // 14: witness.v1.Delays
-	(*ProgramOrder)(nil),        // 15: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 16: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 17: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 18: witness.v1.HookResult
-	(*Answer)(nil),              // 19: witness.v1.Answer
-	(*PairAnswer)(nil),          // 20: witness.v1.PairAnswer
-	(*ReplicaLag)(nil),          // 21: witness.v1.ReplicaLag
-	(*TaskOrder)(nil),           // 22: witness.v1.TaskOrder
-	(*TaskResult)(nil),          // 23: witness.v1.TaskResult
-	(*durationpb.Duration)(nil), // 24: google.protobuf.Duration
-	(*ClusterReport)(nil),       // 25: witness.v1.ClusterReport
-	(*Member)(nil),              // 26: witness.v1.Member
-	(*EngineState)(nil),         // 27: witness.v1.EngineState
-	(*SharedState)(nil),         // 28: witness.v1.SharedState
-	(*DrillState)(nil),          // 29: witness.v1.DrillState
-	(*Replica)(nil),             // 30: witness.v1.Replica
-	(*DataMarks)(nil),           // 31: witness.v1.DataMarks
-	(*Warning)(nil),             // 32: witness.v1.Warning
-	(*ClusterAnswer)(nil),       // 33: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 34: witness.v1.Stage
-	(Right)(0),                  // 35: witness.v1.Right
-	(Mode)(0),                   // 36: witness.v1.Mode
-	(*Policy)(nil),              // 37: witness.v1.Policy
-	(*Procedure)(nil),           // 38: witness.v1.Procedure
-	(*Shared)(nil),              // 39: witness.v1.Shared
-	(*DrillOrder)(nil),          // 40: witness.v1.DrillOrder
+	(*Examination)(nil),         // 13: witness.v1.Examination
+	(*SessionsCut)(nil),         // 14: witness.v1.SessionsCut
+	(*Delays)(nil),              // 15: witness.v1.Delays
+	(*ProgramOrder)(nil),        // 16: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 17: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 18: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 19: witness.v1.HookResult
+	(*Answer)(nil),              // 20: witness.v1.Answer
+	(*PairAnswer)(nil),          // 21: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 22: witness.v1.ReplicaLag
+	(*TaskOrder)(nil),           // 23: witness.v1.TaskOrder
+	(*TaskResult)(nil),          // 24: witness.v1.TaskResult
+	(*durationpb.Duration)(nil), // 25: google.protobuf.Duration
+	(*ClusterReport)(nil),       // 26: witness.v1.ClusterReport
+	(*Member)(nil),              // 27: witness.v1.Member
+	(*EngineState)(nil),         // 28: witness.v1.EngineState
+	(*SharedState)(nil),         // 29: witness.v1.SharedState
+	(*DrillState)(nil),          // 30: witness.v1.DrillState
+	(*Replica)(nil),             // 31: witness.v1.Replica
+	(*DataMarks)(nil),           // 32: witness.v1.DataMarks
+	(*Warning)(nil),             // 33: witness.v1.Warning
+	(*ClusterAnswer)(nil),       // 34: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 35: witness.v1.Stage
+	(Right)(0),                  // 36: witness.v1.Right
+	(Mode)(0),                   // 37: witness.v1.Mode
+	(*Policy)(nil),              // 38: witness.v1.Policy
+	(*Procedure)(nil),           // 39: witness.v1.Procedure
+	(*Shared)(nil),              // 40: witness.v1.Shared
+	(*DrillOrder)(nil),          // 41: witness.v1.DrillOrder
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
 	9,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
 	6,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	19, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	20, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
 	8,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
 	7,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	24, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	25, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
 	11, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
 	10, // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	24, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	25, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
-	26, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	24, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	25, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	26, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	27, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	25, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	24, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	24, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	27, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	18, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	28, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	17, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	29, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	16, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	24, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	30, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	21, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	25, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	25, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	28, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	19, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	29, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	18, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	30, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	17, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	25, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	31, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	22, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
 	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	24, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	23, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
-	14, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
-	31, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
-	13, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
+	25, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	24, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
+	15, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
+	32, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
+	14, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
 	12, // 31: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
-	32, // 32: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
-	15, // 33: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	24, // 34: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	20, // 35: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	24, // 36: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	33, // 37: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	34, // 38: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	35, // 39: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	36, // 40: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	37, // 41: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	24, // 42: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	38, // 43: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	26, // 44: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	24, // 45: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	39, // 46: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	40, // 47: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	15, // 48: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	24, // 49: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	30, // 50: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	22, // 51: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	31, // 52: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
-	24, // 53: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	24, // 54: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	24, // 55: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 56: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	22, // 57: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 58: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 59: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	59, // [59:60] is the sub-list for method output_type
-	58, // [58:59] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	13, // 32: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
+	33, // 33: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
+	16, // 34: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	25, // 35: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	21, // 36: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	25, // 37: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	34, // 38: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	35, // 39: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	36, // 40: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	37, // 41: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	38, // 42: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	25, // 43: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	39, // 44: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	27, // 45: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	25, // 46: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	40, // 47: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	41, // 48: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	16, // 49: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	25, // 50: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	31, // 51: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	23, // 52: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	32, // 53: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	25, // 54: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	25, // 55: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	25, // 56: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 57: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	23, // 58: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 59: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 60: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	60, // [60:61] is the sub-list for method output_type
+	59, // [59:60] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -3079,7 +3161,7 @@ func file_witness_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

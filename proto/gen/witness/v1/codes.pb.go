@@ -136,6 +136,8 @@ const (
 	EventKind_EVENT_KIND_CLUSTER_CHANGED EventKind = 53
 	// A cluster was removed.
 	EventKind_EVENT_KIND_CLUSTER_REMOVED EventKind = 54
+	// A former primary has rejoined, and its data shows no loss in the last failover.
+	EventKind_EVENT_KIND_LOSS_CHECKED EventKind = 55
 )
 
 // Enum value maps for EventKind.
@@ -196,6 +198,7 @@ var (
 		52: "EVENT_KIND_CLUSTER_FORCED",
 		53: "EVENT_KIND_CLUSTER_CHANGED",
 		54: "EVENT_KIND_CLUSTER_REMOVED",
+		55: "EVENT_KIND_LOSS_CHECKED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":              0,
@@ -253,6 +256,7 @@ var (
 		"EVENT_KIND_CLUSTER_FORCED":           52,
 		"EVENT_KIND_CLUSTER_CHANGED":          53,
 		"EVENT_KIND_CLUSTER_REMOVED":          54,
+		"EVENT_KIND_LOSS_CHECKED":             55,
 	}
 )
 
@@ -786,7 +790,7 @@ var File_witness_v1_codes_proto protoreflect.FileDescriptor
 const file_witness_v1_codes_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/codes.proto\x12\n" +
-	"witness.v1*\xed\f\n" +
+	"witness.v1*\x8a\r\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12EVENT_KIND_CREATED\x10\x01\x12\x18\n" +
@@ -843,7 +847,8 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x1aEVENT_KIND_CLUSTER_NO_VOTE\x103\x12\x1d\n" +
 	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
-	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106*\xa2\x18\n" +
+	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106\x12\x1b\n" +
+	"\x17EVENT_KIND_LOSS_CHECKED\x107*\xa2\x18\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +

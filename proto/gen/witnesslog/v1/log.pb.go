@@ -1946,7 +1946,13 @@ type Toll struct {
 	// loss_ns may be understated.
 	LossMore bool `protobuf:"varint,4,opt,name=loss_more,json=lossMore,proto3" json:"loss_more,omitempty"`
 	// Amount of the old primary's WAL or binlog that was lost, in the engine's unit.
-	Log           uint64 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`
+	Log uint64 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`
+	// The old primary, if only its data could still show a loss.
+	Former string `protobuf:"bytes,6,opt,name=former,proto3" json:"former,omitempty"`
+	// It has rejoined, and its data showed no loss.
+	Examined bool `protobuf:"varint,7,opt,name=examined,proto3" json:"examined,omitempty"`
+	// The last epoch in which it was the primary.
+	FormerEpoch   uint64 `protobuf:"varint,8,opt,name=former_epoch,json=formerEpoch,proto3" json:"former_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2012,6 +2018,27 @@ func (x *Toll) GetLossMore() bool {
 func (x *Toll) GetLog() uint64 {
 	if x != nil {
 		return x.Log
+	}
+	return 0
+}
+
+func (x *Toll) GetFormer() string {
+	if x != nil {
+		return x.Former
+	}
+	return ""
+}
+
+func (x *Toll) GetExamined() bool {
+	if x != nil {
+		return x.Examined
+	}
+	return false
+}
+
+func (x *Toll) GetFormerEpoch() uint64 {
+	if x != nil {
+		return x.FormerEpoch
 	}
 	return 0
 }
@@ -7480,14 +7507,17 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x06forced\x18\x03 \x01(\bR\x06forced\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12'\n" +
 	"\x04toll\x18\x05 \x01(\v2\x13.witnesslog.v1.TollR\x04toll\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x8c\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\xe3\x01\n" +
 	"\x04Toll\x12\x1b\n" +
 	"\toutage_ns\x18\x01 \x01(\x03R\boutageNs\x12\x1f\n" +
 	"\voutage_more\x18\x02 \x01(\bR\n" +
 	"outageMore\x12\x17\n" +
 	"\aloss_ns\x18\x03 \x01(\x03R\x06lossNs\x12\x1b\n" +
 	"\tloss_more\x18\x04 \x01(\bR\blossMore\x12\x10\n" +
-	"\x03log\x18\x05 \x01(\x04R\x03log\"\xbc\x01\n" +
+	"\x03log\x18\x05 \x01(\x04R\x03log\x12\x16\n" +
+	"\x06former\x18\x06 \x01(\tR\x06former\x12\x1a\n" +
+	"\bexamined\x18\a \x01(\bR\bexamined\x12!\n" +
+	"\fformer_epoch\x18\b \x01(\x04R\vformerEpoch\"\xbc\x01\n" +
 	"\x04Cost\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\x04kind\x12\x0e\n" +

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/durability/durabilitypb"
 	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -210,6 +211,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		CanReclone:                m.GetCanReclone(),
 		CanUpgrade:                m.GetCanUpgrade(),
 		Marks:                     lineagepb.ToMarks(m.GetMarks()),
+		Examination:               lineagepb.ToExamination(m.GetExamination()),
 		LacksMark:                 m.GetLacksMark(),
 		KeepsCommits:              m.GetKeepsCommits(),
 		OnlyMarksChecked:          m.GetOnlyMarksChecked(),
@@ -234,6 +236,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
 		RejoinBlocked:     firstWarning(m, concernsRejoin),
 		Critical:          firstWarning(m, isCritical),
+		Durability:        durabilitypb.ToFindings(m.GetWarnings()),
 	}
 }
 

@@ -20,11 +20,15 @@ func fromCost(c *pair.Cost) *witnessv1.Cost {
 	if c == nil {
 		return nil
 	}
-	return &witnessv1.Cost{
+	m := &witnessv1.Cost{
 		Procedure: c.Procedure, Kind: witnessv1.ProcedureKind(c.Kind), To: string(c.To), At: Timestamp(c.At),
 		Served: c.Served, Outage: durationpb.New(c.Outage), OutageMore: c.OutageMore, Loss: durationpb.New(c.Loss),
 		LossMore: c.LossMore, Log: c.Log,
 	}
+	if c.Former != "" {
+		m.Former, m.Examined = new(string(c.Former)), new(c.Examined)
+	}
+	return m
 }
 
 // FromPrediction converts the prediction for a pair.

@@ -1,49 +1,43 @@
-package agent
+package hold
 
 import (
 	"slices"
-	"sync"
 	"time"
-
-	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// lagTracker samples a primary's WAL or binlog position to estimate the age of the oldest unreplicated commit.
-// The zero value is ready, and safe for concurrent use: several goroutines run health checks.
-type lagTracker struct {
-	mu       sync.Mutex
-	role     hold.Role
+// LagTracker samples a primary's WAL or binlog position to estimate the age of the oldest unreplicated commit.
+// The zero value is ready.
+type LagTracker struct {
+	role     Role
 	timeline uint64
 	samples  []lagSample // oldest first; if sure, the mirror has flushed up to the first
 	sure     bool
 }
 
 type lagSample struct {
-	at  hold.Instant // the last health check that saw this position
+	at  Instant // the last health check that saw this position
 	end uint64
 }
 
-// maxSamples bounds memory while a mirror is down for days. Beyond it every second sample is dropped, which
+// maxLagSamples bounds memory while a mirror is down for days. Beyond it every second sample is dropped, which
 // slightly overstates ages.
-const maxSamples = 64
+const maxLagSamples = 64
 
-// addSample records a health check and returns the lag. more means that age is a lower bound, because the mirror
-// may have been behind before the oldest sample.
-func (l *lagTracker) addSample(e hold.Observation) (age time.Duration, more bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// AddSample records one of the health checks, which run at the given interval, and returns the lag. more means that age
+// is a lower bound, because the mirror may have been behind before the oldest sample.
+func (l *LagTracker) AddSample(e *Observation, interval time.Duration) (age time.Duration, more bool) {
 	if n := len(l.samples); n > 0 && e.Began < l.samples[n-1].at {
 		return 0, false // arrived out of order
 	}
-	if e.Role != hold.RolePrimary || e.Position == 0 {
-		if e.Role != hold.RoleNone {
+	if e.Role != RolePrimary || e.Position == 0 {
+		if e.Role != RoleNone {
 			l.role, l.samples = e.Role, nil
 		}
 		return 0, false
 	}
 	if e.Timeline != l.timeline || len(l.samples) == 0 {
 		// A newly promoted mirror has nothing yet that its former primary lacks.
-		l.sure = l.role == hold.RoleMirror || l.sure && len(l.samples) > 0
+		l.sure = l.role == RoleMirror || l.sure && len(l.samples) > 0
 		l.timeline, l.samples = e.Timeline, nil
 	}
 	l.role = e.Role
@@ -58,14 +52,14 @@ func (l *lagTracker) addSample(e hold.Observation) (age time.Duration, more bool
 		}
 		l.sure = l.samples[0].end <= e.MirrorFlushed // a reverted mirror returns with less
 	}
-	if len(l.samples) > maxSamples {
+	if len(l.samples) > maxLagSamples {
 		l.samples = thinSamples(l.samples)
 	}
-	if e.Commits != hold.CommitsAlone {
+	if e.Commits != CommitsAlone {
 		return 0, false
 	}
 	// A commit since the start of the health check is not known to be on the mirror.
-	return max(e.Began.Sub(l.samples[0].at), probeInterval), !l.sure
+	return max(e.Began.Sub(l.samples[0].at), interval), !l.sure
 }
 
 // thinSamples keeps the first sample, the last, and every second one in between.

@@ -1,4 +1,4 @@
-package agent
+package hold_test
 
 import (
 	"testing"
@@ -9,13 +9,14 @@ import (
 
 // TestLacking: a mirror fails, returns far behind and catches up; the agent restarts meanwhile.
 func TestLacking(t *testing.T) {
-	var l lagTracker
+	const probeInterval = 200 * time.Millisecond
+	var l hold.LagTracker
 	now, position := hold.Instant(time.Hour), uint64(1000)
 	observe := func(commits hold.Commits, attached bool, flushed uint64) (time.Duration, bool) {
 		now, position = now.Add(time.Second), position+10
-		return l.addSample(hold.Observation{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position,
+		return l.AddSample(&hold.Observation{Began: now, Role: hold.RolePrimary, Timeline: 1, Position: position,
 			Commits:        commits,
-			MirrorAttached: attached, MirrorFlushed: flushed})
+			MirrorAttached: attached, MirrorFlushed: flushed}, probeInterval)
 	}
 	expect := func(what string, commits hold.Commits, attached bool, flushed uint64, want time.Duration, wantMore bool) {
 		t.Helper()
@@ -42,13 +43,13 @@ func TestLacking(t *testing.T) {
 	}
 	expect("the mirror returns from an older disk", hold.CommitsAlone, true, 1010, time.Second, true)
 
-	l = lagTracker{}
+	l = hold.LagTracker{}
 	expect("agent restart", hold.CommitsAlone, false, 0, probeInterval, true)
 	expect("a second later", hold.CommitsAlone, false, 0, time.Second, true)
 	expect("the mirror has reached the position at the restart",
 		hold.CommitsAlone, true, position-5, 2*time.Second, false)
 
-	l = lagTracker{}
-	l.addSample(hold.Observation{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position})
+	l = hold.LagTracker{}
+	l.AddSample(&hold.Observation{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position}, probeInterval)
 	expect("promoted", hold.CommitsAlone, false, 0, probeInterval, false)
 }

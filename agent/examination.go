@@ -1,0 +1,64 @@
+package agent
+
+import (
+	"sync"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// examiner tells the witness that a rejoin has found no lost commit. Nothing is stored: if the agent restarts first,
+// the failover simply stays unconfirmed.
+type examiner struct {
+	// Only the goroutine of operations uses these. They cover all attempts to rejoin in one epoch.
+	found lineage.Examination
+	clean bool // the first began with the host's own data, and none has found a commit that may be lost
+
+	mu     sync.Mutex
+	result lineage.Examination
+}
+
+// hasOwnData reports whether a rejoin would compare data from before the current primary with that primary's. An empty
+// or newly cloned directory shows nothing about a failover, and only a Replicator reports what it discards.
+func (i *instance) hasOwnData() bool {
+	_, compares := i.engine.(engine.Replicator)
+	r := i.state.Report(0) // the fields below do not depend on the time
+	mark := r.Marks.Acknowledged
+	fromCurrentPrimary := r.Engine.Following || mark.Epoch == uint64(r.Epoch) && mark.SameBranch(r.Engine.History.End())
+	return compares && r.Engine.SystemID != "" && !fromCurrentPrimary
+}
+
+// observeRejoin runs one attempt to rejoin, and notes what it reports.
+func (x *examiner) observeRejoin(op operation, follow func(engine.Peer) error) error {
+	if uint64(op.epoch) != x.found.Epoch {
+		x.found = lineage.Examination{Epoch: uint64(op.epoch), Followed: uint64(op.followed)}
+		x.clean = op.ownData && !op.peer.Joined
+	}
+	peer, inDoubt := op.peer, false
+	peer.OnSaving = func(d engine.Divergence) {
+		inDoubt = d.Commits != 0 && !d.Unacknowledged
+		op.peer.OnSaving(d)
+	}
+	peer.OnDiverged = func(d engine.Divergence) {
+		inDoubt = false
+		x.clean = x.clean && d.Unacknowledged
+		x.found.Waiting += uint64(max(0, d.Commits))
+		op.peer.OnDiverged(d)
+	}
+	err := follow(peer)
+	x.clean = x.clean && !inDoubt
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.result = lineage.Examination{}
+	if x.clean && err == nil {
+		x.result = x.found
+	}
+	return err
+}
+
+func (x *examiner) readResult() lineage.Examination {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.result
+}

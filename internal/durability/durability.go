@@ -1,0 +1,62 @@
+// Package durability tells what an agent's warning means for acknowledged rows, so that the witness claims no bound on
+// a loss that a warning contradicts. It judges by code, and so covers agents of every release. It is pure.
+package durability
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Findings are what a host's warnings say about rows. Each text is that of the first such warning; empty: there is none.
+type Findings struct {
+	// Unconfirmed warns that commits may be acknowledged before the mirror has them. A handover still delivers those.
+	Unconfirmed string
+	// Unreplicated warns that the mirror may lack rows although it has the primary's whole WAL or binlog.
+	Unreplicated string
+	// Unchecked is set if checks have no result, so that the absence of a warning means nothing.
+	Unchecked bool
+}
+
+var unconfirmed = []string{
+	"canceled_waits", "commits_not_synchronous", "duplicate_receiver", "fsync_off", "subscription_not_synchronous",
+	"commit_wait_killed", "foreign_semi_sync_replica",
+}
+
+var unreplicated = []string{
+	"unlogged_tables",
+	"binlog_filter", "binlog_format", "filter_record_failed", "non_transactional_tables", "promoted_with_filter",
+	"replication_filter",
+}
+
+var unchecked = []string{
+	"check_failed", "checks_pending", "checks_stale", "health_check_failed", "login_refused",
+	"agent_login_refused", "settings_unknown",
+}
+
+// harmless lists the critical warnings that concern something other than the rows of the next failover. Any other
+// critical warning, also one from a later release, counts as Unreplicated.
+var harmless = []string{
+	"agent_unreachable", "fence_fallback", "primary_hook_failed", "virtual_ip_failed",
+	"mirror_unreachable", "state_dir_hung", "state_dir_unwritable",
+	"clients_locked_out", "logical_slot_not_synchronized", "logical_slots_not_held", "login_failed", "other_manager",
+	"primary_storage", "read_only_default", "saved_data",
+	"applier_stalled", "binlog_disk_full", "diverged_data_kept", "replication_impossible", "storage_unusable",
+	"version_unsupported",
+}
+
+// Codes returns every code that this package knows.
+func Codes() []string { return slices.Concat(unconfirmed, unreplicated, unchecked, harmless) }
+
+// Add takes one warning into account.
+func (f *Findings) Add(code string, critical bool, text string) {
+	isDryRun := strings.HasPrefix(code, "promote_") || strings.HasPrefix(code, "release_")
+	switch {
+	case slices.Contains(unchecked, code):
+		f.Unchecked = true
+	case slices.Contains(unconfirmed, code):
+		f.Unconfirmed = cmp.Or(f.Unconfirmed, text, code)
+	case slices.Contains(unreplicated, code), critical && !isDryRun && !slices.Contains(harmless, code):
+		f.Unreplicated = cmp.Or(f.Unreplicated, text, code)
+	}
+}

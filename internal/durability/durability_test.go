@@ -1,0 +1,26 @@
+package durability
+
+import "testing"
+
+func TestAdd(t *testing.T) {
+	for _, tt := range []struct {
+		code     string
+		critical bool
+		want     Findings
+	}{
+		{"commits_not_synchronous", true, Findings{Unconfirmed: "text"}},
+		{"canceled_waits", false, Findings{Unconfirmed: "text"}},
+		{"replication_filter", false, Findings{Unreplicated: "text"}},
+		{"promoted_with_filter", true, Findings{Unreplicated: "text"}},
+		{"from_a_later_release", true, Findings{Unreplicated: "text"}},
+		{"from_a_later_release", false, Findings{}},
+		{"checks_stale", true, Findings{Unchecked: true}},
+		{"clients_locked_out", true, Findings{}},
+		{"promote_config", true, Findings{}},
+	} {
+		var got Findings
+		if got.Add(tt.code, tt.critical, "text"); got != tt.want {
+			t.Errorf("%s, critical %t: %+v, want %+v", tt.code, tt.critical, got, tt.want)
+		}
+	}
+}

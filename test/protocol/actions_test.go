@@ -79,6 +79,8 @@ func allActions() []action {
 		{"restore", fault, restores, 10, restoreWitness},
 		{"revert", fault, reverts, 8, revertHost},
 		{"break-glass", command, overrides, 4, breakGlass},
+		{"lower-durability", fault, earlyAck, 5, lowerDurability},
+		{"cancel-waits", fault, earlyAck, 5, cancelWaits},
 
 		repairAction, outageAction,
 		{"isolate-members", fault, replicas, 8, isolateMembers},

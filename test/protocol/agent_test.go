@@ -207,7 +207,7 @@ func (a *agent) observeLoop(start int) {
 				h.step(hold.ObservationFailed{})
 				continue
 			}
-			h.step(hold.EngineObserved{Engine: h.db.observeState()})
+			h.step(hold.EngineObserved{Engine: h.observe()})
 		}
 	}
 	a.e.after(observeInterval, func() { a.observeLoop(start) })

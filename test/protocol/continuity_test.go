@@ -8,8 +8,9 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
-// TestRestartDuringPromotion: "lost nothing" needs a server that has kept running until it accepts writes.
+// TestRestartDuringPromotion: "no loss is known" needs a server that has kept running until it accepts writes.
 func TestRestartDuringPromotion(t *testing.T) {
+	const none, unknown = "no loss is known", "lost an unknown number"
 	check := func(fault func(*host), want string) func(*testing.T, *world) {
 		return func(t *testing.T, w *world) {
 			b := w.hosts["b"]
@@ -23,15 +24,14 @@ func TestRestartDuringPromotion(t *testing.T) {
 			}
 			fault(b)
 			w.run(time.Minute)
-			if c, last := w.record.Cost, w.record.Last; !c.Served || c.LossMore == (want == "nothing") ||
-				last.Done && !strings.Contains(last.Detail, "lost "+want) {
-				t.Errorf("cost %+v, outcome %q, want a loss of %s", c, last.Detail, want)
+			if c, last := w.record.Cost, w.record.Last; !c.Served || c.LossMore == (want == none) ||
+				last.Done && !strings.Contains(last.Detail, want) {
+				t.Errorf("cost %+v, outcome %q, want %q", c, last.Detail, want)
 			}
 		}
 	}
-	const unknown = "an unknown number"
 	runScenarios(t, []scenario{
-		{"none", check(func(*host) {}, "nothing")},
+		{"none", check(func(*host) {}, none)},
 		{"a crash", check((*host).crash, unknown)},
 		{"a clean stop", check((*host).stopByHand, unknown)},
 		{"a reboot that outlasts the procedure", check(func(h *host) {

@@ -149,7 +149,7 @@ func (a *agent) snapshotDisks() (revert func()) {
 			void := h.hasUnrecordedOverride() // no other machine has marks of it; see docs/reference/guarantees.md
 			h.file, h.known, h.w.reverted = was.file, was.known, true
 			h.db.log, h.db.data, h.db.branch, h.db.done = slices.Clip(db.log), db.data, db.branch, len(db.log)
-			h.db.system, h.db.pending, h.db.timeline = db.system, db.pending, db.timeline
+			h.db.system, h.db.pending, h.db.timeline, h.db.damagedAt = db.system, db.pending, db.timeline, h.w.now
 			h.w.acceptLoss(slices.DeleteFunc(h.w.missingWrites(h.db), func(id int) bool { // no copy has them any more
 				return !void && slices.ContainsFunc(h.w.parts, func(other *host) bool { return other.db.hasWrite(id) })
 			}))

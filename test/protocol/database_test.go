@@ -42,6 +42,9 @@ type database struct {
 	usedElsewhere uint64 // hold.Do.UsedTimeline of its last promotion
 	opaque        bool   // its history is unknown while it is stopped
 
+	damagedAt time.Duration // when it was last wiped or reverted
+
+	earlyAcks
 	replication
 	maintenance
 
@@ -95,7 +98,7 @@ func (d *database) observeState() hold.Observation {
 		if m := d.attachedMirror(); m != nil {
 			e.MirrorAttached, e.MirrorFlushed = true, uint64(len(m.log))
 		}
-		e.Commits = hold.CommitsAlone
+		e.Commits, e.Warnings = hold.CommitsAlone, d.listWarnings()
 		switch {
 		case d.alone:
 			e.Commits = hold.CommitsUnknown
@@ -128,6 +131,9 @@ func (d *database) cutOff() { d.done, d.opened = len(d.log), false }
 func (d *database) write() {
 	if d.isOpen() && !d.draining && !d.hung {
 		d.appendWrite()
+		if d.h.w.now < d.loweredUntil {
+			d.ackEarly(d.h.w.wrote)
+		}
 	}
 	d.flush()
 }
@@ -174,7 +180,7 @@ func (d *database) kill() {
 // wipe kills the process and deletes its data.
 func (d *database) wipe() {
 	d.kill()
-	d.log, d.done, d.data = nil, 0, false
+	d.log, d.done, d.data, d.damagedAt = nil, 0, false, d.h.w.now
 	d.h.w.logf("data of %s wiped", d.h.name)
 }
 
@@ -205,6 +211,7 @@ func (d *database) beginOp(do hold.Do) {
 		return
 	}
 	d.h.w.checkDiscard(do, d, p.db)
+	d.h.examine(do, p.db)
 	d.kill()
 	d.data = false
 }
@@ -238,6 +245,7 @@ func (d *database) executeOp(do hold.Do) (failure string, everything, foreign bo
 		case d.refusesRejoin(do, p.db):
 			return failedKeeps, false, false
 		}
+		d.h.examine(do, p.db)
 		if !d.running {
 			d.run++
 		}

@@ -24,6 +24,7 @@ const (
 	campaigns                      // drains, drills and rolling operations
 	procedures                     // reclones, upgrades, restarts and shared settings
 	overrides                      // break glass
+	earlyAck                       // commits are acknowledged before the mirror has them
 
 	everything feature = 1<<iota - 1
 	basic      feature = 0 // lost hosts, agents, leaders and messages; switchovers and pauses

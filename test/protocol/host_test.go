@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/test/wire"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -41,10 +42,15 @@ type host struct {
 	promisedAt time.Duration
 	part       part
 	meter      lagMeter
+	mirrorLag  hold.LagTracker
 	settings   pair.Revision // of the shared settings that it has applied
 	idleUntil  hold.Instant  // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
+
+	// The result of the first rejoin in an epoch; see examine.
+	examined    lineage.Examination
+	foundNoLoss bool
 
 	op       hold.Do
 	opNumber int
@@ -85,6 +91,7 @@ func (h *host) handleAgentStart() {
 		h.state = h.state.Answered()
 	}
 	h.state.Incarnation, h.meter, h.idleUntil = h.incarnation(), lagMeter{}, 0
+	h.mirrorLag, h.foundNoLoss = hold.LagTracker{}, false
 	h.witnessAnswered, h.partnerAnswered = -time.Hour, -time.Hour
 }
 
@@ -235,6 +242,13 @@ func (h *host) report() hold.Report {
 	return hold.Report{Engine: h.db.observeState()}
 }
 
+// observe runs a health check, and adds what the agent measures.
+func (h *host) observe() hold.Observation {
+	e := h.db.observeState()
+	e.Lacks, e.LacksMore = h.mirrorLag.AddSample(&e, observeInterval)
+	return e
+}
+
 // opDuration returns how long an operation takes on a fast engine.
 func opDuration(op hold.Op) time.Duration {
 	switch op {
@@ -299,7 +313,7 @@ func (h *host) finishOp(do hold.Do) hold.EngineDone {
 	}
 	done.Err, done.Everything, done.Foreign = h.db.executeOp(do)
 	done.Older, done.KeepsCommits = done.Err == failedOlder, done.Err == failedKeeps
-	done.Engine = h.db.observeState()
+	done.Engine = h.observe()
 	if h.db.hung {
 		done.Err = "the database does not answer"
 	}
@@ -330,8 +344,9 @@ func (h *host) convertReport(r hold.Report) pair.Report {
 			LinkAddress: h.linkAddress, ServiceAddress: "db"}, TermHeard: h.termHeard}
 	report := wire.Report(from, r)
 	report.Address, report.Shared.Revision = h.address, h.settings
-	if h.w.fleet != nil && r.Engine.Running { // for restarts
-		report.Engine.Run = r.Engine.Run
+	report.Examination = h.examination()
+	if r.Engine.Began != 0 {
+		report.Shown = h.w.now - h.toWorldTime(h.now().Sub(r.Engine.Began)) // see observedAt
 	}
 	if o := h.state.Task(); (o.Kind == task.Check || o.Kind == task.Prepare) && !h.db.checkHangs {
 		report.Task = task.Result{Order: o, Err: h.db.taskFailures[task.Check]}

@@ -140,6 +140,7 @@ func (r *leadership) tick() {
 	if !r.frozen {
 		for i, l := range r.leaders {
 			r.e.pairs[i].step(l, pair.Tick{})
+			r.e.pairs[i].checkEstimate(l)
 		}
 		r.logMarks()
 		if r.e.fleet != nil {
@@ -202,6 +203,9 @@ func (w *world) step(l *leader, ev pair.Event) {
 		_, l.startsDrill = call.Wish.(pair.DrillRequest)
 	}
 	l.startsDrill = l.startsDrill && l.watch.Pending.Active
+	if _, ok := ev.(*pair.ReportReceived); ok {
+		w.trackWarning(l)
+	}
 	if w.sites {
 		w.checkDue(l, &record, ev, acts)
 	}
@@ -240,7 +244,7 @@ func (w *world) executeAction(l *leader, a pair.Action) {
 			w.commitStaleProposal(a)
 			return
 		}
-		w.proposed = &proposal{by: l, Propose: a}
+		w.proposed, w.warnedAtDecision = &proposal{by: l, Propose: a}, w.warnedTerm == l.term
 		w.after(durationOr(w.commits, commit), func() { l.receive(func() { w.commitProposal(l, a) }) })
 	case pair.Nudge:
 		if h := w.hosts[string(a.Host)]; h != nil {

@@ -25,6 +25,8 @@ type ledger struct {
 	branchOf      []uint64 // for each write
 	reverted      bool     // a host's disks went back, so it may open before a mark reaches it
 
+	lossLedger
+
 	unrestored pair.Record // the last record that a restore has replaced, other than a restored one
 }
 
@@ -103,6 +105,11 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if w.fleet != nil {
 		w.fleet.trackChange(before, after)
 	}
+	switch body.(type) {
+	case pair.Promote, pair.PromoteReplica:
+		w.beginPromotion(&before, &after)
+	}
+	w.checkStatedLoss(&before, &after)
 	if w.sites {
 		w.checkReplicaCommand(&before, body)
 	}
@@ -175,6 +182,7 @@ func (w *world) acceptLoss(lost []int) {
 // checkOpened checks G2 at the moment when a database becomes the primary: its log has every acknowledged write,
 // unless an operator accepted the loss.
 func (w *world) checkOpened(d *database) {
+	w.finishPromotion(d)
 	if d.bound > 0 && !d.strict {
 		w.acceptBoundedLoss(d)
 	}

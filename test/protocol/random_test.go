@@ -29,6 +29,7 @@ var scopes = map[string]scope{
 	"TestRandomFaults":       {basic, failures, []ending{recovery}},
 	"TestRandomSiteFaults":   {replicas, failures, []ending{recovery}},
 	"TestRandomReverts":      {reverts, basic, []ending{recovery}},
+	"TestStatedLosses":       {earlyAck | changes, engines | reverts | replicas, []ending{recovery}},
 	"TestCampaignsAndDrills": {campaigns, failures, []ending{recovery}},
 	"TestPredictions":        {basic, failures, []ending{prediction}},
 	"TestSitePredictions":    {replicas, failures, []ending{prediction}},
@@ -60,6 +61,11 @@ func TestRandomSiteFaults(t *testing.T) {
 
 // TestRandomReverts checks that nothing automatic discards an acknowledged write that any copy still has.
 func TestRandomReverts(t *testing.T) { explore(t, *seeds/4, "revert") }
+
+// TestStatedLosses requires each way in which the cost of a promotion can be true.
+func TestStatedLosses(t *testing.T) {
+	explore(t, *seeds/5, "no loss confirmed", "loss unknown after a warning", "loss not known before the rejoin")
+}
 
 // TestCampaignsAndDrills checks that each ends, and that no two pairs at one site are drilled at once.
 func TestCampaignsAndDrills(t *testing.T) {

@@ -1,5 +1,6 @@
 // Package wire converts directly between the agent's and the witness's types. Model checks and simulations send
-// too many messages to encode each. It mirrors the conversions in agent/link and witnessd/rpc.
+// too many messages to encode each. It mirrors the conversions in agent/link and witnessd/rpc. Its test lists the
+// fields of a report that it does not carry.
 package wire
 
 import (
@@ -42,16 +43,37 @@ func Report(from Sender, r hold.Report) pair.Report {
 		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
 		Task: r.Task, CanReclone: true, CanUpgrade: true,
 		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits, OnlyMarksChecked: r.OnlyMarksChecked,
-		Engine: pair.Engine{
-			SystemID: r.Engine.SystemID, Timeline: r.Engine.Timeline, Position: r.Engine.Position,
-			Following: r.Engine.Following, Promotable: r.Engine.Promotable, Primary: r.Engine.Role == hold.RolePrimary,
-			NotPromotable: r.Engine.NotPromotable, LossBound: r.Engine.LossBound, NeedsRelease: r.Engine.NeedsRelease,
-			MaxReplicas: r.Engine.MaxReplicas, History: r.Engine.History.Newest(), Stopped: !r.Engine.Running,
-			MirrorDetached: r.Engine.Commits == hold.CommitsHeld && !r.Engine.MirrorAttached,
-		},
+		Engine: convertEngine(&r.Engine),
 		Lag:    pair.ReplicaLag{Replayed: time.Millisecond}, // measured outside package hold
 		Member: from.Member,
 	}
+}
+
+func convertEngine(o *hold.Observation) pair.Engine {
+	e := pair.Engine{
+		SystemID: o.SystemID, Timeline: o.Timeline, Position: o.Position, History: o.History.Newest(),
+		Stopped: !o.Running, Primary: o.Role == hold.RolePrimary, Following: o.Following, Watched: o.Watched,
+		Promotable: o.Promotable, NotPromotable: o.NotPromotable, LossBound: o.LossBound, NeedsRelease: o.NeedsRelease,
+		ServeIn: o.ServeIn, Lacks: o.Lacks, LacksMore: o.LacksMore, MaxReplicas: o.MaxReplicas, ReplicaLimit: o.ReplicaLimit,
+		Commits: o.Commits.String(), MirrorDetached: o.Commits == hold.CommitsHeld && !o.MirrorAttached,
+	}
+	if o.Running {
+		e.Run = o.Run
+	}
+	for _, w := range o.Warnings {
+		keepFirst := func(applies bool, text *string) {
+			if applies && *text == "" {
+				*text = w.Text
+			}
+		}
+		keepFirst(w.Severity != hold.SeverityNotice, &e.Warning)
+		keepFirst(w.Severity == hold.SeverityCritical, &e.Critical)
+		keepFirst(w.NotReady, &e.NotReady)
+		keepFirst(w.BlocksSwitchover, &e.SwitchoverBlocked)
+		keepFirst(w.BlocksRestart, &e.RestartBlocked)
+		e.Durability.Add(w.Code, w.Severity == hold.SeverityCritical, w.Text)
+	}
+	return e
 }
 
 // Answer converts the witness's response for an agent, which adds the request time itself. released is the

@@ -107,7 +107,9 @@ var ignoredFields = map[string]bool{
 	"Watch.epochSince": true, "Policy.Sites": true,
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
-	"Engine.RejoinBlocked": true, "Engine.Commits": true, "Engine.Lacks": true, "Engine.LacksMore": true,
+	"Engine.RejoinBlocked": true, "Engine.Durability": true, lastReportType + ".durability": true,
+	// No lag is measured, no rejoin examined and no server restarted on request here.
+	"Engine.Lacks": true, "Engine.LacksMore": true, "Report.Examination": true, "Engine.Run": true,
 	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // shared configuration
 	partnerMessageType + ".Addresses": true, "Procedure.Campaign": true,
 	"Pending.next": true, // any request can arrive in any state, so also after a preemption

@@ -181,6 +181,9 @@ func (s *state) applyCommand(i *item, entry pair.Term) (refused bool) {
 	if before.Right == pair.RightSole && !operator && !released {
 		s.violate("a sole right was superseded without an operator's request or a release")
 	}
+	if lost := s.missingWrites(sideOf(string(after.Primary))); lost != 0 && !body.Toll.LossMore {
+		s.violate("the promotion states no loss, but %v lacks acknowledged writes", after.Primary)
+	}
 	if body.Forced {
 		s.forgiven |= s.missingWrites(sideOf(string(after.Primary)))
 	}

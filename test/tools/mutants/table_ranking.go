@@ -1,7 +1,7 @@
 package main
 
 const (
-	rankFile          = "witnessd/pair/rank.go"
+	lossFile          = "witnessd/pair/loss.go"
 	promotionPlanFile = "witnessd/pair/promotion_plan.go"
 )
 
@@ -27,13 +27,22 @@ func rankingMutants() []mutant {
 			oneEdit(witnessSiteFile, "rival = c.Host", `rival = ""`),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"reconnected-site-standby-trusted", "R27", "A replica that streams again has what it had confirmed.",
-			oneEdit("agent/hold/continuity.go", "caughtUp := !s.IsReplica() ||", "caughtUp := true ||"),
+			oneEdit("agent/hold/continuity.go", "caughtUp := !s.IsReplica() && !s.data.missing ||", "caughtUp := true ||"),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"site-failover-leaves-no-mark", "R27", "The standby keeps its data until its promotion ends.",
 			oneEdit("witnessd/pair/mark.go", "r.SiteLeasesWithheld() && !end.IsZero()", "false"),
 			[]command{scenario("TestFaultDuringSitePromotion")}},
 		{"lower-bound-taken-as-exact", "R29", "A stopped server's data ends at its last checkpoint.",
-			oneEdit(rankFile, ` && !e.Stopped`, ""),
+			oneEdit("internal/lineage/compare.go", ` && !h.Stopped`, ""),
 			[]command{scenario("TestRanking")}},
+		{"warning-ignored-in-loss", "R29", "An armed pair loses nothing, whatever its hosts warn of.",
+			oneEdit(lossFile, `text != "" && restsOnWaiting`, `text != "" && restsOnWaiting && false`),
+			[]command{scenario("TestStatedLosses")}},
+		{"warning-ends-with-the-server", "R29", "The primary's last report has all of its warnings.",
+			oneEdit(lossFile, "s.Report.Engine.Stopped || s.durability.Unchecked", "false"),
+			[]command{scenario("TestStatedLosses")}},
+		{"failover-lost-nothing-unexamined", "R29", "No commit is acknowledged before the mirror has it.",
+			oneEdit("witnessd/pair/cost.go", "t.Former, t.FormerEpoch = r.Primary, r.Epoch", ""),
+			[]command{scenario("TestStatedLosses")}},
 	}
 }

@@ -1,0 +1,96 @@
+package wire
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// notCarried lists the fields of a report that package hold does not produce, and what stands in for each.
+var notCarried = map[string]string{
+	"Interval":             "test/protocol sets it from its schedule",
+	"Address":              "test/protocol sets it",
+	"Shared":               "test/protocol sets the revision; no setting is refused",
+	"Drill":                "test/protocol sets it",
+	"Drained":              "the leader sets it",
+	"StopsIfFrozen":        "test/protocol and the model set it",
+	"Examination":          "test/protocol sets it",
+	"Lag.Missing":          "test/protocol measures it",
+	"Lag.Contact":          "test/protocol measures it",
+	"OtherRight":           "no instance changes its pair in a simulation; unit tests of pair cover rule R16",
+	"FenceLevel":           "no decision depends on it",
+	"FenceNote":            "no decision depends on it",
+	"Watchdog":             "no decision depends on it",
+	"Starting":             "the agent sets it; only the condition, predictions and outage records read it",
+	"Engine.Risk":          "only the condition depends on it",
+	"Engine.RejoinBlocked": "it only refuses drills and reclones; unit tests of pair cover that",
+	"Shown":                "package pair never reads it",
+}
+
+// TestReportCarriesEveryField fails for a new field of pair.Report, which the simulations would otherwise leave at
+// zero without anyone noticing.
+func TestReportCarriesEveryField(t *testing.T) {
+	var from Sender
+	var full hold.Report
+	fill(reflect.ValueOf(&from).Elem())
+	fill(reflect.ValueOf(&full).Elem())
+	for _, code := range []string{"canceled_waits", "replication_filter", "checks_pending"} {
+		full.Engine.Warnings = append(full.Engine.Warnings, hold.Warning{Code: code, Text: code, Severity: hold.SeverityCritical})
+	}
+	full.Engine.Role, full.Engine.Commits = hold.RolePrimary, hold.CommitsHeld
+	detached := full
+	detached.Calm, detached.Engine.MirrorAttached = false, false
+
+	carried := map[string]bool{}
+	for _, r := range []hold.Report{full, detached, {}} {
+		collectFields(reflect.ValueOf(Report(from, r)), "", carried)
+	}
+	for field, isSet := range carried {
+		if _, listed := notCarried[field]; isSet == listed {
+			t.Errorf("%s: carried %t, listed as not carried %t; exactly one must hold", field, isSet, listed)
+		}
+	}
+	for field := range notCarried {
+		if _, exists := carried[field]; !exists {
+			t.Errorf("%s is listed, but a report has no such field", field)
+		}
+	}
+}
+
+// fill sets everything that is exported to a value other than zero.
+func fill(v reflect.Value) {
+	switch {
+	case !v.CanSet():
+	case v.CanInt():
+		v.SetInt(1)
+	case v.CanUint():
+		v.SetUint(1)
+	case v.Kind() == reflect.Bool:
+		v.SetBool(true)
+	case v.Kind() == reflect.String:
+		v.SetString("x")
+	case v.Kind() == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem())
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		fill(v.Index(0))
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			fill(v.Field(i))
+		}
+	}
+}
+
+// collectFields notes for each field whether it is set. It descends into the structs that are not listed as a whole.
+func collectFields(v reflect.Value, prefix string, isSet map[string]bool) {
+	for i := range v.NumField() {
+		name, field := prefix+v.Type().Field(i).Name, v.Field(i)
+		if _, listed := notCarried[name]; field.Kind() == reflect.Struct && !listed {
+			collectFields(field, name+".", isSet)
+		} else {
+			isSet[name] = isSet[name] || !field.IsZero()
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/hoststatus"
+	"github.com/witnessd/witnessd/internal/saveddata"
 )
 
 // maxObservationAge is the age at which a health check no longer tells what clients experience.
@@ -42,6 +43,9 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 		WitnessReachable: isRecent(a.heartbeat.answered),
 	}
 	for _, w := range e.Warnings {
+		if saveddata.IsWarning(w.Code) {
+			continue // the host is healthy
+		}
 		if w.NotReady || w.Severity == hold.SeverityCritical && !slices.Contains(i.warnings.risks, w) {
 			s.Blocker = cmp.Or(s.Blocker, w.Text)
 		} else if w.BlocksRestart || s.Warning == "" && w.Severity != hold.SeverityNotice {

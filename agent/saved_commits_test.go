@@ -15,6 +15,8 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/hoststatus"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // A rejoin fails after it has saved commits. Every agent process reports them until the witness has recorded that.
@@ -130,4 +132,21 @@ func restoreReporter(t *testing.T, dir string) *divergenceReporter {
 	t.Cleanup(s.runner.Close)
 	s.restore("p-1")
 	return s
+}
+
+func TestSavedCommitsLeaveHostHealthy(t *testing.T) {
+	t.Parallel()
+	inBubble(t, 1, func(t *testing.T, w *world) {
+		w.pairs = []*witnessv1.PairAnswer{leasedAnswer()}
+		h := w.newHost("db2")
+		h.db.st.Warnings = []engine.Warning{{Code: "saved_data", Severity: engine.SeverityCritical, Text: "lost"}}
+		h.start()
+		defer h.stop()
+		time.Sleep(5 * time.Second)
+		reply := make(chan hoststatus.Report, 1)
+		h.agent.post(statusEvent{reply})
+		if s := (<-reply).Instances[0]; s.Blocker == "lost" || s.Warning == "lost" {
+			t.Errorf("witness-agent status would fail: %+v", s)
+		}
+	})
 }

@@ -43,7 +43,7 @@ groups:
         # A pair that is not ready has its own alert, and so have the codes that are left out.
         expr: >-
           max by (job, pair, host, code) (max_over_time(witnessd_pair_host_warning_info{severity="critical",
-          code!~"fence_fallback|agent_unreachable|primary_hook_failed|virtual_ip_failed"}[1m]))
+          code!~"fence_fallback|agent_unreachable|primary_hook_failed|virtual_ip_failed|saved_data|diverged_data_kept"}[1m]))
           and on (job, pair) max_over_time(witnessd_pair_failover_ready[1m]) == 1
         for: 10m
         labels: {severity: critical}

@@ -228,6 +228,7 @@ tests:
       - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="locked"}', values: "1x20"}
       - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="fine"}', values: "1x20"}
       - {series: 'witnessd_pair_host_warning_info{job="w", instance="n1", pair="locked", host="db2", code="clients_locked_out", severity="critical"}', values: "1x20"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", instance="n1", pair="fine", host="db3", code="saved_data", severity="critical"}', values: "1x20"}
       - {series: 'witnessd_pair_host_warning_info{job="w", instance="n1", pair="fine", host="db4", code="disk_filling", severity="warning"}', values: "1x20"}
     promql_expr_test:
       - expr: 'sum by (alertname, pair, code) (ALERTS{alertstate="firing", alertname="WitnessPairAtRisk"})'

@@ -334,6 +334,7 @@ func TestReplicaFollowsPrimary(t *testing.T) {
 	if !r.rejoin(c) || len(r.diverged) != 1 || r.diverged[0].Commits != 1 {
 		t.Errorf("the replica was ahead, and saved %+v", r.diverged)
 	}
+	c.awaitSaved("1 in shop.t", engine.SeverityNotice)
 	awaitSameRows(t, a, c)
 }
 

@@ -316,8 +316,6 @@ func (f *follower) rejoin(ctx context.Context, up *sqlconn.Upstream) error {
 	switch {
 	case errors.Is(err, errWALDiffers), errors.Is(err, errWALRemoved), errors.Is(err, errLocalWALMissing):
 		f.lost.Unverified = !errors.Is(err, errWALDiffers)
-		// Clones that fall behind before they stream must not pile up.
-		f.peer.Joined = f.peer.Joined || !f.lost.Diverged && f.cloneHistory().IsInstalled()
 		return f.clonePrimary(ctx, err.Error())
 	case err != nil:
 		return err

@@ -71,12 +71,6 @@ func (l Layout) needsDisk(mount string) bool {
 	})
 }
 
-// MayHoldMount reports whether deleting dir could empty a mounted disk.
-func MayHoldMount(dir string) bool {
-	mounted, err := fsutil.MountPoints()
-	return err != nil || slices.ContainsFunc(mounted, func(mount string) bool { return fsutil.IsWithin(dir, mount) })
-}
-
 func (l Layout) checkDir(dir string) error {
 	if err := l.User.CheckWritable(dir); err != nil {
 		return fmt.Errorf("%w; mount its disk, or create it for that user", err)

@@ -138,7 +138,7 @@ func describeRisk(p *witnessv1.Pair) string {
 	case !p.GetFailoverReady():
 		return ", but there is no automatic failover"
 	case Critical(p) != "":
-		return ", but a failover could lose rows or lock them out"
+		return describeCritical(p)
 	case Protected(p):
 		return ", and automatic failover is ready"
 	}

@@ -46,6 +46,12 @@ func TestFenceFallbackIsNamedButEndsAWait(t *testing.T) {
 	}
 }
 
+func TestFenceFallbackTellsItsEffect(t *testing.T) {
+	if d := view.Diagnose(nodetest.Pair("sales", withFenceFallback), nil); !strings.Contains(d.Clients, "two primaries") {
+		t.Errorf("got %+v, want the effect of a missing fence", d)
+	}
+}
+
 func TestStartingAgentIsUnknown(t *testing.T) {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
 		p.Condition = &witnessv1.Condition{

@@ -139,6 +139,19 @@ func firstConcern(list []*witnessv1.Warning) *witnessv1.Warning {
 	return nil
 }
 
+// describeCritical continues "clients can write" with the effect of the first critical warning.
+func describeCritical(p *witnessv1.Pair) string {
+	switch firstConcern(currentWarnings(p.GetHosts())).GetCode() {
+	case "fence_fallback":
+		return ", but a failover could leave two primaries"
+	case "agent_unreachable":
+		return ", but may be cut off whenever the witness is unreachable"
+	case "primary_hook_failed", "virtual_ip_failed":
+		return ", but may not be routed there"
+	}
+	return ", but a failover could lose rows or lock them out"
+}
+
 // Beforehand shows the warnings and expected promotion time of a host that is about to become primary, if there
 // are any.
 func (v View) Beforehand(p *witnessv1.Pair, target string) string {

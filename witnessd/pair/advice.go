@@ -287,7 +287,7 @@ func (a *adviser) adviseRoutine() {
 			a.add(advice.Fix, advice.RemoveDuplicate, h).Routine = true
 		case view.Contact == Unreachable:
 			a.add(advice.BringBack, advice.BringBackStandby, h).Routine = true
-		case view.Current().Complaint != "":
+		case view.Current().Complaint != "" && !view.Current().Starting:
 			a.add(advice.Fix, advice.FixError, h).Routine = true
 		}
 	}

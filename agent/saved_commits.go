@@ -21,7 +21,7 @@ const divergedEvent = "diverged"
 
 // divergenceReporter tells the witness what rejoins have saved. A report of commits that may have been acknowledged
 // is on disk from before they leave the database until the witness has recorded it. It may arrive twice, but a
-// crash cannot leave a failover's "lost nothing" uncorrected, unless the file cannot be written either.
+// crash cannot leave a failover's stated loss uncorrected, unless the file cannot be written either.
 type divergenceReporter struct {
 	instance string
 	runner   *hook.Runner
@@ -120,7 +120,7 @@ func (s *divergenceReporter) sendOnceLocked(r state.SavedCommits) {
 	}
 }
 
-// send queues a report for the next heartbeat. A failed result makes the witness withdraw "lost nothing".
+// send queues a report for the next heartbeat. A failed result makes the witness correct the stated loss.
 func (s *divergenceReporter) send(r state.SavedCommits) {
 	s.log.Warn("this copy had diverged", "detail", r.Detail)
 	s.runner.Record(hook.Result{

@@ -2,7 +2,7 @@ package hold
 
 // continuity tells whether a copy is proved to still have every commit that it has confirmed (rule R27). A standby
 // that restarts can lose some, to a reverted disk or a purged relay log, and the marks lag too much to show that.
-// It decides whether a change of primary is reported to have lost nothing, and whether a site standby is trusted.
+// It decides whether the loss of a change of primary is known, and whether a site standby is trusted.
 type continuity uint8
 
 const (

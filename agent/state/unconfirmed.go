@@ -15,7 +15,7 @@ type SavedCommits struct {
 	Pair   string `json:"pair"` // its ID
 	Epoch  uint64 `json:"epoch"`
 	Detail string `json:"detail"`
-	// Harmless means that the commits are no reason to withdraw a failover's "lost nothing".
+	// Harmless means that the commits are no reason to correct a failover's stated loss.
 	Harmless bool `json:"harmless,omitempty"`
 }
 

@@ -127,6 +127,7 @@ func Exposed(p *witnessv1.Pair) {
 	p.Estimate = &witnessv1.Estimate{
 		OutageOpen: "there would be no failover: pair is exposed: the mirror may lack acknowledged commits",
 		Loss:       durationpb.New(370 * time.Second),
+		LossOpen:   "commits on " + p.GetPrimary() + " do not wait for " + p.GetMirror(),
 	}
 	r := p.GetHosts()[0].GetReport()
 	r.ServesFor = durationpb.New(-1)

@@ -16,17 +16,21 @@ type Findings struct {
 	Unreplicated string
 	// Unchecked is set if checks have no result, so that the absence of a warning means nothing.
 	Unchecked bool
+	// Failing is a critical warning of that kind: the checks fail, and are not merely pending.
+	Failing string
 }
 
 var unconfirmed = []string{
 	"canceled_waits", "commits_not_synchronous", "duplicate_receiver", "fsync_off", "subscription_not_synchronous",
-	"commit_wait_killed", "foreign_semi_sync_replica",
+	"commit_wait_killed", "foreign_semi_sync_replica", "non_transactional_tables",
+	"delayed_durability_forced", "safety_off",
 }
 
 var unreplicated = []string{
 	"unlogged_tables",
-	"binlog_filter", "binlog_format", "filter_record_failed", "non_transactional_tables", "promoted_with_filter",
-	"replication_filter",
+	"binlog_filter", "binlog_format", "filter_record_failed", "promoted_with_filter", "replication_filter",
+	"database_not_joined", "database_not_mirrored", "database_suspended", "databases_split", "group_left_behind",
+	"group_missing", "group_unsupported", "session_suspended",
 }
 
 var unchecked = []string{
@@ -43,6 +47,11 @@ var harmless = []string{
 	"primary_storage", "read_only_default", "saved_data",
 	"applier_stalled", "binlog_disk_full", "diverged_data_kept", "replication_impossible", "storage_unusable",
 	"version_unsupported",
+	"configuration_change_stuck", "configuration_replica_missing", "database_unavailable", "edition_differs",
+	"edition_unsupported", "fence_unavailable", "native_witness", "partner_timeout_short", "rescue_witness_removed",
+	"service_check_failed", "service_cluster_manager", "service_restarts_on_failure", "service_started_by_other",
+	"service_starts_at_boot", "sql_agent_restarts_instance", "version_differs", "write_lease_lapsed",
+	"write_lease_not_configured", "write_lease_too_short",
 }
 
 // Codes returns every code that this package knows.
@@ -54,6 +63,9 @@ func (f *Findings) Add(code string, critical bool, text string) {
 	switch {
 	case slices.Contains(unchecked, code):
 		f.Unchecked = true
+		if critical {
+			f.Failing = cmp.Or(f.Failing, text, code)
+		}
 	case slices.Contains(unconfirmed, code):
 		f.Unconfirmed = cmp.Or(f.Unconfirmed, text, code)
 	case slices.Contains(unreplicated, code), critical && !isDryRun && !slices.Contains(harmless, code):

@@ -14,7 +14,8 @@ func TestAdd(t *testing.T) {
 		{"promoted_with_filter", true, Findings{Unreplicated: "text"}},
 		{"from_a_later_release", true, Findings{Unreplicated: "text"}},
 		{"from_a_later_release", false, Findings{}},
-		{"checks_stale", true, Findings{Unchecked: true}},
+		{"checks_stale", true, Findings{Unchecked: true, Failing: "text"}},
+		{"checks_pending", false, Findings{Unchecked: true}},
 		{"clients_locked_out", true, Findings{}},
 		{"promote_config", true, Findings{}},
 	} {

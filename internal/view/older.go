@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/saveddata"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -138,7 +139,7 @@ func (v View) renderChoices(p *witnessv1.Pair) (text string) {
 // savedDataNote returns the first notice about data that a rejoin has saved, or "".
 func savedDataNote(p *witnessv1.Pair) string {
 	for _, w := range currentWarnings(AllHosts(p)) {
-		if !p.GetAsOf().GetStale() && (w.GetCode() == "saved_data" || w.GetCode() == "diverged_data_kept") {
+		if !p.GetAsOf().GetStale() && saveddata.IsWarning(w.GetCode()) {
 			return w.GetHost() + ": " + w.GetText()
 		}
 	}

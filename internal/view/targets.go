@@ -1,11 +1,8 @@
 package view
 
 import (
-	"cmp"
-
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/internal/durability/durabilitypb"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -38,18 +35,14 @@ func rpoText(p *witnessv1.Pair) string {
 	return text + " (alert threshold " + target.AsDuration().String() + ")"
 }
 
-// lossDoubt returns why a failover may lose more than the estimate, or "". A node of an earlier release ignores warnings.
+// lossDoubt returns why a failover may lose more than the estimate, or "".
 func lossDoubt(p *witnessv1.Pair) string {
-	if open := p.GetEstimate().GetLossOpen(); open != "" || p.GetEstimate().GetLoss().AsDuration() > 0 {
-		return open
+	e := p.GetEstimate()
+	ignoresWarnings := p.GetAdvice() == nil // as a node of an earlier release does
+	if ignoresWarnings && e.GetLoss().AsDuration() == 0 && e.GetLossOpen() == "" && Critical(p) != "" {
+		return "there is a critical warning"
 	}
-	for _, host := range []string{p.GetPrimary(), p.GetMirror()} {
-		findings := durabilitypb.ToFindings(findHost(p, host).GetReport().GetEngine().GetWarnings())
-		if text := cmp.Or(findings.Unconfirmed, findings.Unreplicated); text != "" {
-			return "rows may be missing, as " + host + " warns: " + text
-		}
-	}
-	return ""
+	return e.GetLossOpen()
 }
 
 func estimateText(target, guess *durationpb.Duration, open, would string) string {

@@ -56,7 +56,6 @@ type doubtKind int
 const (
 	noDoubt           doubtKind = iota
 	recordOutdated              // the record may name the wrong primary
-	asynchronousCopy            // commits never waited for this replica
 	noPrimaryReport             // the primary has not reported to this leader
 	lagNotReported              // the primary does not report its mirror's lag
 	notCaughtUp                 // the mirror may lack what was committed before commits were held
@@ -143,6 +142,10 @@ func (w *Watch) lossIfPromoted(r *Record, h HostID, now Instant) loss {
 		return l.withdraw(doubt{kind: staleMirrorReport})
 	case !mirror.Current().Engine.Promotable:
 		return l.withdraw(doubt{kind: unusableMirror})
+	}
+	// The checks of a failing primary fail too. That is no sign of a loss, but one that keeps committing is unobserved.
+	if p := w.Host(r, r.Primary, now); p.Serves() && p.Current().Engine.Durability.Failing != "" {
+		return l.withdraw(doubt{kind: unconfirmedRows, host: r.Primary, detail: p.Current().Engine.Durability.Failing})
 	}
 	return w.heedWarnings(r, l, r.Primary, r.Mirror)
 }
@@ -261,7 +264,7 @@ func (s *LastReport) trackDurability(previous durability.Findings) {
 func (w *Watch) boundReplicaLoss(r *Record, h HostID) loss {
 	switch {
 	case h != r.SiteStandby:
-		return loss{doubt: doubt{kind: asynchronousCopy}}
+		return loss{}
 	case w.lastKnown(*r, h).Report.OnlyMarksChecked: // it may have lost what it had confirmed
 		return loss{doubt: doubt{kind: staleMark}}
 	}

@@ -27,6 +27,7 @@ func TestWarningMakesLossUnknown(t *testing.T) {
 	}{
 		"on the primary":          {"a", reports{lowered}, "as a warns: lowered"},
 		"on the mirror":           {"b", reports{filter}, "as b warns: filter"},
+		"checks fail":             {"a", reports{withFindings(durability.Findings{Unchecked: true, Failing: "stale"})}, "stale"},
 		"withdrawn":               {"a", reports{lowered, withFindings(durability.Findings{})}, ""},
 		"before a crash":          {"a", reports{lowered, crashed}, "lowered"},
 		"before checks failed":    {"a", reports{lowered, withFindings(durability.Findings{Unchecked: true})}, "lowered"},

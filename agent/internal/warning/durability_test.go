@@ -18,8 +18,7 @@ func TestDurabilityKnowsTheCatalog(t *testing.T) {
 	for _, k := range catalog {
 		var findings durability.Findings
 		findings.Add(k.Code, (k.effects|k.If(true).effects)&critical != 0, "")
-		onPairs := k.section != sqlserver && k.section != corosync
-		if onPairs && findings.Unreplicated != "" && !slices.Contains(known, k.Code) {
+		if k.section != corosync && findings.Unreplicated != "" && !slices.Contains(known, k.Code) {
 			t.Errorf("%s is critical, so it makes every loss unknown; classify it in package durability", k.Code)
 		}
 	}

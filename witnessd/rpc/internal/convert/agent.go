@@ -6,7 +6,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/witnessd/witnessd/internal/durability/durabilitypb"
 	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -236,7 +235,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
 		RejoinBlocked:     firstWarning(m, concernsRejoin),
 		Critical:          firstWarning(m, isCritical),
-		Durability:        durabilitypb.ToFindings(m.GetWarnings()),
+		Durability:        judgeDurability(m),
 	}
 }
 

@@ -169,7 +169,8 @@ func TestReports(t *testing.T) {
 	sent.Engine.Role, sent.Engine.Commits, sent.Engine.MirrorAttached = "primary", "held", false
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"},
-		&witnessv1.Warning{Code: "canceled_waits"}, &witnessv1.Warning{Code: "checks_pending"})
+		&witnessv1.Warning{Code: "canceled_waits"},
+		&witnessv1.Warning{Code: "checks_stale", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	sent.Risks.Warnings = sent.GetRisks().GetWarnings()[:1]
 	sent.Risks.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	got, bad := toReport(sent)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/saveddata"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -95,6 +96,13 @@ func needsFix(w *witnessv1.Warning) bool {
 // log in also raises replication_login_refused.
 func concernsRejoin(w *witnessv1.Warning) bool {
 	return slices.Contains([]string{"rejoin_files", "rejoin_refused", "clone_source_unusable"}, w.GetCode())
+}
+
+func judgeDurability(e *witnessv1.EngineState) (findings durability.Findings) {
+	for _, w := range e.GetWarnings() {
+		findings.Add(w.GetCode(), isCritical(w), w.GetText())
+	}
+	return findings
 }
 
 // isCritical reports whether a warning endangers the next change of roles.

@@ -12,7 +12,7 @@ import (
 type examiner struct {
 	// Only the goroutine of operations uses these. They cover all attempts to rejoin in one epoch.
 	found lineage.Examination
-	clean bool // the first began with the host's own data, and none has found a commit that may be lost
+	clean bool // each began with the host's own data, and none has found a commit that may be lost
 
 	mu     sync.Mutex
 	result lineage.Examination
@@ -30,13 +30,15 @@ func (i *instance) hasOwnData() bool {
 
 // observeRejoin runs one attempt to rejoin, and notes what it reports.
 func (x *examiner) observeRejoin(op operation, follow func(engine.Peer) error) error {
-	if uint64(op.epoch) != x.found.Epoch {
-		x.found = lineage.Examination{Epoch: uint64(op.epoch), Followed: uint64(op.followed)}
-		x.clean = op.ownData && !op.peer.Joined
+	if x.readResult().Epoch == uint64(op.epoch) {
+		return follow(op.peer) // the data that could show a loss has been examined, and is gone
+	}
+	if x.found.Epoch != uint64(op.epoch) {
+		x.found, x.clean = lineage.Examination{Epoch: uint64(op.epoch), Followed: uint64(op.followed)}, true
 	}
 	peer, inDoubt := op.peer, false
 	peer.OnSaving = func(d engine.Divergence) {
-		inDoubt = d.Commits != 0 && !d.Unacknowledged
+		inDoubt = (d.Commits != 0 || d.SavedIn != "") && !d.Unacknowledged
 		op.peer.OnSaving(d)
 	}
 	peer.OnDiverged = func(d engine.Divergence) {
@@ -46,12 +48,10 @@ func (x *examiner) observeRejoin(op operation, follow func(engine.Peer) error) e
 		op.peer.OnDiverged(d)
 	}
 	err := follow(peer)
-	x.clean = x.clean && !inDoubt
-
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.result = lineage.Examination{}
+	x.clean = x.clean && op.ownData && !op.peer.Joined && !inDoubt
 	if x.clean && err == nil {
+		x.mu.Lock()
+		defer x.mu.Unlock()
 		x.result = x.found
 	}
 	return err

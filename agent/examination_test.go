@@ -21,10 +21,12 @@ func TestExamination(t *testing.T) {
 		want     lineage.Examination
 	}{
 		"no divergence":           {[]attempt{{ownData: true}}, lineage.Examination{Epoch: 2}},
-		"commits were waiting":    {[]attempt{{true, uncounted, waiting, failed}, {}}, lineage.Examination{Epoch: 2, Waiting: 3}},
+		"commits were waiting":    {[]attempt{{true, uncounted, waiting, failed}, {ownData: true}, {}}, lineage.Examination{Epoch: 2, Waiting: 3}},
 		"not finished":            {attempts: []attempt{{ownData: true, err: failed}}},
 		"commits may be lost":     {attempts: []attempt{{true, nil, &engine.Divergence{Commits: 1}, failed}, {ownData: true}}},
 		"failed before the count": {attempts: []attempt{{true, uncounted, nil, failed}, {ownData: true}}},
+		"wiped after a failure":   {attempts: []attempt{{ownData: true, err: failed}, {}}},
+		"saved without proof":     {attempts: []attempt{{ownData: true, saving: &engine.Divergence{SavedIn: "dir"}}}},
 		"cloned into a new disk":  {attempts: []attempt{{err: failed}, {ownData: true}}},
 	} {
 		var x examiner

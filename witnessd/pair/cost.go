@@ -57,20 +57,29 @@ func tollSoFar(r Record, w Watch, now Instant) *Toll {
 }
 
 // awaitsExamination reports whether the former primary's rejoin has yet to confirm or correct the loss.
-func (t *Toll) awaitsExamination() bool { return t.Former != "" && !t.Examined && !t.LossMore }
+func (c *Cost) awaitsExamination() bool {
+	if c == nil || !c.Served {
+		return false
+	}
+	return c.Former != "" && !c.Examined && !c.LossMore
+}
 
 // examinationDue returns the note that confirms the cost of the last failover, once the former primary has rejoined
 // without commits that may have been acknowledged. A rejoin with such commits corrects the cost; see withCorrection.
 func (w *Watch) examinationDue(r *Record, now Instant) Note {
 	c := r.Cost
-	if c == nil || !c.Served || !c.awaitsExamination() || c.To != r.Primary || !r.hasHost(c.Former) {
+	if !c.awaitsExamination() || c.To != r.Primary || !r.hasHost(c.Former) {
 		return Note{}
 	}
 	former := w.Host(r, c.Former, now).Current()
+	// In a later epoch, the data may come from an earlier rejoin. Only a pair with replicas keeps track of that.
+	followed := Epoch(former.Examination.Followed)
+	firstRejoin := followed == c.FormerEpoch || followed < c.FormerEpoch && r.Epoch == c.FormerEpoch+1
+	rejoined := former.Examination.Epoch == uint64(r.Epoch) && former.Engine.Following
 	// Rows that were never replicated do not show in a rejoin. This leader may not have seen the warning in time.
-	noFindings := former.Engine.Durability == durability.Findings{} && w.lastKnown(*r, r.Primary).durability == durability.Findings{}
-	firstRejoin := former.Examination.Epoch == uint64(r.Epoch) && former.Examination.Followed <= uint64(c.FormerEpoch)
-	if !firstRejoin || !former.Engine.Following || !noFindings {
+	var none durability.Findings
+	noFindings := former.Engine.Durability == none && w.lastKnown(*r, r.Primary).durability == none
+	if !firstRejoin || !rejoined || !noFindings {
 		return Note{}
 	}
 	cause := fmt.Sprintf("%s has rejoined, and its data shows no loss in the %v to %s", c.Former, c.Kind, c.To)

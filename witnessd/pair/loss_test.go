@@ -93,3 +93,18 @@ func TestRestoredRecordProvesNoLoss(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// Without replicas, a later rejoin cannot tell whether an earlier one has replaced the data.
+func TestLaterEpochConfirmsNothing(t *testing.T) {
+	l := armedLeader(t)
+	l.applyCommand(pair.Promote{To: "b", Procedure: "f1", Toll: &pair.Toll{Former: "a", FormerEpoch: 1}})
+	l.applyCommand(pair.EndProcedure{ID: "f1", Done: true})
+	l.applyCommand(pair.Reinstate{})
+	l.sendReport("b")
+	for _, followed := range []uint64{0, 1} {
+		l.sendReport("a", func(r *pair.Report) { r.Examination = lineage.Examination{Epoch: 3, Followed: followed} })
+		if l.r.Cost.Examined != (followed == 1) {
+			t.Errorf("followed in epoch %d: %+v", followed, l.r.Cost)
+		}
+	}
+}

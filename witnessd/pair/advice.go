@@ -45,7 +45,7 @@ func (a *adviser) advisePair() {
 	case a.service == ServiceSplit:
 		a.add(advice.Fix, advice.IsolateWriter, a.secondWriter)
 	case overrideOf(*r, a.w) != nil:
-		a.add(advice.Wait, advice.AwaitBreakGlass, "")
+		a.add(advice.Wait, advice.AwaitBreakGlass, "").Lossless = false // one side may have to give up its commits
 	case awaitsAdoption(*r, *a.w):
 		a.adviseAdoption()
 	case r.Stage != StageReady:
@@ -155,8 +155,11 @@ func (a *adviser) adviseUnlistedHost() bool {
 	return false
 }
 
+// addWaiver offers to give up a host, once every host has had time to report.
 func (a *adviser) addWaiver(code advice.Code, h HostID) {
-	a.addRequest(advice.Step{Code: code, Host: string(h)}, WaiveEpochFileRequest{Host: h})
+	if roll := takeRollCall(*a.r, *a.w, a.now); !roll.awaits(waitUnknownHosts) {
+		a.addRequest(advice.Step{Code: code, Host: string(h)}, WaiveEpochFileRequest{Host: h})
+	}
 }
 
 // isPlugPulled reports whether a drill explains the silence of a host. It no longer does once that host is overdue.
@@ -208,7 +211,9 @@ func (a *adviser) adviseProcedure() {
 	}
 	if len(a.steps) == 0 {
 		// A forced promotion has accepted its loss already.
-		a.add(advice.Wait, advice.AwaitProcedure, "").Lossless = !a.r.Procedure.AcceptLoss && !a.r.promotesReplica()
+		accepted := a.r.Procedure.AcceptLoss || a.r.promotesReplica()
+		stated := a.r.Cost.isOpenFor(a.r.Procedure.ID) && (a.r.Cost.LossMore || a.r.Cost.Loss > 0)
+		a.add(advice.Wait, advice.AwaitProcedure, "").Lossless = !accepted && !stated
 	}
 }
 

@@ -207,7 +207,7 @@ func TestAdviceDuringOperations(t *testing.T) {
 }
 
 func TestAdviceForRecordBehindHosts(t *testing.T) {
-	for primary, want := range map[pair.HostID]string{"b": "await_break_glass", "removed": "check_witness"} {
+	for primary, want := range map[pair.HostID]string{"b": "await_break_glass!", "removed": "check_witness"} {
 		l := armedLeader(t)
 		l.after(5 * time.Second)
 		l.reportCutOff("b", func(r *pair.Report) { r.Override, r.Epoch, r.EpochPrimary = true, 2000001, primary })
@@ -217,6 +217,9 @@ func TestAdviceForRecordBehindHosts(t *testing.T) {
 	l := armedLeader(t)
 	l.r.Stage = pair.StageRestored
 	l.startTerm()
+	l.sendReports("a")
+	l.wantAdvice(noFacts, "bring_back_host b")
+	l.after(5 * time.Second)
 	l.sendReports("a")
 	l.wantAdvice(noFacts, "bring_back_host b", "adopt_without_host b!")
 	l.sendReport("b", func(r *pair.Report) { r.FileKnown, r.Epoch = false, 0 })

@@ -213,7 +213,11 @@ func (r *Record) lossText() string {
 // missedTargets returns a fact if the command has completed a cost that exceeds the RTO or the RPO.
 func (r *Record) missedTargets(before *Cost) []Fact {
 	c := r.Cost
-	if c == nil || c == before || !c.Served || c.Procedure != "" && (before == nil || before.Served) {
+	if c == nil || c == before || !c.Served {
+		return nil
+	}
+	wasOpen := before != nil && !before.Served
+	if c.Procedure != "" && !wasOpen {
 		return nil
 	}
 	var missed []string

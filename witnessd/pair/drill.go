@@ -246,8 +246,8 @@ func (w *Watch) plugPulledUntil(r *Record) Instant {
 // looks healthy. A silent agent receives nothing, so only a report made after it has learned of the abort counts.
 func (w *Watch) mayPrimaryBeUnplugged(r *Record) bool {
 	d := r.Drill
-	return d != nil && d.Degree == DegreePlug && d.Trouble != nil && r.Primary == d.Home &&
-		w.lastKnown(*r, d.Home).Report.Revision < w.drill.Revision
+	plugInTrouble := d != nil && d.Degree == DegreePlug && d.Trouble != nil
+	return plugInTrouble && r.Primary == d.Home && w.lastKnown(*r, d.Home).Report.Revision < w.drill.Revision
 }
 
 // Clash returns a refusal if two pairs must not be drilled at the same time because they have hosts at the same
@@ -456,7 +456,7 @@ func (d *Drill) awayOutage(r Record, reported DrillReport) time.Duration {
 	switch c := r.Cost; {
 	case d.Degree != DegreePlug || reported.Away == 0:
 		return reported.Away
-	case c != nil && c.Served && !c.OutageMore && c.Kind == KindFailover && strings.HasPrefix(c.Procedure, d.ID+"-"):
+	case c.isFailoverOf(d) && c.Served && !c.OutageMore:
 		return max(c.Outage, reported.Away)
 	}
 	return reported.Away + r.Policy.Lease - r.Policy.Guard
@@ -474,4 +474,8 @@ func drillResultJSON(r Record, reported DrillReport, away time.Duration) string 
 		reported.Rows, reported.Lost, reported.Twice,
 		reported.Loss.Milliseconds(), r.Policy.RTO.Milliseconds(), r.Policy.RPO.Milliseconds(), d.Started,
 		reported.Away.Milliseconds())
+}
+
+func (c *Cost) isFailoverOf(d *Drill) bool {
+	return c != nil && c.Kind == KindFailover && strings.HasPrefix(c.Procedure, d.ID+"-")
 }

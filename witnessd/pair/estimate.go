@@ -75,7 +75,8 @@ func (w *Watch) servedBefore(r Record, last LastReport, e *ReportReceived) Insta
 // mirror that sent e; 0: e does not tell.
 func (w *Watch) servedBetweenReports(r Record, e *ReportReceived) Instant {
 	p, m := w.lastKnown(r, r.Primary), &e.Report
-	if m.Host != r.Mirror || !m.HearsPartner || m.Promise <= 0 || p.due == 0 || !p.Report.Serving {
+	mirrorGrants := m.Host == r.Mirror && m.HearsPartner && m.Promise > 0
+	if !mirrorGrants || p.due == 0 || !p.Report.Serving {
 		return 0
 	}
 	return min(e.Receipt, e.Receipt.Add(m.Promise-r.Policy.Lease))

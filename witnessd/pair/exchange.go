@@ -48,7 +48,8 @@ func (w *Watch) lacksMirror(r *Record, now Instant) bool {
 // repairsWith reports whether an operator is replacing a lost mirror with this replica, which may then be drained.
 func (w *Watch) repairsWith(r *Record, h HostID, now Instant) bool {
 	p := r.Procedure
-	return p != nil && p.Kind == KindExchange && p.Target == h && p.Campaign == "" && w.lacksMirror(r, now)
+	exchanges := p != nil && p.Kind == KindExchange && p.Target == h
+	return exchanges && p.Campaign == "" && w.lacksMirror(r, now)
 }
 
 // advanceExchange waits until the primary relies on a sole right.
@@ -71,8 +72,9 @@ func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action
 // policy, because it will grant leases (rule R12).
 func mayExchange(r Record, w Watch, h HostID, now Instant) bool {
 	p := w.Host(&r, r.Primary, now)
-	return r.Right == RightSole && p.Serves() && p.Current().Sole && w.knowsRecord(r, r.Primary) &&
-		!w.epochReleased(r) && w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
+	standalone := r.Right == RightSole && p.Current().Sole && w.knowsRecord(r, r.Primary)
+	serves := p.Serves() && !w.epochReleased(r)
+	return standalone && serves && w.knowsRecord(r, h) && ReplicaUsable(r, w, h, now)
 }
 
 // IsLocalSpare reports whether a replica is a spare in the site of the primary or the mirror.

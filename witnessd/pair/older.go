@@ -49,6 +49,7 @@ func (w *Watch) describeOlder(r *Record, rep *Report) Note {
 // whose own event names an older primary.
 func (w *Watch) expectsFailover(r *Record, now Instant) bool {
 	mirror := w.Host(r, r.Mirror, now).Current()
-	return r.Mode == ModeAutomatic && w.mirrorWasComplete(r) && (w.epochReleased(*r) || !w.Fresh(*r, r.Primary, now)) &&
-		mirror.Engine.Promotable && !mirror.LacksMark
+	primaryGone := w.epochReleased(*r) || !w.Fresh(*r, r.Primary, now)
+	mirrorFit := w.mirrorWasComplete(r) && mirror.Engine.Promotable && !mirror.LacksMark
+	return r.Mode == ModeAutomatic && primaryGone && mirrorFit
 }

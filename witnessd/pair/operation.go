@@ -107,8 +107,11 @@ func (r Record) withoutBackgroundWork() Record {
 // procedure, and marks are logged only once no such node is left.
 func (r *Record) procedureBlocks(replica HostID) bool {
 	p := r.Procedure
-	return p != nil && (r.Marks.Since == 0 || p.Target == replica || !r.IsReplica(p.Target) ||
-		p.Kind != KindReclone && p.Kind != KindRestart)
+	if p == nil {
+		return false
+	}
+	worksOnReplica := r.IsReplica(p.Target) && (p.Kind == KindReclone || p.Kind == KindRestart)
+	return r.Marks.Since == 0 || p.Target == replica || !worksOnReplica
 }
 
 func (op *operation) abortFor(r Record, n need, why *Refusal) Body {

@@ -35,7 +35,8 @@ func (p Place) In(where string) bool {
 // Shares reports whether two machines are both in the failure domain that the label names. Racks with the same
 // name at different sites are different racks.
 func (p Place) Shares(q Place, text string) bool {
-	return p.In(text) && q.In(text) && (p.Site() == q.Site() || p.Site() == "" || q.Site() == "")
+	mayShareSite := p.Site() == q.Site() || p.Site() == "" || q.Site() == ""
+	return p.In(text) && q.In(text) && mayShareSite
 }
 
 // Site returns the site label as KEY=VALUE, or "" if there is none.

@@ -44,6 +44,7 @@ func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 	mirror := w.lastKnown(r, r.Mirror)
 	silent := !w.Fresh(r, r.Primary, now) && !w.epochReleased(r)
 	lesser := checkBestCopy(r, w, r.Mirror, req.HostOff, now)
+	mayLose := req.AcceptLoss || silent || mirror.Report.KeepsCommits
 	switch {
 	case r.Stage != StageReady:
 		return nil, refuseUnformed(r, w, now)
@@ -56,7 +57,7 @@ func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 	case req.Target != "" && req.Target != r.Mirror:
 		return nil, refuse(ReasonBadSpec, "see witnessctl pair show "+r.Name, "%q is not the mirror of pair %s", req.Target,
 			r.Name)
-	case lesser != nil && req.Target == "" && (req.AcceptLoss || silent || mirror.Report.KeepsCommits):
+	case lesser != nil && req.Target == "" && mayLose:
 		return nil, lesser
 	case r.Right == RightSole && !req.AcceptLoss && silent:
 		return nil, refuse(ReasonLossNotAccepted, "add --accept-loss if you accept that",
@@ -340,8 +341,8 @@ func reinstateReason(r Record, w Watch, now Instant) string {
 // not serve, for example because its promotion hangs. Such an agent would renew its leases forever, so they must
 // be withheld. The right is leased, so no commit is lost.
 func planStuckPrimaryFailover(r Record, w Watch, now Instant) (Procedure, bool) {
-	if r.Right != RightLeased || w.epochReleased(r) || !w.idle || !w.Fresh(r, r.Primary, now) ||
-		now.Sub(w.idleSince) < r.Policy.PromoteTimeout || !mayFailOverOnLoss(r, w, now) {
+	stuck := w.idle && now.Sub(w.idleSince) >= r.Policy.PromoteTimeout && w.Fresh(r, r.Primary, now)
+	if r.Right != RightLeased || w.epochReleased(r) || !stuck || !mayFailOverOnLoss(r, w, now) {
 		return Procedure{}, false
 	}
 	// A stalled database still answers reads. If it could not start again, a failed promotion would end those too.

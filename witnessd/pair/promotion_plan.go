@@ -49,8 +49,8 @@ func PlanForcedPromotion(r Record, w Watch, target HostID, now Instant) (Replica
 func chooseNewMirror(r Record, w *Watch, target HostID, lost map[HostID]bool, now Instant) HostID {
 	living := slices.DeleteFunc(RankCopies(r, *w, now), func(c Copy) bool {
 		replica, isReplica := r.Replicas.Find(c.Host)
-		return c.Host == target || !c.Reachable || lost[c.Host] ||
-			isReplica && (!replica.Spare || replica.ServiceAddress == "")
+		unfitReplica := isReplica && (!replica.Spare || replica.ServiceAddress == "")
+		return c.Host == target || !c.Reachable || lost[c.Host] || unfitReplica
 	})
 	if len(living) == 0 {
 		return r.Primary
@@ -103,8 +103,11 @@ func passedOverText(r Record, w *Watch, target HostID, now Instant) string {
 // has named.
 func (w *Watch) requiresBestCopy(r *Record) bool {
 	p := r.Procedure
-	return p != nil && p.Epoch == r.Epoch && p.AcceptLoss && !w.targetNamed &&
-		(p.Kind == KindForced || p.Kind == KindForcedReplica && p.Campaign != "")
+	if p == nil || p.Epoch != r.Epoch {
+		return false
+	}
+	choosesTarget := p.Kind == KindForced || p.Kind == KindForcedReplica && p.Campaign != ""
+	return choosesTarget && p.AcceptLoss && !w.targetNamed
 }
 
 // awaitedCopy returns a standby whose next report may show that the procedure's target is not the best copy, or "".

@@ -94,7 +94,8 @@ func RankCopies(r Record, w Watch, now Instant) Ranking {
 		ranking[i] = c.compareWithAll(copies)
 		onlySuspected := c.loss.doubt.kind == staleMark || c.loss.doubt.isWarning()
 		unrivaled := ranking[i].Behind == "" && ranking[i].Diverged == ""
-		ranking[i].PresumedComplete = c.mirror && c.Promotable && w.mirrorWasComplete(&r) && onlySuspected && unrivaled
+		wasComplete := c.mirror && w.mirrorWasComplete(&r)
+		ranking[i].PresumedComplete = wasComplete && c.Promotable && onlySuspected && unrivaled
 	}
 	return ranking
 }

@@ -52,8 +52,8 @@ func planRequest(r Record, w Watch, req AdminRequest, now Instant) (b Body, pree
 	}
 	conflicts := slices.DeleteFunc(r.runningOperations(), func(op operation) bool { return op.occupies&c.touches == 0 })
 	// A request does not preempt its own campaign, or the work that makes its replica usable.
-	dependent := c.campaign != "" && r.Procedure != nil && r.Procedure.Campaign == c.campaign ||
-		r.worksOn(c.replica) && n != needForced
+	ownCampaign := c.campaign != "" && r.Procedure != nil && r.Procedure.Campaign == c.campaign
+	dependent := ownCampaign || r.worksOn(c.replica) && n != needForced
 	for _, op := range conflicts {
 		if op.yields&n == 0 || dependent {
 			return nil, false, op.refuseBusy(r)

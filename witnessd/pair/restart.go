@@ -54,6 +54,7 @@ func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action) {
 	p, s := r.Procedure, w.lastKnown(r, r.Procedure.Target)
 	restarted := w.Fresh(r, p.Target, now) && s.Report.Engine.Run != "" && s.Report.Engine.Run != p.Run
+	mayTakeOver := s.Report.Engine.Following && s.Report.Engine.Promotable && s.Report.Engine.SwitchoverBlocked == ""
 	switch {
 	case p.Epoch != r.Epoch:
 		return proposeEnd(r, w, false, ReasonStaleEpoch, "the epoch has changed")
@@ -61,8 +62,7 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("%s serves again, in epoch %d", p.Target, r.Epoch))
 	case r.IsReplica(p.Target) && restarted && s.Report.Engine.Following:
 		return proposeEnd(r, w, true, ReasonNone, fmt.Sprintf("replica %s has restarted and is replicating", p.Target))
-	case p.Target == r.Mirror && restarted && s.Report.Engine.Following && s.Report.Engine.Promotable &&
-		s.Report.Engine.SwitchoverBlocked == "":
+	case p.Target == r.Mirror && restarted && mayTakeOver:
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepRelease, Timeout: r.Policy.ReleaseTimeout,
 			Cause: fmt.Sprintf("the database of %s has restarted and is replicating", p.Target)}, 0, nil)
 	case late && restarted && s.Report.Engine.SwitchoverBlocked != "":

@@ -25,8 +25,9 @@ func (r *Record) isRemoteSpare(c Replica) bool {
 // mayBeSiteStandby reports whether the record allows a host to be the site standby.
 func (r *Record) mayBeSiteStandby(h HostID) bool {
 	c, _ := r.Replicas.Find(h)
-	return r.Policy.SiteLimit > 0 && r.Stage == StageReady && r.Mode == ModeAutomatic && r.isRemoteSpare(c) &&
-		(r.Procedure == nil || r.Procedure.Kind != KindRemove)
+	enabled := r.Policy.SiteLimit > 0 && r.Stage == StageReady && r.Mode == ModeAutomatic
+	removing := r.Procedure != nil && r.Procedure.Kind == KindRemove
+	return enabled && r.isRemoteSpare(c) && !removing
 }
 
 // SiteLeasesWithheld reports whether a site failover is waiting for the last site lease to expire.

@@ -308,6 +308,10 @@ func (f *follower) prepareCopy(dir, step string) error {
 
 // saveDataDirs moves the data directory aside, and that of an interrupted rewind.
 func (f *follower) saveDataDirs(ctx context.Context) error {
+	// This comes first, because only a data directory in its place shows that the rewind was of other data.
+	if err := f.saveUnfinished(ctx, f.cfg.DataDir+instance.RewindingSuffix); err != nil {
+		return err
+	}
 	if archive.IsDiscarded(f.inst) { // Saving it would prune the directory that it has replaced.
 		unused := f.cfg.DataDir + instance.CloningSuffix
 		if err := errors.Join(copies.Rename(f.cfg.DataDir, unused), f.removeClone(unused)); err != nil {
@@ -317,15 +321,12 @@ func (f *follower) saveDataDirs(ctx context.Context) error {
 	empty, err := fsutil.EmptyDir(f.cfg.DataDir)
 	switch {
 	case err != nil, empty:
-	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
-		err = f.saveUnfinished(ctx, f.cfg.DataDir)
-	default:
-		err = f.saveDatabase(ctx)
-	}
-	if err != nil {
 		return err
+	case fsutil.Exists(f.inst.Path(pgconf.IncompleteFile)):
+		return f.saveUnfinished(ctx, f.cfg.DataDir)
+	default:
+		return f.saveDatabase(ctx)
 	}
-	return f.saveUnfinished(ctx, f.cfg.DataDir+instance.RewindingSuffix)
 }
 
 // finishSwap completes a swap that a crash interrupted after the data directory was moved away and before the clone or

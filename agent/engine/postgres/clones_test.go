@@ -171,6 +171,24 @@ func TestOnlyCopy(t *testing.T) {
 	}
 }
 
+// TestStaleRewindKept checks that a clone does not prune an interrupted rewind that it finds beside a data directory.
+// Nothing is known about the data that was being rewound.
+func TestStaleRewindKept(t *testing.T) {
+	startLongTest(t)
+	a, b := newPair(t, func(c *Config) { c.Rejoin.KeepDiverged, c.Rejoin.AllowRewind = 0, false })
+	diverge(t, a, b)
+	stale := a.cfg.DataDir + instance.RewindingSuffix
+	check(t, os.Mkdir(stale, 0o700))
+	check(t, os.WriteFile(filepath.Join(stale, "only-here"), nil, 0o600))
+	if steps := a.rejoin(b); !strings.Contains(steps, "clone") {
+		t.Fatalf("rejoined by %q", steps)
+	}
+	kept := a.savedDirs()
+	if len(kept) != 2 || !fsutil.Exists(filepath.Join(kept[0], "only-here")) {
+		t.Errorf("kept %v, want the interrupted rewind and the diverged data", kept)
+	}
+}
+
 // TestCloneOnWALDisk checks that a clone uses this host's WAL disk, can be retried after that disk was full, and
 // that a replaced directory's WAL is deleted with it.
 func TestCloneOnWALDisk(t *testing.T) {

@@ -29,51 +29,27 @@ import (
 // every start fails although the data is intact. The engine then recovers it as a primary in single-user mode. That
 // writes a checkpoint and forces a rewind, so it is done only when needed.
 
-// earlyCrash identifies a primary that was killed before the first checkpoint after its promotion; the zero value means
-// none. A start as a standby changes the state in pg_control, but not these fields.
-type earlyCrash struct {
-	checkpoint pgwal.Point // the last checkpoint before the promotion
-	timeline   uint32      // the timeline after the promotion
-}
-
-// detectEarlyCrash reports whether pg_control belongs to such a primary.
-func detectEarlyCrash(c pgwal.Control) earlyCrash {
-	if !c.LastPrimary() || c.State == "shut down" || c.MinRecovery.At == 0 {
-		return earlyCrash{}
-	}
-	return earlyCrash{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}
-}
-
 // recoverIfNeeded recovers such a primary after it has failed to start as a standby. The server must be stopped,
 // and run.conf must exist.
-func (e *Engine) recoverIfNeeded(ctx context.Context) (recovered bool, err error) {
-	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
-	if err != nil {
-		return false, err
-	}
-	found := detectEarlyCrash(c)
-	switch {
-	case fsutil.Exists(e.inst.Path("backup_label")), fsutil.Exists(e.inst.Path(pgconf.IncompleteFile)):
-		e.earlyCrash = earlyCrash{} // pg_control was copied from another host's primary.
-	case found != earlyCrash{}:
-		e.earlyCrash = found
-	case e.earlyCrash != earlyCrash{checkpoint: c.Checkpoint, timeline: c.MinRecovery.Timeline}:
-		e.earlyCrash = earlyCrash{}
-	}
+func (e *Engine) recoverIfNeeded(ctx context.Context, c pgwal.Control) (recovered bool, err error) {
 	if !e.needsRecovery(ctx) {
 		return false, nil
 	}
 	if err := e.checkPagesDropped(ctx, c); err != nil {
-		e.earlyCrash = earlyCrash{}
+		if ctx.Err() != nil {
+			return false, ctx.Err() // An interrupted check says nothing about the data.
+		}
+		e.earlyCrash = earlyCrash{} // The file stays, so that the next agent process checks again.
 		e.log.ErrorContext(ctx, "the data may be corrupt; refusing single-user recovery, which would skip the failed "+
 			"check", slog.Any("error", err))
-		return false, ctx.Err()
+		return false, nil
 	}
 	began := clock.Now()
 	e.log.WarnContext(ctx, "the server was killed before its first checkpoint as primary and cannot start as a "+
 		"standby; recovering it in single-user mode")
 	if err = e.recoverSingleUser(ctx); err == nil {
 		e.log.InfoContext(ctx, "recovery complete", slog.Duration("took", clock.Since(began).Round(logPrecision)))
+		e.forgetEarlyCrash()
 		return true, nil
 	}
 	if ctx.Err() != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
 // crashBeforeCheckpoint switches over from a to b, removes the pages of a table that b's WAL refers to, and kills b
@@ -94,6 +95,78 @@ func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 	}
 }
 
+// restartEngine replaces the engine, as a restart of the agent does.
+func (h *host) restartEngine() {
+	h.t.Helper()
+	check(h.t, h.Engine.Close())
+	h.openEngine()
+}
+
+// TestEarlyCrashAcrossAgentRestart checks that the only copy is recovered by an agent that has not seen its pg_control
+// before the first failed start, and that a record that cannot be written blocks no start and is written later.
+func TestEarlyCrashAcrossAgentRestart(t *testing.T) {
+	t.Parallel()
+	for name, full := range map[string]bool{"disk has space": false, "disk is full at first": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newPair(t)
+			crashBeforeCheckpoint(t, a, b, true)
+			if full {
+				draft := b.earlyCrashFile() + ".new"
+				check(t, os.Symlink("/dev/full", draft))
+				b.editConfig().Settings = map[string]string{"log_min_messages": "error"} // Delays the recovery.
+				b.failToStart()
+				if fsutil.Exists(b.earlyCrashFile()) {
+					t.Fatal("the record was written")
+				}
+				check(t, os.Remove(draft))
+			}
+			b.failToStart()
+			b.restartEngine()
+			b.becomePrimary(a)
+			b.awaitRows("2")
+			if fsutil.Exists(b.earlyCrashFile()) {
+				t.Error("the record has outlived the recovery")
+			}
+		})
+	}
+}
+
+// TestStaleEarlyCrash checks that a stored record is dropped unless it describes the data, and once that has an
+// upstream. Recovery as a primary would otherwise write on another host's timeline.
+func TestStaleEarlyCrash(t *testing.T) {
+	t.Parallel()
+	h, _ := newHosts(t)
+	standby := pgwal.Control{
+		SystemID: "7", State: "in archive recovery",
+		Checkpoint: pgwal.Point{Timeline: 1, At: 100}, MinRecovery: pgwal.Point{Timeline: 2, At: 200},
+	}
+	for name, c := range map[string]struct {
+		change func(*pgwal.Control)
+		kept   bool
+	}{
+		"same data":        {func(*pgwal.Control) {}, true},
+		"other cluster":    {func(c *pgwal.Control) { c.SystemID = "8" }, false},
+		"later checkpoint": {func(c *pgwal.Control) { c.Checkpoint.At++ }, false},
+		"later timeline":   {func(c *pgwal.Control) { c.MinRecovery.Timeline++ }, false},
+		"upstream": {func(*pgwal.Control) {
+			check(t, h.ensureGate())
+			check(t, h.writeRunFile(pgconf.RunSettings{Upstream: "host=b"}))
+		}, false},
+	} {
+		h.earlyCrash = newEarlyCrash(standby)
+		h.saveEarlyCrash()
+		h.restartEngine()
+		control := standby
+		c.change(&control)
+		h.updateEarlyCrash(control)
+		if known, stored := h.earlyCrash != (earlyCrash{}), fsutil.Exists(h.earlyCrashFile()); known != c.kept ||
+			stored != c.kept {
+			t.Errorf("%s: known %v, stored %v, want %v", name, known, stored, c.kept)
+		}
+	}
+}
+
 // TestEarlyCrashWithOtherLogging checks that the recovery does not depend on where and how much the server logs, and
 // that the recovered server logs as configured.
 func TestEarlyCrashWithOtherLogging(t *testing.T) {
@@ -136,8 +209,8 @@ func TestCorruptDataCloned(t *testing.T) {
 				r, err := b.startStandby(timeoutContext(t, eventTimeout), pgconf.RunSettings{})
 				check(t, err)
 				<-r.Gone
-				check(t, b.Engine.Close())
-				b.openEngine()
+				check(t, os.Remove(b.earlyCrashFile()))
+				b.restartEngine()
 			}
 			refused := func(what string) {
 				t.Helper()

@@ -168,6 +168,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
 	e.canceled.File, e.canceled.DataDir, e.canceled.Boot = inst.StateFile(".canceled"), inst.Cfg.DataDir, clock.BootID()
+	e.earlyCrash = e.loadEarlyCrash()
 	e.watcher, err = process.NewWatcher()
 	return e, err
 }

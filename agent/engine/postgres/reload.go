@@ -65,7 +65,7 @@ func (e *Engine) writeRunFile(s pgconf.RunSettings) error { return e.writeRunFil
 // writeRunFileWith is writeRunFile for a file that is frozen with the valid settings, unless those are "".
 func (e *Engine) writeRunFileWith(s pgconf.RunSettings, valid string) error {
 	if s.Upstream != "" {
-		e.earlyCrash = earlyCrash{} // From here on its WAL is the upstream's.
+		e.forgetEarlyCrash() // From here on its WAL is the upstream's.
 	}
 	files, err := owner.Open(e.cfg.DataDir, e.user)
 	if err != nil {

@@ -102,6 +102,11 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 // treatFailedStart repairs what made the last start fail, if it can. Otherwise it returns the settings with which the
 // next failure is logged in full.
 func (e *Engine) treatFailedStart(ctx context.Context) (diagnostic []pgconf.Setting, err error) {
+	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	e.updateEarlyCrash(c)
 	e.mu.Lock()
 	last := e.current
 	e.mu.Unlock()
@@ -113,7 +118,7 @@ func (e *Engine) treatFailedStart(ctx context.Context) (diagnostic []pgconf.Sett
 			slog.Any("settings", diagnostic))
 		return diagnostic, nil // No repair is chosen from an incomplete log.
 	}
-	recovered, err := e.recoverIfNeeded(ctx)
+	recovered, err := e.recoverIfNeeded(ctx, c)
 	if recovered {
 		return nil, err
 	}

@@ -148,6 +148,10 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	if a.incarnation, err = a.store.Incarnation(); err != nil {
 		return nil, err
 	}
+	if err := state.CheckBoot(); err != nil {
+		a.log.Warn("cannot identify this boot, so each restart of the agent counts as a reboot and stops a primary",
+			"error", err)
+	}
 	a.started, a.isCopy = a.clock(), a.store.IsCopyOf(c.Host)
 	a.names = newDNSCache(filepath.Join(c.RunDir, "addresses.json"), func() { a.post(namesChanged{}) })
 	if opts.Lookup != nil {

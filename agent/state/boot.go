@@ -12,9 +12,22 @@ import (
 
 // A boot lasts as long as the host's processes, its fence and the origin of its clock. Marks, flags and the incarnation
 // are valid for one boot. On a machine that is one run of the kernel. A container loses its processes or its fence at
-// every restart, although it may keep both the kernel's boot ID and its run directory; see currentBoot.
+// every restart, although it may keep both the kernel's boot ID and its run directory; see identifyBoot.
 //
 // Code that asks whether the page cache has survived needs the kernel's boot ID instead.
+
+// currentBoot identifies this boot, or returns "" if it is unknown.
+func currentBoot() string {
+	boot, _ := identifyBoot() // CheckBoot reports the error.
+	return boot
+}
+
+// CheckBoot returns why this boot cannot be identified and what to do, or nil. While it cannot, every start of the
+// agent counts as a reboot.
+func CheckBoot() error {
+	_, err := identifyBoot()
+	return err
+}
 
 // sameBoot reports whether a file's boot is known to be the current one.
 func sameBoot(stored, current string) bool { return current != "" && stored == current }

@@ -22,20 +22,23 @@ const (
 	clockTick = 10 * time.Millisecond
 )
 
-// currentBoot identifies this boot, or returns "" if it is unknown. It adds to the kernel's boot ID whatever can end
-// sooner than the kernel. On a machine that is nothing, so releases that know only the boot ID agree with the result.
-func currentBoot() string {
+// identifyBoot identifies this boot. It adds to the kernel's boot ID whatever can end sooner than the kernel. On a
+// machine that is nothing, so releases that know only the boot ID agree with the result.
+func identifyBoot() (string, error) {
 	kernel := clock.BootID()
+	if kernel == "" {
+		return "", errors.New("/proc/sys/kernel/random/boot_id cannot be read; give the agent access to it")
+	}
 	processes, errProcesses := identifyPIDNamespace()
 	network, errNetwork := identifyNetworkNamespace()
 	origin, errOrigin := identifyClockOrigin()
-	switch {
-	case kernel == "" || errors.Join(errProcesses, errNetwork, errOrigin) != nil:
-		return ""
-	case processes+network+origin == "":
-		return kernel
+	if err := errors.Join(errProcesses, errNetwork, errOrigin); err != nil {
+		return "", err
 	}
-	return hashHex(fmt.Appendf(nil, "%s/%s/%s/%s", kernel, processes, network, origin))[:32]
+	if processes+network+origin == "" {
+		return kernel, nil
+	}
+	return hashHex(fmt.Appendf(nil, "%s/%s/%s/%s", kernel, processes, network, origin))[:32], nil
 }
 
 // identifyPIDNamespace returns when the namespace's first process started, because all others die with that process,
@@ -46,10 +49,13 @@ func identifyPIDNamespace() (string, error) {
 		return "", nil
 	}
 	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
-		return "", errors.New("/proc belongs to another PID namespace")
+		return "", errors.New("/proc belongs to another PID namespace; mount the container's own")
 	}
 	started, err := readStartTime("1")
-	return started.String(), err
+	if err != nil {
+		return "", fmt.Errorf("read the start time of PID 1: %w; mount /proc without hidepid", err)
+	}
+	return started.String(), nil
 }
 
 // identifyNetworkNamespace identifies the namespace that holds the kernel fence. It returns "" for that of PID 1, which
@@ -63,7 +69,7 @@ func identifyNetworkNamespace() (string, error) {
 	}
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("identify the network namespace: %w; allow the agent to open Unix sockets", err)
 	}
 	defer unix.Close(socket) //nolint:errcheck // Nothing was sent.
 	cookie, err := unix.GetsockoptUint64(socket, unix.SOL_SOCKET, unix.SO_NETNS_COOKIE)
@@ -71,7 +77,11 @@ func identifyNetworkNamespace() (string, error) {
 		// Before Linux 5.14, hidepid leaves only the inode number, which a later namespace may reuse.
 		return os.Readlink("/proc/self/ns/net")
 	}
-	return strconv.FormatUint(cookie, 10), err
+	if err != nil { // The inode number will not do: a namespace that replaces this one is likely to get the same.
+		return "", fmt.Errorf("identify the network namespace: %w; use Linux 5.14 or later, or run the agent in the "+
+			"network namespace of PID 1", err)
+	}
+	return strconv.FormatUint(cookie, 10), nil
 }
 
 // identifyClockOrigin returns the offset of the boot-time clock in a time namespace, or "" if it has none.

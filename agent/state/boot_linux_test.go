@@ -5,8 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"runtime"
 	"strings"
 	"testing"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -16,6 +21,7 @@ import (
 const (
 	bootTestDir     = "STATE_TEST_DIR"
 	bootTestRelease = "STATE_TEST_RELEASE"
+	bootTestKernel  = "STATE_TEST_KERNEL"
 )
 
 // bootScript defines the commands of TestBoot's scripts. Each start of an agent is a process of this test's binary.
@@ -73,6 +79,50 @@ func TestBoot(t *testing.T) {
 				t.Errorf("boots %q (%v), want %q\n%s", got, err, c.want, out)
 			}
 		})
+	}
+}
+
+// TestCheckBoot checks that each kind of unknown boot is reported with its remedy.
+func TestCheckBoot(t *testing.T) {
+	need.Root(t, "namespaces")
+	if kernel := os.Getenv(bootTestKernel); kernel != "" {
+		if kernel == "old" {
+			rejectSocketOptions(t)
+		}
+		fmt.Printf("known: %v, %v\n", currentBoot() != "", CheckBoot())
+		return
+	}
+	need.Program(t, "unshare")
+	need.Program(t, "setpriv")
+	const check = `"$TEST" -test.run=^TestCheckBoot$`
+	for _, c := range []struct{ kernel, script, want string }{
+		{"new", "within -n '" + check + "'", "true, <nil>"},
+		{"old", "container '" + check + "'", "true, <nil>"},
+		{"old", "within -n '" + check + "'", "false, .*use Linux 5.14 or later"},
+		{"new", "within -pf '" + check + "'", "false, .*mount the container's own"},
+		{"new", "container 'hide_pids; setpriv --bounding-set -all --inh-caps -all " + check + "'", "false, .*hidepid"},
+	} {
+		cmd := exec.CommandContext(t.Context(), "bash", "-ec", bootScript+c.script)
+		cmd.Env = append(os.Environ(), "TEST="+os.Args[0], bootTestKernel+"="+c.kernel)
+		if out, err := cmd.CombinedOutput(); err != nil || !regexp.MustCompile("known: "+c.want).Match(out) {
+			t.Errorf("%s kernel, %s: got %s (%v), want %s", c.kernel, c.script, out, err, c.want)
+		}
+	}
+}
+
+// rejectSocketOptions makes getsockopt fail in this goroutine as Linux before 5.14 does for SO_NETNS_COOKIE.
+func rejectSocketOptions(t *testing.T) {
+	runtime.LockOSThread() // The filter ends with the thread.
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the system call
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_GETSOCKOPT, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOPROTOOPT)},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
+	}
+	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(&program)))
+	if errno != 0 {
+		t.Fatal(errno)
 	}
 }
 

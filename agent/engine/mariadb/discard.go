@@ -46,8 +46,8 @@ type serverState struct {
 	received binlog.Position // nil if the server does not know the end of its relay log
 	// binlogReverted is true if the tables may hold transactions that neither the server nor its binlog shows.
 	binlogReverted bool
-	// accepted is true if the primary has not refused its position, nor its tables a transaction. Otherwise equal GTIDs
-	// do not prove equal rows.
+	// accepted is true if the primary has not refused its position, nor its tables a transaction, and no doubt remains
+	// from a power loss. Otherwise equal GTIDs do not prove equal rows.
 	accepted bool
 	// aheadOfMirror is true if the copy is a replica whose unique transactions are no sign of a loss.
 	aheadOfMirror bool
@@ -61,8 +61,10 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 	if err := cmp.Or(errState, errStatus); err != nil {
 		return serverState{}, err
 	}
-	s := serverState{tables: tableHistory(logged, applied, f.inst.ReadMeta().WroteLast()), applied: applied}
-	s.accepted = at.Code != codeNotInLog && at.ApplyError == ""
+	was := f.inst.ReadMeta()
+	s := serverState{tables: tableHistory(logged, applied, was.WroteLast()), applied: applied}
+	filesInDoubt := was.PowerLost || f.rebootedUnsynced(was) // Both last until the copy has passed its checks.
+	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt
 	if at.KnowsRelayEnd() {
 		s.received = at.Received
 	}

@@ -163,6 +163,9 @@ func TestLostDatabase(t *testing.T) {
 			if got := b.queryValue(list); got != "later,tenant" || !b.mustObserve().Following {
 				t.Errorf("the mirror has the databases %s: %+v", got, b.mustObserve())
 			}
+			if c.wantClone { // The old directory may hold a database that is nowhere else.
+				b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
+			}
 		})
 	}
 }

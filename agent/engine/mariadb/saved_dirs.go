@@ -170,10 +170,12 @@ func (e *Engine) listSavedDirs() ([]savedDir, error) {
 }
 
 func readSavedDir(dir string) savedDir {
-	k := savedDir{path: dir}
+	var s summary
 	text, err := os.ReadFile(filepath.Join(dir, saved.SummaryFile))
-	k.known = err == nil && json.Unmarshal(text, &k.summary) == nil && k.Time != ""
-	return k
+	if err != nil || json.Unmarshal(text, &s) != nil || !parseSummary(text).Describes(dir) {
+		return savedDir{path: dir}
+	}
+	return savedDir{path: dir, summary: s, known: true}
 }
 
 // moveOutdatedExport prepares a saved directory that was put back into use for being saved again. Its old export would

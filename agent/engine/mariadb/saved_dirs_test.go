@@ -3,10 +3,13 @@
 package mariadb
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
+	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/hold"
 )
 
@@ -39,6 +42,18 @@ func TestPruneNeedsProof(t *testing.T) {
 	} {
 		if got := parseSummary([]byte(text)).Evidence.Verdict(); got != want {
 			t.Errorf("%s: verdict %d, want %d", text, got, want)
+		}
+	}
+}
+
+func TestSummaryOfAnotherDirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for writtenFor, want := range map[string]bool{dir: true, dir + "-before": false, "": false} {
+		text := summary{Time: "t", Directory: writtenFor}.forStore(summary{}).Summary
+		check(t, os.WriteFile(filepath.Join(dir, saved.SummaryFile), text, 0o600))
+		if got := readSavedDir(dir); got.known != want {
+			t.Errorf("written for %q: %+v", writtenFor, got)
 		}
 	}
 }

@@ -44,6 +44,9 @@ type Summary struct {
 	Text      string // what the directory holds, as a clause whose subject is the directory; may be empty
 }
 
+// Describes reports whether the summary was written for dir. A directory with another name may have been in use since.
+func (s Summary) Describes(dir string) bool { return filepath.Base(s.Directory) == filepath.Base(dir) }
+
 // Dir is a saved directory.
 type Dir struct {
 	Path    string
@@ -66,7 +69,7 @@ func (s Store) read(path string) Dir {
 	if text, err := os.ReadFile(filepath.Join(path, SummaryFile)); err == nil {
 		summary = s.Parse(text)
 	}
-	if filepath.Base(summary.Directory) != filepath.Base(path) { // It may have been in use under another name.
+	if !summary.Describes(path) {
 		summary = Summary{}
 	}
 	return Dir{Path: path, Verdict: summary.Evidence.Verdict(), Text: summary.Text}

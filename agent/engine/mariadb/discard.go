@@ -199,7 +199,7 @@ func (f *rejoin) permitTruncation(ctx context.Context) error {
 	}
 	var u unique
 	u.logged, u.incomplete = f.findLogged(was, serverState{})
-	waiting := !was.Alone && !was.Stuck && was.CanceledWaits == 0 && !f.mayFollowReplica(was)
+	waiting := !was.Alone && !was.Stuck && was.CanceledWaits == 0 && f.waitedForPeer(was)
 	verdict, err := f.decide(ctx, u, serverState{}, waiting)
 	if err == nil {
 		f.tail, err = f.saveUnique(ctx, u, verdict)
@@ -330,11 +330,9 @@ func (f *rejoin) withLogPaths(dir string) instance.Meta {
 	return was
 }
 
-// mayFollowReplica reports whether a replica may have been promoted since this host last took part. That loses even
-// commits which the mirror has acknowledged. Only a primary that was directly succeeded by its mirror can rule it out.
-func (f *rejoin) mayFollowReplica(was instance.Meta) bool {
-	t := f.currentTopology()
-	succeeded := was.Role == instance.WasPrimary && t.Epoch == was.Epoch+1 &&
-		strings.HasPrefix(was.Mirror, f.peer.Host+"=")
-	return (len(t.Hosts) > 0 || was.Epoch > 0) && !succeeded
+// waitedForPeer reports whether the peer is the mirror for which this former primary's commits waited. Later epochs
+// do not matter: if one began with a replica's promotion, the peer has LossAccepted.
+func (f *rejoin) waitedForPeer(was instance.Meta) bool {
+	onlyPartner := !f.hasReplicas() && was.Epoch == 0
+	return onlyPartner || strings.HasPrefix(was.Mirror, f.peer.Host+"=")
 }

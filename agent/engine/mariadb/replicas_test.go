@@ -327,6 +327,7 @@ func TestReplicaFollowsPrimary(t *testing.T) {
 	r.assignRoles(a, b)
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	r.assignRoles(a, b) // Epochs pass while a host is away, as when a spare becomes the mirror.
 	if r.rejoin(b) || len(r.diverged) != 1 || !r.diverged[0].Unacknowledged {
 		t.Errorf("the former primary has lost nothing, but was cloned or saved %+v", r.diverged)
 	}
@@ -358,7 +359,7 @@ func TestPromoteReplica(t *testing.T) {
 	if err != nil || len(kept) != 1 || !kept[0].onlyCopy() || kept[0].Rows["shop.t"] != 3 || len(r.diverged) != 1 {
 		t.Fatalf("kept %+v, reported %+v: %v", kept, r.diverged, err)
 	}
-	if d := r.diverged[0]; d.Commits != 2 || d.Span != 7*time.Second || d.Bytes == 0 || d.SavedIn != kept[0].path {
+	if d := r.diverged[0]; d.Commits != 2 || d.Unacknowledged || d.Span != 7*time.Second || d.Bytes == 0 || d.SavedIn != kept[0].path {
 		t.Errorf("reported %+v", d)
 	}
 	c.holdFor(a)

@@ -135,7 +135,7 @@ func (i *instance) startOperation(ctx context.Context, do hold.Do, pair string, 
 		Lease:      max(i.state.File.Longest, i.state.File.Timing.Lease),
 		Password:   func(ctx context.Context) (string, error) { return i.askPassword(ctx, do.Peer.Host, pair) },
 	}
-	peer.OnSaving, peer.OnDiverged = i.saved.newCallbacks(&i.state.File, do.Async)
+	peer.OnSaving, peer.OnDiverged = i.saved.newCallbacks(&i.state.File)
 	i.ops <- operation{
 		ctx: opCtx, id: do.ID, op: do.Op, epoch: i.state.File.Epoch, task: do.Task, inPlace: do.InPlace, notice: notice,
 		peer: peer, ownData: do.Op == hold.OpFollow && i.hasOwnData(), followed: i.state.File.Followed,

@@ -55,11 +55,10 @@ func (s *divergenceReporter) restore(pair string) {
 }
 
 // newCallbacks returns OnSaving and OnDiverged of an [engine.Peer].
-func (s *divergenceReporter) newCallbacks(file *hold.File, replica bool) (saving, diverged func(engine.Divergence)) {
+func (s *divergenceReporter) newCallbacks(file *hold.File) (saving, diverged func(engine.Divergence)) {
 	pair, epoch, hasReplicas := file.Pair, uint64(file.Epoch), file.Hosts != nil
 	newReport := func(d engine.Divergence) state.SavedCommits {
-		// A replica may merely have been ahead of the mirror.
-		harmless := d.Unacknowledged || replica && d.CanceledWaits <= 0
+		harmless := d.Unacknowledged || d.Replicated && d.CanceledWaits <= 0
 		return state.SavedCommits{Pair: pair, Epoch: epoch, Detail: describeDivergence(d), Harmless: harmless}
 	}
 	saving = func(d engine.Divergence) {

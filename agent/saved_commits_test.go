@@ -85,7 +85,7 @@ func TestSavedCommitsAfterCrash(t *testing.T) {
 				}
 			}
 			r := rejoin{divergenceReporter: restoreReporter(t, dir)}
-			r.saving, r.diverged = r.newCallbacks(&hold.File{Pair: "p-1"}, false)
+			r.saving, r.diverged = r.newCallbacks(&hold.File{Pair: "p-1"})
 			c.run(r)
 			got := restoreReporter(t, dir).runner.Unconfirmed("main", maxHookResults)
 			if len(got) != min(len(c.want), 1) || len(got) > 0 && (got[0].OK || !strings.HasPrefix(got[0].Detail, c.want)) {
@@ -98,7 +98,7 @@ func TestSavedCommitsAfterCrash(t *testing.T) {
 func TestSavedCommitsRetryAFailedWrite(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "missing")
-	saving, diverged := restoreReporter(t, dir).newCallbacks(&hold.File{Pair: "p-1"}, false)
+	saving, diverged := restoreReporter(t, dir).newCallbacks(&hold.File{Pair: "p-1"})
 	saving(engine.Divergence{Commits: 1})
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestSavedCommitsRetryAFailedWrite(t *testing.T) {
 func TestSavedCommitsOutlastHookResults(t *testing.T) {
 	t.Parallel()
 	s := restoreReporter(t, t.TempDir())
-	_, diverged := s.newCallbacks(&hold.File{Pair: "p-1"}, false)
+	_, diverged := s.newCallbacks(&hold.File{Pair: "p-1"})
 	diverged(engine.Divergence{Commits: 1})
 	for range 1000 {
 		s.runner.Record(hook.Result{Instance: "main", PairID: "p-1"})
@@ -120,6 +120,20 @@ func TestSavedCommitsOutlastHookResults(t *testing.T) {
 	if got := s.runner.Unconfirmed("main", 1); got[0].Event != divergedEvent {
 		t.Errorf("the oldest result is %+v", got)
 	}
+}
+
+// A former primary may rejoin as a replica, so only the engine can tell that the saved commits are harmless.
+func TestSavedCommitsOfAReplica(t *testing.T) {
+	t.Parallel()
+	withReplica(t, func(t *testing.T, _ *world, _, _, c copyHost) {
+		report := c.engine.copyCalls().peer.OnDiverged
+		report(engine.Divergence{Commits: 1})
+		report(engine.Divergence{Commits: 2, Replicated: true})
+		time.Sleep(3 * time.Second)
+		if got := c.lastReport().GetHooks(); len(got) != 2 || got[0].GetOk() || !got[1].GetOk() {
+			t.Errorf("reported %v, want a correction and a harmless report", got)
+		}
+	})
 }
 
 func restoreReporter(t *testing.T, dir string) *divergenceReporter {

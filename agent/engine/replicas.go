@@ -41,6 +41,8 @@ type Divergence struct {
 	SavedIn string        // where they are now
 	// Unacknowledged is set if it is proved that no client was told of their success.
 	Unacknowledged bool
+	// Replicated is set if a replica has received all of them, and was merely ahead of the mirror: no loss was accepted.
+	Replicated bool
 	// CanceledWaits is how many waits for the mirror were canceled, as by a query timeout; negative: unknown.
 	CanceledWaits int64
 }

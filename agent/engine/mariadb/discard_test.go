@@ -214,7 +214,7 @@ func TestDelayedTail(t *testing.T) {
 	r.assignRoles(b, a)
 	b.becomePrimary(a)
 	b.mustRelease()
-	if cloned := r.rejoin(c); cloned || len(r.diverged) != 1 || r.diverged[0].Commits != 1 {
+	if cloned := r.rejoin(c); cloned || len(r.diverged) != 1 || r.diverged[0].Commits != 1 || !r.diverged[0].Replicated {
 		t.Fatalf("cloned %v, reported %+v", cloned, r.diverged)
 	}
 	c.awaitSaved("1 in shop.t", engine.SeverityNotice)

@@ -332,7 +332,7 @@ func TestReplicaFollowsPrimary(t *testing.T) {
 		t.Errorf("the former primary has lost nothing, but was cloned or saved %+v", r.diverged)
 	}
 	r.diverged = nil
-	if !r.rejoin(c) || len(r.diverged) != 1 || r.diverged[0].Commits != 1 {
+	if !r.rejoin(c) || len(r.diverged) != 1 || r.diverged[0].Commits != 1 || !r.diverged[0].Replicated {
 		t.Errorf("the replica was ahead, and saved %+v", r.diverged)
 	}
 	c.awaitSaved("1 in shop.t", engine.SeverityNotice)

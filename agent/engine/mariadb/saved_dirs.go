@@ -88,6 +88,7 @@ func (s summary) outweighs(later summary) bool {
 func (s summary) divergence() engine.Divergence {
 	d := s.clients
 	d.SavedIn, d.Unacknowledged, d.CanceledWaits = s.Directory, s.unacknowledged(), s.CanceledWaits
+	d.Replicated = s.Replicated
 	if d.Commits == 0 && s.Incomplete != "" {
 		d.Commits = -1
 	}

@@ -129,6 +129,7 @@ type Summary struct {
 func (s Summary) Divergence() engine.Divergence {
 	d := engine.Divergence{Commits: int64(s.Committed), Bytes: s.Bytes, Span: s.Span, SavedIn: s.Directory}
 	d.Unacknowledged, d.CanceledWaits = s.Unacknowledged, s.CanceledWaits
+	d.Replicated = s.NoSignOfLoss && !s.Unacknowledged // No other commits get that verdict.
 	if s.CanceledWaits == 0 && s.CanceledUnknown != "" {
 		d.CanceledWaits = -1
 	}

@@ -31,6 +31,18 @@ func TestTextOfUnverifiedCommits(t *testing.T) {
 	}
 }
 
+func TestOnlyAReplicasCommitsAreReplicated(t *testing.T) {
+	for d, want := range map[Discarded]bool{
+		{Committed: 1}:                     false,
+		{Committed: 1, NoSignOfLoss: true}: true,
+		{Committed: 1, NoSignOfLoss: true, Unacknowledged: true}: false,
+	} {
+		if got := (Summary{Discarded: d}).Divergence(); got.Replicated != want {
+			t.Errorf("%+v: reports %+v", d, got)
+		}
+	}
+}
+
 func TestParse(t *testing.T) {
 	const head = `{"time":"2026-01-01T00:00:00Z","from":"0/3000148","to":"0/3000148","timeline":1,"primary":"a",`
 	for text, want := range map[string]discard.Verdict{

@@ -72,6 +72,7 @@ func TestSavedCommitsAfterCrash(t *testing.T) {
 		"after the count":  {"", func(r rejoin) { r.saving(unknown); r.diverged(counted) }, "saved 2 commits"},
 		"retried":          {"", func(r rejoin) { r.diverged(counted); r.diverged(counted); r.saving(counted) }, "saved 2"},
 		"withdrawn":        {"", func(r rejoin) { r.saving(unknown); r.saving(engine.Divergence{}) }, ""},
+		"not proved":       {"", func(r rejoin) { r.saving(unknown); r.saving(engine.Divergence{SavedIn: "/"}) }, ""},
 		"never saved":      {"", func(r rejoin) { r.saving(unknown); r.finishOperation() }, ""},
 		"unacknowledged":   {"", func(r rejoin) { r.diverged(waiting); r.saving(waiting) }, ""},
 		"stored format":    {stored, func(rejoin) {}, "stored"},

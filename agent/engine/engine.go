@@ -174,7 +174,9 @@ type Peer struct {
 	OnDiverged func(Divergence)
 	// OnSaving, if not nil, is called before such commits leave the database, with what is known so far. The agent
 	// stores this draft, and reports it if Follow fails or the agent dies. The next OnSaving or OnDiverged replaces
-	// the draft, and a Divergence without commits withdraws it.
+	// the draft, and a Divergence without commits withdraws it. That is the zero Divergence, or one with only SavedIn:
+	// the directory is saved, but not proved to be free of acknowledged commits that the primary lacks. No later call
+	// takes that back.
 	OnSaving func(Divergence)
 
 	// The remaining fields are for the Follow of a [Replicator].

@@ -10,6 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/internal/safefile"
@@ -46,8 +47,21 @@ func (s Store) Move(
 	if errWrite != nil {
 		s.Log.Warn("could not write the summary of a saved directory", slog.Any("error", errWrite))
 	}
-	Report(peer, d.Report)
+	s.reportMoved(peer, to, d.Report)
 	return errWrite == nil && d.Summary != nil, err
+}
+
+// reportMoved makes the report of a moved directory. If that suggests no loss, it adds whether this is proved.
+func (s Store) reportMoved(peer engine.Peer, dir string, d engine.Divergence) {
+	if d.Commits == 0 {
+		d = engine.Divergence{}
+	}
+	Report(peer, d)
+	verdict := s.read(dir).Verdict
+	proved := verdict == discard.Delete || verdict == discard.Save
+	if !proved && (d.Commits == 0 || d.Unacknowledged) {
+		Report(peer, engine.Divergence{SavedIn: dir})
+	}
 }
 
 // Extract saves a part of the data in a new directory with the name to, and drafts its report. fill creates the files
@@ -99,6 +113,9 @@ func (s Store) Summarize(dir string, d Description) error {
 
 // Draft tells the agent what to report if the rejoin is interrupted; see [engine.Peer.OnSaving].
 func Draft(peer engine.Peer, d engine.Divergence) {
+	if d.Commits == 0 {
+		d = engine.Divergence{} // Only Report may call a directory unproved.
+	}
 	if peer.OnSaving != nil {
 		peer.OnSaving(d)
 	}
@@ -107,11 +124,13 @@ func Draft(peer engine.Peer, d engine.Divergence) {
 // Withdraw tells the agent that nothing is left to report.
 func Withdraw(peer engine.Peer) { Draft(peer, engine.Divergence{}) }
 
-// Report replaces the draft with the final report, or withdraws it if there were no commits.
+// Report replaces the draft with the final report, or withdraws it if there were no commits. A directory that had to be
+// saved all the same counts as unproved; see [engine.Peer.OnSaving].
 func Report(peer engine.Peer, d engine.Divergence) {
-	if d.Commits == 0 {
-		Withdraw(peer)
-	} else if peer.OnDiverged != nil {
+	switch {
+	case d.Commits == 0 && peer.OnSaving != nil:
+		peer.OnSaving(engine.Divergence{SavedIn: d.SavedIn})
+	case d.Commits != 0 && peer.OnDiverged != nil:
 		peer.OnDiverged(d)
 	}
 }

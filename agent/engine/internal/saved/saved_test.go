@@ -168,6 +168,27 @@ func TestMoveReportsWithoutSummary(t *testing.T) {
 	checkNothingLost(t, s, to, i, 0)
 }
 
+func TestMoveReportsMissingProof(t *testing.T) {
+	for _, c := range []struct {
+		kind     string
+		waiting  int64
+		unproved bool
+	}{{"spare", 0, false}, {"waiting", 1, false}, {"unproved", 0, true}, {"unproved", 1, true}, {"unknown", 0, true}} {
+		s := newStore(t)
+		to, unproved, events := s.AsideName(), false, int64(0)
+		peer := engine.Peer{
+			OnSaving:   func(d engine.Divergence) { unproved = unproved || d.Commits == 0 && d.SavedIn != "" },
+			OnDiverged: func(engine.Divergence) { events++ },
+		}
+		d := describeAs(c.kind, to)
+		d.Report.Commits, d.Report.Unacknowledged = c.waiting, c.waiting > 0
+		_, err := s.Move(peer, s.Dir, to, d.Report, func() Description { return d })
+		if err != nil || unproved != c.unproved || events != c.waiting {
+			t.Errorf("%+v: unproved %v, %d events: %v", c, unproved, events, err)
+		}
+	}
+}
+
 func TestPruneAndWarn(t *testing.T) {
 	s := newStore(t)
 	s.Keep = 1

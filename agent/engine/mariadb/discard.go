@@ -26,7 +26,7 @@ import (
 
 // unique describes the transactions that only this copy has.
 type unique struct {
-	logged, received binlog.Missing // in the binlog, and only in the relay log
+	logged, received binlog.Missing // in the binlog, and only in the relay log or truncatedFile
 	incomplete       error          // why there may be more
 }
 
@@ -71,14 +71,16 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 	return s, nil
 }
 
-// findUnique compares the logs that was names with the primary's history.
-func (f *rejoin) findUnique(was instance.Meta, server serverState) (u unique) {
-	var errLogged, errReceived error
+// findUnique compares the logs of the data directory, which is at dir, with the primary's history.
+func (f *rejoin) findUnique(dir string, server serverState) (u unique) {
+	was := f.withLogPaths(dir)
+	var errLogged, errReceived, errTruncated error
 	u.logged, errLogged = f.findLogged(was, server)
 	if !was.WroteLast() || was.Behind { // Its role changes only when it has caught up.
 		u.received, errReceived = f.findReceived(was, server, historyOf(u.logged))
 	}
-	u.incomplete = errors.Join(errLogged, errReceived)
+	u.received, errTruncated = addTruncated(dir, u.received, f.up.tables().Merge(historyOf(u.logged)))
+	u.incomplete = errors.Join(errLogged, errReceived, errTruncated)
 	if server.binlogReverted {
 		u.incomplete = errors.Join(u.incomplete, instance.ErrBinlogReverted)
 	}
@@ -310,7 +312,7 @@ func (f *rejoin) permitClone(ctx context.Context) error {
 	}
 	f.replaced, _ = f.queryServerState(ctx) // The files must do for a server that is stopped or hangs.
 	f.replaced.binlogReverted = errors.Is(f.inst.CheckStamps(), instance.ErrBinlogReverted)
-	verdict, err := f.decide(ctx, f.findUnique(f.withLogPaths(f.cfg.DataDir), f.replaced), f.replaced, false)
+	verdict, err := f.decide(ctx, f.findUnique(f.cfg.DataDir, f.replaced), f.replaced, false)
 	f.replaced.aheadOfMirror = verdict == discard.SaveAndNotify
 	return err
 }

@@ -127,7 +127,7 @@ func (f *rejoin) toReport(s summary) summary {
 // has removed was committed, so it may have been acknowledged.
 func (f *rejoin) summarizeDataDir(dir string) (unique, summary) {
 	was := f.withLogPaths(dir)
-	u := f.findUnique(was, f.replaced)
+	u := f.findUnique(dir, f.replaced)
 	s := f.summarize(u, was, discard.SaveAndWarn)
 	s.Acknowledged, s.Verified = s.onlyCopy(), f.replaced.accepted
 	s.Replicated = f.replaced.aheadOfMirror && f.isReplicated(u, was)

@@ -226,6 +226,11 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 		return r, err
 	}
 	f.reportProgress(engine.Progress{Step: "attach", Detail: "rolling back unacknowledged transactions"})
+	if !was.Behind { // A promotion may have failed to save the copy that copyBinlogEnd replaces.
+		if err := f.releaseTruncated(ctx, f.up.tables()); err != nil {
+			return nil, err
+		}
+	}
 	if err := f.permitTruncation(ctx); err != nil {
 		return nil, err
 	}
@@ -479,11 +484,10 @@ func (f *rejoin) awaitCatchUp(ctx context.Context) error {
 
 // recordCaughtUp records that the mirror has every acknowledged commit and acknowledges new ones.
 func (f *rejoin) recordCaughtUp(ctx context.Context) error {
-	if err := f.recordSourceFilter(ctx); err != nil {
+	if err := errors.Join(f.recordSourceFilter(ctx), f.releaseTruncated(ctx, f.up.tables())); err != nil {
 		return err
 	}
 	f.cloneHistory().Forget()
-	f.removeTruncated(ctx)
 	return f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
 		n.CanceledWaits, n.Stuck, n.Logged = 0, false, ""

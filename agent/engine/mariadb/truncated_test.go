@@ -3,10 +3,14 @@
 package mariadb
 
 import (
+	"context"
+	"errors"
 	"os"
 	"testing"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 )
 
@@ -17,6 +21,9 @@ func TestTruncatedCommits(t *testing.T) {
 		t.Helper()
 		a, b = newPair(t)
 		awaitSameRows(t, a, b)
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+		copyDir(t, b.cfg.DataDir, b.cfg.DataDir+".lagging")
+		b.becomeMirror(a)
 		// The mirror gets the commit, and InnoDB has only prepared it, as if the flush had not happened yet.
 		b.mustExec("stop slave", "set global rpl_semi_sync_slave_enabled = off", "start slave")
 		client, done := a.openClient(""), make(chan error, 1)
@@ -46,6 +53,35 @@ func TestTruncatedCommits(t *testing.T) {
 		a.becomePrimary(b)
 		a.awaitWarning("diverged_data_kept", "1 in shop.t")
 	})
+	for name, rejoinWith := range map[string]func(context.Context, *host, engine.Peer) error{
+		"catches up": func(ctx context.Context, h *host, p engine.Peer) error { return h.Follow(ctx, p, nil) },
+		"is cloned":  func(ctx context.Context, h *host, p engine.Peer) error { return h.Reclone(ctx, p, nil) },
+		"was promoted, but could not save it": func(ctx context.Context, h *host, p engine.Peer) error {
+			return errors.Join(h.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = false }), h.Follow(ctx, p, nil))
+		},
+	} {
+		t.Run("a lagging copy takes over, and the host "+name, func(t *testing.T) {
+			t.Parallel()
+			a, b := truncate(t)
+			b.crash()
+			check(t, b.Close())
+			copyDir(t, b.cfg.DataDir+".lagging", b.cfg.DataDir)
+			b.openEngine()
+			check(t, b.inst.RemoveStamps())
+			b.becomePrimary(a)
+			b.mustRelease()
+			defer b.startPolling()()
+			var reported []engine.Divergence
+			peer := b.asPeer()
+			peer.Mirror, peer.LossAccepted = a.asPeer().Mirror, true
+			peer.OnDiverged = func(d engine.Divergence) { reported = append(reported, d) }
+			check(t, rejoinWith(timeoutContext(t, eventTimeout), a, peer))
+			if len(reported) != 1 || reported[0].Commits != 1 || reported[0].Unacknowledged {
+				t.Errorf("reported %+v", reported)
+			}
+			a.awaitSaved("1 in shop.t", engine.SeverityCritical)
+		})
+	}
 	t.Run("the host catches up", func(t *testing.T) {
 		t.Parallel()
 		a, b := truncate(t)
@@ -54,5 +90,19 @@ func TestTruncatedCommits(t *testing.T) {
 		if fsutil.Exists(a.inst.Path(truncatedFile)) {
 			t.Error("the copy is still there")
 		}
+		if notice, err := a.savedDirsNotice(); err != nil || notice != "" {
+			t.Errorf("warned %q: %v", notice, err)
+		}
 	})
+}
+
+func TestTruncatedCopyLeavesRoom(t *testing.T) {
+	t.Parallel()
+	huge, small := binlog.Transaction{Size: 1 << 60}, binlog.Transaction{Size: 1}
+	if got, err := fitOnDisk(t.TempDir(), []binlog.Transaction{huge, small}); err != nil || len(got) != 1 || got[0].Size != 1 {
+		t.Errorf("would copy %+v: %v", got, err)
+	}
+	if got, err := fitOnDisk(t.TempDir(), []binlog.Transaction{small, huge}); err == nil || len(got) > 0 {
+		t.Errorf("would copy %+v: %v", got, err)
+	}
 }

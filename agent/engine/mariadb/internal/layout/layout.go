@@ -33,7 +33,8 @@ var (
 	// backupFile matches the files that only describe a backup.
 	backupFile = regexp.MustCompile(`^(xtrabackup_|mariadb_backup_|backup-my\.cnf$)`)
 	// stateFile matches the other entries of a data directory that are valid only with its tables.
-	stateFile = regexp.MustCompile(backupFile.String() + `|^(#|witness-(agent\.json|sequences|layout|vacant))|` +
+	stateFile = regexp.MustCompile(backupFile.String() +
+		`|^(#|witness-(agent\.(json|truncated)|sequences|layout|vacant))|` +
 		`^(ddl.*\.log|tc\.log|(multi-)?master.*\.info|relay-log.*\.info|` +
 		`ibdata\d+|ibtmp\d+|grastate\.dat|gvwstate\.dat|galera\.cache|summary\.json|transactions\.sql|received\.binlog)$|` +
 		`\.(\d{6,7}(\.idx)?|index|state|pid|~rec~|mrn(\..*)?)$`)

@@ -2,6 +2,7 @@ package view
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,13 +12,14 @@ import (
 )
 
 // IncidentsOf extracts the incidents from events, in order. If a failover timed out and later succeeded, the last
-// event counts.
+// event counts. A later rejoin confirms or corrects the loss.
 func IncidentsOf(events []*witnessv1.Event) []output.Incident {
 	list, byProcedure := []output.Incident{}, map[string]int{}
 	for _, e := range events {
 		i, ok := incidentOf(e)
 		switch at, again := byProcedure[i.Procedure]; {
 		case !ok:
+			reviseLoss(list, e)
 		case again && i.Procedure != "":
 			list[at] = i
 		default:
@@ -26,6 +28,25 @@ func IncidentsOf(events []*witnessv1.Event) []output.Incident {
 		}
 	}
 	return list
+}
+
+// reviseLoss applies the event of a rejoin, which repeats the figures of the incident that it concerns.
+func reviseLoss(list []output.Incident, e *witnessv1.Event) {
+	var revised output.Incident
+	isRejoin := e.GetKind() == "COMMITS_SAVED" || e.GetKind() == "LOSS_CHECKED"
+	if !isRejoin || json.Unmarshal([]byte(e.GetRequest()), &revised) != nil {
+		return
+	}
+	for n, i := range slices.Backward(list) {
+		if i.Pair == e.GetPairName() && i.Measured && i.OutageMs == revised.OutageMs {
+			i.LossMs, i.LossMore, i.Unexamined = revised.LossMs, revised.LossMore, revised.Unexamined
+			if i.LossMore {
+				i.Detail = e.GetCause()
+			}
+			list[n] = i
+			return
+		}
+	}
 }
 
 func incidentOf(e *witnessv1.Event) (output.Incident, bool) {

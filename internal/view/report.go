@@ -136,6 +136,8 @@ func (v View) renderOutages(list []output.Incident) string {
 		switch more := i.LossMore || i.Kind == output.IncidentForcedPromotion; {
 		case i.Kind == output.IncidentBreakGlass, more && i.LossMs == 0:
 			lost.Text = "not known"
+		case i.Unexamined:
+			lost.Text = "none known"
 		case more:
 			lost.Text = "at least " + lost.Text
 		case i.Kind == output.IncidentSiteFailover && i.Measured:

@@ -42,13 +42,15 @@ func (s *state) measuredCost(before, after pair.Record) string {
 		after.Policy.RPO.Milliseconds(), unexamined)
 }
 
-// endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill, or moves or
-// withholds a cluster's vote.
+// endsIncident reports whether a fact ends a failover, an outage, a break glass or a drill, corrects a failover's
+// loss, or moves or withholds a cluster's vote.
 func endsIncident(e *Event) bool {
 	switch e.Fact.Kind {
 	case pair.FactOutage, pair.FactBreakGlass, pair.FactDrillDone, pair.FactDrillFailed,
 		cluster.FactVoteMoved, cluster.FactNoVote, cluster.FactForced:
 		return true
+	case pair.FactCommitsSaved:
+		return e.Asked.Request != "" // it corrects a cost
 	case pair.FactProcedureDone, pair.FactProcedureFailed:
 		kinds := []pair.ProcedureKind{pair.KindFailover, pair.KindForced, pair.KindForcedReplica, pair.KindSiteFailover}
 		kind := cmp.Or(e.Fact.ProcedureKind, pair.ProcedureKind(oldtext.ProcedureKind(string(e.Fact.Kind), e.Fact.Cause)))

@@ -84,7 +84,10 @@ func (w *Watch) examinationDue(r *Record, now Instant) Note {
 	}
 	cause := fmt.Sprintf("%s has rejoined, and its data shows no loss in the %v to %s", c.Former, c.Kind, c.To)
 	if n := former.Examination.Waiting; n > 0 {
-		cause += fmt.Sprintf(" (commits that were still waiting for the mirror, and are saved there: %d)", n)
+		// A session that lowers its own synchronous_commit leaves no trace, so these commits prove nothing either way.
+		cause = fmt.Sprintf("%s has rejoined, and still no loss is known in the %v to %s: the commits that only %[1]s had "+
+			"(%[4]d) appear to have been waiting for the mirror. They are saved there, in case a session did not wait",
+			c.Former, c.Kind, c.To, n)
 	}
 	return Note{Kind: FactLossChecked, Host: c.Former, Cause: cause}
 }

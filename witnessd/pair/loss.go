@@ -109,7 +109,7 @@ func (l loss) describe(r *Record) string {
 		}
 		return fmt.Sprintf("%s has acknowledged commits that %s lacks", d.host, r.Primary)
 	case unconfirmedRows, unreplicatedRows:
-		return fmt.Sprintf("rows may be missing, as %s warns: %s", d.host, d.detail)
+		return fmt.Sprintf("rows may be missing (warning from %s: %s)", d.host, d.detail)
 	default:
 		return "nothing proves what the standby has"
 	}

@@ -25,8 +25,8 @@ func TestWarningMakesLossUnknown(t *testing.T) {
 		reports reports
 		want    string
 	}{
-		"on the primary":          {"a", reports{lowered}, "as a warns: lowered"},
-		"on the mirror":           {"b", reports{filter}, "as b warns: filter"},
+		"on the primary":          {"a", reports{lowered}, "from a: lowered"},
+		"on the mirror":           {"b", reports{filter}, "from b: filter"},
 		"checks fail":             {"a", reports{withFindings(durability.Findings{Unchecked: true, Failing: "stale"})}, "stale"},
 		"withdrawn":               {"a", reports{lowered, withFindings(durability.Findings{})}, ""},
 		"before a crash":          {"a", reports{lowered, crashed}, "lowered"},

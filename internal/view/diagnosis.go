@@ -122,6 +122,11 @@ func describeClients(p *witnessv1.Pair) string {
 	return "cannot write, unless " + primary + " still runs and only its contact with the witness is lost"
 }
 
+// isFailedCheck excludes notices, such as that checks are still pending.
+func isFailedCheck(w *witnessv1.Warning) bool {
+	return w.GetNotReady() && w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE
+}
+
 // describeRisk continues "clients can write" with what they are not protected from.
 func describeRisk(p *witnessv1.Pair) string {
 	switch {
@@ -129,7 +134,7 @@ func describeRisk(p *witnessv1.Pair) string {
 		return ", but acknowledged rows are missing there"
 	case foregroundProcedure(p).GetStopsPrimary():
 		return ", but are about to be disconnected"
-	case slices.ContainsFunc(HostWarnings(findHost(p, p.GetPrimary())), (*witnessv1.Warning).GetNotReady):
+	case slices.ContainsFunc(HostWarnings(findHost(p, p.GetPrimary())), isFailedCheck):
 		return " as far as its agent can tell, but a check fails there, so writes may fail or hang"
 	case p.GetFailoverReady() && describeDetachment(p) != "":
 		return ", but their commits may wait until " + p.GetMirror() + " returns or the mirror timeout ends"

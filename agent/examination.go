@@ -38,7 +38,9 @@ func (x *examiner) observeRejoin(op operation, follow func(engine.Peer) error) e
 	}
 	peer, inDoubt := op.peer, false
 	peer.OnSaving = func(d engine.Divergence) {
-		inDoubt = (d.Commits != 0 || d.SavedIn != "") && !d.Unacknowledged
+		unproved := d.Commits == 0 && d.SavedIn != "" && !d.Unacknowledged
+		x.clean = x.clean && !unproved
+		inDoubt = d.Commits != 0 && !d.Unacknowledged // until the draft is replaced
 		op.peer.OnSaving(d)
 	}
 	peer.OnDiverged = func(d engine.Divergence) {

@@ -66,7 +66,7 @@ linters:
             hash/crc32$, github.com/witnessd/witnessd/internal/window$,
             github.com/witnessd/witnessd/internal/reporting$, github.com/witnessd/witnessd/internal/task$,
             github.com/witnessd/witnessd/internal/timing$, github.com/witnessd/witnessd/internal/lineage$,
-            github.com/witnessd/witnessd/internal/advice$]
+            github.com/witnessd/witnessd/internal/advice$, github.com/witnessd/witnessd/internal/durability$]
         witness:
           files: ["${config-path}/witnessd/**/*.go", "${config-path}/raftstore/*.go", "!$test"]
           deny:
@@ -168,8 +168,8 @@ linters:
         linters: [lll, funlen]
       - path: (^|/)[a-z]+test/
         linters: [forbidigo, gochecknoglobals]
-      # The catalog of warnings is constant after initialization.
-      - path: ^agent/internal/warning/
+      # The catalog of warnings and their classification are constant after initialization.
+      - path: ^(agent/internal/warning|internal/durability)/
         linters: [gochecknoglobals]
       - path: ^internal/clock/
         linters: [forbidigo]

@@ -40,9 +40,10 @@ func TestOnlyFailedCommandsAreRetried(t *testing.T) {
 
 func TestRetryBacksOff(t *testing.T) {
 	p := newProgress([]Hook{{}})
-	for _, want := range []time.Duration{1, 2, 4, 8, 10, 10} {
-		if p.recordResult(Result{Detail: "exit status 1"}, false); p.delay != want*time.Second {
-			t.Errorf("delay %v, want %v", p.delay, want*time.Second)
+	for _, seconds := range []int{1, 2, 4, 8, 10, 10} {
+		want := time.Duration(seconds) * time.Second
+		if p.recordResult(Result{Detail: "exit status 1"}, false); p.delay != want {
+			t.Errorf("delay %v, want %v", p.delay, want)
 		}
 	}
 }

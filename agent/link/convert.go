@@ -29,7 +29,7 @@ func heartbeatRequest(h Heartbeat) *witnessv1.SessionRequest {
 }
 
 func pairReport(p PairReport) *witnessv1.PairReport {
-	return &witnessv1.PairReport{
+	m := &witnessv1.PairReport{
 		Pair:                      wire.ToUTF8(p.Pair),
 		Member:                    encodeMember(p.Member),
 		FileKnown:                 p.Known,
@@ -93,13 +93,17 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Task:                      encodeTaskResult(p.Task),
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
-		Delays:                    encodeDelays(p.Delays),
-		GateSessions:              p.GateSessions,
-		GateAddress:               wire.LimitText(p.GateAddress),
-		SessionsCut:               encodeSessionsCut(p.SessionsCut),
 		Starting:                  p.Starting,
 		Risks:                     &witnessv1.Risks{Warnings: wire.EncodeWarnings(p.Risks)},
 	}
+	addDisplayFields(m, &p)
+	return m
+}
+
+// addDisplayFields adds what no decision depends on.
+func addDisplayFields(m *witnessv1.PairReport, p *PairReport) {
+	m.Delays, m.SessionsCut = encodeDelays(p.Delays), encodeSessionsCut(p.SessionsCut)
+	m.GateSessions, m.GateAddress = p.GateSessions, wire.LimitText(p.GateAddress)
 }
 
 func encodeSessionsCut(c SessionsCut) *witnessv1.SessionsCut {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Findings are what a host's warnings say about rows. Each text is that of the first such warning; empty: there is none.
+// Findings are what a host's warnings say about rows. Each text is that of the first such warning, or empty.
 type Findings struct {
 	// Unconfirmed warns that commits may be acknowledged before the mirror has them. A handover still delivers those.
 	Unconfirmed string

@@ -67,7 +67,7 @@ func Compare(own, other Holding) Gap {
 	return Gap{Relation: LacksSome}
 }
 
-// compareByPosition is Compare without histories. Positions can be compared only within one epoch, or else one timeline.
+// compareByPosition is Compare without histories. Positions compare only within one epoch, or else one timeline.
 func compareByPosition(own, other Holding) Gap {
 	switch {
 	case other.End() == 0, own.Epoch == 0 && own.Timeline != other.Timeline:

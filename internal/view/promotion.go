@@ -74,7 +74,8 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 func expectedLoss(a *witnessv1.ExplainPromotionResponse, target string) string {
 	p := a.GetPair()
 	c := findCopy(p, target)
-	lossless := c.GetComplete() && a.GetLossLimit() == nil && !findHost(p, target).GetReport().GetEngine().GetNeedsRelease()
+	needsRelease := findHost(p, target).GetReport().GetEngine().GetNeedsRelease()
+	lossless := c.GetComplete() && a.GetLossLimit() == nil && !needsRelease
 	armedMirror := target == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED
 	switch doubt := lossDoubt(p); {
 	case lossless && doubt == "":

@@ -173,7 +173,7 @@ func (n Note) withCorrection(r *Record) Note {
 	return n
 }
 
-// correctCost withdraws the bound on the loss of the last change of primary. See [Record.Apply] before changing the wording.
+// correctCost withdraws the bound on the last loss. See [Record.Apply] before changing the wording.
 func (r *Record) correctCost() {
 	if r.Cost == nil {
 		return

@@ -30,7 +30,9 @@ func TestTruncatedCommits(t *testing.T) {
 		go func() { done <- client.Exec(t.Context(), "insert into shop.t values (1, 'on both hosts')") }()
 		eventually(t, "the mirror has the row", func() error { return atLeast(0, len(b.missingRows([]int64{1}))) })
 		a.crash()
-		<-done
+		if err := <-done; err == nil {
+			t.Fatal("the commit was acknowledged before the crash")
+		}
 		b.becomePrimary(a)
 		b.mustRelease()
 		f := &rejoin{Engine: a.Engine, peer: b.asPeer()}

@@ -70,7 +70,8 @@ func run(store string) error {
 			"each, move it to an internal package, or list it with a reason in %s:\n%s", addedDir, strings.Join(unlisted, "\n"))
 	}
 	if len(unused) > 0 {
-		return fmt.Errorf("these names are not newly exported; remove them from %s:\n%s", addedDir, strings.Join(unused, "\n"))
+		return fmt.Errorf("these names are not newly exported; remove them from %s:\n%s", addedDir,
+			strings.Join(unused, "\n"))
 	}
 	fmt.Println("the exported Go API is compatible with the last release")
 	return nil

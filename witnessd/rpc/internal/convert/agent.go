@@ -139,12 +139,8 @@ func checkReport(m *witnessv1.PairReport) *pair.Refusal {
 	return checkEpochHosts(m.GetEpochHosts())
 }
 
-// toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
-// heartbeat.
-func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
-	if bad := checkReport(m); bad != nil {
-		return arbiter.Report{}, bad
-	}
+// sanitizeReport makes a report of any agent release safe to display.
+func sanitizeReport(m *witnessv1.PairReport) {
 	if place.Check(m.GetMember().GetPlace()) != nil {
 		m.Member.Place = nil // no failover depends on it, so keep the rest of the report
 	}
@@ -152,6 +148,15 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
 	normalizeRisks(m)
 	fillZeroDurations(m)
+}
+
+// toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
+// heartbeat.
+func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
+	if bad := checkReport(m); bad != nil {
+		return arbiter.Report{}, bad
+	}
+	sanitizeReport(m)
 	program, engine := toProgram(m.GetProgram()), toEngine(m.GetEngine())
 	engine.Risk = firstWarning(m.GetRisks(), isCritical)
 	return arbiter.Report{Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: program, Said: pair.Report{

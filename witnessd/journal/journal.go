@@ -125,6 +125,7 @@ func levelsByKind() map[pair.FactKind]slog.Level {
 		pair.FactSiteArmed:      slog.LevelInfo,
 		pair.FactSiteDisarmed:   slog.LevelWarn,
 		pair.FactCommitsSaved:   slog.LevelWarn,
+		pair.FactLossChecked:    slog.LevelInfo,
 
 		cluster.FactNodeAdded: slog.LevelInfo,
 		cluster.FactWhole:     slog.LevelInfo,

@@ -203,7 +203,7 @@ func (w *Watch) trustMirror(r *Record, l loss) loss {
 	m, p := &w.lastKnown(*r, r.Mirror).Report, w.lastKnown(*r, r.Primary)
 	// Only a serving primary has a mark that does not lag.
 	hasCurrentMark := m.HearsPartner && p.Report.Serving && m.Engine.History.Contains(w.Marks(r).Acknowledged.Point)
-	restarted := m.OnlyMarksChecked && m.EpochPrimary != r.Mirror && !hasCurrentMark
+	restarted := m.OnlyMarksChecked && !hasCurrentMark
 	stoppedUnseen := m.Engine.History != nil && m.Engine.Stopped && !p.Heard
 	switch {
 	case m.LacksMark || m.Engine.acceptsLoss():

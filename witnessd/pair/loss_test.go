@@ -108,3 +108,13 @@ func TestLaterEpochConfirmsNothing(t *testing.T) {
 		}
 	}
 }
+
+// A former primary may have booted from an older disk, although its report still calls it the primary.
+func TestRestartedFormerPrimaryProvesNothing(t *testing.T) {
+	l := armedLeader(t)
+	l.sendReport("a", func(r *pair.Report) { r.Serving, r.OnlyMarksChecked = false, true })
+	l.applyCommand(pair.Promote{To: "b", Procedure: "f1", Toll: &pair.Toll{}})
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; !strings.Contains(got.Open, "a has stopped or restarted") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -3,6 +3,7 @@ package protocol
 import (
 	"math/rand/v2"
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -213,4 +214,16 @@ func observedAt(l *leader, r *pair.Record, h pair.HostID) time.Duration {
 	report, _, _ := l.watch.SeenOf(*r, h, 0)
 	at, _ := report.Shown.(time.Duration)
 	return at
+}
+
+// TestWarningOutlastsCrash: the report in which a crashed primary steps down has no warnings.
+func TestWarningOutlastsCrash(t *testing.T) {
+	w := armedWorld(t)
+	w.hosts["a"].db.loweredUntil, w.hosts["b"].db.stalled = w.now+time.Hour, w.now+time.Hour
+	w.run(time.Second)
+	w.hosts["a"].crash()
+	w.run(time.Second)
+	if c := w.record.Cost; c == nil || !c.Served || !c.LossMore || len(w.promotion.early) == 0 {
+		t.Errorf("cost %+v, with %d writes lost; want an unknown loss", c, len(w.promotion.early))
+	}
 }

@@ -40,7 +40,7 @@ func rankingMutants() []mutant {
 			[]command{scenario("TestStatedLosses")}},
 		{"warning-ends-with-the-server", "R29", "The primary's last report has all of its warnings.",
 			oneEdit(lossFile, "s.Report.Engine.Stopped || s.durability.Unchecked", "false"),
-			[]command{scenario("TestStatedLosses")}},
+			[]command{scenario("TestWarningOutlastsCrash")}},
 		{"failover-lost-nothing-unexamined", "R29", "No commit is acknowledged before the mirror has it.",
 			oneEdit("witnessd/pair/cost.go", "t.Former, t.FormerEpoch = r.Primary, r.Epoch", ""),
 			[]command{scenario("TestStatedLosses")}},

@@ -195,7 +195,9 @@ func (w *Watch) hasCaughtUp(r *Record) bool {
 	gap := lineage.Compare(lineage.Holding{Timeline: m.Timeline, Position: m.Position},
 		lineage.Holding{Timeline: p.Report.Engine.Timeline, Position: p.heldFrom})
 	releasing := p.Report.Engine.MirrorDetached || p.Report.Request == RequestExpose
-	return gap.Relation == lineage.HasAll && (w.epochReleased(*r) || m.Following && !releasing)
+	staysCaughtUp := w.epochReleased(*r) || m.Following && !releasing
+	// In an earlier epoch, commits may have waited for another mirror.
+	return p.Report.Epoch == r.Epoch && gap.Relation == lineage.HasAll && staysCaughtUp
 }
 
 // trustMirror withdraws a proof that rests on the mirror's confirmations, if the mirror may have lost data since.

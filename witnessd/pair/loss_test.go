@@ -118,3 +118,12 @@ func TestRestartedFormerPrimaryProvesNothing(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestWaitingInEarlierEpochProvesNothing(t *testing.T) {
+	l := armedLeader(t)
+	l.pauseSynchronous()
+	l.applyCommand(pair.Reinstate{})
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; !strings.Contains(got.Open, "not known to have caught up") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -42,7 +42,7 @@ func newProgress(hooks []Hook) *progress {
 }
 
 // recordResult takes the result of the first owed command, and reports whether it is worth an event in the pair's
-// history. Repeated failures are not, because they would crowd out the other events.
+// history. Repeated failures are not, because they would displace the other events.
 func (p *progress) recordResult(result Result, canceled bool) (isNews bool) {
 	first := p.owed[0]
 	switch {

@@ -220,17 +220,21 @@ func (l *hostLoss) forceFailover(w *world) {
 	if r.Stage == pair.StageRemoved || r.IsOutdated(r.Mirror) {
 		return
 	}
-	req := pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: l.host, Target: r.Mirror}
-	bad := w.submitRequest(req)
-	if bad != nil && bad.Reason == pair.ReasonChangeUndecided {
-		bad = w.submitRequest(req)
-	}
+	bad := w.submitWithRetry(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: l.host, Target: r.Mirror})
 	if all := r.Replicas.All(); bad != nil && bad.Reason == pair.ReasonPrimarySilent && len(all) > 0 {
-		bad = w.submitRequest(promotionRequest(all[len(all)-1].Host, l.host)) // the former mirror, as the refusal advises
+		bad = w.submitWithRetry(promotionRequest(all[len(all)-1].Host, l.host)) // the former mirror, as the refusal advises
 	}
 	if !w.runUntil(2*r.LongestLease+2*stopTime, func() bool { return w.primary().db.isOpen() }) {
 		w.stall("forced failover fails", "%v; %s; refusal: %v", l, w.summary(), bad)
 	}
+}
+
+// submitWithRetry repeats a request once if the refusal says to try again.
+func (w *world) submitWithRetry(req pair.AdminRequest) *pair.Refusal {
+	if bad := w.submitRequest(req); bad == nil || bad.Reason != pair.ReasonChangeUndecided {
+		return bad
+	}
+	return w.submitRequest(req)
 }
 
 func (l *hostLoss) String() string {

@@ -227,3 +227,25 @@ func TestWarningOutlastsCrash(t *testing.T) {
 		t.Errorf("cost %+v, with %d writes lost; want an unknown loss", c, len(w.promotion.early))
 	}
 }
+
+// TestEstimateOfRevertedFormerPrimary: the first report of such a mirror has neither a mark nor the pair's epoch.
+func TestEstimateOfRevertedFormerPrimary(t *testing.T) {
+	w := armedWorld(t)
+	a := w.hosts["a"]
+	revert := a.snapshotDisks()
+	w.mustSubmit(t, pair.SwitchoverRequest{})
+	w.run(10 * time.Second)
+	w.hosts["b"].powerOff()
+	revert()
+	a.boot()
+	isReported := func() bool {
+		report, _, _ := w.leader.watch.SeenOf(w.record, "a", 0)
+		return report.Epoch == 1 && report.Engine.Promotable
+	}
+	if !w.runUntil(10*time.Second, isReported) {
+		t.Fatal("a has not reported its earlier epoch")
+	}
+	if loss := pair.EstimateOf(w.record, w.leader.watch, w.witnessNow(), nil).Loss; loss.Open == "" {
+		t.Errorf("the estimate is %+v, although a lacks %d writes", loss, len(w.missingWrites(a.db)))
+	}
+}

@@ -203,14 +203,17 @@ func (w *Watch) hasCaughtUp(r *Record) bool {
 // trustMirror withdraws a proof that rests on the mirror's confirmations, if the mirror may have lost data since.
 func (w *Watch) trustMirror(r *Record, l loss) loss {
 	m, p := &w.lastKnown(*r, r.Mirror).Report, w.lastKnown(*r, r.Primary)
-	// Only a serving primary has a mark that does not lag.
-	hasCurrentMark := m.HearsPartner && p.Report.Serving && m.Engine.History.Contains(w.Marks(r).Acknowledged.Point)
-	restarted := m.OnlyMarksChecked && !hasCurrentMark
+	mark := w.Marks(r).Acknowledged
+	// A mark lags unless it comes from a serving primary, or with the release of a handover.
+	isCurrent := m.HearsPartner && (p.Report.Serving || l.proof == provedByHandover)
+	// An agent reports its restart only if it has a mark. Its disks may have gone back to before it saved one.
+	knowsNoMark := m.Engine.History != nil && m.Marks.Acknowledged.IsZero() && !mark.IsZero()
+	restarted := m.OnlyMarksChecked || knowsNoMark
 	stoppedUnseen := m.Engine.History != nil && m.Engine.Stopped && !p.Heard
 	switch {
 	case m.LacksMark || m.Engine.acceptsLoss():
 		return l.withdraw(doubt{kind: olderMirror})
-	case l.proof == provedByHandover && m.HearsPartner: // the last mark came with the release
+	case isCurrent && m.Engine.History.Contains(mark.Point):
 	case restarted || stoppedUnseen:
 		return l.withdraw(doubt{kind: staleMark})
 	}

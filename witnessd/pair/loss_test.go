@@ -127,3 +127,30 @@ func TestWaitingInEarlierEpochProvesNothing(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// A handover proves what the mirror had at that moment. After a restart, only its data can show that it still has that.
+func TestRestartAfterHandover(t *testing.T) {
+	at := func(offset uint64) lineage.Point { return lineage.Point{Branch: 1, Offset: offset} }
+	for name, tt := range map[string]struct {
+		history *lineage.History
+		proved  bool
+	}{
+		"it has the last mark":  {&lineage.History{Ends: []lineage.Point{at(100)}}, true},
+		"its disk is older":     {&lineage.History{Ends: []lineage.Point{at(20)}}, false},
+		"its data was not read": {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := armedLeader(t)
+			l.sendReport("a", func(r *pair.Report) {
+				r.Serving, r.Released, r.ReleasedEverything = false, 1, true
+				r.Marks.Acknowledged = lineage.Mark{Epoch: 1, Point: at(100)}
+			})
+			l.sendReport("b", func(r *pair.Report) {
+				r.OnlyMarksChecked, r.HearsPartner, r.Engine.History, r.TermHeard = true, true, tt.history, 0
+			})
+			if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; l.r.Primary != "a" || (got.Open == "") != tt.proved {
+				t.Errorf("primary %s, loss %+v", l.r.Primary, got)
+			}
+		})
+	}
+}

@@ -83,6 +83,9 @@ func (s *State) startOp(op Op, o *out) {
 	if (op == OpFollow || op == OpTask) && (s.File.Hosts != nil || s.IsReplica()) {
 		do.Async, do.Delay = s.IsReplica(), s.File.delayOf(s.Self)
 		do.Verify = s.File.Followed != s.File.Epoch || s.primaryRebooted
+	} else if op == OpFollow {
+		// A standby that this agent has not attached, such as a removed replica, may have missed several primaries.
+		do.Verify = s.engine.Role == RoleMirror && !s.File.Data.Joined
 	}
 	s.addMarks(&do)
 	s.opEpoch, s.opKeepsReleased, s.opAsync = s.File.Epoch, do.KeepReleased, do.Async

@@ -72,6 +72,15 @@ func TestLastReplicaBecomesMirrorWhileJoining(t *testing.T) {
 	}
 }
 
+// TestUnknownStandbyIsCompared: a diverged standby may appear to stream, and would confirm commits that it lacks.
+func TestUnknownStandbyIsCompared(t *testing.T) {
+	b := startWithoutFile(t, "b")
+	b.observeEngine(func(e *hold.Observation) { e.Running, e.Role, e.Following = true, hold.RoleMirror, true })
+	if b.witnessResponds(); b.do.Op != hold.OpFollow || !b.do.Verify {
+		t.Errorf("runs %+v, want an OpFollow that compares the histories", b.do)
+	}
+}
+
 func TestNewDelayInterruptsFollow(t *testing.T) {
 	s := joiningReplica(t)
 	s.finishOp()

@@ -207,7 +207,8 @@ func (w *Watch) trustMirror(r *Record, l loss) loss {
 	// A mark lags unless it comes from a serving primary, or with the release of a handover.
 	isCurrent := m.HearsPartner && (p.Report.Serving || l.proof == provedByHandover)
 	// An agent reports its restart only if it has a mark. Its disks may have gone back to before it saved one.
-	knowsNoMark := m.Engine.History != nil && m.Marks.Acknowledged.IsZero() && !mark.IsZero()
+	keepsMarks := m.Engine.History != nil || m.Marks.Since > 0
+	knowsNoMark := keepsMarks && m.Marks.Acknowledged.IsZero() && !mark.IsZero()
 	restarted := m.OnlyMarksChecked || knowsNoMark
 	stoppedUnseen := m.Engine.History != nil && m.Engine.Stopped && !p.Heard
 	switch {

@@ -31,7 +31,7 @@ func markMutants() []mutant {
 		{"marks-outlive-accepted-loss", "R27", "A mark holds forever.",
 			oneEdit(markFile, "if b.Forced || w.lastKnown", "if w.lastKnown"), mirror},
 		{"rebooted-mirror-lost-nothing", "R27", "The mirror has the mark, so it has everything.",
-			oneEdit(lossFile, "restarted := m.OnlyMarksChecked &&", "restarted := false &&"), mirror},
+			oneEdit(lossFile, "restarted := m.OnlyMarksChecked ||", "restarted := false &&"), mirror},
 		{"crashed-mirror-lost-nothing", "R27", "A server recovers everything that it has confirmed.",
 			oneEdit("agent/hold/continuity.go", "*c = continuityUnknown", ""), restarted},
 		{"loss-final-at-decision", "R27", "The mirror had everything when the witness promoted it.",

@@ -27,7 +27,7 @@ func rankingMutants() []mutant {
 			oneEdit(witnessSiteFile, "rival = c.Host", `rival = ""`),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"reconnected-site-standby-trusted", "R27", "A replica that streams again has what it had confirmed.",
-			oneEdit("agent/hold/continuity.go", "caughtUp := !s.IsReplica() && !s.data.missing ||", "caughtUp := true ||"),
+			oneEdit("agent/hold/continuity.go", "caughtUp := !s.IsReplica() && hasMarkedCommits ||", "caughtUp := true || hasMarkedCommits ||"),
 			[]command{scenario("TestRevertedSiteStandby")}},
 		{"site-failover-leaves-no-mark", "R27", "The standby keeps its data until its promotion ends.",
 			oneEdit("witnessd/pair/mark.go", "r.SiteLeasesWithheld() && !end.IsZero()", "false"),

@@ -59,10 +59,7 @@ func (q *checklist) checksPass(r Record, w Watch, now Instant, name string, fail
 
 // noCriticalWarning is the one precondition of a switchover that an operator can waive.
 func (q *checklist) noCriticalWarning(r Record, w Watch, now Instant) {
-	if !w.Fresh(r, r.Mirror, now) {
-		return
-	}
-	text := w.lastKnown(r, r.Mirror).Report.Engine.Critical
+	text := w.Host(&r, r.Mirror, now).Current().Engine.Critical
 	q.require(text == "", "mirror has no critical warning", ReasonCriticalWarning, func() string {
 		return fmt.Sprintf("%s: %s", r.Mirror, orElse(text, "no critical warning"))
 	})

@@ -133,11 +133,8 @@ func (q *checklist) checkMirror(r Record, w Watch, now Instant) {
 	if !fresh {
 		return
 	}
-	knowsLeader := s.Heard && s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch
+	knowsLeader := s.Report.TermHeard == w.Term && s.Report.Epoch == r.Epoch
 	q.require(knowsLeader, "mirror knows this leader", ReasonMirrorNotHeardTerm, func() string {
-		if !s.Heard {
-			return fmt.Sprintf("%s has not reported which leader it knows", r.Mirror)
-		}
 		return fmt.Sprintf("%s reports term %d and epoch %d; the leader is at term %d, epoch %d", r.Mirror,
 			s.Report.TermHeard, s.Report.Epoch, w.Term, r.Epoch)
 	})
@@ -287,20 +284,14 @@ func (w *Watch) reportAgeText(r Record, h HostID, now Instant) string {
 }
 
 func promiseText(s LastReport) string {
-	switch {
-	case !s.Heard:
-		return "not reported whether it has granted a lease"
-	case s.Report.Promise > 0:
+	if s.Report.Promise > 0 {
 		return fmt.Sprintf("granted the primary a lease that lasts another %v", round(s.Report.Promise))
-	default:
-		return "granted no lease that is still valid"
 	}
+	return "granted no lease that is still valid"
 }
 
 func promotableText(s LastReport) string {
 	switch {
-	case !s.Heard:
-		return "has not reported its database"
 	case s.Report.Starting && !s.Report.Engine.Promotable:
 		return "has not checked its database since its agent started"
 	case !s.Report.Engine.Promotable:
@@ -320,10 +311,7 @@ func partnerContactText(s LastReport, primary HostID) string {
 }
 
 func followText(h HostID, s LastReport) string {
-	switch {
-	case !s.Heard:
-		return fmt.Sprintf("%s has not reported whether it is replicating", h)
-	case s.Report.Engine.Following:
+	if s.Report.Engine.Following {
 		return fmt.Sprintf("%s is replicating", h)
 	}
 	return fmt.Sprintf("%s is not replicating", h)

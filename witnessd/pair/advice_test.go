@@ -226,6 +226,8 @@ func TestAdviceForRecordBehindHosts(t *testing.T) {
 	l.wantAdvice(noFacts, "check_adoption", "adopt_without_file b!")
 	l.sendReport("c", func(r *pair.Report) { r.Epoch, r.EpochPrimary = 5, "c" })
 	l.wantAdvice(noFacts, "add_host c")
+	l.mustSubmit(pair.WaiveEpochFileRequest{Host: "c"})
+	l.wantAdvice(noFacts, "check_adoption", "adopt_without_file b!")
 }
 
 // Listings ask for the advice of thousands of pairs, most of them healthy.
@@ -243,4 +245,24 @@ func TestAdviceForStartingAgent(t *testing.T) {
 		l.sendReport(h, func(r *pair.Report) { r.Starting, r.Serving, r.Engine = true, false, pair.Engine{Stopped: true} })
 		l.wantAdvice(noFacts, "await_reports "+string(h))
 	}
+}
+
+func TestAdviceWhileForming(t *testing.T) {
+	l := newLeader(t)
+	l.after(time.Minute)
+	l.sendReports("a")
+	l.wantAdvice(noFacts, "bring_back_host b")
+}
+
+func TestAdviceForKeeperThatCannotTakeOver(t *testing.T) {
+	l := leaderWithSpare(t, "c")
+	l.sendReport("c", withReplicaFields, keepingCommits)
+	l.armAgain()
+	l.sendReport("c", withReplicaFields, keepingCommits)
+	if c := pair.ConditionOf(l.r, l.w, l.now, nil); c.Protection != pair.ProtectionAtRisk {
+		t.Errorf("the condition is %+v", c)
+	}
+	l.after(time.Minute)
+	l.reportCutOff("c", keepingCommits, afterPowerLoss)
+	l.wantAdvice(noFacts, "bring_back_host a", "fix_reclone c", "fix_best_copy c")
 }

@@ -223,6 +223,7 @@ func TestPairRemembersItsSites(t *testing.T) {
 		{"s1", "old:n2", ""},
 		{"s1", "sites:n,s promote", "switchover p --to n1"},
 		{"s1", "sites:n", "replace-mirror p --host n2"},
+		{"n2", "sites:n", ""},
 		{"n2", "exchange:s1 spare:n2", "replace-mirror p --host s2"},
 		{"n2", "switch:s1 promote switch:s2", ""},
 		{"n2", "switch:s1 promote", ""},

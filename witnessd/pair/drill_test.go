@@ -257,3 +257,68 @@ func TestCanceledPlugDrillIsNotReady(t *testing.T) {
 		}
 	}
 }
+
+func TestDrillEstimate(t *testing.T) {
+	l := armedLeader(t)
+	planned, home := pair.DrillEstimate(l.r, l.w, pair.DegreeSwitchover)
+	if plug, _ := pair.DrillEstimate(l.r, l.w, pair.DegreePlug); planned != home || plug != planned+l.r.Policy.Guard {
+		t.Errorf("away %v, or %v without notice, and home %v", planned, plug, home)
+	}
+}
+
+func TestDrillGivesUpBeforeItMoves(t *testing.T) {
+	for want, writer := range map[string]func(*pair.Report){
+		"took longer than": func(r *pair.Report) { r.Drill.Writing = false },
+		"no space":         func(r *pair.Report) { r.Engine.RejoinBlocked = "no space" },
+	} {
+		l := armedLeader(t)
+		l.mustSubmit(pair.DrillRequest{Degree: pair.DegreePlug})
+		for l.r.Drill != nil && l.now < l.base.Add(time.Hour) {
+			l.after(time.Second)
+			l.sendReport("b", writerStarted(l), writer)
+			l.sendReports("a")
+		}
+		l.wantDrilled(pair.FactDrillFailed, want)
+		l.wantDrilled(pair.FactDrillFailed, "has not reported its writer's results")
+		l.wantEpoch("a", 1)
+	}
+}
+
+func TestDrillNeedsItsEvidence(t *testing.T) {
+	for want, armed := range map[string]bool{"not ready to take over again": false, "has not seen both changes": true} {
+		l := armedLeader(t)
+		l.mustSubmit(pair.DrillRequest{Degree: pair.DegreeSwitchover})
+		l.applyCommand(pair.StepDrill{ID: l.r.Drill.ID, Step: pair.DrillCount})
+		if !armed {
+			l.applyCommand(pair.Expose{Host: "a"})
+		}
+		for l.r.Drill != nil && l.now < l.base.Add(time.Hour) {
+			l.after(time.Second)
+			l.sendReports("a")
+			if l.r.Drill != nil {
+				l.sendReport("b", writerCounted(l, 0), func(r *pair.Report) { r.Drill.Home = 0 })
+			}
+		}
+		l.wantDrilled(pair.FactDrillFailed, want)
+	}
+}
+
+func TestDrillMoveMeetsAnObstacle(t *testing.T) {
+	begin := func(obstacle func(*leader)) *leader {
+		l := leaderWithSpare(t, "c")
+		l.armAgain()
+		l.sendAllReports()
+		l.mustSubmit(pair.DrillRequest{Degree: pair.DegreeSwitchover})
+		obstacle(l)
+		l.applyCommand(pair.StepDrill{ID: l.r.Drill.ID, Step: pair.DrillAway})
+		return l
+	}
+	l := begin(func(l *leader) { l.sendReport("b", complaining) })
+	if l.r.Drill.Trouble == nil || l.r.Procedure != nil {
+		t.Errorf("with a broken mirror: drill %+v, procedure %+v", l.r.Drill, l.r.Procedure)
+	}
+	l = begin(func(l *leader) { l.applyCommand(startOf(pair.KindReclone, pair.StepClone, "c")) })
+	if p := l.r.Procedure; p == nil || p.Kind != pair.KindSwitchover || l.r.Last.Reason != pair.ReasonAborted {
+		t.Errorf("after a replica's clone: procedure %+v", p)
+	}
+}

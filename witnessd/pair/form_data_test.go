@@ -37,6 +37,7 @@ func TestMeasureFirstGap(t *testing.T) {
 		"mirror runs unmanaged":     {holding(true, at{9, 10}), Engine{Timeline: 3, Position: 20, Commits: "alone"}, older},
 
 		"more in another domain": {otherDomain, holding(true, at{9, 20}), older},
+		"each has more of one":   {holding(true, at{9, 20}), otherDomain, older},
 		"mirror reused its ID":   {holding(true, at{2, 10}, at{1, 20}), holding(true, at{1, 20}, at{2, 30}), older},
 		"and the two diverged":   {holding(true, at{2, 10}, at{1, 21}), holding(true, at{1, 20}, at{2, 30}), unknown},
 		"primary reused its ID":  {holding(true, at{1, 20}, at{2, 30}), holding(true, at{2, 10}, at{1, 20}), newer},

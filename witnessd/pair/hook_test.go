@@ -2,6 +2,7 @@ package pair_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -234,5 +235,30 @@ func TestFenceVerdict(t *testing.T) {
 	l.startTerm()
 	if v := pair.FenceVerdict(l.r, l.w, l.now); v.OK() || v.Preconditions[0].Detail != "a has not reported its fence level" {
 		t.Errorf("never reported: %+v", v)
+	}
+}
+
+func TestStepsOfAnEngineAreRecorded(t *testing.T) {
+	for want, hook := range map[string]pair.Hook{
+		"b: restart":                        {Event: "rescue", Command: "restart", OK: true},
+		"b failed: restart: no such unit":   {Event: "rescue", Command: "restart", Detail: "no such unit"},
+		"even if an earlier event reported": {Event: "diverged", Detail: "saved 1 commit"},
+	} {
+		l := armedLeader(t)
+		l.r.Cost, hook.Sequence = &pair.Cost{To: "a", Served: true}, 1
+		l.step(pair.HooksReported{Host: "b", Start: "1", Hooks: []pair.Hook{hook}})
+		if last := l.facts[len(l.facts)-1]; !strings.Contains(last.Cause, want) || !slices.Contains(pair.FactKinds(), last.Kind) {
+			t.Errorf("got %+v, want %q", last, want)
+		}
+	}
+}
+
+func TestAnotherNoteConfirmsNoHook(t *testing.T) {
+	l := armedLeader(t)
+	l.wait = true
+	l.reportHooks("b", "1", 1)
+	l.applyCommand(pair.Note{Kind: pair.FactWouldFailOver})
+	if got := l.w.HooksRecorded(l.r, "b", "1"); got != 0 {
+		t.Errorf("hook %d counts as recorded", got)
 	}
 }

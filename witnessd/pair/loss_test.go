@@ -62,6 +62,7 @@ func TestRejoinConfirmsTheLoss(t *testing.T) {
 		want   bool
 	}{
 		"examined":          {[]func(*pair.Report){examined(2)}, true},
+		"waiting commits":   {[]func(*pair.Report){examined(2), func(r *pair.Report) { r.Examination.Waiting = 3 }}, true},
 		"a second rejoin":   {rejoin: []func(*pair.Report){examined(2), func(r *pair.Report) { r.Examination.Followed = 2 }}},
 		"only replicating":  {},
 		"an earlier rejoin": {rejoin: []func(*pair.Report){examined(1)}},

@@ -31,3 +31,9 @@ func TestCheckNoWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestZeroLossIsUnknown(t *testing.T) {
+	if l := (loss{}); l.isProved() || l.describe(&Record{}) == "" {
+		t.Error("a forgotten case would claim that nothing is lost")
+	}
+}

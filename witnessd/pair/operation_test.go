@@ -164,3 +164,11 @@ func TestRequestWaitsForItsReplicaOnly(t *testing.T) {
 		t.Error("a switchover waits for a replica")
 	}
 }
+
+func TestUnknownStepIsNamed(t *testing.T) {
+	r := recordInProcedure(pair.KindForced, pair.StepRelease, true)
+	r.Procedure.Step = 99
+	if a := r.Activities()[0]; a.WaitsFor == "" || a.WaitsFor != a.Step {
+		t.Errorf("got %+v", a)
+	}
+}

@@ -84,3 +84,17 @@ func TestPredict(t *testing.T) {
 		t.Errorf("of a restored pair, whose primary may be a third host: %+v", p)
 	}
 }
+
+func TestFailoverIsAnInterruption(t *testing.T) {
+	l := armedLeader(t)
+	if p := pair.PredictUninterrupted(l.r, l.w, l.now, pair.Lost{Hosts: map[pair.HostID]bool{"a": true}}); p.Fate != pair.FateDown {
+		t.Errorf("without the primary: %+v", p)
+	}
+	l.requestLease("a")
+	l.after(2 * time.Second)
+	l.reportNoPromise("b")
+	l.after(2 * time.Second)
+	if p := pair.PredictUninterrupted(l.r, l.w, l.now, pair.Lost{}); p.Fate != pair.FateDown || p.Reason != pair.ReasonPrimarySilent {
+		t.Errorf("with an unreachable primary: %+v", p)
+	}
+}

@@ -540,3 +540,33 @@ func TestProcedureIDsAreOfRevisions(t *testing.T) {
 		t.Errorf("ids %q and %q", first, second)
 	}
 }
+
+func TestProcedureEndsWithItsEpoch(t *testing.T) {
+	for kind, step := range map[pair.ProcedureKind]pair.ProcedureStep{pair.KindSwitchover: pair.StepRelease, pair.KindRestart: pair.StepRestart} {
+		l := leaderRunning(t, kind, step, "b")
+		l.applyCommand(pair.Reinstate{})
+		l.wantEnded(false, pair.ReasonStaleEpoch)
+	}
+}
+
+func TestRestartedMirrorMustPassItsChecks(t *testing.T) {
+	l := leaderRunning(t, pair.KindRestart, pair.StepRestart, "b")
+	for l.isWorking() && l.now < l.base.Add(time.Hour) {
+		l.after(time.Second)
+		l.sendReport("a", withReplicaFields)
+		l.sendReport("b", withReplicaFields, func(r *pair.Report) { r.Engine.Run, r.Engine.SwitchoverBlocked = "2", "no slot" })
+	}
+	l.wantEnded(false, pair.ReasonCheckFailed)
+}
+
+func TestForcedReplicaMustConfirm(t *testing.T) {
+	l := leaderWithSpare(t, "c")
+	l.after(time.Minute)
+	l.reportCutOff("c")
+	l.mustSubmit(pair.PromoteReplicaRequest{Target: "c", AcceptLoss: true, HostsOff: []pair.HostID{"a", "b"}})
+	for l.r.Procedure != nil && l.now < l.base.Add(time.Hour) {
+		l.after(time.Second)
+		l.reportCutOff("c", func(r *pair.Report) { r.Revision = 1 })
+	}
+	l.wantEnded(false, pair.ReasonTimedOut)
+}

@@ -225,3 +225,51 @@ func TestServeIn(t *testing.T) {
 		}
 	}
 }
+
+func TestVerdictsSayWhy(t *testing.T) {
+	bounded := func(r *pair.Report) { r.Engine.LossBound = time.Second }
+	forceOverSpare := func(l *leader, c func(*leader)) {
+		l.after(time.Minute)
+		l.reportCutOff("b", holding(1, 10))
+		c(l)
+		l.applyCommand(startOf(pair.KindForced, pair.StepWithhold, "b"))
+	}
+	for want, change := range map[string]func(*leader){
+		"unless a confirms that it stopped": func(l *leader) { l.sendReport("b", bounded) },
+		"a stepped down in epoch 1":         func(l *leader) { l.sendReport("b", bounded); l.sendReport("a", steppedDown) },
+		"an operator accepted the loss": func(l *leader) {
+			l.sendReport("b", bounded)
+			l.applyCommand(startOf(pair.KindForced, pair.StepWithhold, "b"))
+		},
+		"has not checked its database": func(l *leader) { l.sendReport("b", afterPowerLoss, func(r *pair.Report) { r.Starting = true }) },
+		"c has commits that b lacks":   func(l *leader) { forceOverSpare(l, func(l *leader) { l.reportCutOff("c", holding(1, 20)) }) },
+		"c has not reported yet what it holds": func(l *leader) {
+			forceOverSpare(l, func(l *leader) { l.startTerm(); l.reportCutOff("b", holding(1, 10)) })
+		},
+	} {
+		l := leaderWithSpare(t, "c")
+		l.wait = true
+		change(l)
+		v := pair.FailoverVerdict(l.r, l.w, l.now)
+		if !slices.ContainsFunc(v.Preconditions, func(p pair.Precondition) bool { return strings.Contains(p.Detail, want) }) {
+			t.Errorf("got %+v, want %q", v.Preconditions, want)
+		}
+	}
+}
+
+func TestFailedCheckDoesNotRuleOutAFailover(t *testing.T) {
+	l := armedLeader(t)
+	e := pair.EstimateOf(l.r, l.w, l.now, &pair.Precondition{Reason: pair.ReasonCheckFailed, Detail: "no slot"})
+	if !strings.Contains(e.Outage.Open, "would be attempted") || e.Outage.AtLeast == 0 {
+		t.Errorf("got %+v", e.Outage)
+	}
+}
+
+func TestWatchedInstanceFormsNoPair(t *testing.T) {
+	l := newLeader(t)
+	l.sendReport("b", func(r *pair.Report) { r.Engine.Watched = true })
+	l.sendReports("a")
+	if bad := pair.FormVerdict(l.r, l.w, l.now).Refusal(); bad == nil || !strings.Contains(bad.Detail, "is only watched") {
+		t.Errorf("got %v", bad)
+	}
+}

@@ -1,0 +1,130 @@
+package hold_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// These tests have the inputs that the simulation does not produce.
+
+func TestManualPromotionLeavesThePrimarysHistory(t *testing.T) {
+	file := fileOf("b", 1, "a")
+	file.Data = hold.DataFile{Since: 1, Joined: true}
+	b := startAgent(t, "b", file, hold.Mark{})
+	b.observeEngine(func(e *hold.Observation) { e.Role, e.Following = hold.RolePrimary, false })
+	if b.disk.Data.Joined || b.fences == 0 {
+		t.Errorf("fenced %d times, and saved %+v", b.fences, b.disk.Data)
+	}
+}
+
+func TestRevertedMirrorNeedsTheWitnessesMark(t *testing.T) {
+	at := func(offset uint64) lineage.Point { return lineage.Point{Branch: 1, Offset: offset} }
+	holding := func(offset uint64) func(*hold.Observation) {
+		return func(e *hold.Observation) {
+			e.History = &lineage.History{Ends: []lineage.Point{at(offset)}, Exact: true}
+		}
+	}
+	file := fileOf("b", 1, "a")
+	file.Data = hold.DataFile{Since: 1, Received: lineage.Mark{Epoch: 1, Point: at(10)}}
+	b := startAgent(t, "b", file, hold.Mark{})
+	b.observeEngine(holding(10))
+	b.finishOp()
+	if !b.report().OnlyMarksChecked {
+		t.Error("its own mark counts as proof")
+	}
+	b.witnessResponds(func(r *hold.WitnessResponse) {
+		r.Marks = lineage.Marks{Since: 1, Acknowledged: lineage.Mark{Epoch: 1, Revision: 10, Point: at(50)}}
+	})
+	for _, offset := range []uint64{10, 50} {
+		if b.observeEngine(holding(offset)); b.report().OnlyMarksChecked != (offset < 50) {
+			t.Errorf("at %d, it reports %+v", offset, b.report())
+		}
+	}
+}
+
+func TestCrashComplaintExpires(t *testing.T) {
+	a := solePrimary(t)
+	a.crashEarly(100*ms, withSoleRight)
+	a.engine.Running, a.engine.Role, a.engine.Run = true, hold.RolePrimary, "2" // started by hand
+	complaint := a.report().Complaint
+	for range 2 {
+		a.now = a.now.Add(time.Hour)
+		a.observeEngine()
+	}
+	if now := a.report().Complaint; complaint == "" || now != "" {
+		t.Errorf("it reported %q, and later %q", complaint, now)
+	}
+}
+
+func TestLetGoNeedsNoLogin(t *testing.T) {
+	a := solePrimary(t)
+	a.observeEngine(func(e *hold.Observation) { e.Refused = "wrong password" })
+	a.witnessResponds(withSoleRight, withOrder(hold.OrderUnmanage))
+	for range 3 {
+		if a.do.Op != hold.OpNone {
+			a.finishOp()
+		}
+	}
+	if !slices.Contains(a.dos, hold.OpLetGo) {
+		t.Errorf("ran %v", a.dos)
+	}
+}
+
+func TestFencedOperationIsNoFailure(t *testing.T) {
+	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	b.observeEngine()
+	if b.finishOp(withFailure, func(d *hold.EngineDone) { d.Cut = true }); b.report().Complaint != "" {
+		t.Errorf("it reports %q", b.report().Complaint)
+	}
+}
+
+func TestHostWithoutAPairIsLeftAlone(t *testing.T) {
+	a := startWithoutFile(t, "a")
+	a.observeEngine(func(e *hold.Observation) {
+		e.Warnings = []hold.Warning{{Code: "other_manager", Text: "Patroni runs", Command: "stop it"}}
+	})
+	if got := a.report().Complaint; got != "Patroni runs (mend: stop it)" {
+		t.Errorf("it reports %q", got)
+	}
+	if a.step(hold.EngineExited{}); hasAction[hold.Note](a) || hasAction[hold.Do](a) {
+		t.Errorf("an exit leads to %+v", a.acts)
+	}
+	if why := a.s.OverrideRefusal(a.now); !strings.Contains(why, "not in a formed pair") {
+		t.Errorf("break glass: %q", why)
+	}
+	if a.step(hold.ShutDown{}); !a.s.ShutdownDone(a.now) {
+		t.Error("it delays a shutdown")
+	}
+}
+
+func TestCloneTakesNoLease(t *testing.T) {
+	file := fileOf("a", 1, "a")
+	file.Duplicate = true
+	a := startAgent(t, "a", file, hold.Mark{})
+	a.observeEngine()
+	if a.witnessResponds(); a.fence != (hold.Renew{}) || a.s.OverrideRefusal(a.now) != hold.DuplicateMessage {
+		t.Errorf("lease %+v; break glass: %q", a.fence, a.s.OverrideRefusal(a.now))
+	}
+}
+
+func TestPartnerNamesAnUnknownPrimary(t *testing.T) {
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a.partnerGrants(a.now, func(r *hold.PartnerResponse) { r.Says.Epoch, r.Says.Primary, r.Says.Lease = 3, "c", 0 })
+	if a.disk.Primary != "c" || a.disk.Peer != (hold.Peer{Host: "c"}) {
+		t.Errorf("saved %+v", a.disk)
+	}
+}
+
+func TestUnknownEventPanics(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("the event was ignored")
+		}
+	}()
+	hold.Step(hold.State{}, struct{ hold.Tick }{}, 0)
+}

@@ -110,6 +110,7 @@ var nightlyJobs = []job{
 		gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
 	{"kills", 15 * minute, once, "gotest ./test/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
 	{"damaged-log", 10 * minute, once, "gotest ./raftstore -run TestDamagedLog -flips 20000"},
+	{"branches", 15 * minute, once, "run tools/branches"},
 	{"mutants", 50 * minute, once, "run tools/mutants"},
 	{"fuzz", 40 * minute, once, "run tools/fuzz -each 15s"},
 

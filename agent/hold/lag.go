@@ -12,6 +12,9 @@ type LagTracker struct {
 	timeline uint64
 	samples  []lagSample // oldest first; if sure, the mirror has flushed up to the first
 	sure     bool
+	// aloneUntil is the end of the commits that did not wait, until the mirror has them; 0: it has.
+	aloneUntil uint64
+	wasAlone   bool // at the previous sample
 }
 
 type lagSample struct {
@@ -31,7 +34,7 @@ func (l *LagTracker) AddSample(e *Observation, interval time.Duration) (age time
 	}
 	if e.Role != RolePrimary || e.Position == 0 {
 		if e.Role != RoleNone {
-			l.role, l.samples = e.Role, nil
+			l.role, l.samples, l.aloneUntil, l.wasAlone = e.Role, nil, 0, false
 		}
 		return 0, false
 	}
@@ -55,11 +58,25 @@ func (l *LagTracker) AddSample(e *Observation, interval time.Duration) (age time
 	if len(l.samples) > maxLagSamples {
 		l.samples = thinSamples(l.samples)
 	}
-	if e.Commits != CommitsAlone {
+	if !l.trackAloneCommits(e) {
 		return 0, false
 	}
 	// A commit since the start of the health check is not known to be on the mirror.
 	return max(e.Began.Sub(l.samples[0].at), interval), !l.sure
+}
+
+// trackAloneCommits reports whether the mirror may lack a commit that did not wait for it. That outlasts the change to
+// waiting commits, which the witness may never have seen released.
+func (l *LagTracker) trackAloneCommits(e *Observation) bool {
+	alone := e.Commits == CommitsAlone
+	if alone || l.wasAlone {
+		l.aloneUntil = e.Position
+	}
+	l.wasAlone = alone
+	if !alone && e.MirrorAttached && e.MirrorFlushed >= min(l.aloneUntil, e.Position) {
+		l.aloneUntil = 0
+	}
+	return l.aloneUntil > 0
 }
 
 // thinSamples keeps the first sample, the last, and every second one in between.

@@ -128,3 +128,23 @@ func TestUnknownEventPanics(t *testing.T) {
 	}()
 	hold.Step(hold.State{}, struct{ hold.Tick }{}, 0)
 }
+
+func TestLagOutlastsTheHold(t *testing.T) {
+	var lag hold.LagTracker
+	for n, step := range []struct {
+		commits           hold.Commits
+		position, flushed uint64
+		lacks             bool
+	}{
+		{hold.CommitsHeld, 10, 9, false}, {hold.CommitsAlone, 11, 10, true}, {hold.CommitsHeld, 13, 11, true},
+		{hold.CommitsHeld, 14, 12, true}, {hold.CommitsHeld, 15, 13, false}, {hold.CommitsHeld, 16, 13, false},
+	} {
+		age, _ := lag.AddSample(&hold.Observation{
+			Began: hold.Instant(n + 1), Role: hold.RolePrimary, Commits: step.commits, Position: step.position,
+			MirrorAttached: true, MirrorFlushed: step.flushed,
+		}, time.Second)
+		if (age > 0) != step.lacks {
+			t.Errorf("%+v: the lag is %v", step, age)
+		}
+	}
+}

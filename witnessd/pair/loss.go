@@ -197,18 +197,20 @@ func (w *Watch) hasCaughtUp(r *Record) bool {
 	releasing := p.Report.Engine.MirrorDetached || p.Report.Request == RequestExpose
 	staysCaughtUp := w.epochReleased(*r) || m.Following && !releasing
 	// In an earlier epoch, commits may have waited for another mirror.
-	return p.Report.Epoch == r.Epoch && gap.Relation == lineage.HasAll && staysCaughtUp
+	isCurrent := p.Report.Epoch == r.Epoch
+	// Only the primary knows of commits that it released between two reports.
+	return isCurrent && gap.Relation == lineage.HasAll && p.Report.Engine.Lacks == 0 && staysCaughtUp
 }
 
 // trustMirror withdraws a proof that rests on the mirror's confirmations, if the mirror may have lost data since.
 func (w *Watch) trustMirror(r *Record, l loss) loss {
-	m, p := &w.lastKnown(*r, r.Mirror).Report, w.lastKnown(*r, r.Primary)
-	mark := w.Marks(r).Acknowledged
+	mirror, p := w.lastKnown(*r, r.Mirror), w.lastKnown(*r, r.Primary)
+	m, mark := &mirror.Report, w.Marks(r).Acknowledged
 	// A mark lags unless it comes from a serving primary, or with the release of a handover.
 	isCurrent := m.HearsPartner && (p.Report.Serving || l.proof == provedByHandover)
 	// An agent reports its restart only if it has a mark. Its disks may have gone back to before it saved one.
-	keepsMarks := m.Engine.History != nil || m.Marks.Since > 0
-	knowsNoMark := keepsMarks && m.Marks.Acknowledged.IsZero() && !mark.IsZero()
+	isOlderRelease := m.Epoch > 0 && m.Marks.Since == 0 && m.Engine.History == nil
+	knowsNoMark := mirror.Heard && !isOlderRelease && m.Marks.Acknowledged.IsZero() && !mark.IsZero()
 	restarted := m.OnlyMarksChecked || knowsNoMark
 	stoppedUnseen := m.Engine.History != nil && m.Engine.Stopped && !p.Heard
 	switch {

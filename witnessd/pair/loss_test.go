@@ -155,3 +155,23 @@ func TestRestartAfterHandover(t *testing.T) {
 		})
 	}
 }
+
+func TestUnseenReleaseOfCommitsProvesNothing(t *testing.T) {
+	l := armedLeader(t)
+	l.pauseSynchronous()
+	l.sendReport("a", atPosition, func(r *pair.Report) { r.Engine.Commits, r.Engine.Lacks = "held", time.Second })
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; !strings.Contains(got.Open, "not known to have caught up") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestMirrorWithoutItsFileProvesNothing(t *testing.T) {
+	l := armedLeader(t)
+	l.sendReport("a", func(r *pair.Report) {
+		r.Marks.Acknowledged = lineage.Mark{Epoch: 1, Point: lineage.Point{Branch: 1, Offset: 100}}
+	})
+	l.sendReport("b", func(r *pair.Report) { r.FileKnown, r.Epoch = false, 0 })
+	if got := pair.EstimateOf(l.r, l.w, l.now, nil).Loss; got.Open == "" {
+		t.Errorf("got %+v", got)
+	}
+}

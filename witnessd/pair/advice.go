@@ -196,7 +196,7 @@ func (a *adviser) awaitsProcedure() bool {
 		return true
 	case a.service == ServiceDown:
 		return op.yields&needForced == 0
-	case a.host(a.r.Mirror).Contact == Unreachable:
+	case a.host(a.r.Mirror).Contact == Unreachable, a.host(a.r.Mirror).Current().Complaint != "":
 		return op.yields&needMirror == 0
 	}
 	return true

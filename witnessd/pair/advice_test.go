@@ -266,3 +266,12 @@ func TestAdviceForKeeperThatCannotTakeOver(t *testing.T) {
 	l.reportCutOff("c", keepingCommits, afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_host a", "fix_reclone c", "fix_best_copy c")
 }
+
+func TestAdviceNamesTheErrorThatAProcedureWaitsFor(t *testing.T) {
+	l := leaderRunning(t, pair.KindUpgrade, pair.StepArm, "a")
+	l.wantAdvice(noFacts, "await_procedure")
+	l.sendReport("b", withReplicaFields, complaining)
+	if steps := pair.Advise(l.r, l.w, l.now, noFacts); steps[0].Code != advice.FixError {
+		t.Errorf("got %+v", steps)
+	}
+}

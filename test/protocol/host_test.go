@@ -23,7 +23,7 @@ type host struct {
 	// managed means that the agent knows of a pair for its instance.
 	managed bool
 	letGo   bool // the pair was removed, along with its kernel rule
-	// missedUpgrade means that the pair was upgraded while this host was not part of it.
+	// missedUpgrade means that the pair was upgraded while this host was not part of it, or left before its clone.
 	missedUpgrade bool
 
 	file  hold.File // on disk

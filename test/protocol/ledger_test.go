@@ -113,9 +113,9 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 	if w.sites {
 		w.checkReplicaCommand(&before, body)
 	}
-	if p := after.Procedure; p != nil && p.Kind == pair.KindUpgrade {
-		for _, h := range w.parts {
-			_, listed := after.Host(h.id())
+	for _, h := range w.parts {
+		_, listed := after.Host(h.id())
+		if p := after.Procedure; p != nil && p.Kind == pair.KindUpgrade || before.IsOutdated(h.id()) {
 			h.missedUpgrade = !listed || h.missedUpgrade && h.db.isForeign(w.primary().db)
 		}
 	}

@@ -81,6 +81,10 @@ func TestSiteLossIsUnknownAmidChange(t *testing.T) {
 		"cut off": {func(l *leader) {
 			l.sendReport("s", withReplicaFields, func(r *pair.Report) { r.HearsPartner = false })
 		}, both, pair.ReasonPrimarySilent},
+		"a rival is lost too": {func(l *leader) {
+			l.sendReport("c", withReplicaFields, holding(1, 20))
+			l.sendReport("s", withReplicaFields, holding(1, 10), func(r *pair.Report) { r.OnlyMarksChecked = true })
+		}, pair.Lost{Hosts: map[pair.HostID]bool{"a": true, "b": true, "c": true}}, pair.ReasonNotFollowing},
 		"a spare is due": {func(l *leader) {
 			l.mustSubmit(l.protectionRequest(pair.Protection{SiteLimit: siteLimit, SpareAfter: l.r.Policy.Lease}))
 			l.applyCommand(pair.ArmSite{Standby: "s"})

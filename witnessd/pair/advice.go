@@ -99,6 +99,12 @@ func (a *adviser) isReporting(h HostID) bool { return a.host(h).Contact == Repor
 
 func (a *adviser) isWorking(h HostID) bool { return slices.Contains(a.facts.Working, string(h)) }
 
+// isStuck reports whether a host has an error and is not working on it. A clone still reports the error before it.
+func (a *adviser) isStuck(h HostID) bool {
+	report := a.host(h).Current()
+	return report.Complaint != "" && !report.Starting && !a.isWorking(h)
+}
+
 // failsOver reports whether the witness would try to promote the mirror in place of a failed primary. The callers have
 // established that a running procedure would make way.
 func (a *adviser) failsOver() bool { return mayFailOverOnLoss(a.r.withoutProcedure(), *a.w, a.now) }
@@ -196,7 +202,7 @@ func (a *adviser) awaitsProcedure() bool {
 		return true
 	case a.service == ServiceDown:
 		return op.yields&needForced == 0
-	case a.host(a.r.Mirror).Contact == Unreachable, a.host(a.r.Mirror).Current().Complaint != "":
+	case a.host(a.r.Mirror).Contact == Unreachable, a.isStuck(a.r.Mirror):
 		return op.yields&needMirror == 0
 	}
 	return true

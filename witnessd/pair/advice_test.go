@@ -274,4 +274,7 @@ func TestAdviceNamesTheErrorThatAProcedureWaitsFor(t *testing.T) {
 	if steps := pair.Advise(l.r, l.w, l.now, noFacts); steps[0].Code != advice.FixError {
 		t.Errorf("got %+v", steps)
 	}
+	l.wantAdvice(advice.Facts{Working: []string{"b"}}, "await_procedure")
+	l.sendReport("b", withReplicaFields, complaining, func(r *pair.Report) { r.Starting = true })
+	l.wantAdvice(noFacts, "await_procedure")
 }

@@ -62,10 +62,25 @@ var bans = []ban{
 	{"cmd/witnessd/...", "agent/...", "a node needs no database driver"},
 }
 
+// agentParts are the parts of the agent. Its loop connects them, so that each can be read and tested alone.
+var agentParts = []string{"fencing", "routing", "health", "operations", "upkeep"}
+
+func listPartBans() (list []ban) {
+	for _, from := range agentParts {
+		list = append(list, ban{"agent/internal/" + from, "agent", "the loop passes a value in, and gets events back"})
+		for _, on := range agentParts {
+			if on != from {
+				list = append(list, ban{"agent/internal/" + from, "agent/internal/" + on, "connect them in agent/instance.go"})
+			}
+		}
+	}
+	return list
+}
+
 func TestImports(t *testing.T) {
 	for _, goos := range []string{"linux", "windows"} {
 		t.Run(goos, func(t *testing.T) {
-			for _, v := range findViolations(pure, bans, listImports(t, goos)) {
+			for _, v := range findViolations(pure, slices.Concat(bans, listPartBans()), listImports(t, goos)) {
 				t.Error(v)
 			}
 		})

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -18,14 +17,18 @@ import (
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/agent/internal/fencing"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
+	"github.com/witnessd/witnessd/agent/internal/operations"
 	"github.com/witnessd/witnessd/agent/internal/quorum"
+	"github.com/witnessd/witnessd/agent/internal/resolver"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
+	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/internal/upkeep"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/state"
@@ -71,18 +74,13 @@ type Agent struct {
 	isCopy      bool     // see markCopy; owned by the loop
 	place       []string // the host's topology labels
 
-	kernel      atomic.Pointer[kernelFence] // nil if unavailable
-	kernelErr   error                       // why kernel is nil
-	kernelRetry kernelRetry
-	names       *dnsCache
-	users       map[string]uint32 // the databases' user IDs, by instance
-	sockets     *systemd.Sockets
-	hooks       *hook.Runner
-	programs    *programRunner
-	watchdog    *watchdog.Watchdog
-	guarded     atomic.Bool // the watchdog process was running at the last check
-	cert        *certificate.Own
-	atEnd       bool // the systemd unit fences when the agent is dead and its lease has expired
+	fences   *fencing.Host
+	names    *resolver.Cache
+	sockets  *systemd.Sockets
+	hooks    *hook.Runner
+	programs *operations.Programs
+	watchdog *watchdog.Watchdog
+	cert     *certificate.Own
 
 	instances  []*instance
 	witness    *link.Witness
@@ -153,11 +151,7 @@ func New(c config.Config, opts Options) (*Agent, error) {
 			"error", err)
 	}
 	a.started, a.isCopy = a.clock(), a.store.IsCopyOf(c.Host)
-	a.names = newDNSCache(filepath.Join(c.RunDir, "addresses.json"), func() { a.post(namesChanged{}) })
-	if opts.Lookup != nil {
-		a.names.lookup = opts.Lookup
-	}
-	a.atEnd = os.Getenv(atEndVariable) == "1"
+	a.names = resolver.New(filepath.Join(c.RunDir, "addresses.json"), opts.Lookup, func() { a.post(namesChanged{}) })
 	return a, nil
 }
 
@@ -168,9 +162,6 @@ func (a *Agent) newAlarm() clock.Alarm[hold.Instant] {
 	}
 	return clock.NewAlarm[hold.Instant]()
 }
-
-// atEndVariable is set by a unit that runs `witness-agent fence at-end` after the agent exits.
-const atEndVariable = "WITNESS_AGENT_AT_END"
 
 // Run runs the agent until ctx is canceled, and then returns nil. Databases keep running, so that the next agent
 // process can take over within the lease. Run also returns nil after ShutDown. ErrUnsafe means that safety state
@@ -190,19 +181,21 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	}
 	defer a.closeCluster(ctx)
 	ctx, cancel := context.WithCancel(ctx)
+	a.openWatchdog(ctx)
+	a.fences = a.newFences()
+	defer a.fences.Wait()
 	defer a.background.Wait()
 	defer cancel()
-	a.openWatchdog(ctx)
 	a.hooks = openHooks(ctx, a.config.Hooks, a.log, a.events)
 	defer closeHooks(a.hooks, a.log)
-	a.programs = openPrograms(ctx, a.config, filepath.Join(a.config.StateDir, "program"), a.log,
+	a.programs = operations.OpenPrograms(ctx, a.config, filepath.Join(a.config.StateDir, "program"), a.log,
 		func() { a.post(nudge{}) })
-	defer a.programs.runner.Close()
+	defer a.programs.Close()
 	// This precedes every health check and database start: from here on, clients connect only under a write lease.
-	if err := a.openKernel(ctx); err != nil {
+	if err := a.fences.OpenKernel(ctx); err != nil {
 		return err
 	}
-	defer a.closeKernel()
+	defer a.fences.CloseKernel()
 	if err := a.openInstances(ctx); err != nil {
 		a.closeInstances()
 		return err
@@ -222,10 +215,8 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	if err := a.serveHTTP(ctx); err != nil {
 		return err
 	}
-	a.background.Go(func() { a.exitOnError(ctx, "DNS lookups", a.names.run(ctx)) })
-	if start := a.opts.StartGuard; start != nil {
-		a.background.Go(func() { deadman.KeepGuard(ctx, a.config, start, &a.guarded, a.log) })
-	}
+	a.background.Go(func() { a.exitOnError(ctx, "DNS lookups", a.names.Run(ctx)) })
+	a.fences.StartGuard(ctx)
 	if a.opts.Control {
 		control := controlServer{runDir: a.config.RunDir, log: a.log, post: a.post, spawn: a.background.Go}
 		a.background.Go(func() { control.serveControl(ctx) })
@@ -237,6 +228,14 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	a.logStartup(ctx)
 	a.watchdog.Ready(ctx)
 	return a.loop(ctx)
+}
+
+func (a *Agent) newFences() *fencing.Host {
+	return fencing.NewHost(fencing.Options{
+		Config: a.config, Store: a.store, Names: a.names, Watchdog: a.watchdog, Clock: a.clock, NewAlarm: a.newAlarm,
+		Log: a.log, StartGuard: a.opts.StartGuard, OnRetryEnded: func() { a.post(timerFired{}) },
+		OpenKernel: func(ctx context.Context, o fence.KernelOptions) (fencing.Kernel, error) { return a.opts.Kernel(ctx, o) },
+	})
 }
 
 func (a *Agent) openInstances(ctx context.Context) error {
@@ -281,7 +280,7 @@ func (a *Agent) warnIfInsecure(ctx context.Context) {
 func (a *Agent) logStartup(ctx context.Context) {
 	a.log.InfoContext(ctx, "agent started", "host", a.config.Host, "instances", len(a.instances), "start", a.start)
 	for _, i := range a.instances {
-		level, note := a.fenceLevel(i)
+		level, note := i.fences.Level(&i.state)
 		if level == fence.LevelEngine {
 			note = "a killed or frozen agent does not fence at this level; " + note
 		}
@@ -307,10 +306,15 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		OnState:     func(s link.SessionState) { a.post(sessionState{s}) },
 	})
 	a.cert.Nodes, a.cert.Dial = a.witness.Endpoints, a.opts.Dial
-	compare := &comparer{host: a.config.Host}
+	var compared []*upkeep.Instance
+	var clients []tickle.ClientTracker
 	for _, i := range a.instances {
-		compare.instances = append(compare.instances, comparedInstance{engine: i.engine, file: i.file, log: i.log})
+		compared = append(compared, i.upkeep)
+		if tracker := i.routes.ClientTracker(); tracker != nil {
+			clients = append(clients, tracker)
+		}
 	}
+	compare := upkeep.NewComparer(a.config.Host, compared)
 	a.partners = partner.NewPartners(partner.Options{
 		Host: a.config.Host, Start: a.start, Dial: a.opts.Dial, Logger: a.log, Identity: a.cert.Identity,
 		OnAnswer: func(partner string, seq uint64, says []hold.PartnerMessage) {
@@ -318,9 +322,9 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 		},
 		OnHighest: func(partner string, sequence uint64) { a.post(partnerHighest{partner, sequence}) },
 		OnAsk:     a.postPartnerRequest, OnTurnedAway: a.metrics.CountRejection, OnState: a.logPartnerState,
-		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.describeInstance,
-		OnPassword: compare.replicationPassword, OnOpen: func(partner string) { a.post(linkOpened{partner}) },
-		Clients: listClientTrackers(a.instances),
+		OnStranger: func(partner string) { a.post(notPartner{partner}) }, OnDescribe: compare.DescribeInstance,
+		OnPassword: compare.ReplicationPassword, OnOpen: func(partner string) { a.post(linkOpened{partner}) },
+		Clients: clients,
 	})
 	a.partners.SetPeers(a.partnerAddresses()) // accept a partner that connects before the first heartbeat
 	a.background.Go(func() { a.exitOnError(ctx, "witness sessions", a.witness.Run(ctx)) })
@@ -328,7 +332,7 @@ func (a *Agent) startSessions(ctx context.Context, listener net.Listener) {
 	if listener != nil {
 		a.background.Go(func() { a.exitOnError(ctx, "partner listener", a.partners.Serve(ctx, listener)) })
 	}
-	a.background.Go(func() { compare.run(ctx, a.partners) })
+	a.background.Go(func() { compare.Run(ctx, a.partners) })
 }
 
 // exitOnError stops the agent when an essential background task fails. A restart may help, whereas an agent that

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,9 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // usableLease is how long one grant allows writes: the lease minus the safety margin.
@@ -422,22 +419,6 @@ func TestLookDoesNotOvertakeTheExit(t *testing.T) {
 			t.Errorf("released %d, calls %v; want a release and no restart in place", r.GetReleased(), h.db.calls)
 		}
 		h.stop()
-	})
-}
-
-// An engine call that ignores cancellation must not block the loop, which serves other pairs too.
-func TestBeginNeverWaits(t *testing.T) {
-	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
-		h := newWorld(t, 0, nil).newHost("db1")
-		i := &instance{name: "main", engine: h.db, ops: make(chan operation, 1), log: slog.New(slog.DiscardHandler)}
-		for id := range uint64(50) {
-			i.startOperation(t.Context(), hold.Do{Op: hold.OpFollow, ID: id}, "p-1", nil)
-		}
-		if op := <-i.ops; op.id != 49 || op.ctx.Err() != nil {
-			t.Errorf("operation %d (%v) is next, want the newest", op.id, op.ctx.Err())
-		}
-		i.cancelOp()
 	})
 }
 

@@ -85,21 +85,20 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 		i.joinPair(a.config.Host, a.incarnation, p.Pair, p.Name, a.clock())
 		i.log.InfoContext(ctx, "instance joined a pair", "pair", p.Name, "id", p.Pair)
 	}
-	if i.drill.isSilent(a.clock()) {
+	if i.operations.IsSilent(a.clock()) {
 		return nil // a drill simulates a lost host, which receives nothing either
 	}
 	if p.Mute && p.Says.Refused == hold.RefusedDuplicate {
 		return a.step(ctx, i, hold.Contested{Sent: sent, IncumbentAge: p.IncumbentAge})
 	}
-	i.saved.confirm(p.HooksRecorded)
-	a.hooks.Confirm(i.name, p.HooksRecorded)
+	i.operations.ConfirmResults(p.HooksRecorded)
 	if p.Mute || i.state.File.Duplicate {
 		return nil // R11: the witness withheld the pair's state, or this host is a clone
 	}
 	i.answered = max(i.answered, sent)
-	i.shared.setDesired(p.Pair, p.Shared)
-	i.drill.applyOrder(ctx, p, sent, a.clock())
-	a.programs.applyOrder(p.Run)
+	i.upkeep.SetSettings(p.Pair, p.Shared)
+	i.operations.ApplyDrill(ctx, p, sent, a.clock())
+	a.programs.ApplyOrder(p.Run)
 	says := p.Says
 	says.Sent = sent
 	if file, ok := i.state.NextRevision(says, a.clock()); ok && !i.saveRevision(file, &says) {
@@ -125,10 +124,10 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 	if err := a.step(ctx, i, hold.Forget{Superseded: superseded}); err != nil {
 		return err
 	}
-	i.former.leave(ctx, a.config.Host, i.name, left, a.clock())
+	i.upkeep.LeavePair(ctx, left, a.clock())
 	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
-	i.kernel.removeRules(ctx)
-	i.vip.LetGo()
+	i.fences.RemoveRules(ctx)
+	i.routes.LetGoOfAddresses()
 	i.writer.finish()
 	if err := i.file.Remove(); err != nil {
 		i.log.WarnContext(ctx, "could not delete a removed pair's epoch file", "error", err)
@@ -137,11 +136,9 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 		i.log.WarnContext(ctx, "could not clear a removed pair's lease expiry", "error", err)
 	}
 	i.setManaged(false)
-	i.topology.setFile(hold.File{})
-	i.barred.setFile(hold.File{}, a.clock())
-	i.replay = replayLag{}
-	i.pools.Resume() // nothing else would resume them
-	i.shared.setDesired("", nil)
+	i.routes.LeavePair()
+	i.fences.SetFile(hold.File{})
+	i.upkeep.SetSettings("", nil)
 	a.heartbeat.sendPartners = true // the former partner may no longer connect
 	// The database is unmanaged now, so the expiry of its last lease must not fence it.
 	i.fence.Renew(0, true)
@@ -217,15 +214,16 @@ func (a *Agent) handlePartnerAnswer(ctx context.Context, e partnerAnswer) error 
 		return nil
 	}
 	delete(p.sent, e.seq)
-	p.answered = a.clock()
+	p.contact.Answered = a.clock()
 	p.roundTrips.recordAnswer(sent, a.clock())
 	for _, says := range e.says {
-		if i := a.byPair(says.Pair); i != nil && !i.drill.isSilent(a.clock()) {
+		if i := a.byPair(says.Pair); i != nil && !i.operations.IsSilent(a.clock()) {
 			if err := a.step(ctx, i, hold.PartnerResponse{Sent: sent, Host: e.partner, Says: says}); err != nil {
 				return err
 			}
-			if now := a.clock(); i.recordPartnerStatus(e.partner, says, now) && i.peer.acceptsClients(i.pairFile()) {
-				i.replay.addResponse(says, sent, now)
+			now := a.clock()
+			if i.routes.RecordMessage(&i.state, e.partner, says, now) && i.routes.PartnerAcceptsClients(&i.state) {
+				i.health.RecordPrimary(says, sent, now)
 			}
 		}
 	}
@@ -260,21 +258,21 @@ func (a *Agent) handleNotPartner(ctx context.Context, partner string) error {
 // handlePartnerRequest answers a partner's request for every pair in it that this host knows.
 func (a *Agent) handlePartnerRequest(ctx context.Context, e partnerRequest) error {
 	if p := a.peers[e.from]; p != nil {
-		p.called = a.clock()
+		p.contact.Called = a.clock()
 	}
 	var answers []hold.PartnerMessage
 	for _, says := range e.says {
 		i := a.byPair(says.Pair)
-		if i == nil || i.drill.isSilent(a.clock()) {
+		if i == nil || i.operations.IsSilent(a.clock()) {
 			continue
 		}
 		a.heartbeat.reply = hold.PartnerMessage{}
 		if err := a.step(ctx, i, hold.PartnerRequest{Host: e.from, Says: says}); err != nil {
 			return err
 		}
-		i.recordPartnerStatus(e.from, says, a.clock())
+		i.routes.RecordMessage(&i.state, e.from, says, a.clock())
 		if a.heartbeat.reply.Pair != "" {
-			answers = append(answers, i.addRoutingInfo(a.heartbeat.reply, a.clock()))
+			answers = append(answers, i.routes.AddToMessage(&i.state, a.heartbeat.reply, a.clock()))
 		}
 	}
 	e.reply <- answers

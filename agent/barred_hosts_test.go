@@ -6,6 +6,12 @@ import (
 	"time"
 )
 
+// As in package fencing.
+const (
+	departureTimeout       = 24 * time.Hour
+	departureCheckInterval = 10 * time.Second
+)
+
 // wantBarred checks the current rules, and those with which a restarted agent begins.
 func (h *testHost) wantBarred(when, want string) {
 	h.w.t.Helper()

@@ -157,13 +157,13 @@ func (a *Agent) breakGlass(ctx context.Context, e breakGlassEvent) error {
 		}
 	}
 	st, host := i.state.Status(a.clock()), a.reportInstanceStatus(i, a.clock())
-	healthy := host.Responsive && st.Engine.Stalled == 0 && i.warnings.healthError == ""
+	healthy := host.Responsive && st.Engine.Stalled == 0 && i.health.LastError() == ""
 	e.reply <- BreakGlassStatus{
 		Instance: i.name, Pair: st.Name, Partner: hosts[0], Spares: strings.Join(hosts[1:], ","),
 		Primary: st.Primary, Refusal: refusal,
 		Broken: host.BreakGlassActive, MayWrite: host.MayWrite,
 		Writable: host.Writable && healthy && st.Op == hold.OpNone && !i.state.OverridePending(),
-		Problem:  cmp.Or(host.Error, i.warnings.healthError),
+		Problem:  cmp.Or(host.Error, i.health.LastError()),
 	}
 	return nil
 }

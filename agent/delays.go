@@ -26,7 +26,7 @@ func (a *Agent) readDelays(i *instance, now hold.Instant) (d timing.Delays) {
 	var witness, partner, loop time.Duration
 	d.Witness, witness = a.heartbeat.roundTrips.peak.Read(now)
 	d.Stall, loop = a.stalls.Read(now)
-	d.Stall = max(d.Stall, i.disk.readWorstSync(now)) // A change of timing or roles blocks the loop for a sync.
+	d.Stall = max(d.Stall, i.health.WorstSync(now)) // A change of timing or roles blocks the loop for a sync.
 	if p := a.peers[i.state.File.Peer.Host]; p != nil {
 		d.Partner, partner = p.roundTrips.peak.Read(now)
 	}

@@ -1,10 +1,19 @@
 // Package agent runs on each database host. It sends heartbeats to the witness and to partner hosts, promotes and
 // demotes the databases, and ensures that a database without a write lease accepts no writes.
 //
-// One goroutine, the loop in loop.go, owns the state of every pair on the host. Sessions, health checks, database
-// operations and HTTP run concurrently and send it events. The pure functions of agent/hold make all decisions.
-// The fence has its own goroutine and timer, so a stalled loop or disk cannot keep a database open past its lease.
+// This package is the loop. One goroutine, in loop.go, owns the state of every pair on the host. Sessions, health
+// checks, database operations and HTTP run concurrently and send it events. The pure functions of agent/hold make all
+// decisions. heartbeat.go sends reports, answers.go passes the answers to hold.Step, and step.go applies the resulting
+// actions. lease.go has the order in which a lease opens a database, and a fence closes it. The fence has its own
+// goroutine and timer, so a stalled loop or disk cannot keep a database open past its lease.
 //
-// A heartbeat starts as a health check (healthcheck.go) and is sent by heartbeat.go. answers.go passes its answer
-// to hold.Step, and loop.go applies the resulting actions through fences.go and operations.go.
+// The work itself is in five packages below agent/internal, each with its own state and goroutines:
+//
+//	fencing     who may write: kernel rules, barred hosts, withheld answers, the fence level
+//	routing     where clients go: gate, virtual IPs, PgBouncer, hooks, the stages of a handover
+//	health      what is known of the host: health checks, warnings, lag, probes
+//	operations  what was ordered: engine calls, saved commits, upgrade checks, drills, programs
+//	upkeep      the database's setup: shared settings, systemd units, a former mirror, drift
+//
+// They import neither this package nor each other. instance.go connects them.
 package agent

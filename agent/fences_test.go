@@ -17,8 +17,6 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/watchdog"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -231,6 +229,13 @@ func TestRulesThatComeLate(t *testing.T) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{sole} })
 		h := w.newFencedHost("db1")
 		h.kernel.refuses = errors.New("no descriptors left")
+		var partner atomic.Value
+		partner.Store(partnerAddr)
+		h.customize = func(_ *config.Config, o *Options) {
+			o.Lookup = func(context.Context, string) ([]netip.Addr, error) {
+				return []netip.Addr{partner.Load().(netip.Addr)}, nil
+			}
+		}
 		h.start()
 		time.Sleep(4 * time.Second)
 		w.set(func() { w.pairs[0].Revision++ }) // as above
@@ -246,8 +251,8 @@ func TestRulesThatComeLate(t *testing.T) {
 			t.Errorf("claims level %s with rules", level)
 		}
 		h.kernel.set(func() { h.kernel.refuses = fence.ErrPartnerHere })
-		h.agent.names.set("db2", netip.MustParseAddr("192.0.2.99"))
-		time.Sleep(2 * time.Second)
+		partner.Store(netip.MustParseAddr("192.0.2.99"))
+		time.Sleep(time.Minute) // until the next lookup
 		if level, _ := h.fenceLevel(); level != string(fence.LevelEngine) {
 			t.Errorf("claims level %s although the partner's new address was refused", level)
 		}
@@ -388,46 +393,6 @@ func TestLevels(t *testing.T) {
 				}
 				h.stop()
 			})
-		})
-	}
-}
-
-// Without the kernel fence, the level is the strongest one whose conditions are met.
-func TestWeakerLevels(t *testing.T) {
-	timing := hold.Timing{Lease: 3 * time.Second, Guard: 300 * time.Millisecond}
-	for name, c := range map[string]struct {
-		gate     config.Gate
-		level    string
-		watchdog string // systemd's, in microseconds
-		atEnd    bool
-		want     fence.Level
-	}{
-		"nothing":            {want: fence.LevelEngine},
-		"non-exclusive gate": {gate: config.Gate{Listen: ":1"}, want: fence.LevelEngine},
-		"exclusive gate":     {gate: config.Gate{Listen: ":1", Exclusive: true}, want: fence.LevelGate},
-		"gate with fence.level engine": {
-			gate: config.Gate{Listen: ":1", Exclusive: true}, level: config.FenceEngine, want: fence.LevelEngine,
-		},
-		"a watchdog":                    {watchdog: "2000000", atEnd: true, want: fence.LevelWatchdog},
-		"watchdog without fence at-end": {watchdog: "2000000", want: fence.LevelEngine},
-		"watchdog timeout too long":     {watchdog: "2500000", atEnd: true, want: fence.LevelEngine},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if c.watchdog != "" {
-				t.Setenv("NOTIFY_SOCKET", "@witness-agent-test-"+c.watchdog)
-				t.Setenv("WATCHDOG_USEC", c.watchdog)
-			}
-			w, err := watchdog.Open(watchdog.Options{})
-			if err != nil {
-				t.Log(err) // a closed port
-			}
-			a := &Agent{watchdog: w, atEnd: c.atEnd, kernelErr: errors.New("none")}
-			a.config.Fence.Level = c.level
-			i := &instance{config: config.Instance{Gate: c.gate}, managed: true}
-			i.state.File.Timing = timing
-			if got, note := a.fenceLevel(i); got != c.want || note == "" {
-				t.Errorf("%s (%s), want %s", got, note, c.want)
-			}
 		})
 	}
 }

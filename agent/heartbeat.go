@@ -2,14 +2,13 @@ package agent
 
 import (
 	"cmp"
-	"maps"
+	"context"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"time"
 
-	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/health"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/internal/reporting"
 )
@@ -38,6 +37,7 @@ type heartbeatState struct {
 	sendNow        bool                    // send without waiting for the schedule
 	sendPartners   bool
 	linked         hold.Instant // last send to partners; extra reports to the witness must not delay the next
+	linkedExtra    hold.Instant // last send to partners for rule R30, which must not delay the next either
 	reply          hold.PartnerMessage
 	unknown        map[string]unknownPair // pairs that name an instance this agent does not have
 	keepReporting  bool                   // report as often as an urgent host; see followInterval
@@ -53,8 +53,15 @@ type partnerRequests struct {
 	sequence   uint64
 	sent       map[uint64]hold.Instant
 	roundTrips roundTrips
+	contact    health.Contact
+}
 
-	answered, called hold.Instant // when its latest answer and its latest own request arrived; 0: never
+// findContact reports false for a host that this agent has not called yet.
+func (a *Agent) findContact(host string) (health.Contact, bool) {
+	if p := a.peers[host]; p != nil {
+		return p.contact, true
+	}
+	return health.Contact{}, false
 }
 
 // heartbeatInterval returns the shortest heartbeat interval among the host's pairs.
@@ -92,17 +99,6 @@ func (a *Agent) reportCadence(now hold.Instant) (c reporting.Cadence) {
 	return a.addClusterCadence(c)
 }
 
-// sameState reports whether a report has no changes for the witness. Hook results are resent until they are
-// recorded.
-func sameState(a, b link.PairReport) bool {
-	if !a.SameState(&b.Report) || a.Pair != b.Pair || len(b.Hooks) > 0 || summarizeReplica(&a) != summarizeReplica(&b) {
-		return false
-	}
-	a.Report, b.Report, a.Lag, a.Delays = hold.Report{}, hold.Report{}, b.Lag, b.Delays
-	a.GateSessions = b.GateSessions // the next scheduled report is soon enough
-	return reflect.DeepEqual(a, b)  // also covers fields that are added later
-}
-
 // sendDue sends the heartbeats that are scheduled or were requested by a decision.
 func (a *Agent) sendDue(now hold.Instant) {
 	b := &a.heartbeat
@@ -125,11 +121,23 @@ func (a *Agent) sendDue(now hold.Instant) {
 	b.sendPartners, b.linked = false, now
 	a.sendPartners(now)
 	for _, i := range a.instances {
-		i.mayIdle.Store(every >= probeInterval &&
-			i.state.File.Timing.MirrorTimeout >= minChecksPerTimeout*min(every, idleInterval))
-		select {
-		case i.beats <- struct{}{}:
-		default:
+		i.health.NoteHeartbeat(every, i.state.File.Timing.MirrorTimeout)
+	}
+}
+
+// updateWithholding applies rule R30 to all instances. It follows sendDue, so that a scheduled heartbeat makes an
+// extra one unnecessary.
+func (a *Agent) updateWithholding(ctx context.Context, now hold.Instant) {
+	b := &a.heartbeat
+	for _, i := range a.instances {
+		last := hold.LastRequests{Partner: max(b.linked, b.linkedExtra), Witness: b.last}
+		askPartner, askWitness := i.fences.UpdateWithholding(ctx, &i.state, last, now)
+		if askPartner {
+			a.sendPartners(now)
+			b.linkedExtra = now
+		}
+		if askWitness {
+			a.sendWitness(now, a.reportCadence(now))
 		}
 	}
 }
@@ -173,72 +181,6 @@ func forgetOld(sent map[uint64]hold.Instant, newest uint64) {
 	}
 }
 
-func (a *Agent) buildReports(now hold.Instant) []link.PairReport {
-	var reports []link.PairReport
-	for _, i := range a.instances {
-		if i.drill.isSilent(now) {
-			continue
-		}
-		level, note := a.fenceLevel(i)
-		r := link.PairReport{
-			Member: a.describeMember(i), FenceLevel: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
-			Hooks: i.hooks.unconfirmedResults(i.pairFile()), Shared: i.shared.currentState(), Addresses: i.vip.Show(),
-			Drill:   i.drill.State(),
-			Program: a.programs.currentState(), StopsIfFrozen: a.checkWatchdog(i) == "", Delays: a.readDelays(i, now),
-		}
-		r.GateSessions, r.Starting, r.Risks = i.router.countSessions(), i.isStarting(), i.warnings.risks
-		r.GateAddress, r.SessionsCut = i.router.address, i.sessionsCut()
-		if len(r.Hooks) == 0 { // one of them may be an earlier agent process's report of lost commits
-			r.Examination = i.examiner.readResult()
-		}
-		_, r.CanReclone = i.engine.(engine.Recloner)
-		_, r.CanUpgrade = i.engine.(engine.Upgrader)
-		r.Engine = i.state.Report(now).Engine
-		if i.managed {
-			r.Report = i.state.Report(now)
-			r.Task = cmp.Or(i.upgrade.currentResult(), r.Task)
-			if r.Request == hold.RequestArm && !i.mayArm() {
-				r.Request = hold.RequestNone // retried with the next heartbeat
-			}
-			if r.SiteRequest == hold.SiteRequestArm && !i.mayArm() {
-				r.SiteRequest = hold.SiteRequestNone
-			}
-			if i.state.IsReplica() {
-				r.Lag = i.measureLag(&r.Engine, now)
-			}
-		} else {
-			r.Engine, r.Duplicate = i.lastSeen, a.isCopy
-		}
-		r.Engine = i.warnings.withWarnings(r.Engine)
-		if step := i.step.get(); step != "" {
-			r.Engine.Step = step
-		}
-		reports = append(reports, r)
-		for _, other := range i.others {
-			r.Report = hold.Report{Pair: other, Engine: r.Engine}
-			r.OtherRight = i.state.OtherRight(now)
-			r.Complaint = "instance " + i.name + " belongs to pair " + i.state.File.Name + " already; remove that pair first"
-			reports = append(reports, r)
-		}
-	}
-	for _, pair := range slices.Sorted(maps.Keys(a.heartbeat.unknown)) {
-		u := a.heartbeat.unknown[pair]
-		reports = append(reports, link.PairReport{
-			Member: link.Member{Host: a.config.Host, Instance: u.instance},
-			Report: hold.Report{Pair: pair, Complaint: "agent of " + a.config.Host + " has no instance named " +
-				u.instance + "; add it to the agent's configuration, or create the pair with host=instance"},
-		})
-	}
-	return reports
-}
-
-func (a *Agent) describeMember(i *instance) link.Member {
-	return link.Member{
-		Host: a.config.Host, Instance: i.name, LinkAddress: a.config.Link.Advertise,
-		ServiceAddress: i.engine.Address(), Engine: i.engine.Kind(), SystemID: i.systemID, Place: a.place,
-	}
-}
-
 // partnerAddresses returns the link address of each host that shares a pair with this one. The address is empty if it
 // is unknown, or if this host has nothing to send there; that host may still connect to this one.
 func (a *Agent) partnerAddresses() map[string]string {
@@ -260,10 +202,10 @@ func (a *Agent) partnerAddresses() map[string]string {
 func (a *Agent) sendPartners(now hold.Instant) {
 	says := map[string][]hold.PartnerMessage{}
 	for _, i := range a.instances {
-		if !i.managed || i.drill.isSilent(now) {
+		if !i.managed || i.operations.IsSilent(now) {
 			continue
 		}
-		message := i.addRoutingInfo(i.state.PartnerMessage(), now)
+		message := i.routes.AddToMessage(&i.state, i.state.PartnerMessage(), now)
 		for _, peer := range i.state.Callees() {
 			if peer.LinkAddress != "" {
 				says[peer.Host] = append(says[peer.Host], message)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/health"
 	"github.com/witnessd/witnessd/internal/hoststatus"
 	"github.com/witnessd/witnessd/internal/saveddata"
 )
@@ -46,7 +47,7 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 		if saveddata.IsWarning(w.Code) {
 			continue // the host is healthy
 		}
-		if w.NotReady || w.Severity == hold.SeverityCritical && !slices.Contains(i.warnings.risks, w) {
+		if w.NotReady || w.Severity == hold.SeverityCritical && !slices.Contains(i.health.Risks(), w) {
 			s.Blocker = cmp.Or(s.Blocker, w.Text)
 		} else if w.BlocksRestart || s.Warning == "" && w.Severity != hold.SeverityNotice {
 			s.Warning = w.Text
@@ -72,7 +73,7 @@ func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.I
 	s.MayWrite, s.Starting = st.ServesFor != 0, i.isStarting()
 	s.CommitsWait = st.Serving && (st.CommitsWait || e.Commits == hold.CommitsHeld && !e.MirrorAttached)
 	s.Writable = published.IsServing(now) && report.Serving && !s.CommitsWait
-	s.Responsive = s.Responsive && report.HungFor < probeTimeout
+	s.Responsive = s.Responsive && report.HungFor < health.CheckTimeout
 	s.BreakGlassActive = st.Primary && report.Override || i.state.OverridePending()
 	s.BreakGlassAllowed, s.HostsOff = i.state.OverrideRefusal(now) == "", i.state.OverrideHosts()
 	return s

@@ -2,119 +2,58 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/agent/pooler"
+	"github.com/witnessd/witnessd/agent/internal/fencing"
+	"github.com/witnessd/witnessd/agent/internal/health"
+	"github.com/witnessd/witnessd/agent/internal/operations"
+	"github.com/witnessd/witnessd/agent/internal/routing"
+	"github.com/witnessd/witnessd/agent/internal/upkeep"
 	"github.com/witnessd/witnessd/agent/state"
 )
 
-// fenceTimeout bounds fencing. It is less than the smallest safety margin (guard) that a policy allows.
-const fenceTimeout = 190 * time.Millisecond
-
 // instance is one database instance and its pair. The loop owns its fields unless noted otherwise.
 type instance struct {
-	name     string
-	config   config.Instance
-	engine   engine.Engine
-	fence    *fence.Fence
-	kernel   kernelRules
-	barred   *barredHosts
-	router   gateRouter
-	vip      virtualIPs          // goroutine-safe
-	pools    *pooler.Poolers     // goroutine-safe
-	extend   *leaseExtender      // goroutine-safe
-	reach    *partnerProbe       // goroutine-safe
-	shared   *settingsSync       // goroutine-safe
-	former   *formerMirror       // goroutine-safe
-	units    *packageUnits       // goroutine-safe
-	disk     *stateDisk          // goroutine-safe
-	saved    *divergenceReporter // goroutine-safe
-	examiner examiner            // goroutine-safe
+	name   string
+	config config.Instance
+	engine engine.Engine
+	log    *slog.Logger
+
+	state    hold.State
+	managed  bool         // a pair is known for this instance
+	answered hold.Instant // when the latest heartbeat was sent whose answer had the record of its pair
+	others   []string     // further pair ids that name this instance (R16)
+
 	file     state.EpochFile
 	writer   epochWriter // of file
 	mark     state.MarkFile
-	log      *slog.Logger
-	post     func(name string, ev hold.Event) // sends an event to the loop; goroutine-safe
-	// postAndWait is like post, but returns after the loop has handled the event.
-	postAndWait func(ctx context.Context, name string, ev hold.Event) error
-	// askPassword fetches the replication password from a partner's agent; see [engine.Peer].
-	askPassword func(ctx context.Context, host, pair string) (string, error)
+	marked   hold.Mark // the mark file's content
+	unmarked bool      // the mark could not be written last time
 
-	// closing is set from the start of fencing until the next lease, so that no endpoint, gate or partner routes
-	// clients here meanwhile.
-	closing atomic.Bool
-	stage   atomic.Int32 // of the planned handover in progress
+	fence      *fence.Fence // calls stopNow when the lease expires; safe for concurrent use
+	fences     *fencing.Instance
+	routes     *routing.Router
+	health     *health.Monitor
+	operations *operations.Runner
+	upkeep     *upkeep.Instance
 
-	cut           atomic.Pointer[link.SessionsCut] // by the last handover; nil if unknown
-	pausesPoolers bool                             // see announcePause
-
-	state     hold.State
-	peer      partnerStatus
-	topology  topology
-	replay    replayLag
-	withhold  withholding
-	resume    resumption
-	accepting bool       // acceptsClients in the previous loop iteration
-	begun     hold.Epoch // the latest epoch seen by resumePoolers
-	managed   bool       // a pair is known for this instance
-	lastSeen  hold.Observation
-	answered  hold.Instant // when the latest heartbeat was sent whose answer had the record of its pair
-	systemID  string       // last one seen, for the announcement
-	others    []string     // further pair ids that name this instance (R16)
-
-	cameUp    atomic.Int64   // hold.Instant of the last successful promote or follow; 0: none
-	ops       chan operation // the next operation; only the loop sends
-	ended     sync.WaitGroup
-	marked    hold.Mark // the mark file's content
-	unmarked  bool      // the mark could not be written last time
-	cancelOp  context.CancelFunc
-	stopSteps func()
-	step      stepText
-	checks    checkOrder
-	beats     chan struct{} // triggers a health check with each heartbeat
-	mayIdle   atomic.Bool   // health checks may slow down; see minChecksPerTimeout
-	lease     atomic.Int64  // the pair's lease duration, for withTimeouts
-	lag       lagMeter
-	unpaired  atomic.Bool   // the engine keeps no connection, see engine.PairAware
-	paired    chan struct{} // triggers a health check when the instance joins a pair
-
-	warnings  hostWarnings
-	risks     riskFilter
-	hooks     hookNotifier
-	drill     drillParticipant
-	stopOrder stopOrder
-	upgrade   upgradeCheck
-
-	wantsExclusiveGate bool // cached, because every loop iteration needs it
+	stop    context.CancelFunc // ends the goroutines of the parts above
+	writing sync.WaitGroup     // the writer's goroutines
 }
 
 // openInstance reads the files and starts the instance's goroutines.
 func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.Engine) (*instance, error) {
-	name := c.Name
 	i := &instance{
-		name: name, config: c, engine: eng, log: a.log.With("instance", name), post: a.postEvent, postAndWait: a.postAndWait,
-		file: a.store.Epoch(name), mark: a.store.Mark(name),
-		ops: make(chan operation, 1), beats: make(chan struct{}, 1), paired: make(chan struct{}, 1),
-		extend: newExtender(eng, a.clock, a.log.With("instance", name)),
-		pools:  pooler.New(ctx, c.PgBouncer, a.store.Held(name), a.log.With("instance", name)),
-		shared: newSettingsSync(eng, a.log.With("instance", name), func() { a.post(nudge{}) }),
-		askPassword: func(ctx context.Context, host, pair string) (string, error) {
-			return a.partners.Password(ctx, host, pair)
-		},
+		name: c.Name, config: c, engine: eng, log: a.log.With("instance", c.Name),
+		file: a.store.Epoch(c.Name), mark: a.store.Mark(c.Name),
 	}
-	a.initComponents(i)
-	i.wantsExclusiveGate = c.Spec().WantsExclusiveGate
 	file, known, err := i.file.Load()
 	if err != nil {
 		return nil, err
@@ -123,8 +62,8 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		return nil, fmt.Errorf("the witness manages failover for this instance's pair %s, but engine %s only monitors: "+
 			"remove the pair, or choose another engine", file.Name, c.Engine)
 	}
-	i.topology.setFile(file)
-	i.barred = a.loadBarredHosts(name, file)
+	a.connectParts(ctx, i, file)
+	i.routes.SetFile(file)
 	if known {
 		a.restoreInstance(ctx, i, file)
 	}
@@ -132,32 +71,63 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 		aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
 	}
 	i.setManaged(known)
-	i.vip.openAddresses(ctx, c, &i.state, i.managed)
+	i.routes.OpenAddresses(ctx, &i.state)
 	i.fence = fence.New(ctx, a.clock, a.newAlarm(), fenceTimeout, i.stopNow, func(why string, err error) {
 		if err != nil {
 			i.log.ErrorContext(ctx, "could not fence the database", "error", err)
 		}
-		i.post(name, hold.Fenced{Why: why})
+		a.post(instanceEvent{i.name, hold.Fenced{Why: why}})
 	})
-	ctx, i.stopSteps = context.WithCancel(ctx)
-	i.ended.Go(func() { i.runHealthChecks(ctx, a.clock) })
-	i.ended.Go(func() { i.runOperations(ctx, a.clock) })
-	i.ended.Go(func() { i.extend.run(ctx) })
-	i.ended.Go(func() { i.reach.run(ctx) })
-	i.ended.Go(func() { i.shared.run(ctx) })
-	i.ended.Go(func() { i.drill.Run(ctx) })
-	i.ended.Go(func() { i.former.run(ctx) })
-	i.ended.Go(func() { i.units.run(ctx) })
-	if care, ok := eng.(engine.Caretaker); ok {
-		i.ended.Go(func() { care.Care(ctx, func(act engine.Action) { a.post(rescueStep{name: name, act: act}) }) })
-	}
+	ctx, i.stop = context.WithCancel(ctx)
+	i.health.Start(ctx)
+	i.operations.Start(ctx)
+	i.fences.Start(ctx)
+	i.upkeep.Start(ctx)
 	return i, nil
+}
+
+// connectParts creates the parts of an instance, and gives each what it needs of the agent and of the others.
+func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
+	reportNow := func() { a.post(nudge{}) }
+	post := func(ev hold.Event) { a.post(instanceEvent{i.name, ev}) }
+	password := func(ctx context.Context, host, pair string) (string, error) {
+		return a.partners.Password(ctx, host, pair)
+	}
+	unroutedPath := ""
+	if len(a.config.Hooks) > 0 {
+		unroutedPath = filepath.Join(a.config.RunDir, i.name+".unrouted")
+	}
+	i.writer = epochWriter{write: i.file.Save, spawn: i.writing.Go, changed: reportNow}
+	i.routes = routing.New(ctx, routing.Options{
+		Host: a.config.Host, Config: i.config, Engine: i.engine, Names: a.names, Clock: a.clock, NewAlarm: a.newAlarm,
+		Log: i.log, Started: a.started, Hooks: a.hooks, UnroutedPath: unroutedPath, PausedPath: a.store.Held(i.name),
+		Post: post, OnChange: reportNow,
+		PostAndWait: func(ctx context.Context, ev hold.Event) error { return a.postAndWait(ctx, i.name, ev) },
+	})
+	i.fences = a.fences.NewInstance(fencing.InstanceOptions{
+		Config: i.config, Engine: i.engine, Log: i.log, SetGateAnswers: i.routes.SetGateAnswers,
+		HasLeft:    func(ctx context.Context, address, pair string) bool { return a.partners.HasLeft(ctx, address, pair) },
+		OnDeparted: func(d state.Departed) { a.post(departureOver{i.name, d}) },
+	}, file)
+	i.health = health.New(health.Options{
+		Engine: i.engine, Clock: a.clock, Log: i.log, Certificate: a.cert, StateDir: a.config.StateDir, File: i.file,
+		Dial: a.opts.Dial, Password: password, Post: post, OnChange: reportNow,
+	})
+	i.operations = operations.New(operations.Options{
+		Host: a.config.Host, Instance: i.name, Engine: i.engine, Observer: i.health, Store: a.store, Clock: a.clock,
+		Log: i.log, Results: a.hooks, Password: password, Post: post, OnChange: reportNow,
+		WithinLease: func(ctx context.Context, call func(context.Context) error) error { return i.fence.Within(ctx, call) },
+		OnRescue:    func(act engine.Action) { a.post(rescueStep{i.name, act}) },
+	})
+	i.upkeep = upkeep.New(upkeep.Options{
+		Host: a.config.Host, Instance: i.name, Engine: i.engine, Store: a.store, Log: i.log, OnChange: reportNow,
+	})
 }
 
 // restoreInstance continues with the state that the previous agent process left.
 func (a *Agent) restoreInstance(ctx context.Context, i *instance, file hold.File) {
 	mark, now := i.mark.Load(), a.clock()
-	i.state, i.managed = hold.New(a.config.Host, file, true, mark, now), true
+	i.state, i.marked = hold.New(a.config.Host, file, true, mark, now), mark
 	i.state.Incarnation = a.incarnation
 	if i.mark.WasStopped() {
 		i.state = i.state.Stopped()
@@ -165,63 +135,23 @@ func (a *Agent) restoreInstance(ctx context.Context, i *instance, file hold.File
 	if i.mark.WasAnswered() {
 		i.state = i.state.Answered()
 	}
-	i.lease.Store(int64(file.Timing.Lease))
-	i.begun, i.marked = file.Epoch, mark
-	i.resume = newResumption(&i.state, now)
+	i.health.SetLease(file.Timing.Lease)
 	i.file.Reserve()
-	i.hooks.restoreState(file, mark, now)
-	i.saved.restore(file.Pair)
-	a.updateKernelRules(ctx, i)
-}
-
-// initComponents gives the instance's components their dependencies. None refers back to the agent or the instance.
-func (a *Agent) initComponents(i *instance) {
-	reportNow := func() { a.post(nudge{}) }
-	silence := a.store.Silence(i.name)
-	i.drill = drillParticipant{
-		Part: drill.NewPart(i.engine, i.log, reportNow), host: a.config.Host, engine: i.engine, log: i.log,
-		silenceFile: silence, silence: silence.Load(),
-	}
-	i.writer = epochWriter{write: i.file.Save, spawn: i.ended.Go, changed: reportNow}
-	i.reach = newPartnerProbe(i.engine, a.opts.Dial, i.askPassword, reportNow)
-	i.former = newFormerMirror(i.engine, a.store.Retired(i.name), i.log)
-	i.units = newPackageUnits(i.engine, i.log)
-	i.topology = newTopology(a.config.Host, i.engine)
-	i.router = gateRouter{dns: a.names}
-	i.vip = virtualIPs{log: i.log, clock: a.clock, newAlarm: a.newAlarm, changed: reportNow}
-	i.kernel = kernelRules{name: i.name, table: a.config.Fence.Table, log: i.log, fence: a.currentKernel()}
-	i.hooks = a.newHookNotifier(i)
-	i.saved = &divergenceReporter{
-		instance: i.name, runner: a.hooks, file: a.store.Unconfirmed(i.name), log: i.log, spawn: i.ended.Go,
-	}
-	i.disk = &stateDisk{
-		dir: a.config.StateDir, checkSave: i.file.CheckSave, checkSync: i.file.CheckSync, spawn: i.ended.Go,
-		clock: a.clock,
-	}
-	i.warnings = hostWarnings{log: i.log, reach: i.reach, certificate: a.cert, stateDisk: i.disk}
-	i.upgrade = upgradeCheck{engine: i.engine, spawn: i.ended.Go, changed: reportNow}
-	i.stopOrder = stopOrder{engine: i.engine, log: i.log, spawn: a.background.Go}
-}
-
-// pairFile returns the state of the instance's pair, or nil if it is in none.
-func (i *instance) pairFile() *hold.File {
-	if !i.managed {
-		return nil
-	}
-	return &i.state.File
+	i.routes.Restore(&i.state, mark, now)
+	i.operations.RestoreResults(file.Pair)
+	i.fences.UpdateRules(ctx, &i.state)
 }
 
 // close is called after the loop has exited.
 func (i *instance) close() {
-	i.stopSteps()
-	i.upgrade.stop()
-	if i.cancelOp != nil {
-		i.cancelOp() // an exit with ErrUnsafe must not wait for a clone that takes hours
-	}
-	i.ended.Wait()
+	i.stop()
+	i.operations.Close()
+	i.health.Wait()
+	i.fences.Wait()
+	i.upkeep.Wait()
+	i.writing.Wait()
 	i.fence.Close()
-	i.vip.closeAddresses()
-	i.pools.Close()
+	i.routes.Close()
 	if err := i.engine.Close(); err != nil {
 		i.log.Warn("could not close the engine", "error", err)
 	}
@@ -234,66 +164,23 @@ func (i *instance) joinPair(host, incarnation, pair, name string, now hold.Insta
 	i.setManaged(true)
 }
 
-// setManaged records whether the instance is in a pair, and notifies an [engine.PairAware] engine.
+// setManaged records whether the instance is in a pair.
 func (i *instance) setManaged(managed bool) {
 	i.managed = managed
-	i.former.setPaired(managed)
-	i.units.setPaired(managed)
-	aware, ok := i.engine.(engine.PairAware)
-	if !ok {
-		return
-	}
-	aware.SetPaired(managed)
-	if i.unpaired.Swap(!managed) && managed {
-		select {
-		case i.paired <- struct{}{}:
-		default:
-		}
-	}
+	i.upkeep.SetPaired(managed)
+	i.health.SetPaired(managed)
 }
 
-// writeMark saves the lease expiry. A full or read-only run_dir must not cause an outage: a missing mark, or one
-// that expires before the lease, only makes the next agent process more conservative.
-func (i *instance) writeMark(ctx context.Context, r hold.Renew) error {
-	err := i.mark.Write(r)
-	if err == nil {
-		i.marked, i.unmarked = hold.Mark(r), false
-		return nil
-	}
-	switch failed := i.mark.Clear(); {
-	case failed == nil:
-		i.marked = hold.Mark{}
-	case i.marked.Epoch == r.Epoch && !r.Endless && (i.marked.Endless || i.marked.Until > r.Until):
-		return errors.Join(err, failed)
-	}
-	if !i.unmarked {
-		i.unmarked = true
-		i.log.ErrorContext(ctx, "could not save the lease expiry; an agent restart will stop the database", "error", err)
-	}
-	return nil
+// isStarting reports whether the agent has yet to find out what its database is doing. A primary keeps accepting
+// writes through the agent's restart, but is reported as serving only after a health check and a new lease.
+func (i *instance) isStarting() bool {
+	unchecked := i.health.LastSeen().Began == 0 && i.health.LastError() == ""
+	unconfirmedPrimary := i.routes.IsResuming() && i.state.File.Primary == i.state.Self
+	return i.managed && (unchecked || unconfirmedPrimary)
 }
 
-// recordObservation saves the health check results that are reported even without a pair.
-func (i *instance) recordObservation(e hold.Observation) {
-	i.lastSeen, i.warnings.healthError = e, ""
-	i.former.observe(e)
-	i.shared.observe(e)
-	if e.SystemID != "" {
-		i.systemID = e.SystemID
-	}
-}
-
-// reachTarget returns the partner's database if it accepts writes, or if it is this host's attached mirror. A
-// mirror is probed only by an [engine.Prober], because other engines' mirrors may not accept connections.
-func (i *instance) reachTarget(st hold.Status, now hold.Instant) reachTarget {
-	f := i.state.File
-	_, probes := i.engine.(engine.Prober)
-	switch {
-	case !i.managed:
-	case f.Primary == f.Peer.Host && i.peer.serving && now.Sub(i.peer.at) <= f.Timing.Lease:
-		return reachTarget{pair: f.Pair, peer: f.Peer, timing: f.Timing, primary: true}
-	case probes && st.Serving && st.Engine.MirrorAttached:
-		return reachTarget{pair: f.Pair, peer: f.Peer, timing: f.Timing}
-	}
-	return reachTarget{}
+// knowsLag reports whether a standby has compared its position with the primary's.
+func (i *instance) knowsLag() bool {
+	seen := i.health.LastSeen()
+	return i.health.ReplayedUntil(&i.state.File, seen, seen.Following) != 0
 }

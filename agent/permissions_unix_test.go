@@ -3,6 +3,8 @@
 package agent
 
 import (
+	"context"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -18,7 +20,9 @@ func TestAgentFilesAreClosed(t *testing.T) {
 	defer syscall.Umask(former)
 	base := t.TempDir()
 	c := config.Config{StateDir: filepath.Join(base, "state"), RunDir: filepath.Join(base, "run"), Insecure: true}
-	a, err := New(c, Options{})
+	a, err := New(c, Options{
+		Lookup: func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{partnerAddr}, nil },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,8 +31,8 @@ func TestAgentFilesAreClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	a.names.known["db2"] = nil
-	a.names.saveCache()
+	a.names.Addresses("db2")
+	a.names.ResolveAtStartup(t.Context())
 	if err := a.store.Epoch("main").Save(hold.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}

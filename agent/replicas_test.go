@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/hold"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -174,26 +173,4 @@ func TestBreakGlassNeedsEverySpareOff(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestTopologyHasOnlyReportsOfItsEpoch(t *testing.T) {
-	eng := &fakeReplicator{fakeDB: newDB()}
-	hosts, file := newTopology("db1", eng), hold.File{Epoch: 1, Hosts: &hold.Roster{{Peer: hold.Peer{Host: "db3"}}}}
-	hosts.setFile(file)
-	hosts.recordMessage("db3", hold.PartnerMessage{Epoch: 1})
-	file.Epoch++
-	if hosts.setFile(file); eng.got.topology.Hosts[0].Reported != nil {
-		t.Error("a report has outlived its epoch")
-	}
-	hosts.recordMessage("db3", hold.PartnerMessage{Epoch: 2})
-	if hosts.recordMessage("db3", hold.PartnerMessage{Epoch: 1}); eng.got.topology.Hosts[0].Reported == nil {
-		t.Error("a delayed message has replaced a newer one")
-	}
-}
-
-func TestDivergenceWithoutASpan(t *testing.T) {
-	got := describeDivergence(engine.Divergence{Commits: 1, Bytes: 512, SavedIn: "/kept"})
-	if want := "saved 1 commit that the primary lacks (512 bytes) in /kept"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
 }

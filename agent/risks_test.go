@@ -11,10 +11,11 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/watchdog"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
+
+// riskDelay is how long a finding must last, as the manual states it.
+const riskDelay = 8 * time.Second
 
 // formatRisks lists the risks of a report, without the notice that every host without a fake kernel has.
 func formatRisks(r *witnessv1.PairReport) string {
@@ -64,22 +65,9 @@ func TestFenceFallbackIsARisk(t *testing.T) {
 			t.Errorf("got %v; a witness refuses planned operations for a warning there", e)
 		}
 		permitted.Store(true)
-		time.Sleep(maxKernelRetryDelay + time.Second)
+		time.Sleep(11 * time.Second)
 		h.wantRisks("with the kernel", "")
 	})
-}
-
-func TestChosenFenceLevel(t *testing.T) {
-	t.Parallel()
-	for level, want := range map[string]string{
-		config.FenceEngine: "fence_level_chosen",
-		config.FenceGate:   "fence_fallback", // there is no exclusive gate
-	} {
-		a := &Agent{config: config.Config{Fence: config.Fence{Level: level}}, watchdog: &watchdog.Watchdog{}}
-		if got := a.checkFence(&instance{}, hold.Status{}); len(got) != 1 || got[0].Code != want {
-			t.Errorf("level %s: got %+v, want %s", level, got, want)
-		}
-	}
 }
 
 func TestBrokenLinkIsARisk(t *testing.T) {

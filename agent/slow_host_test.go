@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,10 +13,8 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/fence"
-	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/clock"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
-	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func (w *world) latestReport() *witnessv1.PairReport {
@@ -76,37 +73,6 @@ func TestHealthCheckLimitsFollowTheProfile(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestHungStateDiskIsNamed(t *testing.T) {
-	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
-		var background sync.WaitGroup
-		defer background.Wait()
-		thawed, began := make(chan struct{}), time.Now()
-		d := stateDisk{
-			dir: "/state", spawn: background.Go, checkSync: func() { <-thawed },
-			checkSave: func() (bool, error) { return false, nil },
-			clock:     func() hold.Instant { return hold.Instant(time.Since(began)) },
-		}
-		poll := func() (text string) {
-			for range 10 {
-				time.Sleep(maxSleep)
-				text = hold.JoinWarnings(d.pollWarnings(t.Context()))
-			}
-			return text
-		}
-		if text := poll(); !strings.Contains(text, "state_dir (/state) hangs") || d.readStall() < stateSyncTimeout {
-			t.Errorf("stalled for %v: %q", d.readStall(), text)
-		}
-		close(thawed)
-		if text := poll(); text != "" || d.readStall() != 0 {
-			t.Errorf("after the thaw: stalled for %v: %q", d.readStall(), text)
-		}
-		if delays := new(Agent).readDelays(&instance{disk: &d}, d.clock()); delays.Stall < stateSyncTimeout {
-			t.Errorf("the slow write is not among the delays: %+v", delays)
-		}
-	})
 }
 
 func TestUnsavedExposureKeepsThePrimaryRunning(t *testing.T) {

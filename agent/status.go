@@ -24,24 +24,25 @@ func (a *Agent) publishStatus() {
 
 // buildStatus is called by the loop.
 func (a *Agent) buildStatus(i *instance, now hold.Instant) httpapi.InstanceStatus {
-	level, note := a.fenceLevel(i)
+	level, note := i.fences.Level(&i.state)
+	partner := i.routes.Partner()
 	st := httpapi.InstanceStatus{
 		Name: i.name, Fence: string(level), FenceNote: note, Watchdog: a.watchdog.Limit() > 0,
-		Gate: i.config.Gate.Listen, Stopping: i.closing.Load(), Peer: i.peer.engine, PeerAt: i.peer.at,
+		Gate: i.config.Gate.Listen, Stopping: i.routes.IsClosing(), Peer: partner.Engine, PeerAt: partner.At,
 	}
 	if !i.managed {
-		st.Status.Engine = i.warnings.withWarnings(i.lastSeen)
+		st.Status.Engine = i.health.WithWarnings(*i.health.LastSeen())
 		return st
 	}
-	st.Status = i.balancerStatus(i.state.Status(now))
-	st.Status.Engine = i.warnings.withRisks(st.Status.Engine)
+	st.Status = i.routes.BalancerStatus(i.state.Status(now))
+	st.Status.Engine = i.health.WithRisks(st.Status.Engine)
 	if st.Status.Serving && !st.Status.Engine.RefusesClients && !i.state.Report(now).Serving {
 		st.Status.CommitsWait = true // for the disk, or for a lost mirror because they cannot be released
 	}
-	st.Resuming = i.resume.isPending()
+	st.Resuming = i.routes.IsResuming()
 	st.Until = now.Add(st.Status.ServesFor)
 	st.Lease = i.state.File.Timing.Lease
-	st.ReplayedUntil = i.replayedUntil(&st.Status.Engine, st.Status.Following)
+	st.ReplayedUntil = i.health.ReplayedUntil(&i.state.File, &st.Status.Engine, st.Status.Following)
 	if self, listed := i.state.File.Hosts.Find(i.state.Self); listed {
 		st.HasReplicas, st.Delay = true, self.Delay
 	}
@@ -94,7 +95,7 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
 	a.publishStatus() // health checks may be queued already
-	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.kernelStats)...)
+	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.fences.Stats)...)
 	handler := httpapi.Handler(a.clock, a.status.Load, a.reg)
 	if node := a.cluster.Load(); node != nil {
 		cluster := httpapi.Cluster(node.Status)

@@ -35,7 +35,7 @@ func epochFileMutants() []mutant {
 `),
 			[]command{scenario("TestMutantsOfOrder")}},
 		{"save-in-background", "R7", "The loop must not block on the disk; the file will be written soon enough.",
-			oneEdit("agent/loop.go", `		if err := i.writer.save(act.File); err != nil {
+			oneEdit("agent/step.go", `		if err := i.writer.save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 `,
@@ -47,7 +47,7 @@ func epochFileMutants() []mutant {
 `),
 			[]command{whole("TestEpochIsOnDiskFirst")}},
 		{"save-error-ignored", "R7", "A full disk is fixed eventually, and the next change saves the file again.",
-			oneEdit("agent/loop.go", `		if err := i.writer.save(act.File); err != nil {
+			oneEdit("agent/step.go", `		if err := i.writer.save(act.File); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsafe, err)
 		}
 `,

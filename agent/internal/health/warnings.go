@@ -1,0 +1,124 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/certificate"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+)
+
+// maxHealthCheckAge is how long the last successful health check counts. It leaves time for the loop to wake up and
+// send a heartbeat, so that the witness knows within five seconds.
+const maxHealthCheckAge = 3 * time.Second
+
+// hostWarnings are the warnings that the agent adds to an engine's. They are owned by the loop.
+type hostWarnings struct {
+	log         *slog.Logger
+	reach       *partnerProbe
+	certificate *certificate.Own
+	stateDisk   *stateDisk
+
+	list        []hold.Warning
+	fence       []hold.Warning
+	risks       []hold.Warning // see riskFilter; withWarnings leaves them out
+	healthError string         // of the latest health check, if it failed
+	logged      []hold.Warning // all warnings, as of the last change that was logged
+}
+
+// refreshWarnings recomputes the agent's own warnings. It logs new warnings, including the engine's, and reports
+// whether any have changed. It does not modify seen: withWarnings merges the two lists.
+func (h *hostWarnings) refreshWarnings(
+	ctx context.Context, managed bool, seen *hold.Observation, started, now hold.Instant,
+) bool {
+	h.list = h.reach.currentWarnings()
+	if text := h.certificate.Warning(); text != "" {
+		h.list = append(h.list, warning.HostCertificate.With(text, ""))
+	}
+	if managed {
+		h.list = append(h.list, h.healthWarnings(ctx, now.Sub(max(seen.Began, started)))...)
+		h.list = append(h.list, h.stateDisk.pollWarnings(ctx)...)
+		h.list = append(h.list, h.fence...)
+	}
+
+	all := h.withRisks(*seen).Warnings
+	for _, one := range all {
+		if !slices.ContainsFunc(h.logged, func(old hold.Warning) bool { return sameKind(old, one) }) {
+			h.logWarning(ctx, one)
+		}
+	}
+	changed := !slices.EqualFunc(all, h.logged, sameKind)
+	h.logged = all
+	return changed
+}
+
+// sameKind ignores texts, which may contain a figure that changes with every poll.
+func sameKind(a, b hold.Warning) bool {
+	return a.Code == b.Code && a.Severity == b.Severity && a.NotReady == b.NotReady &&
+		a.BlocksSwitchover == b.BlocksSwitchover && a.BlocksRestart == b.BlocksRestart
+}
+
+func (h *hostWarnings) logWarning(ctx context.Context, w hold.Warning) {
+	level := slog.LevelWarn
+	if w.Severity == hold.SeverityNotice {
+		level = slog.LevelInfo
+	}
+	h.log.Log(ctx, level, "host warning", "code", w.Code, "severity", w.Severity.String(),
+		"what", hold.JoinWarnings([]hold.Warning{w}))
+}
+
+// healthWarnings makes the pair not ready while the database's state is unknown. The last known state stays in the
+// report, so that a promotion is still attempted.
+func (h *hostWarnings) healthWarnings(ctx context.Context, checkAge time.Duration) []hold.Warning {
+	if checkAge <= timeouts.Scale(ctx, maxHealthCheckAge) {
+		return nil
+	}
+	return []hold.Warning{warning.HealthCheckFailed.With(
+		"the database's health check fails: "+cmp.Or(h.healthError, "it hangs"),
+		"see the database's log, and run witness-agent doctor on this host")}
+}
+
+// withWarnings returns an observation with the agent's own warnings added, the most severe first, and with the fields
+// that earlier releases read in their place.
+func (h *hostWarnings) withWarnings(e hold.Observation) hold.Observation {
+	e.Warnings = slices.Concat(e.Warnings, h.list)
+	sortBySeverity(e.Warnings)
+	e.Warning = hold.JoinWarnings(e.Warnings)
+	e.OnlyKept = len(e.Warnings) > 0 && e.Warnings[0].Severity == hold.SeverityNotice
+	e.CertWarning = slices.ContainsFunc(e.Warnings, func(w hold.Warning) bool {
+		return w.Code == warning.HostCertificate.Code
+	})
+	return e
+}
+
+// withRisks is withWarnings for local display, where the list also has the risks.
+func (h *hostWarnings) withRisks(e hold.Observation) hold.Observation {
+	e = h.withWarnings(e)
+	e.Warnings = append(e.Warnings, h.risks...)
+	sortBySeverity(e.Warnings)
+	return e
+}
+
+func sortBySeverity(list []hold.Warning) {
+	slices.SortStableFunc(list, func(a, b hold.Warning) int { return cmp.Compare(b.Severity, a.Severity) })
+}
+
+// engineWarnings returns a state's warnings on one line each. An engine may still report a single text.
+func engineWarnings(st engine.State) []hold.Warning {
+	list := slices.Clone(st.Warnings)
+	if st.Warning != "" {
+		list = append(list, warning.Other.If(st.OnlyKept).With(st.Warning, ""))
+	}
+	for n := range list {
+		w := &list[n]
+		w.Severity = cmp.Or(w.Severity, hold.SeverityWarning)
+		w.Text, w.Remedy = engine.OneLine(w.Text), engine.OneLine(w.Remedy)
+	}
+	return list
+}

@@ -1,0 +1,133 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/fence"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/task"
+)
+
+// HandOverFunc takes the clients through a handover, and reports whether the mirror has everything.
+type HandOverFunc = func(ctx context.Context, peer engine.Peer) (bool, error)
+
+// operation is one engine call, requested by a hold.Do.
+type operation struct {
+	ctx      context.Context
+	id       uint64
+	op       hold.Op
+	epoch    hold.Epoch
+	peer     engine.Peer
+	task     task.Order
+	ownData  bool       // see hasOwnData
+	followed hold.Epoch // as in the epoch file
+	handOver HandOverFunc
+}
+
+// runOperations executes operations sequentially.
+func (r *Runner) runOperations(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case op := <-r.next:
+			if op.ctx.Err() != nil {
+				continue
+			}
+			r.o.Post(r.runOperation(op))
+		}
+	}
+}
+
+func (r *Runner) runOperation(op operation) hold.EngineDone {
+	done := hold.EngineDone{Op: op.op, ID: op.id}
+	began := r.o.Clock()
+	var err error
+	switch op.op {
+	case hold.OpFollow:
+		err = r.examiner.observeRejoin(op, func(peer engine.Peer) error {
+			return r.o.Engine.Follow(op.ctx, peer, r.setProgress)
+		})
+	case hold.OpPromote:
+		err = r.o.WithinLease(op.ctx, func(ctx context.Context) error { return r.o.Engine.Promote(ctx, op.peer) })
+	case hold.OpHold:
+		err = r.o.WithinLease(op.ctx, func(ctx context.Context) error { return r.o.Engine.HoldCommits(ctx, op.peer) })
+	case hold.OpReleaseCommits:
+		err = r.o.WithinLease(op.ctx, r.o.Engine.ReleaseCommits)
+	case hold.OpHandOver:
+		done.Everything, err = op.handOver(op.ctx, op.peer)
+	case hold.OpStop:
+		err = r.o.Engine.Stop(op.ctx)
+	case hold.OpLetGo:
+		err = r.o.Engine.LetGo(op.ctx)
+	case hold.OpTask:
+		err = r.runTask(op)
+	case hold.OpNone:
+	default:
+		panic(fmt.Sprintf("agent: unknown operation %d", op.op))
+	}
+	r.o.Observer.SetStep("")
+	r.saved.finishOperation()
+	switch {
+	case err != nil:
+	case done.Everything: // skip the health check: clients are waiting, and it would show nothing new
+		done.Engine = r.o.Observer.ObserveStopped()
+	default:
+		done.Engine, err = r.o.Observer.Observe(op.ctx)
+	}
+	if err != nil {
+		done.Err = engine.OneLine(err.Error())
+		done.Foreign = errors.Is(err, engine.ErrForeign)
+		done.Older, done.KeepsCommits = errors.Is(err, engine.ErrOlder), errors.Is(err, engine.ErrKeepsCommits)
+		done.Cut = errors.Is(err, engine.ErrFenced) || errors.Is(err, fence.ErrEnded)
+		r.o.Log.DebugContext(op.ctx, "database operation failed", "op", op.op.String(), "error", done.Err)
+		return done
+	}
+	if op.op == hold.OpPromote || op.op == hold.OpFollow {
+		r.o.Observer.NoteRoleChange()
+	}
+	r.o.Log.InfoContext(op.ctx, "database operation done", "op", op.op.String(),
+		"took", r.o.Clock().Sub(began).Round(time.Millisecond))
+	return done
+}
+
+func (r *Runner) setProgress(p engine.Progress) { r.o.Observer.SetStep(p.String()) }
+
+// Begin cancels the running operation, if any, and queues the next. It does not wait.
+func (r *Runner) Begin(ctx context.Context, s *hold.State, do hold.Do, handOver HandOverFunc) {
+	if r.cancel != nil {
+		r.cancel()
+		r.cancel = nil
+	}
+	if do.Op == hold.OpNone {
+		return
+	}
+	var opCtx context.Context
+	opCtx, r.cancel = context.WithCancel(r.o.Observer.WithTimeouts(ctx))
+	r.o.Log.DebugContext(ctx, "database operation started", "op", do.Op.String())
+	select {
+	case <-r.next: // canceled above and not started; an engine that ignores cancellation must not block the loop
+	default:
+	}
+	pair, mirror := s.File.Pair, do.Peer.Host+"="+do.Peer.Instance
+	if do.Op == hold.OpFollow || do.Op == hold.OpTask {
+		mirror = s.Self + "=" + r.o.Instance
+	}
+	peer := engine.Peer{
+		Pair: pair, Mirror: mirror, Host: do.Peer.Host, Address: do.Peer.ServiceAddress, SystemID: do.Peer.SystemID,
+		Alone: do.Alone, KeepReleased: do.KeepReleased, Async: do.Async, Delay: do.Delay, Verify: do.Verify,
+		Mark: do.Mark, UsedTimeline: do.UsedTimeline, Keep: do.Keep[:], Joined: do.Joined, LossAccepted: do.LossAccepted,
+		Switchover: do.Switchover,
+		Lease:      max(s.File.Longest, s.File.Timing.Lease),
+		Password:   func(ctx context.Context) (string, error) { return r.o.Password(ctx, do.Peer.Host, pair) },
+	}
+	peer.OnSaving, peer.OnDiverged = r.saved.newCallbacks(&s.File)
+	r.next <- operation{
+		ctx: opCtx, id: do.ID, op: do.Op, epoch: s.File.Epoch, task: do.Task, handOver: handOver,
+		peer: peer, ownData: do.Op == hold.OpFollow && r.hasOwnData(s), followed: s.File.Followed,
+	}
+}

@@ -1,0 +1,49 @@
+package routing
+
+import (
+	"context"
+	"os"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/witnessd/witnessd/agent/gate"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/systemd"
+)
+
+// routeClients points the gate at the host that accepts writes.
+func (r *Router) routeClients(s *hold.State, st hold.Status, now hold.Instant) {
+	if r.resume.hasEnded() {
+		r.gate.formerHosts = nil
+	}
+	r.gate.updateRoute(routeInput{
+		local: r.acceptsClients(st), partner: r.peer.acceptsClients(pairFile(s)), servesFor: st.ServesFor,
+		partnerLink: s.File.Peer.LinkAddress, partnerGate: r.peer.gate, others: r.topology.listGateSources(),
+		unpaired: pairFile(s) == nil,
+	}, now)
+}
+
+// OpenGate creates the instance's gate, with the sessions that the previous agent process has left in sockets. The
+// caller runs its Serve method.
+func (r *Router) OpenGate(
+	ctx context.Context, s *hold.State, sockets *systemd.Sockets, reg prometheus.Registerer,
+) *gate.Gate {
+	listen := r.o.Config.Gate.Listen
+	if sockets.CheckStore() == nil {
+		r.gate.keepSessions = func(file *os.File) error { return sockets.KeepSessions(listen, file) }
+	}
+	proxy := r.gate.openGate(r.o.Config, r.o.Clock, r.o.Log, reg)
+	r.inheritSessions(ctx, sockets.InheritedSessions(listen))
+	r.routeClients(s, hold.Status{}, r.o.Clock()) // the partner's gate must be recognized in the listener's queue
+	return proxy
+}
+
+// ClearGate cuts the gate's clients. It is safe for concurrent use.
+func (r *Router) ClearGate() { r.gate.clearRoute() }
+
+// SetGateAnswers passes a decision of rule R30 to the gate, if there is one.
+func (r *Router) SetGateAnswers(answers hold.Answers) {
+	if r.gate.proxy != nil {
+		r.gate.proxy.SetAnswers(answers)
+	}
+}

@@ -1,0 +1,104 @@
+package routing
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+)
+
+// stage is the progress of a planned handover as clients see it, while the database still accepts writes.
+type stage int32
+
+const (
+	// announced: the hooks are running. Clients are unaffected.
+	announced stage = iota
+	// holding: PgBouncer is being paused, and transactions are finishing.
+	holding
+	// stopping: client sessions are closing. Load balancers are notified only now, because they close sessions
+	// immediately and the preparation may take minutes.
+	stopping
+)
+
+// releasingHookTimeout bounds the wait for hooks before a handover.
+const releasingHookTimeout = 10 * time.Second
+
+// hasReachedStage reports whether a planned handover has reached stage s. Any operation other than OpHandOver
+// stops writes immediately.
+func (r *Router) hasReachedStage(st hold.Status, s stage) bool {
+	return st.HandingOver && (st.Op != hold.OpHandOver || stage(r.stage.Load()) >= s)
+}
+
+// BalancerStatus returns the status that load balancers see.
+func (r *Router) BalancerStatus(st hold.Status) hold.Status {
+	st.HandingOver = r.hasReachedStage(st, stopping)
+	return st
+}
+
+// enterStage records a stage and wakes the loop to publish it.
+func (r *Router) enterStage(s stage) {
+	r.stage.Store(int32(s))
+	r.o.Post(hold.Tick{})
+}
+
+// handover is one operation that hands the database over.
+type handover struct {
+	id      uint64
+	epoch   hold.Epoch
+	inPlace bool // see hold.Do.InPlace
+	peer    engine.Peer
+	// notice runs the hooks that precede a handover, and waits for them.
+	notice func(ctx context.Context)
+}
+
+// BeginOperation must precede every operation. If that is a handover, the operation's goroutine must call the result,
+// which reports whether the mirror has everything.
+func (r *Router) BeginOperation(do hold.Do, file *hold.File) func(context.Context, engine.Peer) (bool, error) {
+	r.stage.Store(int32(announced))
+	op := handover{id: do.ID, epoch: file.Epoch, inPlace: do.InPlace, notice: r.hooks.beforeRelease(file)}
+	return func(ctx context.Context, peer engine.Peer) (bool, error) {
+		op.peer = peer
+		return r.handOver(ctx, op)
+	}
+}
+
+// handOver notifies clients and hands the database over to the partner. Hooks and checkpoints may outlast the
+// witness's timeout. If the switchover was aborted before the database stops, the database keeps running.
+func (r *Router) handOver(ctx context.Context, op handover) (everything bool, err error) {
+	if op.inPlace { // a paused PgBouncer would have no new primary to wait for
+		h, err := r.o.Engine.HandOver(ctx, op.peer)
+		return h.MirrorHasEverything, err
+	}
+	r.stage.Store(int32(announced)) // an aborted handover may have advanced it
+	r.cut.Store(nil)
+	r.o.Post(hold.HandOverProgress{ID: op.id})
+	op.notice(ctx)
+	stops := func() error {
+		// The loop cancels the outer ctx; the engine's derived context may be canceled slightly later.
+		if err := r.o.PostAndWait(ctx, hold.HandOverProgress{ID: op.id, Over: true}); err != nil {
+			return fmt.Errorf("the switchover was aborted before the database stopped: %w", err)
+		}
+		r.enterStage(stopping)
+		return nil
+	}
+	if !r.o.Config.Spec().CallsBeforeStop {
+		if err := stops(); err != nil {
+			return false, err
+		}
+	}
+	op.peer.BeforeStop = func(ctx context.Context) error {
+		r.stage.Store(int32(holding))
+		if err := r.drainClients(ctx, op); err != nil {
+			return err
+		}
+		if err := stops(); err != nil {
+			return err
+		}
+		r.finishTransactions(ctx)
+		return nil
+	}
+	h, err := r.o.Engine.HandOver(ctx, op.peer)
+	return h.MirrorHasEverything, err
+}

@@ -1,0 +1,130 @@
+package routing
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/resolver"
+	"github.com/witnessd/witnessd/agent/internal/tickle"
+	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// virtualIPs owns one instance's virtual IP addresses. After openAddresses it is safe for concurrent use.
+type virtualIPs struct {
+	*vip.Keeper
+
+	log      *slog.Logger
+	clock    func() hold.Instant
+	newAlarm func() clock.Alarm[hold.Instant]
+	changed  func() // wakes the loop
+
+	clients *tickle.Tracker // nil without addresses
+	serving bool            // owned by the loop
+	adding  atomic.Bool     // the database has just begun to serve, and the addresses are not announced yet
+	stop    context.CancelFunc
+	running sync.WaitGroup
+}
+
+// openAddresses takes over the addresses as the previous agent process left them. The addresses of an unmanaged
+// instance are not touched.
+func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, state *hold.State) {
+	ctx, v.stop = context.WithCancel(ctx)
+	o := vip.Options{
+		Addresses: c.VIP.Prefixes(), Interface: c.VIP.Interface, Clock: v.clock, Logger: v.log,
+		Free: state.File.Epoch == 0, Postponed: true,
+	}
+	if len(o.Addresses) > 0 {
+		o.Alarm = v.newAlarm()
+		v.clients = &tickle.Tracker{Service: virtualService(c), Logger: v.log}
+		o.OnAnnounced = func(address netip.Addr) { v.running.Go(func() { v.clients.TakeOver(ctx, address) }) }
+		o.BeforeRemove = func(address netip.Addr) {
+			if err := v.clients.Service.Reset(address); err != nil {
+				v.log.WarnContext(ctx, "could not reset the clients of the virtual IP; some may wait for their own timeouts",
+					"address", address, "error", err)
+			}
+		}
+	}
+	if until, endless, ok := state.ServeUntil(v.clock()); ok {
+		o.Found = hold.Renew{Epoch: state.File.Epoch, Until: until, Endless: endless}
+	}
+	v.Keeper = vip.Open(ctx, o)
+}
+
+// virtualService returns an instance's virtual addresses, with the ports of its database and its gate.
+func virtualService(c config.Instance) (s tickle.Service) {
+	for _, p := range c.VIP.Prefixes() {
+		s.Addresses = append(s.Addresses, p.Addr())
+	}
+	for _, listen := range []string{c.Listen(), c.Gate.Listen} {
+		if _, port := resolver.SplitHostPort(listen); port != 0 {
+			s.Ports = append(s.Ports, port)
+		}
+	}
+	return s
+}
+
+// servesDirectClients reports whether the database needs its addresses. A lease is not enough: it comes before the
+// promotion, and pools that reconnected in between would reach a read-only server. Status.Serving is too much: a
+// primary that outlives its agent keeps its lease, but the next agent may wait long for the witness (rule R10).
+func servesDirectClients(st hold.Status) bool {
+	isPromoted := st.Engine.Running && st.Engine.Role == hold.RolePrimary && st.Op == hold.OpNone
+	return st.Serving || st.ServesFor != 0 && isPromoted
+}
+
+// followRole adds missing addresses only while the database serves. Only the loop may call it.
+func (v *virtualIPs) followRole(st hold.Status) {
+	if v.clients == nil {
+		return
+	}
+	serving := servesDirectClients(st)
+	v.clients.SetRole(tickle.Role{Pair: st.Pair, Partner: st.Peer.Host, Serving: serving})
+	if serving == v.serving {
+		return
+	}
+	v.serving = serving
+	if v.Postpone(!serving); serving {
+		v.adding.Store(true)
+		v.running.Go(func() {
+			_ = v.Await() // The keeper reports its failures.
+			v.adding.Store(false)
+			v.changed()
+		})
+	}
+}
+
+// closeAddresses leaves the addresses in place for the next agent process.
+func (v *virtualIPs) closeAddresses() {
+	v.Close()
+	v.stop()
+	v.running.Wait()
+}
+
+// DropAddresses removes the virtual IPs from this host. It is safe for concurrent use.
+func (r *Router) DropAddresses(ctx context.Context) {
+	if err := r.vip.Drop(); err != nil {
+		r.o.Log.WarnContext(ctx, "could not remove the virtual IPs immediately", "error", err)
+	}
+}
+
+// OpenAddresses takes over the virtual IPs.
+func (r *Router) OpenAddresses(ctx context.Context, s *hold.State) {
+	r.vip.openAddresses(ctx, r.o.Config, s)
+}
+
+// ExtendAddresses lets the virtual IPs stay for a write lease.
+func (r *Router) ExtendAddresses(lease hold.Renew) { r.vip.Extend(lease) }
+
+// AreAddressesBounded reports whether the virtual IPs would expire by themselves if this process hung.
+func (r *Router) AreAddressesBounded() bool { return r.vip.Bounded() }
+
+// LetGoOfAddresses stops managing the virtual IPs of a removed pair.
+func (r *Router) LetGoOfAddresses() { r.vip.LetGo() }
+
+// ClientTracker returns nil if the instance has no virtual IP.
+func (r *Router) ClientTracker() *tickle.Tracker { return r.vip.clients }

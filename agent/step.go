@@ -1,0 +1,175 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/fencing"
+	"github.com/witnessd/witnessd/agent/internal/health"
+)
+
+// step runs hold.Step and applies its actions, then follows up with at most ticksToSettle ticks until no action
+// results. An error means that the agent is no longer safe.
+func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
+	switch e := ev.(type) {
+	case hold.EngineObserved:
+		i.health.RecordObservation(e.Engine)
+		i.upkeep.RecordObservation(e.Engine)
+	case hold.ObservationFailed:
+		i.health.RecordFailure(e.Err)
+	case hold.Fenced:
+		a.metrics.Fences.Inc()
+		i.routes.SetFenceReason(e.Why)
+	}
+	if !i.managed {
+		return nil
+	}
+	now := a.clock()
+	i.fences.RecordEvent(&i.state, ev, now)
+	i.routes.RecordEvent(&i.state, ev, now)
+	_, observed := ev.(hold.EngineObserved)
+	for n := 0; n <= ticksToSettle; n++ {
+		did, err := a.stepOnce(ctx, i, ev)
+		if err != nil {
+			return err
+		}
+		if !did {
+			break
+		}
+		ev = hold.Tick{}
+	}
+	if observed {
+		i.fences.CoverNewAddresses(ctx, &i.state)
+	}
+	i.fences.UpdateReaders(&i.state)
+	return nil
+}
+
+// stepOnce runs one step and reports whether it produced actions.
+func (a *Agent) stepOnce(ctx context.Context, i *instance, ev hold.Event) (did bool, err error) {
+	var actions []hold.Action
+	peer, hosts := i.state.File.Peer, i.state.File.Hosts
+	stopped, answered := i.state.LeftStopped(), i.state.WitnessAnswered()
+	i.state, actions = hold.Step(i.state, ev, a.clock())
+	if is := i.state.LeftStopped(); is != stopped {
+		if err := i.mark.NoteStopped(is); err != nil {
+			i.log.WarnContext(ctx, "could not record a manual stop; a restart of the agent will start the database",
+				"error", err)
+		}
+	}
+	if i.state.File.Peer.Host != peer.Host {
+		i.routes.ForgetPartner()
+	}
+	if i.state.File.Peer != peer || i.state.File.Hosts != hosts {
+		a.heartbeat.sendPartners = true // accept and dial the new partner
+	}
+	for _, action := range actions {
+		if err := a.applyAction(ctx, i, action); err != nil {
+			return true, err
+		}
+	}
+	// R22: after the actions, so that a restarted agent never finds the note without the epoch that the answer brought.
+	if is := i.state.WitnessAnswered(); is != answered {
+		if err := i.mark.NoteAnswered(is); err != nil {
+			i.log.WarnContext(ctx, "could not record the witness's answer; a restarted agent may have to wait for another",
+				"error", err)
+		}
+	}
+	return len(actions) > 0, nil
+}
+
+// applyAction executes one action. Order matters: saving, fencing and renewing precede sending.
+func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action) error {
+	switch act := action.(type) {
+	case hold.Save:
+		i.fences.SetFile(i.state.File) // the step's last file, so that the rules change only once
+		if err := i.writer.save(act.File); err != nil {
+			return fmt.Errorf("%w: %w", ErrUnsafe, err)
+		}
+		if act.File.Duplicate {
+			a.markCopy(ctx)
+		}
+		i.routes.SetFile(act.File)
+		i.health.SetLease(act.File.Timing.Lease)
+		i.fences.UpdateRules(ctx, &i.state)
+		if act.File.Epoch > 0 && act.File.Primary != i.state.Self {
+			i.routes.DropAddresses(ctx) // they may predate the pair
+		}
+	case hold.Renew:
+		if err := i.renewLease(ctx, act); err != nil {
+			return fmt.Errorf("%w: %w", ErrUnsafe, err)
+		}
+	case hold.Fence:
+		a.fenceInstance(ctx, i, act.Why)
+	case hold.Do:
+		if act.Op == hold.OpStop {
+			a.publishStopping(i.name)
+		}
+		i.operations.Begin(ctx, &i.state, act, i.routes.BeginOperation(act, &i.state.File))
+	case hold.SendWitness:
+		a.heartbeat.sendNow = true
+	case hold.SendPartner:
+		a.heartbeat.sendPartners = true
+	case hold.ReplyPartner:
+		a.heartbeat.reply = act.Says
+	case hold.Note:
+		level := slog.LevelInfo
+		if act.Warn {
+			level = slog.LevelWarn
+		}
+		i.log.Log(ctx, level, "note", "pair", i.state.File.Name, "epoch", i.state.File.Epoch, "text", act.Text)
+	default:
+		panic(fmt.Sprintf("agent: unknown action %T", action))
+	}
+	return nil
+}
+
+// propagateState passes the state to the parts of each instance after an event.
+func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
+	if a.fences.RetryKernel(ctx, a.allFences, now) {
+		a.heartbeat.sendNow = true
+	}
+	for _, i := range a.instances {
+		s, st := &i.state, hold.Status{}
+		i.fences.RetryRules(ctx, s, now)
+		if i.managed {
+			st = s.Status(now)
+		}
+		if i.routes.Update(ctx, s, st, now) {
+			a.heartbeat.sendPartners = true
+		}
+		if i.health.Update(ctx, s, st, a.describeSurroundings(i, st, now), now) {
+			a.heartbeat.sendNow = true // the next report may be many seconds away
+		}
+		if i.managed && a.shutdownBy == 0 {
+			i.upkeep.OrderShutdown(i.health.LastSeen())
+		}
+		i.operations.ApplyTask(ctx, s.Task(), st.Primary)
+		i.fences.ReviewBarredHosts(ctx, s, st, i.routes.LatestMessages(), now)
+	}
+}
+
+// allFences is a [fencing.Instances].
+func (a *Agent) allFences(yield func(*fencing.Instance, *hold.State) bool) {
+	for _, i := range a.instances {
+		if !yield(i.fences, &i.state) {
+			return
+		}
+	}
+}
+
+// describeSurroundings collects what the other parts contribute to an instance's warnings and risks.
+func (a *Agent) describeSurroundings(i *instance, st hold.Status, now hold.Instant) health.Surroundings {
+	s, partner := &i.state, i.routes.Partner()
+	in := health.Surroundings{
+		PartnerServes: partner.Serving && now.Sub(partner.At) <= s.File.Timing.Lease, Fence: i.fences.Warnings(s),
+	}
+	if st.Managed && !i.operations.IsSilent(now) {
+		in.Findings = slices.Concat(i.fences.FindRisks(s, st), health.CheckLinks(s, st, a.findContact, now),
+			i.routes.FindRisks(s, st))
+	}
+	return in
+}

@@ -37,7 +37,7 @@ func TestPlantedBugs(t *testing.T) {
 		},
 		{
 			"open-fence", postgres, "agent-down@primary 8s", "safety: split brain",
-			[]edit{{"agent/fences.go", "i.kernel.openForWrites(ctx, r)", "r.Until += 60e9; i.kernel.openForWrites(ctx, r)"}},
+			[]edit{{"agent/lease.go", "i.fences.OpenForWrites(ctx, r)", "r.Until += 60e9; i.fences.OpenForWrites(ctx, r)"}},
 		},
 		{
 			"promotion-before-replay", mariadb, "hold-replay@mirror 2s power-cut@primary crash@mirror 8s commits",

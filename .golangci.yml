@@ -181,7 +181,7 @@ linters:
         linters: [forbidigo]
         text: ^use of .(os\.Exit|context\.|time\.|fmt\.Print|print)
       # These test helpers return a refusal that callers may ignore; it only happens to implement error.
-      - path: ^(witnessd/pair|test/protocol)/.*_test\.go$
+      - path: ^(witnessd/pair|test/sim/protocol)/.*_test\.go$
         linters: [errcheck, errorlint]
       - path: _test\.go$
         linters: [errcheck]

@@ -98,7 +98,7 @@ lint: ## gofmt, golangci-lint, go mod tidy and buf
 static: generate-check breaking go-api lint lint-containers windows macos alerts ## lint, compatibility, workflows, alert rules, Windows and macOS
 
 sim: ## simulate fresh fault schedules (SEEDS=2000), or trace one (SEED=n)
-	go test ./test/protocol -run '^TestExplore$$' -count=1 -timeout 2h -v $(or $(seed),-first $$(date +%s) -seeds $(SEEDS))
+	go test ./test/sim/protocol -run '^TestExplore$$' -count=1 -timeout 2h -v $(or $(seed),-first $$(date +%s) -seeds $(SEEDS))
 
 mutants: ## plant bugs and check that a test catches each
 	go run ./test/tools/mutants

@@ -20,7 +20,7 @@ import (
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
 
-// TestMain starts the node that the examples call: a fake behind real mutual TLS. test/api uses a real witness.
+// TestMain starts the node that the examples call: a fake behind real mutual TLS. test/e2e/api uses a real witness.
 func TestMain(m *testing.M) {
 	if err := runWithExampleNode(m); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -63,8 +63,8 @@ func goldenFiles() map[string]hold.File {
 
 func TestGoldenEpochFiles(t *testing.T) {
 	if *add != "" {
-		dir := filepath.Join("../memory/testdata", *add)
-		if err := os.MkdirAll("../memory/testdata", 0o755); err != nil {
+		dir := filepath.Join("testdata", *add)
+		if err := os.MkdirAll("testdata", 0o755); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.Mkdir(dir, 0o755); err != nil {
@@ -76,7 +76,7 @@ func TestGoldenEpochFiles(t *testing.T) {
 			}
 		}
 	}
-	all, err := filepath.Glob("../memory/testdata/v*/*.epoch")
+	all, err := filepath.Glob("testdata/v*/*.epoch")
 	if err != nil || len(all) == 0 {
 		t.Fatalf("no golden files (%v)", err)
 	}

@@ -28,7 +28,7 @@ func TestNewFormatOnlyWithReplicas(t *testing.T) {
 	if raw := saveAndRead(t, f, goldenFiles()["replicas.epoch"]); !bytes.HasPrefix(raw, []byte(`{"format":2,`)) {
 		t.Errorf("an older agent would accept %s", raw)
 	}
-	want, err := os.ReadFile("../memory/testdata/v1/primary.epoch")
+	want, err := os.ReadFile("testdata/v1/primary.epoch")
 	if got := saveAndRead(t, f, goldenFiles()["primary.epoch"]); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("after the last replica was removed: %s, want %s (%v)", got, want, err)
 	}

@@ -9,15 +9,15 @@ import (
 
 // notCarried lists the fields of a report that package hold does not produce, and what stands in for each.
 var notCarried = map[string]string{
-	"Interval":             "test/protocol sets it from its schedule",
-	"Address":              "test/protocol sets it",
-	"Shared":               "test/protocol sets the revision; no setting is refused",
-	"Drill":                "test/protocol sets it",
+	"Interval":             "test/sim/protocol sets it from its schedule",
+	"Address":              "test/sim/protocol sets it",
+	"Shared":               "test/sim/protocol sets the revision; no setting is refused",
+	"Drill":                "test/sim/protocol sets it",
 	"Drained":              "the leader sets it",
-	"StopsIfFrozen":        "test/protocol and the model set it",
-	"Examination":          "test/protocol sets it",
-	"Lag.Missing":          "test/protocol measures it",
-	"Lag.Contact":          "test/protocol measures it",
+	"StopsIfFrozen":        "test/sim/protocol and the model set it",
+	"Examination":          "test/sim/protocol sets it",
+	"Lag.Missing":          "test/sim/protocol measures it",
+	"Lag.Contact":          "test/sim/protocol measures it",
 	"OtherRight":           "no instance changes its pair in a simulation; unit tests of pair cover rule R16",
 	"FenceLevel":           "no decision depends on it",
 	"FenceNote":            "no decision depends on it",

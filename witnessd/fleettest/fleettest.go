@@ -1,4 +1,4 @@
-// Package fleettest lets the simulation in test/protocol call package fleet, which is internal to the node.
+// Package fleettest lets the simulation in test/sim/protocol call package fleet, which is internal to the node.
 package fleettest
 
 import "github.com/witnessd/witnessd/witnessd/internal/fleet"

@@ -8,7 +8,7 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// TestPredict checks the prediction for each combination of loss and prior state. The simulation in test/protocol
+// TestPredict checks the prediction for each combination of loss and prior state. The simulation in test/sim/protocol
 // compares predictions with actual outcomes.
 func TestPredict(t *testing.T) {
 	lost := func(hosts ...pair.HostID) pair.Lost {

@@ -28,8 +28,9 @@ import (
 const releasedPath = "test/static/goapi/testdata/released.txt"
 
 // mayChange matches the declarations that a release may change. Only generated code implements a gRPC client interface,
-// so it may gain methods. ledger.Level is the version of the log format.
-var mayChange = regexp.MustCompile(`^(interface proto/gen/\S+ServiceClient|value witnessd/ledger\.Level) `)
+// so it may gain methods. ledger.Level is the version of the log format. The suites in test/ never declared a name.
+var mayChange = regexp.MustCompile(`^(interface proto/gen/\S+ServiceClient|value witnessd/ledger\.Level) |` +
+	`^package test/(api|backups|crash|docs|haproxy|logical|mariadbupgrade|protocol|upgrade|whole)$`)
 
 func main() {
 	store := flag.String("store", "", "`directory` of a release whose API replaces the stored one")

@@ -19,7 +19,7 @@ import (
 const (
 	module      = "github.com/witnessd/witnessd/"
 	measured    = "./witnessd/pair,./agent/hold"
-	simulation  = "test/protocol"
+	simulation  = "test/sim/protocol"
 	randomTests = "^Test(Explore|Random.*|.*Predictions|CampaignsAndDrills|SafeDrains|AdviceAfterLosses|StatedLosses)$"
 )
 

@@ -27,8 +27,8 @@ const module = "github.com/witnessd/witnessd/"
 
 // slowest lists the packages that start first, so that the others run beside them.
 var slowest = []string{
-	"witnessd", "agent/internal/sqlserver/conformance", "agent/engine/sqlserver/availability", "test/protocol",
-	"agent/engine/sqlserver/mirroring", "test/whole", "agent", "test/fleet", "test/crash",
+	"witnessd", "agent/internal/sqlserver/conformance", "agent/engine/sqlserver/availability", "test/sim/protocol",
+	"agent/engine/sqlserver/mirroring", "test/sim/whole", "agent", "test/fleet", "test/e2e/crash",
 }
 
 type options struct {

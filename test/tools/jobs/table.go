@@ -40,7 +40,7 @@ const (
 	explore = `run e2e/explore -engine $ENGINE -slack $SLACK -results "$OUT.jsonl" -logs "$OUT-logs" `
 	sweep   = `run e2e/sweep -engine $ENGINE -slack $SLACK -logs "$OUT-logs" `
 	layouts = `run e2e/layouts -engine $ENGINE -slack $SLACK -seed $SEED -results "$OUT.jsonl" -logs "$OUT-logs" `
-	sim     = "gotest ./test/protocol -v -first $SEED -seeds 10000 -run "
+	sim     = "gotest ./test/sim/protocol -v -first $SEED -seeds 10000 -run "
 	e2e     = "run tools/gotest -tier e2e "
 	long    = "run tools/gotest -tier long "
 	minute  = time.Minute
@@ -86,13 +86,13 @@ var nightlyJobs = []job{
 		[ $ENGINE != mariadb ] || run e2e/drivers -engine $ENGINE -partitions 4 -gate-fence`},
 	{"compat", 15 * minute, once, "make compat"},
 	{"power-cuts", 10 * minute, once, "gotest -tags long ./test/fleet -v -run '^TestPowerCuts$' -all-power-cuts"},
-	{"backups", 15 * minute, postgres, long + "./test/backups"},
-	{"upgrades", 20 * minute, postgres, long + "./test/upgrade"},
-	{"upgrades", 10 * minute, mariadb, long + "./test/mariadbupgrade"},
-	{"logical", 10 * minute, postgres, long + "./test/logical"},
+	{"backups", 15 * minute, postgres, long + "./test/nightly/backups"},
+	{"upgrades", 20 * minute, postgres, long + "./test/nightly/upgrade"},
+	{"upgrades", 10 * minute, mariadb, long + "./test/nightly/mariadbupgrade"},
+	{"logical", 10 * minute, postgres, long + "./test/nightly/logical"},
 	{"patroni", 10 * minute, postgres, long + "./test/e2e/movein"},
 	{"ansible", 25 * minute, once, long + "./test/platform/ansible"},
-	{"long", 35 * minute, once, long + `-except './test/backups ./test/upgrade ./test/mariadbupgrade ./test/logical
+	{"long", 35 * minute, once, long + `-except './test/nightly/backups ./test/nightly/upgrade ./test/nightly/mariadbupgrade ./test/nightly/logical
 		./test/e2e/explore ./test/e2e/movein ./test/platform/ansible'`},
 
 	{"scale", 30 * minute, once, "run bench/scale -agents 4000"},
@@ -105,10 +105,10 @@ var nightlyJobs = []job{
 	{"sim", 60 * minute, once, sim + "'^TestExplore$'"},
 	{"sim-focused", 60 * minute, once, sim + "'^Test(Random.*|.*Predictions|CampaignsAndDrills|SafeDrains)$'"},
 	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
-	{"whole", 30 * minute, once, "gotest ./test/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},
+	{"whole", 30 * minute, once, "gotest ./test/sim/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},
 	{"histories", 15 * minute, once, `gotest ./witnessd -run TestHistories -histories 200 -history-seed $SEED
 		gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
-	{"kills", 15 * minute, once, "gotest ./test/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
+	{"kills", 15 * minute, once, "gotest ./test/e2e/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
 	{"damaged-log", 10 * minute, once, "gotest ./raftstore -run TestDamagedLog -flips 20000"},
 	{"branches", 15 * minute, once, "run tools/branches"},
 	{"mutants", 50 * minute, once, "run tools/mutants"},

@@ -57,11 +57,11 @@ func allSuites() []suite {
 		{number: 1, name: modelSuite, pkg: "./test/sim/model", timeout: 90 * time.Minute,
 			quick: []string{"-family=all", "-states=100000", "-workers=1"},
 			deep:  [][]string{{"-states=300000", "-workers=1"}}},
-		{number: 2, name: simSuite, pkg: "./test/protocol", test: true, timeout: 60 * time.Minute,
+		{number: 2, name: simSuite, pkg: "./test/sim/protocol", test: true, timeout: 60 * time.Minute,
 			quick: simArgs(quickSeeds), deep: [][]string{simArgs(4000)}},
-		{number: 3, name: scenarioSuite, pkg: "./test/protocol", test: true, timeout: 4 * time.Minute,
+		{number: 3, name: scenarioSuite, pkg: "./test/sim/protocol", test: true, timeout: 4 * time.Minute,
 			quick: scenario, deep: [][]string{scenario}},
-		{number: 4, name: wholeSuite, pkg: "./test/whole", test: true, timeout: 6 * time.Minute,
+		{number: 4, name: wholeSuite, pkg: "./test/sim/whole", test: true, timeout: 6 * time.Minute,
 			quick: short, deep: [][]string{whole}},
 		{number: 5, name: clusterSuite, pkg: "./witnessd/internal/cluster", test: true, timeout: 6 * time.Minute,
 			quick: unit, deep: [][]string{unit}},
@@ -120,15 +120,15 @@ func sim() command {
 	return command{suite: simSuite, args: findSuite(simSuite).quick}
 }
 
-// random returns the command that runs another random test of test/protocol.
+// random returns the command that runs another random test of test/sim/protocol.
 func random(name string) command {
 	return command{suite: simSuite, args: append([]string{"-test.run=^" + name + "$"}, simArgs(quickSeeds)[1:]...)}
 }
 
-// scenario returns the command that runs one test of test/protocol.
+// scenario returns the command that runs one test of test/sim/protocol.
 func scenario(name string) command { return singleTest(scenarioSuite, name) }
 
-// whole returns the command that runs one test of test/whole.
+// whole returns the command that runs one test of test/sim/whole.
 func whole(name string) command { return singleTest(wholeSuite, name) }
 
 // cluster returns the command that runs one test of the model of corosync clusters.

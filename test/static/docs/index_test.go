@@ -48,12 +48,12 @@ func buildIndex(t *testing.T) *index {
 	x.addKeys("", reflect.TypeFor[config.Config]())
 	x.addKeys("", reflect.TypeFor[ctlcommand.Settings]())
 	x.keys[""]["defaults"], x.keys[""]["pairs"] = true, true // of witnessctl apply; test/e2e/apply runs that example
-	tree := os.DirFS("../..")
+	tree := os.DirFS("../../..")
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if x.files[name] = ""; d.IsDir() && slices.Contains([]string{".git", "bin", "test/docs", "test/static/goapi"}, name) {
+		if x.files[name] = ""; d.IsDir() && slices.Contains([]string{".git", "bin", "test/static/docs", "test/static/goapi"}, name) {
 			return fs.SkipDir
 		}
 		if !d.Type().IsRegular() {

@@ -145,6 +145,6 @@ func checkGenerated(t *testing.T, path, want string) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("%s is not what the scenarios generate: go test ./test/protocol -run Text -rewrite", path)
+		t.Errorf("%s is not what the scenarios generate: go test ./test/sim/protocol -run Text -rewrite", path)
 	}
 }

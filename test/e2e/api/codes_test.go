@@ -23,10 +23,10 @@ import (
 var update = flag.Bool("update", false, "rewrite the generated part of docs/reference/api.md")
 
 const (
-	root       = "../.."
+	root       = "../../.."
 	pagePath   = root + "/docs/reference/api.md"
 	schemaPath = root + "/proto/witness/v1/codes.proto"
-	marker     = "<!-- The rest is generated from proto/witness/v1/codes.proto: go test ./test/api -run TestCodes -update -->\n"
+	marker     = "<!-- The rest is generated from proto/witness/v1/codes.proto: go test ./test/e2e/api -run TestCodes -update -->\n"
 )
 
 // enums maps each enum of the schema to its table on the page and to the witness's Go type for its values.
@@ -67,7 +67,7 @@ func TestCodesOnPage(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if page != want.String() {
-		t.Error("docs/reference/api.md is stale: run go test ./test/api -run TestCodes -update")
+		t.Error("docs/reference/api.md is stale: run go test ./test/e2e/api -run TestCodes -update")
 	}
 }
 

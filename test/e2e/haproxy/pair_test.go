@@ -70,7 +70,7 @@ func newPair(t *testing.T, extra ...replacement) *pair {
 	program := need.Program(t, "haproxy")
 	p := &pair{t: t, db1: newHost(t, "db1", primary), db2: newHost(t, "db2", mirror),
 		writes: freeAddress(t), reads: freeAddress(t)}
-	raw, err := os.ReadFile("../../deploy/haproxy/haproxy.cfg")
+	raw, err := os.ReadFile("../../../deploy/haproxy/haproxy.cfg")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -144,7 +144,7 @@ func explore(t *testing.T, many int, wanted ...string) map[string]int {
 	workers.Wait()
 	t.Logf("%d schedules from seed %d: %v", played, *first, counts)
 	if t.Failed() {
-		t.Fatalf("replay: go test ./test/protocol -run '^%s$' -seed N -reduce", t.Name())
+		t.Fatalf("replay: go test ./test/sim/protocol -run '^%s$' -seed N -reduce", t.Name())
 	}
 	if len(wanted) > 0 {
 		t.Errorf("no schedule had the events %q", wanted)

@@ -12,7 +12,7 @@ table (sql-server); what no table has is in further. They are played by text_tes
 package, on the code that ships.
 
 A file begins with a comment: a title, and paragraphs that the tests ask for. After that come blocks: steps, one a
-line, a line of four dashes, and what happened, up to the next empty line. "go test ./test/protocol -run Text
+line, a line of four dashes, and what happened, up to the next empty line. "go test ./test/sim/protocol -run Text
 -rewrite" writes what happened into the files, and this file with them; read the difference before you keep it.
 
 Times are relative to the beginning of the last block that began with a change; a block that only lets time pass or

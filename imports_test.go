@@ -39,6 +39,8 @@ var bans = []ban{
 	{"internal/...", "agent/...", "imports run one way: move the package to its owner"},
 	{"internal/...", "witnessd/...", "imports run one way: move the package to its owner"},
 	{"internal/...", "raftstore/...", "imports run one way: move the package to its owner"},
+	{"internal/...", "cmd/...", "imports run one way: move the package to its owner"},
+	{"proto/...", "cmd/...", "imports run one way: move the package to its owner"},
 	{"witnessd/...", "agent/...", "shared code would hide that an agent of another release cannot talk to this witness"},
 	{"agent/...", "witnessd/...", "shared code would hide that a witness of another release cannot talk to this agent"},
 	{"agent/...", raft, "hosts take no part in consensus"},

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -98,7 +98,7 @@ func (a *incidentRecord) hasKind(kind string) bool {
 }
 
 func (a *incidentRecord) promotesReplica() bool {
-	return a.hasKind(output.IncidentForcedPromotion) || a.hasKind(output.IncidentSiteFailover)
+	return a.hasKind(incident.ForcedPromotion) || a.hasKind(incident.SiteFailover)
 }
 
 type incidentData struct {
@@ -167,9 +167,9 @@ func steppedDown(decision *witnessv1.Event) bool {
 // detectedBy names the source of the evidence for the promotion.
 func detectedBy(a *incidentRecord, decision *witnessv1.Event) string {
 	switch {
-	case a.hasKind(output.IncidentForcedPromotion):
+	case a.hasKind(incident.ForcedPromotion):
 		return "an operator"
-	case a.hasKind(output.IncidentSiteFailover):
+	case a.hasKind(incident.SiteFailover):
 		return "the witness, and the agent of " + decision.GetHost() + ", whose site lease to the old primary had expired"
 	case steppedDown(decision):
 		return "the old primary's agent, which notified the witness"
@@ -184,11 +184,11 @@ func promotionRule(a *incidentRecord, decision *witnessv1.Event) string {
 		return "none: the replica was not promoted"
 	case decision.GetKind() != "PROMOTED":
 		return "none: the mirror was not promoted"
-	case a.hasKind(output.IncidentForcedPromotion):
+	case a.hasKind(incident.ForcedPromotion):
 		return "R21: an operator promoted a replica, after primary and mirror had stepped down or were confirmed to be off"
-	case a.hasKind(output.IncidentSiteFailover):
+	case a.hasKind(incident.SiteFailover):
 		return "R24: primary and mirror were unreachable, and the last site lease had expired"
-	case a.hasKind(output.IncidentForced):
+	case a.hasKind(incident.Forced):
 		return "R14: an operator forced the failover, after the primary had been asked to step down"
 	case steppedDown(decision):
 		return "R9 and R5: the old primary stepped down irrevocably, and the mirror could be promoted"

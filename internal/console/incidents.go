@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
@@ -34,7 +34,7 @@ type incidentRow struct {
 
 // history caches the list of incidents.
 type history struct {
-	incidents []output.Incident
+	incidents []incident.Incident
 	clusters  []incidentRow
 	read      time.Time // local time; zero if never read
 	version   int64     // of the pairs when it was read, see incidentVersion
@@ -111,19 +111,19 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 	return rows
 }
 
-func recordedIncident(i output.Incident) incidentRow {
+func recordedIncident(i incident.Incident) incidentRow {
 	r := incidentRow{Pair: i.Pair, at: i.Ended, Missed: i.Missed(), Cost: table.Clean(oldtext.Plain(i.Detail)),
 		What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair)}
 	switch i.Kind {
-	case output.IncidentOutage:
+	case incident.Outage:
 		r.What, r.Path = "outage of "+i.Host+", no failover", ""
 		return r // the event has the cause
-	case output.IncidentBreakGlass:
+	case incident.BreakGlass:
 		r.What, r.Path = i.Kind, ""
 		r.Cost = "outage and loss unknown; " + oldtext.TrimTitle(r.Cost, i.Kind)
-	case output.IncidentForcedPromotion:
+	case incident.ForcedPromotion:
 		r.What = i.Kind + " of " + i.Host
-	case output.IncidentDrill:
+	case incident.Drill:
 		r.What, r.Path = "drill: failover from "+i.Host, ""
 	default:
 		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost)

@@ -6,15 +6,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/oldtext"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // IncidentsOf extracts the incidents from events, in order. If a failover timed out and later succeeded, the last
 // event counts. A later rejoin confirms or corrects the loss.
-func IncidentsOf(events []*witnessv1.Event) []output.Incident {
-	list, byProcedure := []output.Incident{}, map[string]int{}
+func IncidentsOf(events []*witnessv1.Event) []incident.Incident {
+	list, byProcedure := []incident.Incident{}, map[string]int{}
 	for _, e := range events {
 		i, ok := incidentOf(e)
 		switch at, again := byProcedure[i.Procedure]; {
@@ -31,8 +31,8 @@ func IncidentsOf(events []*witnessv1.Event) []output.Incident {
 }
 
 // reviseLoss applies the event of a rejoin, which repeats the figures of the incident that it concerns.
-func reviseLoss(list []output.Incident, e *witnessv1.Event) {
-	var revised output.Incident
+func reviseLoss(list []incident.Incident, e *witnessv1.Event) {
+	var revised incident.Incident
 	isRejoin := e.GetKind() == "COMMITS_SAVED" || e.GetKind() == "LOSS_CHECKED"
 	if !isRejoin || json.Unmarshal([]byte(e.GetRequest()), &revised) != nil {
 		return
@@ -49,8 +49,8 @@ func reviseLoss(list []output.Incident, e *witnessv1.Event) {
 	}
 }
 
-func incidentOf(e *witnessv1.Event) (output.Incident, bool) {
-	var i output.Incident
+func incidentOf(e *witnessv1.Event) (incident.Incident, bool) {
+	var i incident.Incident
 	kind := incidentKind(e)
 	if kind == "" {
 		return i, false
@@ -65,16 +65,16 @@ func incidentOf(e *witnessv1.Event) (output.Incident, bool) {
 func incidentKind(e *witnessv1.Event) string {
 	switch e.GetKind() {
 	case "OUTAGE":
-		return output.IncidentOutage
+		return incident.Outage
 	case "BREAK_GLASS":
-		return output.IncidentBreakGlass
+		return incident.BreakGlass
 	case drillDone, drillFailed:
 		if d := parseDrillResult(e); d.Degree == "plug" && d.OutageMs > 0 {
-			return output.IncidentDrill
+			return incident.Drill
 		}
 	case "PROCEDURE_DONE", "PROCEDURE_FAILED":
 		for _, kind := range []string{
-			output.IncidentFailover, output.IncidentForced, output.IncidentForcedPromotion, output.IncidentSiteFailover,
+			incident.Failover, incident.Forced, incident.ForcedPromotion, incident.SiteFailover,
 		} {
 			if Kind(EventProcedure(e)) == kind && !OfDrill(e.GetProcedure()) {
 				return kind
@@ -93,9 +93,9 @@ func exactDuration(ms int64) string {
 }
 
 // IncidentDowntime formats an incident's write downtime.
-func IncidentDowntime(i output.Incident) string {
+func IncidentDowntime(i incident.Incident) string {
 	switch {
-	case i.Kind == output.IncidentBreakGlass:
+	case i.Kind == incident.BreakGlass:
 		return "not known"
 	case !i.Measured:
 		return "-"
@@ -108,7 +108,7 @@ func IncidentDowntime(i output.Incident) string {
 
 // EventImpact describes the downtime and data loss that an event records, or returns "".
 func EventImpact(e *witnessv1.Event) string {
-	var i output.Incident
+	var i incident.Incident
 	if json.Unmarshal([]byte(e.GetRequest()), &i) != nil || i.OutageMs == 0 {
 		return oldtext.Impact(e.GetCause())
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -28,8 +28,8 @@ func ParseQuarter(text string, now time.Time) (from, until time.Time, err error)
 }
 
 // DrillReportOf builds the report of a period from the history. Pairs created later do not count as undrilled.
-func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) output.DrillReport {
-	r := output.DrillReport{From: from, Until: until, Drills: []output.DrillResult{}, NotDrilled: []string{}}
+func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*witnessv1.Event) incident.DrillReport {
+	r := incident.DrillReport{From: from, Until: until, Drills: []incident.DrillResult{}, NotDrilled: []string{}}
 	tried, later := map[string]bool{}, map[string]bool{}
 	for _, e := range events {
 		at := e.GetAt().AsTime()
@@ -47,14 +47,14 @@ func DrillReportOf(from, until time.Time, pairs []*witnessv1.Pair, events []*wit
 		}
 	}
 	slices.Sort(r.NotDrilled)
-	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i output.Incident) bool {
-		return i.Kind == output.IncidentDrill || i.Ended.Before(from) || !i.Ended.Before(until)
+	r.Outages = slices.DeleteFunc(IncidentsOf(events), func(i incident.Incident) bool {
+		return i.Kind == incident.Drill || i.Ended.Before(from) || !i.Ended.Before(until)
 	})
 	return r
 }
 
-func parseDrillResult(e *witnessv1.Event) output.DrillResult {
-	var d output.DrillResult
+func parseDrillResult(e *witnessv1.Event) incident.DrillResult {
+	var d incident.DrillResult
 	_ = json.Unmarshal([]byte(e.GetRequest()), &d) // there are no figures if the pair was removed
 	d.Pair, d.Ended, d.By, d.Detail = e.GetPairName(), e.GetAt().AsTime(), e.GetBy(), e.GetCause()
 	d.Event, d.Hash = e.GetSequence(), hex.EncodeToString(e.GetHash())
@@ -74,7 +74,7 @@ func parseDrillResult(e *witnessv1.Event) output.DrillResult {
 }
 
 // DrillReport renders the report as text.
-func (v View) DrillReport(r output.DrillReport) string {
+func (v View) DrillReport(r incident.DrillReport) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "drills from %s to %s (UTC)\n\n", r.From.Format(time.DateOnly),
 		r.Until.AddDate(0, 0, -1).Format(time.DateOnly))
@@ -111,7 +111,7 @@ func (v View) DrillReport(r output.DrillReport) string {
 }
 
 // renderOutages renders the report's unplanned outages.
-func (v View) renderOutages(list []output.Incident) string {
+func (v View) renderOutages(list []incident.Incident) string {
 	if len(list) == 0 {
 		return "no failover or outage was recorded\n"
 	}
@@ -133,14 +133,14 @@ func (v View) renderOutages(list []output.Incident) string {
 			result.Style = table.Bad
 		}
 		lost := ms(i.LossMs, i.LossMore)
-		switch more := i.LossMore || i.Kind == output.IncidentForcedPromotion; {
-		case i.Kind == output.IncidentBreakGlass, more && i.LossMs == 0:
+		switch more := i.LossMore || i.Kind == incident.ForcedPromotion; {
+		case i.Kind == incident.BreakGlass, more && i.LossMs == 0:
 			lost.Text = "not known"
 		case i.Unexamined:
 			lost.Text = "none known"
 		case more:
 			lost.Text = "at least " + lost.Text
-		case i.Kind == output.IncidentSiteFailover && i.Measured:
+		case i.Kind == incident.SiteFailover && i.Measured:
 			lost.Text = "at most " + lost.Text
 		}
 		if total += i.OutageMs; !i.Measured || i.OutageMore {

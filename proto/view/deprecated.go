@@ -6,7 +6,7 @@ package view
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -18,11 +18,11 @@ type Choice = view.Choice
 // Database is [view.Database].
 type Database = view.Database
 
-// DrillReport is [output.DrillReport].
-type DrillReport = output.DrillReport
+// DrillReport is [incident.DrillReport].
+type DrillReport = incident.DrillReport
 
-// Drilled is [output.DrillResult].
-type Drilled = output.DrillResult
+// Drilled is [incident.DrillResult].
+type Drilled = incident.DrillResult
 
 // Fact is [view.Fact].
 type Fact = view.Fact

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -69,7 +70,7 @@ func describeWait(r *Record, host HostID) string {
 	case StepWithhold:
 		return fmt.Sprintf("the leases of %s expire", r.Primary)
 	case StepFence:
-		return fmt.Sprintf("the fencing command cuts %s off", orElse(joinHosts(p.Fence, " and "), string(r.Primary)))
+		return fmt.Sprintf("the fencing command cuts %s off", cmp.Or(joinHosts(p.Fence, " and "), string(r.Primary)))
 	case StepPromote:
 		return fmt.Sprintf("%s starts accepting writes", r.Primary)
 	case StepUnmanage:

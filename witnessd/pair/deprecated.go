@@ -65,7 +65,7 @@ func (w *Watch) MayRest(r Record, h HostID, _ Instant) bool {
 //
 // Deprecated: [StepLimited] delays the decision instead.
 func (w *Watch) Postpone(r Record, now Instant) {
-	w.LeaseUntil = later(w.LeaseUntil, now.Add(r.LongestLease))
+	w.LeaseUntil = max(w.LeaseUntil, now.Add(r.LongestLease))
 	w.step.Since, w.idle = now, false
 }
 

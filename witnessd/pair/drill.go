@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -77,7 +78,7 @@ func DrillVerdict(r Record, w Watch, now Instant) Verdict {
 		}
 		q.require(reported.Drill.unableReason() == "", string(m.Host)+" can take part", ReasonDrillUnknown,
 			func() string {
-				return fmt.Sprintf("%s: %s", m.Host, orElse(reported.Drill.unableReason(), "its agent and engine support drills"))
+				return fmt.Sprintf("%s: %s", m.Host, cmp.Or(reported.Drill.unableReason(), "its agent and engine support drills"))
 			})
 	}
 	return q.verdict
@@ -133,9 +134,9 @@ func (q *checklist) requireNoWarnings(r Record, w Watch, now Instant) {
 			continue
 		}
 		reported := w.Seen[i].Report
-		wrong := orElse(reported.Complaint, reported.Engine.Warning)
+		wrong := cmp.Or(reported.Complaint, reported.Engine.Warning)
 		q.require(wrong == "", string(host.Host)+" has no warnings", ReasonHostWarns, func() string {
-			return fmt.Sprintf("%s: %s", host.Host, orElse(wrong, "no warning"))
+			return fmt.Sprintf("%s: %s", host.Host, cmp.Or(wrong, "no warning"))
 		})
 	}
 }
@@ -198,7 +199,7 @@ func (req StopDrillRequest) plan(r Record, _ Watch, _ Instant) (Body, *Refusal) 
 	if r.Drill == nil {
 		return nil, refuse(ReasonNoDrill, "", "no drill of pair %s is under way", r.Name)
 	}
-	return r.Drill.abortWith(refuse(ReasonAborted, "", "stopped by %s", orElse(req.By, "an operator"))), nil
+	return r.Drill.abortWith(refuse(ReasonAborted, "", "stopped by %s", cmp.Or(req.By, "an operator"))), nil
 }
 
 // trackDrillStep starts the timer of a drill step that this leader sees for the first time.

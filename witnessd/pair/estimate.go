@@ -42,7 +42,7 @@ func EstimateOf(r Record, w Watch, now Instant, blocked *Precondition) Estimate 
 // leader.
 func (w *Watch) lastServed(r Record) Instant {
 	if s := w.lastKnown(r, r.Primary); s.hasServed(r.Epoch) {
-		return later(w.served, s.At)
+		return max(w.served, s.At)
 	}
 	return w.served
 }

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -57,7 +58,7 @@ func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action
 	p := r.Procedure
 	switch {
 	case mayExchange(r, w, p.Target, now):
-		return propose(r, w, ExchangeMirror{Host: p.Target, Cause: orElse(p.Reason, "requested by an operator")}, 0, nil)
+		return propose(r, w, ExchangeMirror{Host: p.Target, Cause: cmp.Or(p.Reason, "requested by an operator")}, 0, nil)
 	case !late:
 		return w, nil
 	}
@@ -152,7 +153,7 @@ func updateSpareTimer(r *Record, w *Watch, e *Applied, now Instant) {
 		promotion, _ := e.Body.(Promote)
 		w.mirrorFollowed, w.mirrorOff = now, promotion.Forced && !w.Fresh(*r, r.Mirror, now)
 	case exposed && e.Before.Right == RightLeased:
-		w.mirrorFollowed = min(now, later(w.mirrorFollowed, now.Add(-r.Policy.MirrorTimeout)))
+		w.mirrorFollowed = min(now, max(w.mirrorFollowed, now.Add(-r.Policy.MirrorTimeout)))
 	}
 }
 
@@ -189,7 +190,7 @@ func SpareVerdict(r Record, w Watch, now Instant) Verdict {
 		}
 	}
 	q.require(h != "", "a spare is in one of the pair's sites", ReasonNoSpare, func() string {
-		return orElse(string(h), "no spare") + " is in one of the pair's sites"
+		return cmp.Or(string(h), "no spare") + " is in one of the pair's sites"
 	})
 	if h != "" {
 		q.checkReplica(r, &w, h, now)

@@ -52,7 +52,7 @@ func (s *LastReport) freshUntil(p *Policy) Instant {
 	if s.due == 0 {
 		return s.At.Add(p.Lease)
 	}
-	return later(s.At.Add(p.Lease), s.due.Add(p.Lease-pollInterval(p)))
+	return max(s.At.Add(p.Lease), s.due.Add(p.Lease-pollInterval(p)))
 }
 
 func nextReportDue(rep *Report, receipt Instant) Instant {
@@ -64,9 +64,9 @@ func nextReportDue(rep *Report, receipt Instant) Instant {
 
 // nextNudge returns when to request the host's next report; 0: never.
 func (s *LastReport) nextNudge(p *Policy) Instant {
-	at := later(s.due, s.At.Add(pollInterval(p)))
+	at := max(s.due, s.At.Add(pollInterval(p)))
 	if s.nudgedAt != 0 {
-		at = later(at, s.nudgedAt.Add(pollInterval(p)))
+		at = max(at, s.nudgedAt.Add(pollInterval(p)))
 	}
 	if s.due == 0 || at >= s.freshUntil(p) {
 		return 0
@@ -98,7 +98,7 @@ func (s *LastReport) pollHost(r *Record, needed bool, now Instant, acts []Action
 		return acts
 	}
 	if needed || s.Report.Revision < r.Revision {
-		s.due = min(s.due, later(now, s.At.Add(pollInterval(&r.Policy))))
+		s.due = min(s.due, max(now, s.At.Add(pollInterval(&r.Policy))))
 	}
 	if at := s.nextNudge(&r.Policy); at == 0 || now < at {
 		return acts

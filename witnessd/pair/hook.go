@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -66,7 +67,7 @@ func handleHooks(r Record, w Watch, e HooksReported, now Instant) (Watch, []Acti
 			continue
 		}
 		h.noting, h.mark = true, hookMark{host: e.Host, start: e.Start, sequence: hook.Sequence}
-		h.usedUntil = later(h.usedUntil, now).Add(hookInterval)
+		h.usedUntil = max(h.usedUntil, now).Add(hookInterval)
 		w.hooks = &h
 		note := hook.toNote(e.Host)
 		if note.Kind == FactCommitsSaved && !hook.OK {
@@ -90,8 +91,8 @@ func (h Hook) toNote(on HostID) Note {
 	if !h.OK {
 		n.Kind, ended = FactHookFailed, "failed"
 	}
-	n.Cause = fmt.Sprintf("hook %s on %s for %s (epoch %d) %s after %v", orElse(h.Command, "(no command)"), on,
-		orElse(h.Event, "no event"), h.Epoch, ended, h.Took.Round(time.Millisecond))
+	n.Cause = fmt.Sprintf("hook %s on %s for %s (epoch %d) %s after %v", cmp.Or(h.Command, "(no command)"), on,
+		cmp.Or(h.Event, "no event"), h.Epoch, ended, h.Took.Round(time.Millisecond))
 	if h.Detail != "" {
 		n.Cause += ": " + h.Detail
 	}
@@ -105,10 +106,10 @@ const eventDiverged = "diverged"
 const eventRescue = "rescue"
 
 func (h Hook) toRescueNote(on HostID) Note {
-	n := Note{Kind: FactRescued, Host: on, Cause: fmt.Sprintf("%s: %s", on, orElse(h.Command, "(no description)"))}
+	n := Note{Kind: FactRescued, Host: on, Cause: fmt.Sprintf("%s: %s", on, cmp.Or(h.Command, "(no description)"))}
 	if !h.OK {
 		n.Kind = FactRescueFailed
-		n.Cause = fmt.Sprintf("%s failed: %s", on, orElse(h.Command, "(no description)"))
+		n.Cause = fmt.Sprintf("%s failed: %s", on, cmp.Or(h.Command, "(no description)"))
 	}
 	if h.Detail != "" {
 		n.Cause += ": " + h.Detail

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -169,5 +170,5 @@ func (w *Watch) DuplicateOf(r Record, h HostID, now Instant) (Duplicate, bool) {
 // Describe names both machines.
 func (d Duplicate) Describe(h HostID) string {
 	return fmt.Sprintf("two machines run as %s: the one at %s was first; the copy at %s is fenced", h,
-		orElse(d.Incumbent, "an address unknown to this leader"), orElse(d.Address, "an unknown address"))
+		cmp.Or(d.Incumbent, "an address unknown to this leader"), cmp.Or(d.Address, "an unknown address"))
 }

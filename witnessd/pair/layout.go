@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,7 +33,7 @@ func ParseSites(r *Record, text string) (Sites, *Refusal) {
 	}
 	for _, name := range names {
 		if known := r.listSites(); !slices.Contains(known, name) {
-			do := "known sites: " + orElse(strings.Join(known, ", "), "none; set place.site in each agent's configuration")
+			do := "known sites: " + cmp.Or(strings.Join(known, ", "), "none; set place.site in each agent's configuration")
 			return Sites{}, refuse(ReasonBadSpec, do, "pair %s has no promotable host in site %.64q", r.Name, name)
 		}
 	}

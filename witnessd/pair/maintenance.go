@@ -68,7 +68,7 @@ func (r *Report) supports(k ProcedureKind) bool {
 
 // lostAt returns when a procedure stops waiting for an unreachable host. That leaves time to restart its agent.
 func (w *Watch) lostAt(r Record, h HostID) Instant {
-	return later(w.Since, w.lastKnown(r, h).At).Add(r.Policy.PromoteTimeout)
+	return max(w.Since, w.lastKnown(r, h).At).Add(r.Policy.PromoteTimeout)
 }
 
 func (w *Watch) isLost(r Record, h HostID, now Instant) bool {

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -206,7 +207,7 @@ func (req CancelRequest) plan(r Record, _ Watch, _ Instant) (Body, *Refusal) {
 	})
 	for _, op := range running {
 		if op.yields&needCancel != 0 {
-			why := fmt.Sprintf("canceled by %s: %s", orElse(req.By, "an operator"), orNone(req.Reason))
+			why := fmt.Sprintf("canceled by %s: %s", cmp.Or(req.By, "an operator"), orNone(req.Reason))
 			return op.abortFor(r, needCancel, &Refusal{Reason: ReasonAborted, Detail: why}), nil
 		}
 	}

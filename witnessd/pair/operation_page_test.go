@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -18,7 +19,7 @@ func TestOperationsPage(t *testing.T) {
 	for _, op := range slices.Concat(procedureOperations(), otherOperations()) {
 		occupies := listBits(op.occupies, "procedure", "roles", "mirror", "replicas", "settings", "policy")
 		yields := listBits(op.yields, "failover", "site failover", "forced promotion", "new mirror", "planned work", "cancel")
-		lines = append(lines, fmt.Sprintf("| %s | %s | %s | %s |", op.name, occupies, yields, orElse(op.exception, "nothing")))
+		lines = append(lines, fmt.Sprintf("| %s | %s | %s | %s |", op.name, occupies, yields, cmp.Or(op.exception, "nothing")))
 	}
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -43,5 +44,5 @@ func listBits[T ~uint8](set T, names ...string) string {
 			list = append(list, names[i])
 		}
 	}
-	return orElse(strings.Join(list, ", "), "nothing")
+	return cmp.Or(strings.Join(list, ", "), "nothing")
 }

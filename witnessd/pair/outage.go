@@ -56,12 +56,12 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 	trackCommitWait(&r, &w, e)
 	restarted := o.run != "" && report.Engine.Run != "" && report.Engine.Run != o.run
 	if !o.open && (!report.Serving || restarted) {
-		o.open, o.since, o.more = true, later(w.outageStart(r), o.alive), w.lastServed(r) == 0
+		o.open, o.since, o.more = true, max(w.outageStart(r), o.alive), w.lastServed(r) == 0
 		// A pair that has never armed may still be on its way to its first service.
 		o.expected = o.expected || o.more && r.Epoch == 1 && r.Right == RightSole
 	}
 	if o.open && (o.cause == "" || o.cause == causeUnexplained) {
-		o.cause = orElse(outageCause(r, w, e, restarted), o.cause)
+		o.cause = cmp.Or(outageCause(r, w, e, restarted), o.cause)
 	}
 	if report.Serving && (!o.open || o.ended.Kind == "") {
 		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e.Receipt), waitingSince: o.waitingSince}

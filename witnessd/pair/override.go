@@ -59,7 +59,7 @@ func (w *Watch) trackOverride(r *Record, roll *rollCall, now Instant) {
 			continue
 		}
 		o.uncontested = 0
-		w.challenges[i].sent = later(w.challenges[i].sent, o.since)
+		w.challenges[i].sent = max(w.challenges[i].sent, o.since)
 	}
 }
 

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -63,7 +64,7 @@ func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 
 func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 	if l.Leader { // R4: the next leader assumes that this one granted a lease at the last moment
-		w.LeaseUntil = later(w.LeaseUntil, now.Add(electionTime+r.LongestLease))
+		w.LeaseUntil = max(w.LeaseUntil, now.Add(electionTime+r.LongestLease))
 	}
 	p := w.lastKnown(r, r.Primary)
 	_, asked := requestedCommand(r, w, p.Report)
@@ -91,7 +92,7 @@ func predictFromReports(r Record, w Watch, now Instant, l Lost) Prediction {
 		return unknownFate(ReasonGrace, fmt.Sprintf("the agent of %s has just started, and is checking its database",
 			r.Primary))
 	case !w.Host(&r, r.Primary, now).Serves():
-		return unknownFate(ReasonNotServing, orElse(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
+		return unknownFate(ReasonNotServing, cmp.Or(p.Report.Complaint, fmt.Sprintf("%s does not accept writes now",
 			r.Primary)))
 	case l.Hosts[r.Mirror] && r.Drill != nil && r.Drill.Step != DrillCount:
 		return unknownFate(ReasonDrillUnderWay, fmt.Sprintf("a drill is about to move the primary to %s", r.Mirror))

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -78,7 +79,7 @@ func predictWithReplicas(r Record, w Watch, now Instant, l Lost, p Prediction) P
 	switch {
 	case r.Policy.Strict:
 		return Prediction{Fate: FateDown, Reason: ReasonStrict,
-			Detail: "the pair is strict, so commits wait until " + orElse(relief, "it has a mirror again")}
+			Detail: "the pair is strict, so commits wait until " + cmp.Or(relief, "it has a mirror again")}
 	case relief != "" && p.Detail != "":
 		p.Detail += "; " + relief
 	case relief != "":

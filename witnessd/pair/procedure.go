@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -277,7 +278,7 @@ func advanceFencing(r Record, w Watch, late bool) (Watch, []Action) {
 		return propose(r, w, StepProcedure{ID: p.ID, Step: StepWithhold, Timeout: 3 * r.LongestLease,
 			Cause: fmt.Sprintf("the fencing command cut %s off", r.Primary)}, 0, nil)
 	case w.fence.done || late:
-		return proposeEnd(r, w, false, ReasonFenceFailed, orElse(w.fence.why, "the fencing command timed out"))
+		return proposeEnd(r, w, false, ReasonFenceFailed, cmp.Or(w.fence.why, "the fencing command timed out"))
 	}
 	return w, nil
 }

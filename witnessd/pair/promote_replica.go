@@ -57,7 +57,7 @@ func replicaToll(r Record, w *Watch, target HostID, now Instant) Toll {
 		if rep := &s.Report; rep.Epoch == r.Epoch && rep.Followed == r.Epoch {
 			end = max(end, rep.Engine.holding().End(), rep.PrimaryPosition)
 			if rep.Lag.Contact > 0 {
-				served = later(served, s.At.Add(-rep.Lag.Contact))
+				served = max(served, s.At.Add(-rep.Lag.Contact))
 			}
 		}
 	}
@@ -234,7 +234,7 @@ func advanceFencingAll(r Record, w Watch, late bool) (Watch, []Action) {
 		return w, []Action{RunFence{Procedure: p.ID, Host: p.Fence[w.fence.hosts]}}
 	case late || w.fence.done:
 		return proposeEnd(r, w, false, ReasonFenceFailed, fmt.Sprintf("%s: %s", p.Fence[w.fence.hosts],
-			orElse(w.fence.why, "the fencing command timed out")))
+			cmp.Or(w.fence.why, "the fencing command timed out")))
 	}
 	return w, nil
 }

@@ -1,6 +1,9 @@
 package pair
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // ReadinessVerdict checks whether the pair would survive the loss of a host: rule R5 would allow a failover, and
 // neither host reports a NotReady warning. It is for display. The leader decides by rule R5 alone (mayFailOver),
@@ -53,7 +56,7 @@ func (q *checklist) checksPass(r Record, w Watch, now Instant, name string, fail
 	}
 	failed := failedCheck(r, w, now, failure)
 	q.require(failed == "", name, ReasonCheckFailed, func() string {
-		return orElse(failed, "no host reports a failed check")
+		return cmp.Or(failed, "no host reports a failed check")
 	})
 }
 
@@ -61,7 +64,7 @@ func (q *checklist) checksPass(r Record, w Watch, now Instant, name string, fail
 func (q *checklist) noCriticalWarning(r Record, w Watch, now Instant) {
 	text := w.Host(&r, r.Mirror, now).Current().Engine.Critical
 	q.require(text == "", "mirror has no critical warning", ReasonCriticalWarning, func() string {
-		return fmt.Sprintf("%s: %s", r.Mirror, orElse(text, "no critical warning"))
+		return fmt.Sprintf("%s: %s", r.Mirror, cmp.Or(text, "no critical warning"))
 	})
 }
 

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -184,7 +185,7 @@ func checkMembersSupport(r Record, w *Watch, replicas int) *Refusal {
 			// A stopped database cannot state its limits, and this is when a spare is needed most.
 		case s.Report.Engine.MaxReplicas < replicas:
 			return refuse(ReasonNoReplicaSupport, "", "%s: %s", h,
-				orElse(s.Report.Engine.ReplicaLimit, "its database has not reported how many replicas it can feed"))
+				cmp.Or(s.Report.Engine.ReplicaLimit, "its database has not reported how many replicas it can feed"))
 		}
 	}
 	return nil

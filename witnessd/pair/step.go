@@ -258,7 +258,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 			a.Lease = firstLease(a.Lease, w.LeaseUntil.Sub(e.Receipt))
 		}
 		// R1: the granter counts the full lease, starting at the receipt of the request.
-		w.LeaseUntil = later(w.LeaseUntil, e.Receipt.Add(a.Lease))
+		w.LeaseUntil = max(w.LeaseUntil, e.Receipt.Add(a.Lease))
 	}
 	return w, []Action{a}
 }

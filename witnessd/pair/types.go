@@ -55,9 +55,6 @@ func (t Instant) Add(d time.Duration) Instant { return t + Instant(d) }
 // Sub returns how much later t is than u.
 func (t Instant) Sub(u Instant) time.Duration { return time.Duration(t - u) }
 
-// later returns the later of two instants.
-func later(a, b Instant) Instant { return max(a, b) }
-
 // Right is the kind of permission under which the primary accepts writes.
 type Right int
 

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -145,5 +146,5 @@ func (q *checklist) checkUnlistedFiles(r *Record, roll *rollCall, known Epoch) {
 // restore could undo a wrong one.
 func (e *rollEntry) addCommand(r *Record) string {
 	return fmt.Sprintf("witnessctl replica add %s --host %s=%s", r.Name, e.host,
-		orElse(e.file.instance, "INSTANCE, with the instance's name from its witness-agent.yaml"))
+		cmp.Or(e.file.instance, "INSTANCE, with the instance's name from its witness-agent.yaml"))
 }

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/witnessd/witnessd/internal/task"
@@ -119,7 +120,7 @@ func (req DecideUpgradeRequest) plan(r Record, w Watch, now Instant) (Body, *Ref
 	if p == nil || p.Kind != KindUpgrade || p.ID != req.Procedure {
 		return nil, r.noProcedure(req.Procedure)
 	}
-	cause := "requested by " + orElse(req.By, "an operator")
+	cause := "requested by " + cmp.Or(req.By, "an operator")
 	switch opened := p.Step == StepOpen || p.Step == StepClone || p.Step == StepArm; {
 	case req.Rollback && p.Step == StepRollback, !req.Rollback && opened:
 		return nil, nil

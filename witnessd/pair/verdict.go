@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -34,7 +35,7 @@ func (q *checklist) checkFailover(r Record, w Watch, now Instant) {
 	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return stageText(r, w, now) })
 	why := agentAhead(r, w)
 	q.require(why == "", "record is not behind its agents", ReasonAhead, func() string {
-		return orElse(why, "no agent is ahead of the record")
+		return cmp.Or(why, "no agent is ahead of the record")
 	})
 	free := (r.Procedure == nil || operator) && !w.Pending.Active
 	q.require(free, "no other change under way", ReasonProcedureUnderWay, func() string {
@@ -194,7 +195,7 @@ func (q *checklist) checkSwitchover(r Record, w Watch, now Instant) {
 	q.require(r.Stage == StageReady, "pair is ready", ReasonForming, func() string { return stageText(r, w, now) })
 	why := agentAhead(r, w)
 	q.require(why == "", "record is not behind its agents", ReasonAhead, func() string {
-		return orElse(why, "no agent is ahead of the record")
+		return cmp.Or(why, "no agent is ahead of the record")
 	})
 	q.require(r.Procedure == nil && !w.Pending.Active, "no other change under way",
 		ReasonProcedureUnderWay, func() string {
@@ -295,7 +296,7 @@ func promotableText(s LastReport) string {
 	case s.Report.Starting && !s.Report.Engine.Promotable:
 		return "has not checked its database since its agent started"
 	case !s.Report.Engine.Promotable:
-		return "cannot be promoted: " + orElse(s.Report.Engine.NotPromotable, "its database is not running")
+		return "cannot be promoted: " + cmp.Or(s.Report.Engine.NotPromotable, "its database is not running")
 	case s.Report.Engine.ServeIn > 0:
 		return fmt.Sprintf("can be promoted, would serve in about %v", s.Report.Engine.ServeIn.Round(time.Second))
 	default:
@@ -323,13 +324,6 @@ func mirrorKnownText(r Record) string {
 	}
 	return fmt.Sprintf("%s does not know yet that %s is its mirror: the former mirror might still grant it leases",
 		r.Primary, r.Mirror)
-}
-
-func orElse(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
 }
 
 // round rounds a duration to 10 ms for display.

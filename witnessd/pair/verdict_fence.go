@@ -1,6 +1,9 @@
 package pair
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // FenceVerdict checks whether guarantee G1 holds on the primary's host even if its agent fails. No decision
 // depends on it. It fails for an unreachable host, whose fence may have changed since its last report.
@@ -33,7 +36,7 @@ func fenceText(s LastReport) string {
 	if !s.Heard {
 		return "has not reported its fence level"
 	}
-	text := fmt.Sprintf("fences at level %s", orElse(s.Report.FenceLevel, "none"))
+	text := fmt.Sprintf("fences at level %s", cmp.Or(s.Report.FenceLevel, "none"))
 	if s.Report.Watchdog {
 		text += ", with a watchdog"
 	}

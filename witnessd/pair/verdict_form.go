@@ -1,6 +1,9 @@
 package pair
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // FormVerdict is rule R16 for a new pair. Its first epoch is committed only when both agents report that they
 // hold no right and no promise under another pair id, and their data is compatible.
@@ -37,7 +40,7 @@ func (q *checklist) checkForming(r Record, w Watch, now Instant) {
 			return "its agent manages the instance"
 		})
 		q.require(s.Report.Complaint == "", string(m.Host)+" reports no error", ReasonHostConflict, func() string {
-			return orElse(s.Report.Complaint, "no error")
+			return cmp.Or(s.Report.Complaint, "no error")
 		})
 	}
 	if !w.Fresh(r, r.Primary, now) || !w.Fresh(r, r.Mirror, now) {
@@ -45,13 +48,13 @@ func (q *checklist) checkForming(r Record, w Watch, now Instant) {
 	}
 	p, m := w.lastKnown(r, r.Primary).Report.Engine, w.lastKnown(r, r.Mirror).Report.Engine
 	q.require(p.SystemID != "", "primary has data", ReasonPrimaryData, func() string {
-		return fmt.Sprintf("%s has %s", r.Primary, orElse(p.SystemID,
+		return fmt.Sprintf("%s has %s", r.Primary, cmp.Or(p.SystemID,
 			"no database: initialize it, or name the other host as primary"))
 	})
 	q.require(m.SystemID == "" || m.SystemID == p.SystemID, "mirror is empty or a copy",
 		ReasonForeignData, func() string {
 			return fmt.Sprintf("%s holds database %s, %s holds %s; nothing was touched", r.Mirror,
-				orElse(m.SystemID, "none"), r.Primary, orElse(p.SystemID, "none"))
+				cmp.Or(m.SystemID, "none"), r.Primary, cmp.Or(p.SystemID, "none"))
 		})
 	q.checkPrimaryIsNewer(&r, &p, &m)
 }

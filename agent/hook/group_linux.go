@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"strconv"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // newCommand prepares a command in its own process group, so that its children can be killed with it and signals
@@ -24,13 +26,7 @@ func newCommand(words []string) *exec.Cmd {
 
 // setCloseOnExec marks all descriptors above standard error close-on-exec. Go already does so for the files that
 // it opens; this covers those that the agent inherited. It has no effect on old kernels.
-func setCloseOnExec() {
-	const (
-		closeRange = 436 // the system call number, the same on all architectures
-		markThem   = 0x4 // CLOSE_RANGE_CLOEXEC
-	)
-	_, _, _ = syscall.Syscall(closeRange, 3, 1<<32-1, markThem)
-}
+func setCloseOnExec() { _ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) }
 
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
 func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
@@ -72,16 +68,9 @@ func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Durat
 
 // waitExited waits until the process has exited, without reaping it.
 func waitExited(pid int) {
-	const (
-		byPID     = 1
-		exited    = 0x4
-		leaveThem = 0x1000000 // WNOWAIT
-	)
-	var info [128]byte
 	for {
-		_, _, failed := syscall.Syscall6(syscall.SYS_WAITID, byPID, uintptr(pid), uintptr(unsafe.Pointer(&info)),
-			exited|leaveThem, 0, 0)
-		if !errors.Is(failed, syscall.EINTR) {
+		err := unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil)
+		if !errors.Is(err, unix.EINTR) {
 			return
 		}
 	}

@@ -38,6 +38,8 @@ func systemEnvironment() environment {
 	if err != nil {
 		home = "" // a service account may have none; flags and variables still work
 	}
+	enableEscapes(os.Stdout)
+	enableEscapes(os.Stderr)
 	var dialer net.Dialer
 	return environment{
 		in: os.Stdin, out: os.Stdout, err: os.Stderr,

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
@@ -107,7 +108,7 @@ func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s.in, s.out = bufio.NewReader(cmd.InOrStdin()), cmd.OutOrStdout()
-			if f, ok := cmd.InOrStdin().(*os.File); ok && isTerminal(f) {
+			if f, ok := cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 				s.interactive, s.sql.AskPassword = true, s.askPassword(f)
 			}
 			s.sql.noteGiven(cmd.Flags())
@@ -173,13 +174,9 @@ func (s *setup) runEngine(ctx context.Context) error {
 func (s *setup) askPassword(terminal *os.File) func(string) (string, error) {
 	return func(login string) (string, error) {
 		_, _ = fmt.Fprintf(s.out, "the password of SQL Server's login %s: ", login)
-		restore, err := hideInput(terminal)
-		if err != nil {
-			return "", err
-		}
-		line, err := s.in.ReadString('\n')
+		password, err := term.ReadPassword(int(terminal.Fd()))
 		s.printLine("")
-		return strings.TrimRight(line, "\r\n"), errors.Join(err, restore())
+		return string(password), err
 	}
 }
 

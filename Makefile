@@ -11,6 +11,11 @@ SEEDS     ?= 2000
 AGENTS    ?= 1000
 SQLSERVER ?= 2022
 FUZZTIME  ?= 3s
+
+# Everything that make starts, including the builds inside tests, uses the flags of a release. Each package is then
+# compiled once, and clones share the build cache. Only the race detector turns cgo on again.
+export CGO_ENABLED := 0
+export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimpath
 # Embed the tag and commit in the binaries, even if GOFLAGS turns that off.
 STAMP := -buildvcs=auto
 
@@ -18,6 +23,9 @@ STAMP := -buildvcs=auto
 flag = $(if $(value $(2)),-$(1)='$(value $(2))')
 slack = $(call flag,slack,SLACK)
 seed = $(call flag,seed,SEED)
+# $(call compile,PACKAGES) fills the build cache and shows its progress. The command that follows reports any error.
+compile = total=$$(go list -deps -f '{{if .Stale}}.{{end}}' $(1) | wc -l); n=0; go list -v -export $(1) 2>&1 >/dev/null | \
+	while read -r _; do [ $$(((n += 1) % 25)) != 0 ] || echo "compiling: $$n of at most $$((total)) packages"; done
 GOTEST = go run ./test/tools/gotest $(call flag,run,RUN)
 JOBS = go run ./test/tools/jobs $(call flag,engine,ENGINE) $(call flag,skip,SKIP) $(seed) $(slack) $(if $(LIST),-list)
 EXPLORE = go run ./test/e2e/explore $(slack)
@@ -32,14 +40,15 @@ help:
 ## Build and try
 
 build: ## the programs, into bin/
-	CGO_ENABLED=0 go build $(STAMP) -trimpath -o bin/ ./cmd/...
+	go build $(STAMP) -o bin/ ./cmd/...
 
 # The test lab plays the same faults for the engines that the playground lacks.
 demo: ## the playground's tour of five faults (ENGINE=demo|postgres|mariadb)
 ifeq ($(filter-out demo postgres,$(ENGINE)),)
-	@echo "The first run compiles for up to 3 minutes before the tour begins."
+	@$(call compile,./cmd/witnessctl)
 	go run ./cmd/witnessctl demo --tour $(call flag,-engine,ENGINE) $(call flag,-slack,SLACK)
 else
+	@$(call compile,./test/e2e/explore ./cmd/...)
 	$(EXPLORE) -demo -engine $(ENGINE)
 endif
 
@@ -55,11 +64,11 @@ release: ## packages and archives, into bin/release/ (ONLY=linux/amd64 KEY=name)
 ##
 ## Test
 
-test: ## the tests that need only Go; no root (RUN=regexp PKG=./agent/...)
-	@$(GOTEST) $(PKG)
+test: ## the quick tests; needs only Go (RUN=regexp PKG=./agent/... FULL=1)
+	@$(GOTEST) $(if $(FULL),-tier full) $(PKG)
 
-race: ## the same for concurrent code, with the race detector; needs cc
-	@go list -race -export -test $(or $(PKG),./witnessd) >/dev/null # compiles once what several processes need
+race: ## all tests of concurrent code, with the race detector; needs cc
+	@CGO_ENABLED=1 go list -race -export -test $(or $(PKG),./witnessd) >/dev/null # compiles once what several processes need
 	@$(GOTEST) -tier race $(PKG)
 
 e2e: ## real servers; needs root (RUN=job|test|row ENGINE= SEED= LIST=1)
@@ -74,7 +83,7 @@ results: ## write the finished nightly jobs into docs/reference/results.md
 tools: ## install what e2e needs, on Debian 12 (FOR=nightly adds the rest)
 	@deploy/ci/install $(FOR)
 
-check: ## all of CI: tools, static, test, race and e2e; needs root
+check: ## all of CI: tools, static, test, searches, race and e2e; needs root
 	.ci/run
 
 ##
@@ -101,10 +110,18 @@ sim: ## simulate fresh fault schedules (SEEDS=2000), or trace one (SEED=n)
 	go test ./test/sim/protocol -run '^TestExplore$$' -count=1 -timeout 2h -v $(or $(seed),-first $$(date +%s) -seeds $(SEEDS))
 
 mutants: ## plant bugs and check that a test catches each
-	go run ./test/tools/mutants
+	go run ./test/tools/mutants $(if $(SHARE),-share)
 
 ##
 ## On a busy machine, SLACK=3 triples the time limits of demo, e2e and nightly.
+
+# Two parts of check. What test leaves out runs in race or, if the code is not concurrent, in searches.
+
+compile:
+	@go list -export -test -f '{{""}}' ./...
+
+searches:
+	@$(GOTEST) -tier full -sequential-only $(PKG)
 
 # The parts of static.
 
@@ -122,11 +139,11 @@ lint-containers:
 	deploy/ci/lint-containers
 
 windows:
-	GOOS=windows GOARCH=amd64 CGO_ENABLED=0 go vet -trimpath ./agent/... ./cmd/... ./internal/...
-	GOOS=windows GOARCH=amd64 CGO_ENABLED=0 go build $(STAMP) -trimpath -o bin/windows/ ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent
+	GOOS=windows GOARCH=amd64 go vet ./agent/... ./cmd/... ./internal/...
+	GOOS=windows GOARCH=amd64 go build $(STAMP) -o bin/windows/ ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent
 
 macos:
-	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go vet -trimpath ./...
+	GOOS=darwin GOARCH=arm64 go vet ./...
 
 alerts:
 	cd deploy/monitoring && promtool check rules alerts.yaml pairs.yaml && promtool test rules alerts_test.yaml pairs_test.yaml
@@ -182,8 +199,8 @@ sqlserver-conformance:
 
 # Older names.
 
-test-virtual: test race
-test-realtime: test race
+test-virtual: test searches race
+test-realtime: test searches race
 test-servers: ; @$(JOBS) -run engine
 faults: ; @$(JOBS) -run '$(or $(ROWS),short)'
 ansible: ; @$(JOBS) -run $@

@@ -13,7 +13,7 @@ gotest() { CI=true WITNESSD_E2E=1 go test -count=1 -timeout=0 "$@"; }
 build_release() (
 	source=$(mktemp -d); trap 'rm -r "$source"' EXIT
 	git archive "$1" | tar -xC "$source"
-	cd "$source"; go build -trimpath -buildvcs=false -o "$OUT-release/" ./cmd/...
+	cd "$source"; go build -buildvcs=false -o "$OUT-release/" ./cmd/...
 )
 `
 
@@ -107,7 +107,7 @@ var nightlyJobs = []job{
 	{"sim-clusters", 20 * minute, once, "gotest ./witnessd/internal/cluster -depth 3 -seeds 20000 -seed $SEED"},
 	{"whole", 30 * minute, once, "gotest ./test/sim/whole -hours 6 -pairs 1000 -drain 30 -seed $SEED"},
 	{"histories", 15 * minute, once, `gotest ./witnessd -run TestHistories -histories 200 -history-seed $SEED
-		gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
+		CGO_ENABLED=1 gotest -race ./witnessd -run TestHistories -histories 10 -history-seed $SEED`},
 	{"kills", 15 * minute, once, "gotest ./test/e2e/crash -v -run TestKills -kills 400 -live 2 -seed $SEED"},
 	{"damaged-log", 10 * minute, once, "gotest ./raftstore -run TestDamagedLog -flips 20000"},
 	{"branches", 15 * minute, once, "run tools/branches"},

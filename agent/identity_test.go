@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -204,6 +205,7 @@ func TestInsecureIsTold(t *testing.T) {
 
 // TestCertificateNotRenewed: an approaching or past expiry is reported, and does not interrupt leases.
 func TestCertificateNotRenewed(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	inSafeBubble(t, 1, func(t *testing.T, w *world) {
 		w.set(func() { w.pairs = []*witnessv1.PairAnswer{leasedAnswer()} })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -41,6 +42,9 @@ func forEachHeartbeat(t *testing.T, test func(p withholdingPair)) {
 		"large fleet":    {500 * ms, 15000 * ms, 20 * ms},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "default, late" {
+				need.Time(t)
+			}
 			inBubble(t, 1, func(_ *testing.T, w *world) {
 				w.set(func() {
 					w.pairs, w.policy.Heartbeat = []*witnessv1.PairAnswer{leasedAnswer()}, durationpb.New(c.heartbeat)

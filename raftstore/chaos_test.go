@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -30,6 +31,7 @@ type claim struct {
 // TestChaos partitions and stops nodes at random, then checks that each term had one leader, that no request was
 // confirmed in a term already superseded when it arrived, and that every node has each accepted entry once.
 func TestChaos(t *testing.T) {
+	need.Time(t)
 	for _, latency := range []time.Duration{0, 15 * time.Millisecond} {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {
 			seed := rand.Uint64()

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -24,6 +25,7 @@ func TestBusyLeaderStays(t *testing.T) {
 
 // TestLostLeaderIsReplacedSoon fails if followers notice the loss only by raft's own timer.
 func TestLostLeaderIsReplacedSoon(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := newGroup(t, "a", "b", "c")

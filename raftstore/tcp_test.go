@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
 )
 
 // TestTCP runs three nodes as in production: on sockets and files, in real time.
 func TestTCP(t *testing.T) {
+	need.Time(t)
 	var layers []raftstore.StreamLayer
 	var first []raftstore.Server
 	for _, id := range []string{"a", "b", "c"} {

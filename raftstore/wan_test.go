@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -23,6 +24,7 @@ func farGroup(t *testing.T, roundTrip time.Duration) *group {
 }
 
 func TestFarLeaderStays(t *testing.T) {
+	need.Time(t)
 	for _, roundTrip := range []time.Duration{200 * time.Millisecond, 300 * time.Millisecond} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
@@ -63,6 +65,7 @@ func TestFarLeaderStays(t *testing.T) {
 // Two followers lose their leader at about the same time. If both became candidates, the split vote would cost
 // seconds.
 func TestFarLeaderIsReplaced(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		g := farGroup(t, 200*time.Millisecond)

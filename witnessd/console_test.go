@@ -12,12 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestReadOnlyConsole: a follower's console shows the leader's data, is read-only, and rejects other sites. It is off
 // without http.console.
 func TestReadOnlyConsole(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")

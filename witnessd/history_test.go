@@ -15,6 +15,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -27,6 +28,7 @@ var (
 // TestHistories checks that calls through all nodes are linearizable while leaders are partitioned, stopped,
 // killed and transferred. The seed determines the schedule, but not every goroutine race.
 func TestHistories(t *testing.T) {
+	need.Time(t)
 	for seed := *historySeed; seed < *historySeed+uint64(*histories); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			var h *history

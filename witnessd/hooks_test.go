@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -90,6 +91,7 @@ func TestHooksAreInTheHistory(t *testing.T) {
 
 // TestEndlessHooks: an agent that constantly reports hooks causes one log entry a second, and still gets leases.
 func TestEndlessHooks(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -64,6 +65,7 @@ func TestOlderNodeIsRefused(t *testing.T) {
 
 // TestOlderNodeIsAddedDuringUpgrade: either the node is added or the level is raised, however the two overlap.
 func TestOlderNodeIsAddedDuringUpgrade(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	for delay := time.Duration(0); delay < 3*time.Second; delay += 200 * time.Millisecond {
 		virtualtime.Test(t, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -67,6 +68,7 @@ func TestFloodOfHeartbeats(t *testing.T) {
 // TestLargeHeartbeats: a host that floods many sessions with 1 MiB heartbeats is throttled. Another agent on the
 // same follower loses no answer and no lease.
 func TestLargeHeartbeats(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newTLSWorld(t)

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -93,6 +94,7 @@ func (w *world) reportAsDuplicate(t *testing.T, host, node string) {
 // TestPairMetrics scrapes all nodes before and after a failover. Exactly one exports the pairs, with correct
 // values.
 func TestPairMetrics(t *testing.T) {
+	need.Time(t)
 	optional := scrapeReplicaMetrics(t) + scrapeClusterMetrics(t)
 	virtualtime.Test(t, func(t *testing.T) {
 		w, a, b := armedPair(t)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -288,6 +289,7 @@ func TestSingleNode(t *testing.T) {
 // TestManyPairs: with many pairs and agents on all nodes, losing the leader causes no failover. Then all
 // primaries of one location fail at once.
 func TestManyPairs(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		const pairs = 60

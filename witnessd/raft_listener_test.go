@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
@@ -109,6 +110,7 @@ func TestRaftTakesOnlyNodes(t *testing.T) {
 // TestRaftConnectionFlood: of thousands of idle clients and a hundred connections with one node certificate, few
 // stay open. Elections and replication continue.
 func TestRaftConnectionFlood(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := (&world{t: t, pki: newPKI(t, "house")}).startNodes("n1", "n2", "n3")

@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 	"github.com/witnessd/witnessd/witnessd"
@@ -84,6 +85,7 @@ func pagerWebhook(t *testing.T) []witnessd.Webhook {
 // TestWebhooksOverLeaders: a receiver gets all events in order, across a leader change, its own outage and a
 // restart of all nodes. Each event matches the API's.
 func TestWebhooksOverLeaders(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		r := &receiver{}

@@ -25,6 +25,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
@@ -175,6 +176,7 @@ func startRenewals(t *testing.T, o *fakeSigner) (own *Own, log *strings.Builder)
 // TestRenewal: a certificate is renewed after two thirds of its lifetime, with jitter. A witness without a CA is
 // rarely retried. A failure is logged again for the next certificate.
 func TestRenewal(t *testing.T) {
+	need.Time(t)
 	const day = 24 * time.Hour
 	refused := func(reason string) error {
 		s, _ := status.New(codes.FailedPrecondition, "because").WithDetails(&errdetails.ErrorInfo{Reason: reason})

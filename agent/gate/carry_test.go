@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // After a half-close by either side, the other direction keeps working.
@@ -48,6 +50,7 @@ func TestHalfClose(t *testing.T) {
 
 // Data arrives unchanged in both directions, for any write sizes and pauses.
 func TestBytes(t *testing.T) {
+	need.Time(t)
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		h := newHouse(t, plain, nil)
 		arrivals := h.db.acceptedConns()
@@ -109,6 +112,7 @@ func transferRandom(t *testing.T, seed uint64, from, to *net.TCPConn) {
 
 // A slow reader applies backpressure to its sender without blocking other connections.
 func TestSlowReader(t *testing.T) {
+	need.Time(t)
 	forEachCarrier(t, func(t *testing.T, plain bool) {
 		const streams = 12
 		h := newHouse(t, plain, nil)

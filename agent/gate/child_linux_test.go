@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/standstill"
 )
 
@@ -128,6 +129,7 @@ func (c *child) freeze(t *testing.T) (thaw func()) {
 // A process that is paused in mid-stream, and resumes after lease expiry, forwards at most one system call's
 // worth of data.
 func TestFrozenStream(t *testing.T) {
+	need.Time(t)
 	var most int64
 	for range 5 {
 		db := newDatabase(t, "127.0.0.1")
@@ -231,6 +233,7 @@ func TestFrozenMessages(t *testing.T) {
 
 // Idle connections use almost no resources.
 func TestIdle(t *testing.T) {
+	need.Time(t)
 	const connections = 5000
 	db := newDatabase(t, "127.0.0.1")
 	arrivals := db.acceptedConns()

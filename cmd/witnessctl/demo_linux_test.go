@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // TestMain lets the test binary be witnessctl and the playground's children.
@@ -110,6 +112,7 @@ func (d *demo) expectExit(code int) {
 
 // TestDemo runs a script. The tour checks the failovers.
 func TestDemo(t *testing.T) {
+	need.Time(t)
 	d := startDemo(t)
 	d.send("pair list", "lose db3", "crash db3", "start db3", "lose db9", "on db1 version")
 	_ = d.in.Close()

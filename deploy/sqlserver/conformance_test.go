@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // agentStandIn runs each command that it is given twice, and writes a transcript.
@@ -69,6 +71,7 @@ func check(t *testing.T, err error) {
 }
 
 func TestScript(t *testing.T) {
+	need.Time(t)
 	for name, test := range map[string]struct {
 		args, env, without string
 		status             int

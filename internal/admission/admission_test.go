@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -173,6 +174,7 @@ func TestConnectionLimits(t *testing.T) {
 // TestReconnectStorm: in a reconnect storm on a slow machine, far more peers connect than can handshake at once. All
 // must succeed on their first connection, because retries would delay the rest.
 func TestReconnectStorm(t *testing.T) {
+	need.Time(t)
 	p := newListenerWithLimits(t, 256, time.Minute)
 	go p.serve()
 	db1 := p.ca.Keeper(identity.Host, "db1")

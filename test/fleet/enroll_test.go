@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
@@ -19,6 +20,7 @@ import (
 // TestEnroll enrolls hosts with the real binaries. A token works only once, on its host and at its witness, and
 // an enrolled agent renews its own certificate.
 func TestEnroll(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()

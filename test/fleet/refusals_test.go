@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // Bad input gets a clear error that says what to do, and nothing is lost or overwritten: real processes, the
 // demonstration database.
 func TestBadInput(t *testing.T) {
+	need.Time(t)
 	t.Setenv("COLUMNS", "0") // no line wrapping, so that sentences match
 	f, ctx := startLab(t, Spec{Options: Options{Engine: "demo"}}).Fleet, t.Context()
 	t.Run("a pair that names one host twice", func(t *testing.T) {

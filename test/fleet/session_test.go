@@ -4,10 +4,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // TestLostSession checks that nodes, agents and the pair survive the exit of the shell that started them.
 func TestLostSession(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	f, ctx := startLab(t, Spec{Options: Options{Engine: "demo"}}), t.Context()
 	clients := startWriters(t, f)

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -28,6 +29,7 @@ func TestHealthWithoutSiteFailover(t *testing.T) {
 
 // TestLabFollowsSpec starts a lab with sites, replicas and a policy, replaces a node and shuts the primary down.
 func TestLabFollowsSpec(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	spec, ctx := Layout{}.Spec(Options{Engine: "demo"}), t.Context()
 	spec.Hosts[3].Spare, spec.Policy = false, []string{"--spare-after", "47s"}
@@ -60,6 +62,7 @@ func TestLabFollowsSpec(t *testing.T) {
 
 // TestCrashesFailTheRun installs releases that exit, panic and race.
 func TestCrashesFailTheRun(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	l, ctx := startLab(t, Spec{Options: Options{Engine: "demo"}}), t.Context()
 	clients, node, mirror := startWriters(t, l), l.Nodes[2], l.Pair.Hosts[1]

@@ -23,6 +23,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/admission"
 	"github.com/witnessd/witnessd/internal/identitytest"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
@@ -124,6 +125,7 @@ func (h *tlsServer) checkServing(what string, c *grpc.ClientConn) {
 
 // TestAbuse: a misbehaving peer is refused and counted, without affecting others.
 func TestAbuse(t *testing.T) {
+	need.Time(t)
 	h := newTLSServer(t)
 	good := h.dial(h.viewerIdentity("ann").Dialer(identity.Only(identity.Node)))
 	h.checkServing("before", good)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
@@ -13,6 +14,7 @@ import (
 
 // TestPairsAreBounded: at the limit a new pair is refused, but an existing one is not.
 func TestPairsAreBounded(t *testing.T) {
+	need.Time(t)
 	term := &quickTerm{ledger: ledger.New(), done: make(chan struct{}), watches: map[pair.ID]pair.Watch{}}
 	options, turned := term.serverOptions(), map[string]int{}
 	options.TurnedAway = func(why string) { turned[why]++ }

@@ -1,4 +1,5 @@
 // Package need declares what a test needs besides Go, and thereby moves it from `make test` to `make e2e`.
+// A test that needs only time moves to `make check`; see [Time].
 //
 // Such a test runs only on request, so that a plain `go test` changes nothing on the machine, even as root. If it is
 // requested and a prerequisite is missing, it is skipped with the reason, or fails where the variable CI is set.
@@ -18,7 +19,7 @@ import (
 const (
 	// Variable names the environment variable that requests the end-to-end tests, with the value 1.
 	Variable = "WITNESSD_E2E"
-	// OtherTier begins the only skip message that CI accepts.
+	// OtherTier begins the skip message of [E2E].
 	OtherTier = "left to make e2e"
 )
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
@@ -30,6 +31,7 @@ var (
 // nodes must end up equal, with every acknowledged change, and every backup must hold a past state. The last
 // backup is then restored.
 func TestKills(t *testing.T) {
+	need.Time(t)
 	if *seed == 0 {
 		*seed = rand.Uint64()
 	}

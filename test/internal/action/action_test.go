@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -41,6 +42,7 @@ func TestEveryChangingRPCHasAction(t *testing.T) {
 
 // TestSchedule requires that a seed determines a plan which fits its lab, and that every action is drawn.
 func TestSchedule(t *testing.T) {
+	need.Time(t)
 	drawn, plans := map[string]bool{}, map[string]bool{}
 	for seed := range uint64(900) {
 		g, only := generator{engine: "postgres"}, [][]string{nil, nil, {"state"}}[seed%3]

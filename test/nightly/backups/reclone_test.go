@@ -5,11 +5,15 @@ package backups
 import (
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/lab"
 )
 
-func TestReclone(t *testing.T) { testReclone(t, "demo") }
+func TestReclone(t *testing.T) {
+	need.Time(t)
+	testReclone(t, "demo")
+}
 
 func testReclone(t *testing.T, engine string) {
 	l := lab.Start(t, engine, fleet.Spec{})

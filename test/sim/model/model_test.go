@@ -6,10 +6,13 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // TestModel explores a subset of what `make model` does.
 func TestModel(t *testing.T) {
+	need.Time(t)
 	var out bytes.Buffer
 	states := 0
 	for _, r := range runSearches(settings{subset: quickSubset(), workers: runtime.NumCPU()}, &out, nil) {

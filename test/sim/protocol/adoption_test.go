@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -85,6 +86,7 @@ func TestRestoredBeforeReplacementAndBreakGlass(t *testing.T) {
 // TestWaivedHostArrivesLate starts the last primary, which has lost its epoch file, long after the restore. Its data
 // must be compared before the other host opens (rule R27).
 func TestWaivedHostArrivesLate(t *testing.T) {
+	need.Time(t)
 	restore := func(w *world) {
 		backup := w.record
 		w.powerOffHosts("a")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/task"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -268,6 +269,7 @@ func TestMaintenanceWithReplicas(t *testing.T) {
 // TestMaintenanceSurvivesFaults injects each fault at each moment. The pair must end up armed, with one version on
 // both hosts and every acknowledged write.
 func TestMaintenanceSurvivesFaults(t *testing.T) {
+	need.Time(t)
 	away := func(host string, d time.Duration) func(*world) {
 		return func(w *world) {
 			w.powerOffHosts(host)

@@ -7,13 +7,15 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // extraSeeds limits the further schedules that a test plays while an event that it wants has not occurred.
 const extraSeeds = 600
 
 var (
-	seeds   = flag.Int("seeds", 60, "number of schedules of TestExplore; other random tests play fewer")
+	seeds   = flag.Int("seeds", need.Depth(16, 60), "number of schedules of TestExplore; other random tests play fewer")
 	first   = flag.Uint64("first", 1, "seed of the first schedule")
 	seed    = flag.Uint64("seed", 0, "run only this schedule and print its trace")
 	reduced = flag.Bool("reduce", false, "with -seed: leave out the actions that its failure does not need")
@@ -104,14 +106,14 @@ func explorePredictions(t *testing.T, many int) {
 
 // explore plays schedules of the test's scope, and returns how often each event was counted. The wanted events must
 // occur, so that the test cannot pass because nothing has happened. Any change can shift what a seed draws, so it goes
-// on with further seeds until they have.
+// on with further seeds until they have. The sample in make test requires none.
 func explore(t *testing.T, many int, wanted ...string) map[string]int {
 	t.Helper()
 	if *seed != 0 {
 		replay(t)
 		return nil
 	}
-	many = max(many, 10)
+	many, wanted = max(many, need.Depth(2, 10)), need.Depth(nil, wanted)
 	failFast := flag.Lookup("test.failfast").Value.String() == "true"
 	var mu sync.Mutex
 	counts, played := map[string]int{}, 0

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // reduce leaves moves out of a failing schedule for as long as it fails in the same way. Their waits remain.
@@ -45,6 +47,7 @@ func (s *schedule) failureOf(plan []move) string {
 // TestSimulationCanFail: with clock drift above the 1 % that the guarantees assume, the simulation must find a
 // right that outlives its lease, and reduce that schedule.
 func TestSimulationCanFail(t *testing.T) {
+	need.Time(t)
 	for seed := uint64(1); seed <= 100; seed++ {
 		apart := func() *schedule {
 			s := scopes["TestRandomFaults"].generate(seed)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -204,6 +205,7 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 
 // TestShutdownOfBothHosts has the second host follow the first at every stage of its shutdown.
 func TestShutdownOfBothHosts(t *testing.T) {
+	need.Time(t)
 	for _, order := range [][2]string{{"a", "b"}, {"b", "a"}} {
 		for delay := time.Millisecond; delay < time.Second; delay += min(2*delay, 30*time.Millisecond) {
 			t.Run(fmt.Sprint(order, delay), func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -16,6 +17,7 @@ const drainHosts = 5
 // TestDrain drains a host with many primaries under writes, and kills the leader midway. The next leader
 // continues, no pair moves twice, and undrain moves them back.
 func TestDrain(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // TestLongReportInterval runs real agents and nodes at an interval that outlasts the witness's lease.
 func TestLongReportInterval(t *testing.T) {
+	need.Time(t)
 	testScenario(t, func(p *scenarioRun) {
 		const absentPairs = 1400
 		admin := p.admin(p.waitForLeader().id)

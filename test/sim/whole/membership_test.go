@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/raftstore/raftstoretest"
 )
@@ -67,6 +68,7 @@ func TestAgentsLearnNodesWithoutAnElection(t *testing.T) {
 
 // TestRemovedNodeHoldsNoAgent leaves the primary's agent with one session, with a node that is then removed.
 func TestRemovedNodeHoldsNoAgent(t *testing.T) {
+	need.Time(t)
 	testScenario(t, func(p *scenarioRun) {
 		removed := p.liveFollowers()[0]
 		for _, n := range p.nodes {

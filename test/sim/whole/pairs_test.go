@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -31,6 +32,7 @@ const (
 // TestHundredsOfPairs is guarantee G3 for a shared witness: the leader and then another node are killed and
 // restarted, and no pair is affected.
 func TestHundredsOfPairs(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
@@ -24,6 +25,7 @@ const (
 // must be armed again after each fault. The log lists the faults; the same -seed and -hours replay a run, as far
 // as goroutine scheduling allows.
 func TestHours(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	for i := range bubbles {
 		t.Run(fmt.Sprint("world ", i+1), func(t *testing.T) {

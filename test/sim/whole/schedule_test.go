@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -44,6 +45,7 @@ func TestScheduleOutlivesItsLeader(t *testing.T) {
 
 // TestFailback: after a failover, the primary returns to the preferred host once that has proved stable.
 func TestFailback(t *testing.T) {
+	need.Time(t)
 	testScenario(t, func(p *scenarioRun) {
 		opens := time.Now().UTC().Add(2 * time.Minute) // after the failover
 		window := "daily " + opens.Format("15:04-") + opens.Add(time.Hour).Format("15:04")

@@ -6,11 +6,15 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
 // TestTargets compares the witness's estimated and recorded failover cost with what clients see.
-func TestTargets(t *testing.T) { testScenario(t, checkTargets) }
+func TestTargets(t *testing.T) {
+	need.Time(t)
+	testScenario(t, checkTargets)
+}
 
 func checkTargets(p *scenarioRun) {
 	t := p.t

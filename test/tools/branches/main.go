@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 const (
@@ -90,7 +92,7 @@ func measure(dir, pkg, tests string, flags ...string) (string, error) {
 
 func runIn(dir, program string, args ...string) (string, error) {
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "RAPID_SEED=1")
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "RAPID_SEED=1", need.FullVariable+"=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("run %v: %w\n%s", cmd, err, out)

@@ -18,6 +18,8 @@ import (
 var (
 	testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
 	longTag  = regexp.MustCompile(`(?m)^//go:build .*\blong\b`)
+	// testSupport matches the packages in test/ and in directories such as sqlservertest.
+	testSupport = regexp.MustCompile(`test(/|$)`)
 	// raceScope matches the long-running parts of the product.
 	raceScope = regexp.MustCompile(
 		`^(agent|client|raftstore|witnessd|cmd/witnessctl|internal/(clock|console|safefile)|test/virtualtime)(/|$)`)
@@ -29,7 +31,10 @@ var (
 type goPackage struct {
 	ImportPath, Dir                                    string
 	GoFiles, TestGoFiles, XTestGoFiles, Imports, Match []string
+	TestImports, XTestImports                          []string
 	tests                                              map[string][]string // by tier
+	// runsPrograms is set if the tests may start the go command, whose inputs Go's cache of results does not see.
+	runsPrograms bool
 }
 
 func (p *goPackage) path() string { return strings.TrimPrefix(p.ImportPath, module) }
@@ -53,14 +58,14 @@ func (p *goPackage) isConcurrent() bool {
 // package need through a helper elsewhere.
 func loadPackages(patterns []string) ([]*goPackage, error) {
 	cmd := exec.Command("go", append([]string{"list", "-tags=long",
-		"-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,Match", module + "..."}, patterns...)...)
+		"-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Match", module + "..."}, patterns...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the packages: %w", err)
 	}
 	var packages []*goPackage
-	users := map[string][]string{}
+	users, imports := map[string][]string{}, map[string][]string{}
 	for listed := json.NewDecoder(bytes.NewReader(out)); listed.More(); {
 		p := &goPackage{tests: map[string][]string{}}
 		if err := listed.Decode(p); err != nil {
@@ -71,6 +76,7 @@ func loadPackages(patterns []string) ([]*goPackage, error) {
 				return nil, err
 			}
 		}
+		imports[p.ImportPath] = p.Imports
 		if slices.ContainsFunc(p.Match, func(m string) bool { return m != module+"..." }) {
 			packages = append(packages, p)
 		}
@@ -83,10 +89,18 @@ func loadPackages(patterns []string) ([]*goPackage, error) {
 	}
 	for _, p := range packages {
 		// All of them start in the first tier, because some have subtests that need only Go.
-		p.tests["race"] = p.tests["test"]
+		p.tests["full"], p.tests["race"] = p.tests["test"], p.tests["test"]
+		p.runsPrograms = importsExec(slices.Concat([]string{p.ImportPath}, p.TestImports, p.XTestImports), imports)
 		p.tests["e2e"] = slices.DeleteFunc(slices.Clone(p.tests["test"]), func(t string) bool { return !needs[p.qualify(t)] })
 	}
 	return packages, nil
+}
+
+// importsExec reports whether the list has os/exec, or a test helper that imports it, directly or through other helpers.
+func importsExec(list []string, imports map[string][]string) bool {
+	return slices.ContainsFunc(list, func(pkg string) bool {
+		return pkg == "os/exec" || testSupport.MatchString(pkg) && importsExec(imports[pkg], imports)
+	})
 }
 
 func (p *goPackage) qualify(name string) string { return filepath.Base(p.Dir) + "." + name }

@@ -22,11 +22,13 @@ type event struct{ Action, Package, Test, Output string }
 
 // summary prints what go test prints without -v, and counts the outcomes of tests and subtests.
 type summary struct {
+	tier     string
 	packages []*goPackage
 
 	mu              sync.Mutex
 	out             io.Writer
-	passed, left    int
+	passed          int
+	left, slow      int // the tests that belong to make e2e, and to make check
 	failed, skipped []string
 }
 
@@ -64,7 +66,7 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
 		output[name] = append(lines, e.Output)
 	case e.Action == "fail":
-		s.failed = append(s.failed, name+listMessages(lines))
+		s.failed = append(s.failed, name+listMessages(lines)+s.formatRepeat(e))
 		for _, other := range slices.Sorted(maps.Keys(output)) {
 			if e.Test == "" && other != name && strings.HasPrefix(other, name) { // cut off by a panic or timeout
 				s.printf("--- unfinished: %s\n%s", other, strings.Join(output[other], ""))
@@ -84,6 +86,8 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 		top, _, _ := strings.Cut(e.Test, "/")
 		runsInE2E := func(p *goPackage) bool { return p.ImportPath == e.Package && slices.Contains(p.tests["e2e"], top) }
 		switch {
+		case strings.Contains(reason, need.FullTier) && s.tier == "test":
+			s.slow++
 		case !strings.Contains(reason, need.OtherTier):
 			s.skipped = append(s.skipped, name+": "+reason)
 		case slices.ContainsFunc(s.packages, runsInE2E):
@@ -95,6 +99,22 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 	if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
 		delete(output, name)
 	}
+}
+
+// formatRepeat returns a line with the command that repeats a failed top-level test or package, or "" for a subtest.
+func (s *summary) formatRepeat(e event) string {
+	if strings.Contains(e.Test, "/") {
+		return ""
+	}
+	pkg, run := "./"+strings.TrimPrefix(e.Package+"/", module), "'^"+e.Test+"$'"
+	if e.Test == "" {
+		run = "."
+	}
+	command := map[string]string{"test": "make test", "full": "make test FULL=1", "race": "make race"}[s.tier]
+	if command == "" {
+		return fmt.Sprintf("\n    repeat: go run ./test/tools/gotest -tier %s -run %s %s", s.tier, run, pkg)
+	}
+	return fmt.Sprintf("\n    repeat: %s PKG=%s RUN=%s", command, pkg, run)
 }
 
 var messageStart = regexp.MustCompile(`(?m)^ {4}\w+\.go:\d+: .{0,300}`)
@@ -129,7 +149,7 @@ func (s *summary) finish(inCI bool) report.Verdict {
 	for _, p := range s.packages {
 		long += len(p.tests["long"])
 	}
-	s.printf("%v: %d tests passed, %d skipped; %d are %s, and %d belong to make nightly\n",
-		verdict, s.passed, len(s.skipped), s.left, need.OtherTier, long)
+	s.printf("%v: %d tests passed, %d skipped; %d are %s, %d are %s, and %d belong to make nightly\n",
+		verdict, s.passed, len(s.skipped), s.left, need.OtherTier, s.slow, need.FullTier, long)
 	return verdict
 }

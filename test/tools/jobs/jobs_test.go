@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 // TestResume interrupts a run in its last job, resumes it, and starts the next one.
 func TestResume(t *testing.T) {
+	need.Time(t)
 	t.Chdir(t.TempDir())
 	jobs := []job{
 		{"bad-and-slow", 2 * time.Second, once, `echo '{"findings":[{"class":"safety"}]}' >"$OUT.jsonl"; exec sleep 600`},

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // verdict is the outcome of running a suite.
@@ -44,8 +46,9 @@ func runSuite(ctx context.Context, s suite, binary, dir string, args []string) t
 	defer cancel()
 	cmd := exec.CommandContext(limited, binary, args...)
 	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), need.FullVariable+"=1")
 	if s.name == postgresSuite {
-		cmd.Env = append(cmd.Environ(), "WITNESSD_E2E=1") // its tests are skipped otherwise
+		cmd.Env = append(cmd.Env, need.Variable+"=1") // its tests are skipped otherwise
 	}
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output

@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/witnessd/internal/cluster"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 var (
 	depth     = flag.Int("depth", 2, "length of the fault sequences that are all tried")
-	seeds     = flag.Uint64("seeds", 400, "number of random schedules in each test")
+	seeds     = flag.Uint64("seeds", need.Depth[uint64](40, 400), "number of random schedules in each test")
 	firstSeed = flag.Uint64("seed", 0, "the first random schedule")
 )
 
@@ -31,6 +32,7 @@ func (w *world) pause() {
 // TestEverySequence tries every sequence of faults, with one choice of pauses each. The policy and whether the cluster
 // is already split vary from one sequence to the next; the seeds 0 to 3 together cover every combination.
 func TestEverySequence(t *testing.T) {
+	need.Time(t)
 	count := 1
 	for range *depth {
 		count *= len(allFaults)
@@ -54,6 +56,7 @@ func TestEverySequence(t *testing.T) {
 
 // TestEveryInterruption injects every fault between the messages of a decision: report, NACK, release, commit and ACK.
 func TestEveryInterruption(t *testing.T) {
+	need.Time(t)
 	forEachHandover(t, func(t *testing.T, handover cluster.Handover) {
 		for _, f := range allFaults {
 			for delay, decided := time.Duration(0), false; !decided; delay += 3 * ms {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/microsoft/go-mssqldb/msdsn"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // started counts instances, for their names.
@@ -23,6 +25,7 @@ var started atomic.Int64
 // Start starts an instance in this process and stops it at cleanup.
 func Start(t testing.TB, o Options) *Instance {
 	t.Helper()
+	need.Time(t) // the fake runs in real time
 	if o.Name == "" {
 		o.Name = fmt.Sprintf("sql%d", started.Add(1))
 	}
@@ -176,6 +179,7 @@ var built struct {
 // Build compiles fakesql and returns its path. The binary is removed when no running test uses it.
 func Build(t testing.TB) string {
 	t.Helper()
+	need.Time(t)
 	built.Lock()
 	defer built.Unlock()
 	if built.users == 0 {

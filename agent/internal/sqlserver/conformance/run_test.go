@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/sqlserver/conformance/conformancetest"
 	"github.com/witnessd/witnessd/internal/sqlserver/transcript"
 	"github.com/witnessd/witnessd/internal/sqlserver/tsql"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // watcher is an output that keeps the text and calls a function for each line.
@@ -171,6 +172,7 @@ var parts = [][]string{
 }
 
 func TestPassesAndSendsEveryStatement(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	sent := passInParts(t, sqlservertest.Options{}, parts...)
 	for _, s := range sqlserver.Statements() {
@@ -183,6 +185,7 @@ func TestPassesAndSendsEveryStatement(t *testing.T) {
 }
 
 func TestPassesWithTheOtherAnswers(t *testing.T) {
+	need.Time(t)
 	t.Parallel()
 	var fake sqlservertest.Options
 	for _, field := range reflect.VisibleFields(reflect.TypeOf(fake.Behavior)) {

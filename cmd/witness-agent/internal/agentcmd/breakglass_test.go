@@ -11,9 +11,11 @@ import (
 
 	"github.com/witnessd/witnessd/agent"
 	"github.com/witnessd/witnessd/internal/hoststatus"
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 func TestAwaitWritable(t *testing.T) {
+	need.Time(t)
 	type status = agent.BreakGlassStatus
 	pending, writable := status{Broken: true}, status{MayWrite: true, Writable: true}
 	for name, c := range map[string]struct {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
@@ -77,6 +78,7 @@ func (o certFixture) signLater(kind identity.Kind) {
 
 // TestWitnessInitInspectsFirst checks that a problem on the last node prevents every write, also to empty nodes.
 func TestWitnessInitInspectsFirst(t *testing.T) {
+	need.Time(t)
 	o := newFakeNodes(t)
 	o.mustInit("w1 w2 w3")
 	o.mustInit("w1 w2 w3 --dir " + o.dir + "/other")
@@ -115,6 +117,7 @@ func TestWitnessInitInspectsFirst(t *testing.T) {
 
 // TestWitnessInitCopiesAgain repeats the installation after an interrupted copy, a renewal and an edit.
 func TestWitnessInitCopiesAgain(t *testing.T) {
+	need.Time(t)
 	for _, line := range []string{"w1 w2 w3 --copy", "w1 w2 w3 --copy --sudo"} {
 		o := newFakeNodes(t)
 		o.mustInit(line)
@@ -146,6 +149,7 @@ func TestWitnessInitKeepsUserFiles(t *testing.T) {
 
 // TestWitnessInitBesideAgent reinstalls w3 with the agent first, and then with the node first.
 func TestWitnessInitBesideAgent(t *testing.T) {
+	need.Time(t)
 	for _, line := range []string{"w1 w2 w3 --copy", "w1 w2 w3 --copy --sudo"} {
 		o := newFakeNodes(t)
 		o.mustInit(line)

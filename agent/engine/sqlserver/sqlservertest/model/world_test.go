@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -38,6 +39,7 @@ func startInstance(t *testing.T, name, role string) *Instance {
 
 func reopen(t *testing.T, o Options) *Instance {
 	t.Helper()
+	need.Time(t) // the fake runs in real time
 	o.Ping, o.Second = testPing, testSecond
 	i, err := Open(o)
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/internal/test/need"
 )
 
 // describeState returns everything that a failed command must leave as it was.
@@ -52,6 +54,7 @@ func runOnEveryCluster(t *testing.T, name string, test func(t *testing.T, a, b *
 }
 
 func TestFailedJoinIsUndone(t *testing.T) {
+	need.Time(t)
 	for _, step := range []string{
 		"systemctl enable witness-agent", "systemctl restart witness-agent", "corosync-cfgtool -R",
 		"systemctl enable corosync-qdevice", "systemctl restart corosync-qdevice",
@@ -78,6 +81,7 @@ func TestFailedJoinIsUndone(t *testing.T) {
 }
 
 func TestRollbackSurvivesPartnersRestart(t *testing.T) {
+	need.Time(t)
 	runOnEveryCluster(t, "at once", func(_ *testing.T, a, b *fakeNode) {
 		a.check(a.runJoin(Options{}))
 		b.portBlocked = true

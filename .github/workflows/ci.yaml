@@ -18,9 +18,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {tier: test, os: ubuntu-24.04, cgo: 0}
-          - {tier: test, os: macos-15, cgo: 0}
-          - {tier: race, os: ubuntu-24.04, cgo: 1}
+          - {tier: test, os: ubuntu-24.04}
+          - {tier: test, os: macos-15}
+          - {tier: searches, os: ubuntu-24.04}
+          - {tier: race, os: ubuntu-24.04}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -29,8 +30,6 @@ jobs:
         with:
           go-version: "1.26"
       - run: make ${{ matrix.tier }}
-        env:
-          CGO_ENABLED: ${{ matrix.cgo }}
 
   debian:
     name: make ${{ matrix.tier }}

@@ -32,7 +32,7 @@ jobs:
           for system in linux windows darwin; do
             GOOS=$system govulncheck ./cmd/... ./client/...
           done
-      - run: make test
+      - run: make test FULL=1
       - run: make release
       - uses: actions/upload-artifact@v5
         with:

@@ -82,7 +82,7 @@ func (b *winePrefix) setUp(ctx context.Context) error {
 	fmt.Println("building the programs for Windows")
 	build := [][]string{
 		{"build", "-trimpath", "-o", b.dir + "/", "./cmd/witnessd", "./cmd/witnessctl", "./cmd/witness-agent"},
-		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "agent.test.exe"), "./agent"},
+		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "fencing.test.exe"), "./agent/internal/fencing"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "deadman.test.exe"), "./agent/deadman"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "safefile.test.exe"), "./internal/safefile"},
 		{"test", "-c", "-trimpath", "-o", filepath.Join(b.dir, "hold.test.exe"), "./agent/hold"},
@@ -230,7 +230,7 @@ func (b *winePrefix) steps() []step {
 		{"the lease rules work as on Linux (agent/hold)", b.runTests("hold.test.exe")},
 		{"the watchdog process fences for a killed or frozen agent",
 			b.runTests("deadman.test.exe", "-test.run=^(TestGuard|TestAtEnd)$")},
-		{"the agent extends its lease deadline", b.runTests("agent.test.exe", "-test.run=^TestExtend$")},
+		{"the agent extends its lease deadline", b.runTests("fencing.test.exe", "-test.run=^TestExtend$")},
 		{"a directory for keys is restricted to administrators", b.runTests("safefile.test.exe", "-test.run=^TestCloseTo$")},
 		{"a service and its dependents are stopped, killed and watched", b.runTests("service.test.exe")},
 		{"the agent is installed as a service", agent("is installed", "service", "install")},

@@ -43,7 +43,7 @@ type options struct {
 func main() {
 	var o options
 	flag.StringVar(&o.tier, "tier", "test", "test, full, race, e2e or long")
-	flag.BoolVar(&o.sequentialOnly, "sequential-only", false, "leave out the packages of the tier race")
+	flag.BoolVar(&o.sequentialOnly, "sequential-only", false, "leave out the packages that the tier race covers")
 	flag.StringVar(&o.run, "run", "", "only the tests that match, as with go test")
 	flag.StringVar(&o.except, "except", "", "packages to leave out, separated by spaces")
 	flag.Parse()
@@ -64,7 +64,7 @@ func (o options) runTier(out io.Writer) (report.Verdict, error) {
 		return report.Failed, err
 	}
 	packages = slices.DeleteFunc(packages, func(p *goPackage) bool {
-		return slices.Contains(strings.Fields(o.except), "./"+p.path()) || o.sequentialOnly && p.isConcurrent()
+		return slices.Contains(strings.Fields(o.except), "./"+p.path()) || o.sequentialOnly && p.isCoveredByRace()
 	})
 	slices.SortStableFunc(packages, func(a, b *goPackage) int { return a.rank() - b.rank() })
 	commands, err := o.planCommands(packages)

@@ -16,8 +16,9 @@ import (
 )
 
 var (
-	testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
-	longTag  = regexp.MustCompile(`(?m)^//go:build .*\blong\b`)
+	testName  = regexp.MustCompile(`^(Test|Fuzz|Example)`)
+	longTag   = regexp.MustCompile(`(?m)^//go:build .*\blong\b`)
+	noRaceTag = regexp.MustCompile(`(?m)^//go:build !race$`)
 	// testSupport matches the packages in test/ and in directories such as sqlservertest.
 	testSupport = regexp.MustCompile(`test(/|$)`)
 	// raceScope matches the long-running parts of the product.
@@ -35,6 +36,8 @@ type goPackage struct {
 	tests                                              map[string][]string // by tier
 	// runsPrograms is set if the tests may start the go command, whose inputs Go's cache of results does not see.
 	runsPrograms bool
+	// avoidsDetector is set if a test file is left out under the race detector.
+	avoidsDetector bool
 }
 
 func (p *goPackage) path() string { return strings.TrimPrefix(p.ImportPath, module) }
@@ -54,11 +57,14 @@ func (p *goPackage) isConcurrent() bool {
 	})
 }
 
+// isCoveredByRace reports whether the race tier runs everything that the full tier would.
+func (p *goPackage) isCoveredByRace() bool { return p.isConcurrent() && !p.avoidsDetector }
+
 // loadPackages assigns the tests of the matching packages to tiers. It reads the whole module, because a test may call
 // package need through a helper elsewhere.
 func loadPackages(patterns []string) ([]*goPackage, error) {
-	cmd := exec.Command("go", append([]string{"list", "-tags=long",
-		"-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Match", module + "..."}, patterns...)...)
+	const fields = "ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Match"
+	cmd := exec.Command("go", append([]string{"list", "-tags=long", "-json=" + fields, module + "..."}, patterns...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -96,7 +102,7 @@ func loadPackages(patterns []string) ([]*goPackage, error) {
 	return packages, nil
 }
 
-// importsExec reports whether the list has os/exec, or a test helper that imports it, directly or through other helpers.
+// importsExec reports whether the list has os/exec, or a test helper that leads to it.
 func importsExec(list []string, imports map[string][]string) bool {
 	return slices.ContainsFunc(list, func(pkg string) bool {
 		return pkg == "os/exec" || testSupport.MatchString(pkg) && importsExec(imports[pkg], imports)
@@ -121,6 +127,7 @@ func (p *goPackage) readFile(name string, users map[string][]string) error {
 	if longTag.Match(source[:file.Package]) {
 		tier = "long"
 	}
+	p.avoidsDetector = p.avoidsDetector || isTest && noRaceTag.Match(source[:file.Package])
 	for _, declaration := range file.Decls {
 		f, ok := declaration.(*ast.FuncDecl)
 		if !ok {

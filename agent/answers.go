@@ -127,7 +127,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 	i.upkeep.LeavePair(ctx, left, a.clock())
 	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
 	i.fences.RemoveRules(ctx)
-	i.routes.LetGoOfAddresses()
+	i.routes.UnmanageAddresses()
 	i.writer.finish()
 	if err := i.file.Remove(); err != nil {
 		i.log.WarnContext(ctx, "could not delete a removed pair's epoch file", "error", err)

@@ -15,7 +15,7 @@ import (
 // fenceTimeout bounds fencing. It is less than the smallest safety margin (guard) that a policy allows.
 const fenceTimeout = 190 * time.Millisecond
 
-// kernelFence is the part of [fence.Kernel] that the agent uses. Tests replace it.
+// kernelFence keeps the released type of [Options.Kernel].
 type kernelFence interface{ fencing.Kernel }
 
 // renewLease saves a write lease, and passes it to the fence's timer, the engine, the virtual IPs and the kernel fence.

@@ -141,7 +141,7 @@ func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
 		if i.routes.Update(ctx, s, st, now) {
 			a.heartbeat.sendPartners = true
 		}
-		if i.health.Update(ctx, s, st, a.describeSurroundings(i, st, now), now) {
+		if i.health.Update(ctx, s, st, a.collectHealthInput(i, st, now), now) {
 			a.heartbeat.sendNow = true // the next report may be many seconds away
 		}
 		if i.managed && a.shutdownBy == 0 {
@@ -161,10 +161,10 @@ func (a *Agent) allFences(yield func(*fencing.Instance, *hold.State) bool) {
 	}
 }
 
-// describeSurroundings collects what the other parts contribute to an instance's warnings and risks.
-func (a *Agent) describeSurroundings(i *instance, st hold.Status, now hold.Instant) health.Surroundings {
+// collectHealthInput collects what the other parts contribute to an instance's warnings and risks.
+func (a *Agent) collectHealthInput(i *instance, st hold.Status, now hold.Instant) health.UpdateInput {
 	s, partner := &i.state, i.routes.Partner()
-	in := health.Surroundings{
+	in := health.UpdateInput{
 		PartnerServes: partner.Serving && now.Sub(partner.At) <= s.File.Timing.Lease, Fence: i.fences.Warnings(s),
 	}
 	if st.Managed && !i.operations.IsSilent(now) {

@@ -26,7 +26,7 @@ func (s *State) trackContinuity(former, e *Observation) {
 	case e.Role == RolePrimary:
 		*c = continuityPrimary
 	}
-	// What a reconnected mirror lacks shows in the witness's marks. Those in its own file may have gone back with it.
+	// Only the witness's marks show what a reconnected mirror lacks: its epoch file may have been reverted with it.
 	hasMarkedCommits := s.haveRecord && !e.History.Lacks(s.data.marks.Acknowledged.Point)
 	caughtUp := !s.IsReplica() && hasMarkedCommits || goal.position > 0 && goal.isReachedBy(e)
 	if caughtUp && e.Following && e.History != nil && s.op != OpFollow { // until then, the primary may be resending

@@ -12,7 +12,7 @@ type LagTracker struct {
 	timeline uint64
 	samples  []lagSample // oldest first; if sure, the mirror has flushed up to the first
 	sure     bool
-	// aloneUntil is the end of the commits that did not wait, until the mirror has them; 0: it has.
+	// aloneUntil is the log position of the last commit that did not wait for the mirror, or 0 once the mirror has it.
 	aloneUntil uint64
 	wasAlone   bool // at the previous sample
 }

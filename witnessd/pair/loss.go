@@ -208,8 +208,8 @@ func (w *Watch) trustMirror(r *Record, l loss) loss {
 	m, mark := &mirror.Report, w.Marks(r).Acknowledged
 	// A mark lags unless it comes from a serving primary, or with the release of a handover.
 	isCurrent := m.HearsPartner && (p.Report.Serving || l.proof == provedByHandover)
-	// An agent reports its restart only if it has a mark. Its disks may have gone back to before it saved one.
 	isOlderRelease := m.Epoch > 0 && m.Marks.Since == 0 && m.Engine.History == nil
+	// An agent reports its restart only if it has a mark. Its disks may have gone back to before it saved one.
 	knowsNoMark := mirror.Heard && !isOlderRelease && m.Marks.Acknowledged.IsZero() && !mark.IsZero()
 	restarted := m.OnlyMarksChecked || knowsNoMark
 	stoppedUnseen := m.Engine.History != nil && m.Engine.Stopped && !p.Heard

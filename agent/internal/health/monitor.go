@@ -80,7 +80,7 @@ func (m *Monitor) Start(ctx context.Context) {
 // Wait returns when all checks have ended.
 func (m *Monitor) Wait() { m.running.Wait() }
 
-// SetLease makes the limits of checks follow the pair's timing profile.
+// SetLease sets the pair's lease duration, which scales the timeouts of checks.
 func (m *Monitor) SetLease(lease time.Duration) { m.lease.Store(int64(lease)) }
 
 // SetPaired tells an [engine.PairAware] engine whether the instance is in a pair. Without one, it is polled less often.
@@ -125,7 +125,7 @@ func (m *Monitor) LastSeen() *hold.Observation { return &m.lastSeen }
 // LastError returns the error of the latest health check, or "" if that succeeded.
 func (m *Monitor) LastError() string { return m.warnings.healthError }
 
-// SystemID returns the last one that the database has shown.
+// SystemID returns the system identifier that the database last reported.
 func (m *Monitor) SystemID() string { return m.systemID }
 
 // WorstSync returns the duration of the slowest recent write to the state disk.
@@ -145,15 +145,15 @@ func (m *Monitor) Step() string {
 // NoteRoleChange records that a promotion or a rejoin has succeeded. It is safe for concurrent use.
 func (m *Monitor) NoteRoleChange() { m.cameUp.Store(int64(m.o.Clock())) }
 
-// Surroundings is what the rest of the agent contributes to an update.
-type Surroundings struct {
+// UpdateInput is what the rest of the agent contributes to an update.
+type UpdateInput struct {
 	PartnerServes bool           // it has reported that within the last lease
 	Fence         []hold.Warning // about the fence level
 	Findings      []warning.Finding
 }
 
 // Update must follow every event. It reports whether the warnings have changed.
-func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in Surroundings, now hold.Instant) bool {
+func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in UpdateInput, now hold.Instant) bool {
 	m.reach.setTarget(m.chooseReachTarget(&s.File, st, in.PartnerServes))
 	m.warnings.fence = in.Fence
 	m.warnings.risks = m.risks.selectLasting(in.Findings, s.File.Timing.Scale(riskDelay), now)

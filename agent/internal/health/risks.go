@@ -9,8 +9,8 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
-// riskDelay is how long a finding must last in the default profile, unless it cannot be transient. It outlasts the
-// restart of an agent and the redial of its links.
+// riskDelay is how long a finding must last in the default profile, unless it is certain. It outlasts the restart of
+// an agent and the redial of its links.
 const riskDelay = 8 * time.Second
 
 // riskFilter holds findings back until they have lasted. The loop owns it.
@@ -20,7 +20,8 @@ type riskFilter struct {
 
 // selectLasting returns the findings that are certain or have been present in every call for delay, the most severe
 // first.
-func (f *riskFilter) selectLasting(findings []warning.Finding, delay time.Duration, now hold.Instant) (risks []hold.Warning) {
+func (f *riskFilter) selectLasting(findings []warning.Finding, delay time.Duration, now hold.Instant) []hold.Warning {
+	var risks []hold.Warning
 	before := f.since
 	f.since = nil
 	for _, one := range findings {

@@ -27,7 +27,8 @@ func (r *Runner) ConfirmResults(sequence uint64) {
 func (r *Runner) AddToReport(report *link.PairReport, pair string) {
 	report.Drill = r.drill.State()
 	if pair != "" {
-		report.Hooks = slices.DeleteFunc(r.o.Results.Unconfirmed(r.o.Instance, maxHookResults), func(result hook.Result) bool {
+		unconfirmed := r.o.Results.Unconfirmed(r.o.Instance, maxHookResults)
+		report.Hooks = slices.DeleteFunc(unconfirmed, func(result hook.Result) bool {
 			return result.PairID != pair // of a pair that was removed
 		})
 	}

@@ -80,8 +80,8 @@ func (r *Runner) Start(ctx context.Context) {
 	}
 }
 
-// Close cancels what is running, because an exit must not wait for a clone that takes hours. It returns when that has
-// ended, and the context of Start is canceled too.
+// Close cancels what is running, because an exit must not wait for a clone that takes hours. Cancel the context
+// of Start first: Close waits for every goroutine.
 func (r *Runner) Close() {
 	r.upgrade.stop()
 	if r.cancel != nil {

@@ -123,8 +123,8 @@ func (r *Router) ExtendAddresses(lease hold.Renew) { r.vip.Extend(lease) }
 // AreAddressesBounded reports whether the virtual IPs would expire by themselves if this process hung.
 func (r *Router) AreAddressesBounded() bool { return r.vip.Bounded() }
 
-// LetGoOfAddresses stops managing the virtual IPs of a removed pair.
-func (r *Router) LetGoOfAddresses() { r.vip.LetGo() }
+// UnmanageAddresses stops managing the virtual IPs of a removed pair.
+func (r *Router) UnmanageAddresses() { r.vip.LetGo() }
 
 // ClientTracker returns nil if the instance has no virtual IP.
 func (r *Router) ClientTracker() *tickle.Tracker { return r.vip.clients }

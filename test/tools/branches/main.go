@@ -46,7 +46,7 @@ func findUnsimulated(seeds int) (unsimulated, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	build := []string{"test", "-c", "-vet=off", "-coverpkg=" + measured, "-o", dir}
 	for _, pkg := range testPackages {
 		build = append(build, "./"+pkg)
@@ -83,7 +83,8 @@ func testBinary(dir, pkg string) string { return filepath.Join(dir, filepath.Bas
 // measure runs some tests of a package, and returns their coverage profile.
 func measure(dir, pkg, tests string, flags ...string) (string, error) {
 	file := filepath.Join(dir, "profile")
-	if _, err := runIn(pkg, testBinary(dir, pkg), append(flags, "-test.run", tests, "-test.coverprofile", file)...); err != nil {
+	flags = append(flags, "-test.run", tests, "-test.coverprofile", file)
+	if _, err := runIn(pkg, testBinary(dir, pkg), flags...); err != nil {
 		return "", err
 	}
 	profile, err := os.ReadFile(file)

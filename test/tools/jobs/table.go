@@ -92,8 +92,8 @@ var nightlyJobs = []job{
 	{"logical", 10 * minute, postgres, long + "./test/nightly/logical"},
 	{"patroni", 10 * minute, postgres, long + "./test/e2e/movein"},
 	{"ansible", 25 * minute, once, long + "./test/platform/ansible"},
-	{"long", 35 * minute, once, long + `-except './test/nightly/backups ./test/nightly/upgrade ./test/nightly/mariadbupgrade ./test/nightly/logical
-		./test/e2e/explore ./test/e2e/movein ./test/platform/ansible'`},
+	{"long", 35 * minute, once, long + `-except './test/nightly/backups ./test/nightly/upgrade
+		./test/nightly/mariadbupgrade ./test/nightly/logical ./test/e2e/explore ./test/e2e/movein ./test/platform/ansible'`},
 
 	{"scale", 30 * minute, once, "run bench/scale -agents 4000"},
 	{"scale-rest", 20 * minute, once, "GOGC=100 run bench/scale -agents 10000 -steady 2m " +

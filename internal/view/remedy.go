@@ -151,9 +151,9 @@ func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 			effect = "; if its disks were reverted, read docs/guides/recovery.md first"
 		}
 	case advice.BringBackPrimary:
-		effect = ": writes then resume, and nothing is lost"
+		effect = ": writes then resume, and nothing on its disk is lost"
 		if p.GetPolicy().GetStrict() { // its commits also need a mirror
-			effect = ", which loses nothing"
+			effect = ", which loses nothing on its disk"
 		}
 	case advice.BringBackSynchronous:
 		effect = ": it was synchronous, so it can take over"

@@ -65,7 +65,7 @@ release: ## packages and archives, into bin/release/ (ONLY=linux/amd64 KEY=name)
 ## Test
 
 test: ## the quick tests; needs only Go (RUN=regexp PKG=./agent/... FULL=1)
-	@$(GOTEST) $(if $(FULL),-tier full) $(PKG)
+	@$(GOTEST) $(if $(filter-out 0,$(FULL)),-tier full) $(PKG)
 
 race: ## all tests of concurrent code, with the race detector; needs cc
 	@CGO_ENABLED=1 go list -race -export -test $(or $(PKG),./witnessd) >/dev/null # compiles once what several processes need
@@ -110,7 +110,7 @@ sim: ## simulate fresh fault schedules (SEEDS=2000), or trace one (SEED=n)
 	go test ./test/sim/protocol -run '^TestExplore$$' -count=1 -timeout 2h -v $(or $(seed),-first $$(date +%s) -seeds $(SEEDS))
 
 mutants: ## plant bugs and check that a test catches each
-	go run ./test/tools/mutants $(if $(SHARE),-share)
+	go run ./test/tools/mutants $(if $(filter-out 0,$(SHARE)),-share)
 
 ##
 ## On a busy machine, SLACK=3 triples the time limits of demo, e2e and nightly.

@@ -48,10 +48,11 @@ func TestTiers(t *testing.T) {
 		verdict       report.Verdict
 		want          string
 	}{
-		{"test", "Good|Missing|Slow", "true", report.Passed, "1 tests passed, 0 skipped; 2 are left to make e2e, 1 are left to make check, and 8 belong"},
+		{"test", "Good|Missing|Slow", "true", report.Passed,
+			"1 tests passed in tier test; 2 left to make e2e; 1 left to make check; 8 left to make nightly"},
 		{"full", "Slow", "true", report.Passed, "1 tests passed"},
-		{"e2e", "Good", "true", report.Passed, "1 tests passed, 0 skipped; 0 are left"},
-		{"long", "Good", "true", report.Passed, "2 tests passed, 0 skipped; 0 are left"},
+		{"e2e", "Good", "true", report.Passed, "1 tests passed in tier e2e; 8 left"},
+		{"long", "Good", "true", report.Passed, "2 tests passed in tier long"},
 		{"e2e", "", "", report.Inconclusive, "the program no-such-program"},
 		{"e2e", "", "true", report.Failed, "CI must not skip"},
 		{"e2e", "Missing", "true", report.Failed, "TestMissing\n    a_test.go:8: "},
@@ -59,7 +60,7 @@ func TestTiers(t *testing.T) {
 		{"test", "Hidden", "", report.Failed, "TestHidden: no tier runs it"},
 		{"test", "Fails", "", report.Failed, "repeat: make test PKG=./a/ RUN='^TestFails$'"},
 		{"test", "Exits", "", report.Failed, "last words"},
-		{"test", "Misspelled", "", report.Inconclusive, "0 tests passed"},
+		{"test", "Misspelled", "", report.Inconclusive, "no test matches"},
 	} {
 		t.Setenv("CI", tt.ci)
 		var out strings.Builder

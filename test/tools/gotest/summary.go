@@ -66,7 +66,10 @@ func (s *summary) handleEvent(e event, output map[string][]string) {
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
 		output[name] = append(lines, e.Output)
 	case e.Action == "fail":
-		s.failed = append(s.failed, name+listMessages(lines)+s.formatRepeat(e))
+		// A package's failure is listed only if none of its tests explains it.
+		if e.Test != "" || !slices.ContainsFunc(s.failed, func(f string) bool { return strings.HasPrefix(f, name) }) {
+			s.failed = append(s.failed, name+listMessages(lines)+s.formatRepeat(e))
+		}
 		for _, other := range slices.Sorted(maps.Keys(output)) {
 			if e.Test == "" && other != name && strings.HasPrefix(other, name) { // cut off by a panic or timeout
 				s.printf("--- unfinished: %s\n%s", other, strings.Join(output[other], ""))
@@ -149,7 +152,19 @@ func (s *summary) finish(inCI bool) report.Verdict {
 	for _, p := range s.packages {
 		long += len(p.tests["long"])
 	}
-	s.printf("%v: %d tests passed, %d skipped; %d are %s, %d are %s, and %d belong to make nightly\n",
-		verdict, s.passed, len(s.skipped), s.left, need.OtherTier, s.slow, need.FullTier, long)
+	s.printf("%v: %d tests passed in tier %s", verdict, s.passed, s.tier)
+	count := func(n int, what string) {
+		if n > 0 {
+			s.printf("; %d %s", n, what)
+		}
+	}
+	count(len(s.skipped), "skipped")
+	count(s.left, need.OtherTier)
+	count(s.slow, need.FullTier)
+	count(long, "left to make nightly")
+	if s.passed+len(s.failed)+len(s.skipped)+s.left+s.slow == 0 {
+		s.printf("; no test matches: check RUN and PKG")
+	}
+	s.printf("\n")
 	return verdict
 }

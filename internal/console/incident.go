@@ -11,10 +11,10 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // incidentPath returns an incident's URL. It includes the pair, because the witness looks up events by pair.

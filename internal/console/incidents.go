@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/oldtext"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 const (

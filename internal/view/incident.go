@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/oldtext"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // IncidentsOf extracts the incidents from events, in order. If a failover timed out and later succeeded, the last

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // ParseQuarter parses a quarter such as 2026Q4; "" means the quarter of now. The bounds are in UTC, and until is

@@ -6,10 +6,10 @@ package view
 import (
 	"time"
 
-	"github.com/witnessd/witnessd/internal/incident"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // Choice is [view.Choice].

@@ -1,6 +1,6 @@
 package output
 
-import "github.com/witnessd/witnessd/internal/incident"
+import "github.com/witnessd/witnessd/proto/view/incident"
 
 type (
 	// DrillReport is the output of report: the drills, undrilled pairs and real outages of a period.

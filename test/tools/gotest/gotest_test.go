@@ -73,7 +73,9 @@ func TestTiers(t *testing.T) {
 
 func TestOnlyTrackedInputsAreReused(t *testing.T) {
 	imports := map[string][]string{"m/engine": {"os/exec"}, "m/test/lab": {"m/enginetest"}, "m/enginetest": {"os/exec"}}
-	for pkg, want := range map[string]bool{"os/exec": true, "m/test/lab": true, "m/engine": false, "os": false} {
+	const lookup = module + "internal/test/need"
+	imports[lookup] = []string{"os/exec"}
+	for pkg, want := range map[string]bool{"os/exec": true, "m/test/lab": true, "m/engine": false, lookup: false} {
 		if got := importsExec([]string{pkg}, imports); got != want {
 			t.Errorf("%s: %t", pkg, got)
 		}

@@ -103,8 +103,12 @@ func loadPackages(patterns []string) ([]*goPackage, error) {
 }
 
 // importsExec reports whether the list has os/exec, or a test helper that leads to it.
+// Package need only looks programs up, which Go's cache tracks.
 func importsExec(list []string, imports map[string][]string) bool {
 	return slices.ContainsFunc(list, func(pkg string) bool {
+		if pkg == module+"internal/test/need" {
+			return false
+		}
 		return pkg == "os/exec" || testSupport.MatchString(pkg) && importsExec(imports[pkg], imports)
 	})
 }

@@ -25,10 +25,10 @@ type Lab struct {
 	Writers *fleet.Clients
 }
 
-// Block returns a code block of a guide. The test's directory must be directly below test.
+// Block returns a code block of a guide. The test's directory must be directly below test/nightly.
 func Block(t *testing.T, guide, heading, language string) string {
 	t.Helper()
-	page, errRead := manual.Read("../../docs/guides/" + guide)
+	page, errRead := manual.Read("../../../docs/guides/" + guide)
 	block, err := page.Block(heading, language)
 	if err := errors.Join(errRead, err); err != nil {
 		t.Fatal(err)

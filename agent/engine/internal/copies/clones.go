@@ -29,17 +29,33 @@ type cloneHistory struct {
 	Trouble string    `json:"trouble,omitempty"`
 	// Installed is when the last one took the data directory's place; zero if it did not.
 	Installed time.Time `json:"installed,omitzero"`
+	// Repaired is when a clone last replaced a copy that did not work. It outlasts the rest by FreshPeriod.
+	Repaired time.Time `json:"repaired,omitzero"`
 }
 
 // FreshPeriod is how long a complete clone counts as fresh. Whatever keeps a fresh clone from replicating would stop
 // the next one too; after that the primary may simply have moved on.
 const FreshPeriod = time.Hour
 
+// isFresh reports whether less than FreshPeriod has passed since t. A time in the future means that the clock was wrong.
+func isFresh(t time.Time) bool {
+	age := clock.Since(t)
+	return age >= 0 && age < FreshPeriod
+}
+
+// maxQuietFailures is how many copies may fail before the operator is asked.
+const maxQuietFailures = 2
+
 // nextAllowed returns when another clone may start. The second attempt is immediate. Later ones back off for as
 // long as the clones have taken, to spare the primary's network and disks.
+// A copy that fails at once still costs the primary a checkpoint, so the delay also doubles, up to 17 minutes.
 func (c cloneHistory) nextAllowed() time.Time {
-	const most = 24 * time.Hour
-	return c.Ended.Add(min(most, c.Ended.Sub(c.Began)*time.Duration(max(0, c.Count-1))))
+	const most, maxDoublings = 24 * time.Hour, 10
+	delay := c.Ended.Sub(c.Began) * time.Duration(max(0, c.Count-1))
+	if c.Count > maxQuietFailures {
+		delay = max(delay, time.Second<<min(c.Count-maxQuietFailures, maxDoublings))
+	}
+	return c.Ended.Add(min(most, delay))
 }
 
 // Clones limits repeated clones from one primary: each finding that the data is unusable causes at most one clone.
@@ -47,6 +63,8 @@ type Clones struct {
 	Place
 	Primary string // its host
 	Log     *slog.Logger
+	// IsRepair is true if the clone replaces a copy that does not work, and false if the histories call for it.
+	IsRepair bool
 }
 
 func (c Clones) readHistory() cloneHistory {
@@ -64,33 +82,47 @@ func (c Clones) writeHistory(n cloneHistory) {
 	}
 }
 
+// MayRepair reports whether the current incident has had no clone yet. An incident lasts until its clone is a working
+// mirror. A copy that fails again soon after a repair continues it, because the fault then comes from the primary's
+// data or this host's disk.
+func (c Clones) MayRepair() bool {
+	n := c.readHistory()
+	return n.Installed.IsZero() && !isFresh(n.Repaired)
+}
+
 // May returns an error if a clone would only repeat earlier failed ones. It ignores timestamps in the future,
 // which mean that the clock was wrong.
 func (c Clones) May(why string) error {
 	n := c.readHistory()
-	if age := clock.Since(n.Installed); age >= 0 && age < FreshPeriod && c.hasData() {
-		return fmt.Errorf("%w: %s; but this copy is a fresh clone of %s, and another would fail in the same way; fix the "+
-			"cause, then delete %s to clone again", engine.ErrNeedsClone, why, c.Primary, c.Dir+clonesSuffix)
+	if isFresh(n.Installed) && c.hasData() {
+		return fmt.Errorf("%w: %s; but this copy is a fresh clone of %s, and another would fail in the same way",
+			engine.ErrNeedsClone, why, c.Primary)
 	}
 	if n.nextAllowed().After(clock.Now()) && !n.Ended.After(clock.Now()) {
 		return fmt.Errorf("%w: %s; %d clones of %s have not produced a working mirror (the last: %s), so the next one "+
-			"begins after %s; delete %s to retry now", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
-			n.nextAllowed().UTC().Format(time.RFC3339), c.Dir+clonesSuffix)
+			"begins after %s", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
+			n.nextAllowed().UTC().Format(time.RFC3339))
 	}
 	return nil
 }
 
-// Begin records the start of a clone. Call ended with the result of the copy.
-func (c Clones) Begin(why string) (ended func(error)) {
-	began := clock.Now()
-	n := cloneHistory{Primary: c.Primary, Why: why, Count: c.readHistory().Count + 1, Began: began, Ended: began}
+// Begin records the start of a clone. Call ended with the result of the copy; it returns the error to report.
+func (c Clones) Begin(why string) (ended func(error) error) {
+	began, was := clock.Now(), c.readHistory()
+	n := cloneHistory{
+		Primary: c.Primary, Why: why, Count: was.Count + 1, Began: began, Ended: began, Repaired: was.Repaired,
+	}
 	c.writeHistory(n)
-	return func(err error) {
+	return func(err error) error {
 		n.Ended = clock.Now()
 		if err != nil {
 			n.Trouble = err.Error()
 		}
 		c.writeHistory(n)
+		if err != nil && n.Count > maxQuietFailures {
+			return fmt.Errorf("%w, but the copy keeps failing: %w", engine.ErrNeedsClone, err)
+		}
+		return err
 	}
 }
 
@@ -99,6 +131,9 @@ func (c Clones) Begin(why string) (ended func(error)) {
 func (c Clones) Installed() {
 	if n := c.readHistory(); n.Count > 0 {
 		n.Installed = clock.Now()
+		if c.IsRepair {
+			n.Repaired = n.Installed
+		}
 		c.writeHistory(n)
 	}
 }
@@ -117,8 +152,14 @@ func (c Clones) Trouble(err error) {
 	}
 }
 
-// Forget deletes the history. Call it once this host is a working mirror.
+// Forget deletes the history, except for the time of a recent repair. Call it once this host is a working mirror.
 func (c Clones) Forget() {
+	if n := c.readHistory(); isFresh(n.Repaired) {
+		if n.Count > 0 {
+			c.writeHistory(cloneHistory{Primary: c.Primary, Repaired: n.Repaired})
+		}
+		return
+	}
 	if err := os.Remove(c.Dir + clonesSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.Log.Warn("cannot remove the clone history", slog.Any("error", err))
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -24,10 +25,7 @@ func TestClones(t *testing.T) {
 			t.Errorf("after %d clones: %v", count, got)
 		}
 	}
-	c := Clones{
-		Place:   Place{Dir: filepath.Join(t.TempDir(), "data"), User: owner.User{UID: os.Getuid(), GID: os.Getgid()}},
-		Primary: "a", Log: slog.New(slog.DiscardHandler),
-	}
+	c := newClones(t)
 	may := func(why string) {
 		t.Helper()
 		if err := c.May(why); err != nil {
@@ -49,7 +47,7 @@ func TestClones(t *testing.T) {
 	may("a mirror since")
 
 	check(t, os.MkdirAll(filepath.Join(c.Dir, "base"), 0o700))
-	c.Begin("first")(nil)
+	check(t, c.Begin("first")(nil))
 	may("the first clone never took the data directory's place")
 	c.Installed()
 	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
@@ -60,6 +58,56 @@ func TestClones(t *testing.T) {
 	check(t, os.Mkdir(filepath.Join(c.Dir, "base"), 0o700))
 	c.writeHistory(cloneHistory{Primary: "a", Count: 1, Installed: clock.Now().Add(-FreshPeriod)})
 	may("no longer fresh")
+}
+
+func newClones(t *testing.T) Clones {
+	return Clones{
+		Place:   Place{Dir: filepath.Join(t.TempDir(), "data"), User: owner.User{UID: os.Getuid(), GID: os.Getgid()}},
+		Primary: "a", Log: slog.New(slog.DiscardHandler),
+	}
+}
+
+func TestOneClonePerIncident(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClones(t)
+		expect := func(want bool, when string) {
+			t.Helper()
+			if c.MayRepair() != want {
+				t.Errorf("%s: MayRepair is %v", when, !want)
+			}
+		}
+		check(t, c.Begin("empty")(nil))
+		expect(true, "the clone was not installed")
+		c.Installed()
+		time.Sleep(2 * FreshPeriod)
+		expect(false, "the clone has never worked")
+		c.Forget()
+		expect(true, "the first clone has worked")
+
+		c.IsRepair = true
+		check(t, c.Begin("damaged")(nil))
+		c.Installed()
+		c.Forget()
+		expect(false, "the copy fails again soon after a repair")
+		check(t, c.May("diverged"))
+		time.Sleep(FreshPeriod)
+		expect(true, "the repair has lasted")
+	})
+}
+
+func TestFailingCopyAsksOperator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, cause := newClones(t), errors.New("cause")
+		for n, delay := range []time.Duration{0, 0, 2 * time.Second, 4 * time.Second} {
+			err := c.Begin("empty")(cause)
+			if !errors.Is(err, cause) || errors.Is(err, engine.ErrNeedsClone) != (delay > 0) {
+				t.Errorf("copy %d: %v", n+1, err)
+			}
+			if got := time.Until(c.readHistory().nextAllowed()); got != delay {
+				t.Errorf("copy %d: the next begins after %v", n+1, got)
+			}
+		}
+	})
 }
 
 func check(t *testing.T, err error) {

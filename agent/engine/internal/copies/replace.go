@@ -63,8 +63,7 @@ func (c Clones) Replace(ctx context.Context, why string, s Source) error {
 		return err
 	}
 	ended := c.Begin(why)
-	err := s.Copy(ctx, dir)
-	if ended(err); err != nil {
+	if err := ended(s.Copy(ctx, dir)); err != nil {
 		return err
 	}
 	if err := s.Prepare(ctx, dir); err != nil {

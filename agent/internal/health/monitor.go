@@ -51,6 +51,8 @@ type Monitor struct {
 	disk     *stateDisk
 	reach    *partnerProbe
 
+	lastResult atomic.Pointer[error] // of the latest operation
+
 	lastSeen hold.Observation
 	systemID string // the last one seen
 	replay   replayLag
@@ -155,7 +157,7 @@ type UpdateInput struct {
 // Update must follow every event. It reports whether the warnings have changed.
 func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in UpdateInput, now hold.Instant) bool {
 	m.reach.setTarget(m.chooseReachTarget(&s.File, st, in.PartnerServes))
-	m.warnings.fence = in.Fence
+	m.warnings.fence, m.warnings.repair = in.Fence, m.findRepairWarnings(s, in.PartnerServes)
 	m.warnings.risks = m.risks.selectLasting(in.Findings, s.File.Timing.Scale(riskDelay), now)
 	return m.warnings.refreshWarnings(m.WithTimeouts(ctx), s.File.Pair != "", &m.lastSeen, s.Started, now)
 }

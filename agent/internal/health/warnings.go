@@ -27,6 +27,7 @@ type hostWarnings struct {
 
 	list        []hold.Warning
 	fence       []hold.Warning
+	repair      []hold.Warning
 	risks       []hold.Warning // see riskFilter; withWarnings leaves them out
 	healthError string         // of the latest health check, if it failed
 	logged      []hold.Warning // all warnings, as of the last change that was logged
@@ -45,6 +46,7 @@ func (h *hostWarnings) refreshWarnings(
 		h.list = append(h.list, h.healthWarnings(ctx, now.Sub(max(seen.Began, started)))...)
 		h.list = append(h.list, h.stateDisk.pollWarnings(ctx)...)
 		h.list = append(h.list, h.fence...)
+		h.list = append(h.list, h.repair...)
 	}
 
 	all := h.withRisks(*seen).Warnings

@@ -71,6 +71,7 @@ func (r *Runner) runOperation(op operation) hold.EngineDone {
 		panic(fmt.Sprintf("agent: unknown operation %d", op.op))
 	}
 	r.o.Observer.SetStep("")
+	r.o.Observer.NoteResult(err)
 	r.saved.finishOperation()
 	switch {
 	case err != nil:

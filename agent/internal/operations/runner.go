@@ -19,6 +19,7 @@ type Observer interface {
 	WithTimeouts(ctx context.Context) context.Context
 	SetStep(text string)
 	NoteRoleChange()
+	NoteResult(err error)
 }
 
 // Options are what the operations on one database depend on.

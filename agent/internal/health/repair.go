@@ -1,0 +1,37 @@
+package health
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+)
+
+// NoteResult records how an operation on the database has ended. It is safe for concurrent use.
+func (m *Monitor) NoteResult(err error) { m.lastResult.Store(&err) }
+
+// findRepairWarnings reports the last rung of a standby's repair. Without a primary every attempt fails, and that is
+// not this host's fault.
+func (m *Monitor) findRepairWarnings(s *hold.State, partnerServes bool) []hold.Warning {
+	last := m.lastResult.Load()
+	if last == nil || !partnerServes || s.File.Pair == "" || s.File.Primary == s.Self {
+		return nil
+	}
+	return describeLastRung(*last, s.File.Name, s.Self)
+}
+
+// describeLastRung names the cause and one command, if the error asks for an operator.
+func describeLastRung(err error, pair, host string) []hold.Warning {
+	switch {
+	case errors.Is(err, engine.ErrNeedsClone):
+		return []hold.Warning{warning.CloneNeeded.With("cannot "+engine.OneLine(err.Error()),
+			fmt.Sprintf("witnessctl pair reclone %s --host %s", pair, host))}
+	case errors.Is(err, repair.ErrBlocked):
+		return []hold.Warning{warning.RepairBlocked.With("cannot "+engine.OneLine(err.Error()),
+			"fix that cause, and the agent resumes; for details, run witness-agent doctor on "+host)}
+	}
+	return nil
+}

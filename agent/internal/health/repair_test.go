@@ -1,0 +1,41 @@
+package health
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/repair"
+)
+
+func TestLastRungNamesCauseAndCommand(t *testing.T) {
+	cause := errors.New("the cause")
+	damaged, blocked := repair.Attempt{CopyAtFault: true}.AskOperator(cause), repair.Attempt{}.AskOperator(cause)
+	var m Monitor
+	for _, step := range []struct {
+		name          string
+		result        error
+		primary       string
+		primaryServes bool
+		command       string
+	}{
+		{"damaged", damaged, "db1", true, "witnessctl pair reclone sales --host db2"},
+		{"blocked", blocked, "db1", true, "witness-agent doctor on db2"},
+		{"the primary is down", blocked, "db1", false, ""},
+		{"promoted meanwhile", damaged, "db2", true, ""},
+		{"on a lower rung", cause, "db1", true, ""},
+		{"repaired", nil, "db1", true, ""},
+	} {
+		m.NoteResult(step.result)
+		s := &hold.State{Self: "db2", File: hold.File{Pair: "id", Name: "sales", Primary: step.primary}}
+		got := m.findRepairWarnings(s, step.primaryServes)
+		if step.command == "" && len(got) == 0 {
+			continue
+		}
+		if step.command == "" || len(got) != 1 || !strings.Contains(got[0].Text, "the cause") ||
+			!strings.HasSuffix(got[0].Remedy, step.command) {
+			t.Errorf("%s: got %v, want the command %q", step.name, got, step.command)
+		}
+	}
+}

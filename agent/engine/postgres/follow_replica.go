@@ -94,7 +94,11 @@ func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, 
 func (f *follower) waitsAtSwitchPoint(ctx context.Context, r *postmaster.Run, h pgwal.History) bool {
 	const sql = "select at from pg_last_wal_replay_lsn() at where at < pg_last_wal_receive_lsn()"
 	rows, _ := f.actionConn.Query(ctx, r, sql) // The caller's next query reports an error.
-	return len(rows) > 0 && slices.ContainsFunc(h, func(s pgwal.Span) bool { return s.Begin.String() == rows[0].Text(0) })
+	if len(rows) == 0 {
+		return false
+	}
+	at, err := pgwal.ParseLSN(rows[0].Text(0)) // Versions differ in how they print an LSN.
+	return err == nil && slices.ContainsFunc(h, func(s pgwal.Span) bool { return s.Begin == at })
 }
 
 // detach stops the WAL receiver. A former primary that is still alive could otherwise send more WAL after the

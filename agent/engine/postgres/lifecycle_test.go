@@ -42,8 +42,8 @@ func TestLife(t *testing.T) {
 	if !first.Following || first.Role != engine.RoleMirror || first.SystemID != a.observeState().SystemID {
 		t.Fatalf("the mirror: %+v", first)
 	}
-	if !regexp.MustCompile(`^\d\d\.\d+$`).MatchString(first.ServerVersion) {
-		t.Errorf("server version %q, want major.minor", first.ServerVersion)
+	if !regexp.MustCompile(`^\d\d(\.|rc)\d+$`).MatchString(first.ServerVersion) {
+		t.Errorf("server version %q, want major.minor or a release candidate", first.ServerVersion)
 	}
 	a.awaitState("mirror seen", func(s engine.State) bool {
 		return s.Mirror.Attached && s.Mirror.Flushed.Offset >= s.Position.Offset

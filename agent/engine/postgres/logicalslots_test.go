@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/logical"
 )
 
@@ -18,9 +19,7 @@ import (
 // With slot synchronization (PostgreSQL 17 and later), a subscriber finds its slot on each new primary.
 func TestLogicalSlots(t *testing.T) {
 	startLongTest(t)
-	text, err := os.ReadFile(filepath.Join(templateDir(t, "one"), "PG_VERSION"))
-	check(t, err)
-	major := parseNumber(t, strings.TrimSpace(string(text)))
+	major := findTestedMajor(t)
 	synced := major >= 17
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{"wal_level": "logical"}
@@ -81,6 +80,12 @@ func TestLogicalSlots(t *testing.T) {
 	}
 }
 
+func findTestedMajor(t *testing.T) int {
+	text, err := os.ReadFile(filepath.Join(templateDir(t, "one"), "PG_VERSION"))
+	check(t, err)
+	return instance.MajorOf(string(text))
+}
+
 // awaitSlotWarning waits for a warning with the given code, whose text or remedy contains part.
 func (h *host) awaitSlotWarning(code, part string) {
 	h.awaitState(code+" with "+part, func(s engine.State) bool {
@@ -95,7 +100,11 @@ func (h *host) awaitSlotWarning(code, part string) {
 // that slots which would not survive a failover are reported.
 func TestLogicalConsumers(t *testing.T) {
 	t.Parallel()
-	a, b := newHosts(t, withSettings(map[string]string{"wal_level": "logical"}))
+	level := "logical"
+	if findTestedMajor(t) >= 19 { // A logical slot turns logical decoding on.
+		level = "replica"
+	}
+	a, b := newHosts(t, withSettings(map[string]string{"wal_level": level}))
 	a.becomePrimary(b)
 	a.mustExec("select pg_create_logical_replication_slot('ordinary', 'test_decoding')")
 	a.awaitSlotWarning("logical_slots", "(ordinary)")

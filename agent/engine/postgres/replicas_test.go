@@ -260,9 +260,9 @@ func TestReplicaWithPartialRecord(t *testing.T) {
 	a.reopenEngine() // This ends the probes, whose commits would flush it.
 	check(t, unix.Kill(parseNumber(t, pid), unix.SIGSTOP))
 	a.mustExec("select pg_logical_emit_message(false, 'fill', repeat('x', 3 << 20))")
-	end := a.queryValue("select pg_current_wal_flush_lsn()")
+	end := a.queryLSN("select pg_current_wal_flush_lsn()")
 	for _, h := range []*host{b, c} {
-		h.awaitState("all flushed WAL", func(s engine.State) bool { return pgwal.LSN(s.Position.Offset).String() == end })
+		h.awaitState("all flushed WAL", func(s engine.State) bool { return pgwal.LSN(s.Position.Offset) == end })
 	}
 	a.crashServer()
 	g.promote(b, a)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/engine/postgres/postgrestest"
@@ -20,15 +21,15 @@ func TestLowerSettings(t *testing.T) {
 	a, b := newHosts(t, func(c *Config) {
 		c.Settings = map[string]string{
 			"max_connections": "150", "max_worker_processes": "12", "max_wal_senders": "14",
-			"max_prepared_transactions": "5", "max_locks_per_transaction": "80",
+			"max_prepared_transactions": "5", "max_locks_per_transaction": "180",
 		}
 	})
-	b.editConfig().Settings = map[string]string{"max_connections": "50", "max_locks_per_transaction": "100"}
+	b.editConfig().Settings = map[string]string{"max_connections": "50", "max_locks_per_transaction": "200"}
 	a.becomePrimary(b)
 	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
 	a.mustExec("create table t (n int)")
 	b.becomeMirror(a)
-	if got := b.queryValue(requiredSQL); got != "150 12 14 5 100" {
+	if got := b.queryValue(requiredSQL); got != "150 12 14 5 200" {
 		t.Errorf("the mirror runs with %s", got)
 	}
 
@@ -82,7 +83,7 @@ func TestConfigured(t *testing.T) {
 	for _, s := range pgconf.RequiredSettings() {
 		own, ok := configured[s.Name]
 		if !ok {
-			own = s.Unset
+			own = s.Default(instance.MajorOf(a.inst.Major()))
 		}
 		want, err := a.inst.PlainValue(t.Context(), s.Name)
 		check(t, err)

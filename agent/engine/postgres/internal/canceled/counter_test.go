@@ -88,6 +88,8 @@ func TestSuppresses(t *testing.T) {
 	for setting, want := range map[string]bool{
 		"lc_messages=c.utf-8": false, "lc_messages=en_gb.utf8": false, "lc_messages=cs_cz.utf8": true,
 		"log_min_messages=warning": false, "log_min_messages=log": true,
+		"log_min_messages=warning, backend:error": true, "log_min_messages=error, backend:warning": false,
+		"log_min_messages=archiver:debug1,fatal": true, "log_min_messages=walsender:error, info": false,
 		"log_destination=syslog": true, "log_destination=syslog, csvlog": false, "work_mem=error": false,
 	} {
 		if name, value, _ := strings.Cut(setting, "="); suppresses(name, value) != want {

@@ -157,9 +157,24 @@ func suppresses(name, value string) bool {
 		language, _, _ := strings.Cut(strings.ReplaceAll(value, ".", "_"), "_")
 		return !slices.Contains([]string{"c", "posix", "en"}, language)
 	case "log_min_messages":
-		return slices.Contains([]string{"error", "log", "fatal", "panic"}, value)
+		return slices.Contains([]string{"error", "log", "fatal", "panic"}, findBackendLevel(value))
 	case "log_destination":
 		return strings.Trim(strings.ReplaceAll(value, "syslog", ""), `, "`) == ""
 	}
 	return false
+}
+
+// findBackendLevel returns the level of log_min_messages that applies to clients' sessions. From PostgreSQL 19 on, the
+// value is a list of levels by process type, with one for all other types: "warning, backend:error".
+func findBackendLevel(value string) string {
+	var general string
+	for item := range strings.SplitSeq(value, ",") {
+		process, level, specific := strings.Cut(strings.Trim(item, ` "`), ":")
+		if !specific {
+			general = process
+		} else if process == "backend" {
+			return level
+		}
+	}
+	return general
 }

@@ -14,10 +14,9 @@ import (
 	"strings"
 )
 
-// MajorOf returns the major number of a version such as "15.4", or 0.
+// MajorOf returns the major number of a version such as "15.4" or "19rc1", or 0.
 func MajorOf(version string) int {
-	text, _, _ := strings.Cut(version, ".")
-	n, _ := strconv.Atoi(text)
+	n, _ := strconv.Atoi(strings.TrimSuffix(version, strings.TrimLeft(version, "0123456789")))
 	return n
 }
 
@@ -25,7 +24,7 @@ func MajorOf(version string) int {
 const minVersion = 15
 
 // newestTested is the last of the major versions that the tests cover.
-const newestTested = 18
+const newestTested = 19
 
 // binDirPatterns returns where packages put PostgreSQL's binaries: Debian's, then Red Hat's and SUSE's.
 func binDirPatterns() []string {

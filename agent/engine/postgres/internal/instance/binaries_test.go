@@ -27,8 +27,18 @@ func TestFindPrograms(t *testing.T) {
 	if _, err := knownVersion("14"); err == nil {
 		t.Error("PostgreSQL 14 is accepted")
 	}
-	if tested, err := knownVersion("19"); err != nil || tested {
-		t.Errorf("PostgreSQL 19: %v, %v", tested, err)
+	if tested, err := knownVersion("20"); err != nil || tested {
+		t.Errorf("PostgreSQL 20: %v, %v", tested, err)
+	}
+}
+
+func TestMajorOf(t *testing.T) {
+	for version, want := range map[string]int{
+		"15": 15, "15.4": 15, "18.6 (Debian 18.6-3)": 18, "19rc1 (Debian 19~rc1-1)": 19, "20devel": 20, "": 0, "main": 0,
+	} {
+		if got := MajorOf(version); got != want {
+			t.Errorf("%q: got %d, want %d", version, got, want)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -56,8 +57,8 @@ func (in *Instance) Major() string {
 	// While a rewind changes the directory, it has another name.
 	for _, suffix := range []string{"", RewindingSuffix, ClonedSuffix} {
 		text, _ := os.ReadFile(filepath.Join(in.Cfg.DataDir+suffix, "PG_VERSION"))
-		if major := strings.TrimSpace(string(text)); MajorOf(major) > 0 {
-			return major
+		if major, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && major > 0 {
+			return strconv.Itoa(major)
 		}
 	}
 	return ""

@@ -23,7 +23,7 @@ func (in *Instance) RaisedSettings(ctx context.Context) ([]pgconf.Setting, error
 	for i, s := range pgconf.RequiredSettings() {
 		own, ok := configured[s.Name]
 		if !ok {
-			own = s.Unset
+			own = s.Default(MajorOf(in.Major()))
 		}
 		if n := pgconf.WholeNumber(own); n < 0 || n >= c.Required[i] {
 			continue // The server gives a better error for an invalid number.

@@ -26,13 +26,13 @@ func (c Checker) Warnings(ctx context.Context, r *postmaster.Run, ask sqlconn.Qu
 	rows, err := ask(ctx, "select pg_is_in_recovery()")
 	synchronizes := HasFailoverSlots(c.Instance) && r.Governed()
 	switch {
-	case err != nil && synchronizes && c.mayNeedSlots(ctx):
+	case err != nil && synchronizes && c.mayNeedSlots(ctx, ask):
 		return c.warnUnread(err)
 	case err != nil:
 		return nil, err
 	case !rows[0].Bool(0):
 		return c.checkPrimary(ctx, r, ask)
-	case synchronizes && c.mayNeedSlots(ctx):
+	case synchronizes && c.mayNeedSlots(ctx, ask):
 		return c.compareSlots(ctx, ask)
 	}
 	return nil, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -22,6 +23,10 @@ import (
 
 // primaryTimeout bounds the query for the primary's slots, which delays the other checks.
 const primaryTimeout = 3 * time.Second
+
+// logicalLevelSQL is true if logical decoding is on. From PostgreSQL 19 on, a logical slot on the primary turns it on,
+// also with wal_level = replica.
+const logicalLevelSQL = `coalesce(current_setting('effective_wal_level', true), current_setting('wal_level')) = 'logical'`
 
 // standby is the state of a standby's slot synchronization.
 type standby struct {
@@ -34,7 +39,7 @@ type standby struct {
 
 func readStandby(ctx context.Context, ask sqlconn.QueryFunc) (standby, error) {
 	rows, err := ask(ctx, `select current_setting('sync_replication_slots')::bool,
-		current_setting('hot_standby_feedback')::bool and current_setting('wal_level') = 'logical',
+		current_setting('hot_standby_feedback')::bool and `+logicalLevelSQL+`,
 		sender_host, sender_port, (select max(pid) from pg_stat_activity where backend_type = 'slotsync worker')
 		from (select) one left join pg_stat_wal_receiver on true`)
 	if err != nil {
@@ -50,11 +55,20 @@ func readStandby(ctx context.Context, ask sqlconn.QueryFunc) (standby, error) {
 	return s, err
 }
 
-// mayNeedSlots is false if pg_control shows that the server is no standby of a primary with wal_level = logical.
-func (c Checker) mayNeedSlots(ctx context.Context) bool {
+// mayNeedSlots is false if the server is known to be no standby of a primary with logical decoding.
+func (c Checker) mayNeedSlots(ctx context.Context, ask sqlconn.QueryFunc) bool {
 	// Earlier checks may have used up the round's time. ReadControl has its own timeout.
 	control, err := c.ReadControl(context.WithoutCancel(ctx), c.Cfg.DataDir)
-	return err != nil || control.Logical && control.State != "in production"
+	switch {
+	case err != nil:
+		return true
+	case control.State == "in production":
+		return false
+	case control.Logical || instance.MajorOf(c.Major()) < 19:
+		return control.Logical
+	}
+	rows, err := ask(ctx, "select "+logicalLevelSQL)
+	return err != nil || rows[0].Bool(0)
 }
 
 // warnUnread turns a failed query into a warning, because an ordinary failed check would not stop a switchover.

@@ -17,4 +17,12 @@ func RequiredSettings() [RequiredCount]RequiredSetting {
 const RequiredCount = 5
 
 // RequiredSetting holds a setting's name, its label in pg_controldata's output and its default.
-type RequiredSetting struct{ Name, Label, Unset string }
+type RequiredSetting struct{ Name, Label, unset string }
+
+// Default returns the value that a major version uses if the setting is not configured.
+func (s RequiredSetting) Default(major int) string {
+	if s.Name == "max_locks_per_transaction" && major >= 19 {
+		return "128"
+	}
+	return s.unset
+}

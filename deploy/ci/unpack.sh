@@ -7,7 +7,7 @@ mirror() {
         awk '$1 == "Debian" && $2 == "main" && !found++ { print $3 }'
 }
 
-# isolated_apt runs apt-get with its lists, cache and state in a directory, as if no package were installed.
+# isolated_apt runs apt-get with its lists, cache and state in a directory, ignoring the installed packages.
 isolated_apt() {
     local in=$1
     shift
@@ -19,18 +19,23 @@ isolated_apt() {
 
 # unpack SUITE DIRECTORY PACKAGE... extracts packages and their libraries, but no other dependencies.
 unpack() {
-    local suite=$1 to=$2 apt=$2/apt names wanted
+    local suite=$1 to=$2 apt=$2/apt names wanted source
     shift 2
     names=$(IFS='|' && echo "$*")
     mkdir -p "$apt"/{lists,cache/archives}/partial
-    touch "$apt/status"
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(mirror) $suite main" >"$apt/sources.list"
+    # These are never unpacked, and their Perl dependencies cannot always be resolved outside a stable release.
+    printf 'Package: %s\nStatus: install ok installed\nArchitecture: all\nVersion: 9999\n\n' \
+        postgresql-common postgresql-client-common >"$apt/status"
+    # experimental is no complete release: its libraries are in unstable.
+    for source in ${suite/#experimental/experimental unstable}; do
+        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(mirror) $source main"
+    done >"$apt/sources.list"
     isolated_apt "$apt" update
     # Leaving out LLVM only disables PostgreSQL's JIT.
-    mapfile -t wanted < <(isolated_apt "$apt" --simulate --no-install-recommends install "$@" patchelf |
+    mapfile -t wanted < <(isolated_apt "$apt" --simulate --no-install-recommends -t "$suite" install "$@" patchelf |
         awk '$1 == "Inst" { print $2 }' | grep -E "^(lib.*|zlib1g|patchelf|$names)$" |
         grep -vE '^lib(llvm|z3|perl|c-l10n|c-gconv|systemd-shared)|-perl$')
-    (cd "$apt" && isolated_apt "$apt" download "${wanted[@]}")
+    (cd "$apt" && isolated_apt "$apt" -t "$suite" download "${wanted[@]}")
     for deb in "$apt"/*.deb; do dpkg -x "$deb" "$to"; done
     rm -r "$apt"
 }

@@ -81,7 +81,7 @@ type Engine struct {
 	backlog           backlog                // used only by Observe
 	lastAcknowledging time.Time              // used only by Observe; see PollReplica
 	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe
-	keptRelay         keptRelay
+	relay             relayKeeper
 	killed            killedWaits
 	refusal           refusal // used by the call that holds the turn
 	aborts            aborts  // used by the call that holds the turn

@@ -299,7 +299,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	); err != nil {
 		return err
 	}
-	if err := errors.Join(f.applyDurability(ctx), f.chooseApplyMode(ctx)); err != nil {
+	if err := errors.Join(f.applyDurability(ctx), f.prepareRelayLog(ctx, r)); err != nil {
 		return err
 	}
 	if err := f.changeMaster(ctx, f.peer, user); err != nil {

@@ -189,9 +189,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	if !at.Configured || e.unpaired.Load() {
 		return nil
 	}
-	if err := e.protectRelayLog(ctx, at, applied); err != nil {
-		warn(state, checkFailed(warning.SettingsUnknown, "the purging of the relay log", err))
-	}
+	e.observeRelayLog(ctx, r, &at, state)
 	// Sequence numbers continue across terms. The primary's server ID identifies the term.
 	term := uint64(at.PrimaryID)
 	state.Position.Offset = max(state.Position.Offset, at.Received.ToEngine().Offset)
@@ -199,7 +197,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	// A mirror that receives but does not apply is useless, so the agent must call Follow again.
 	was := e.inst.ReadMeta()
 	state.Following = at.IsReplicating(found) && at.HasRole(e.wantedRole()) && was.Role == instance.WasMirror &&
-		e.hasDurability(was) && !was.PowerLost && !e.keptRelay.resetDue.Load()
+		e.hasDurability(was) && !was.PowerLost
 	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}

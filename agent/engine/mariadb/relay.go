@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"path/filepath"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -33,6 +34,9 @@ func (e *Engine) readRelay(ctx context.Context) (binlog.Relay, error) {
 	paths, err := e.inst.RelayFiles(found["name"])
 	if err != nil {
 		return binlog.Relay{}, err
+	}
+	for len(paths) > 1 && !fsutil.Exists(paths[0]) { // The index still lists the applied files that the agent deletes.
+		paths = paths[1:]
 	}
 	if len(paths) == 0 && e.hasRelayLog() {
 		return binlog.Relay{}, fmt.Errorf("%s is empty; stop the server, and the agent will rebuild it", found["name"])

@@ -4,118 +4,229 @@ package mariadb
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
+	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// A parallel applier purges a relay log file once its events have been executed and a later transaction has committed.
-// If another GTID domain overtakes a transaction that spans files, the start of that transaction is purged before its
-// commit. A crash then loses it, and nothing in the remaining files names its GTID.
+// The server purges a relay log file once its applier has moved on, even if a transaction that begins there is not
+// committed yet. A crash then loses an acknowledged commit. A mirror therefore runs with relay_log_purge = OFF, and the
+// agent removes the files that are proved to be applied. Replicas acknowledge nothing, and purge by themselves.
 //
-// A mirror at such a risk therefore applies serially. The mode cannot change while the applier runs, so a risk that
-// appears later stops the purging instead, until the relay log is large enough to justify restarting replication.
-//
-// Two cases remain: a purge that precedes the health check, and DDL whose GTID event ends a file, which needs no second
-// domain. ReadRelay reports them if a later GTID reveals the gap. A log that begins in the middle of a transaction
-// proves nothing, because the purge of an applied transaction leaves the same.
+// The server has no statement that purges a relay log. If all closed files are applied, the agent turns purging on for
+// one rotation, which removes exactly those. On a mirror that does not catch up, it deletes them itself; the server's
+// index lists them until the next such rotation.
 
 const (
-	// minRelayFileSize is the size, in bytes, below which a health check may come too late to stop a purge.
-	minRelayFileSize = 64 << 20
-	// maxKeptRelaySize is the size, in bytes, from which a relay log that is not purged is reset.
-	maxKeptRelaySize = 256 << 20
+	// relayPurgeInterval is the time between two searches for applied files.
+	relayPurgeInterval = 500 * time.Millisecond
+	// purgeRotationTimeout is how long purging stays on for the applier to reach the rotation.
+	purgeRotationTimeout = 250 * time.Millisecond
+	// maxPurgeBacklog is how many bytes may be left to apply before that rotation.
+	maxPurgeBacklog = 1 << 20
+	// maxPurgeAttempts is how many searches leave applied files to the server before the agent deletes them.
+	maxPurgeAttempts = 4
+	// agentAbsenceTimeout is how long a mirror keeps its relay log for an agent that has exited or hangs.
+	agentAbsenceTimeout = time.Minute
 )
 
-// purgeRisk returns why the server might purge a part of an unapplied transaction, or "". source is the position
-// up to which the mirror has to apply.
-func purgeRisk(s sqlconn.RelaySettings, source, applied binlog.Position) string {
-	if !s.Parallel {
-		return ""
-	}
-	// If the relay log rotates only together with the binlog, a list of GTIDs follows, by which ReadRelay finds a gap.
-	if s.FileSize < max(s.BinlogFileSize, minRelayFileSize) {
-		return fmt.Sprintf("max_relay_log_size is only %d bytes", s.FileSize)
-	}
-	for domain, g := range source {
-		// A domain that has been idle since before this primary's term does not count.
-		if domain != 0 && (g.Server == source[0].Server || g.Sequence > applied[domain].Sequence) {
-			return fmt.Sprintf("clients write in GTID domain %d", domain)
-		}
-	}
-	return ""
+// relayKeeper is the state of the work on a standby's relay log.
+type relayKeeper struct {
+	rounds   background.Poller[purgeResult]
+	rotating atomic.Bool // purging is on for one rotation
+	syncing  atomic.Bool // syncRelayLog is running
+
+	// Only the current round uses these.
+	applied  binlog.AppliedFiles
+	attempts int
 }
 
-// chooseApplyMode turns parallel apply off if it would put acknowledged commits at risk. Replication must be stopped.
-func (f *rejoin) chooseApplyMode(ctx context.Context) error {
-	f.keptRelay.resetDue.Store(false)
+// purgeResult is the outcome of one round.
+type purgeResult struct {
+	bytes int64 // in the files that were found; 0: unknown
+	err   error
+}
+
+// prepareRelayLog precedes the start of replication.
+func (f *rejoin) prepareRelayLog(ctx context.Context, r *process.Run) error {
 	settings, err := f.adminConn.RelaySettings(ctx)
 	if err != nil {
 		return err
 	}
-	applied, err := f.adminConn.AppliedPosition(ctx)
-	if err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Serial = !settings.Parallel }); err != nil || f.peer.Async {
 		return err
 	}
-	why := purgeRisk(settings, f.up.position, applied)
-	turnOff := why != "" && !f.peer.Async
-	err = f.inst.UpdateMeta(func(n *instance.Meta) { n.Serial = turnOff || !settings.Parallel })
-	if err != nil || !turnOff {
-		return err
-	}
-	f.log.WarnContext(ctx, "turning parallel apply off, because it could purge unapplied transactions",
-		slog.String("reason", why))
-	return f.adminConn.ExecAll(ctx, "set global slave_parallel_mode = none")
+	return f.suspendPurging(ctx, r, settings, agentAbsenceTimeout)
 }
 
-// keptRelay decides when to reset a relay log that the server does not purge. Commits wait while Follow applies the
-// backlog, so the applier must have caught up.
-type keptRelay struct {
-	resetDue atomic.Bool
-
-	// These are used only by Observe, and only while the log is too large.
-	received binlog.Position // at the previous health check
-	caughtUp time.Time       // when the applier last kept up
-}
-
-func (k *keptRelay) update(s sqlconn.RelaySettings, at sqlconn.ReplicaStatus, applied binlog.Position) {
-	tooLarge := !s.Purge && (at.RelayBytes >= maxKeptRelaySize || s.SpaceLimit > 0 && at.RelayBytes >= s.SpaceLimit/2)
-	if !tooLarge {
-		k.received, k.caughtUp = nil, time.Time{}
-		k.resetDue.Store(false)
-		return
-	}
-	if k.received != nil && applied.Covers(k.received) && at.PendingBytes < assumedThroughput {
-		k.caughtUp = clock.Now()
-	}
-	k.received = at.Received
-	// A brief lag does not withdraw the request, because the agent waits a few seconds before it calls Follow.
-	k.resetDue.Store(clock.Since(k.caughtUp) < applierStallTimeout)
-}
-
-// protectRelayLog stops a running mirror from purging if that has become a risk. enforceSettings undoes it.
-func (e *Engine) protectRelayLog(ctx context.Context, at sqlconn.ReplicaStatus, applied binlog.Position) error {
-	if at.Replica || !at.Applying {
-		e.keptRelay.resetDue.Store(false)
-		return nil
-	}
+// observeRelayLog keeps a standby's relay log synced, and a mirror's purged. It corrects at.PendingBytes, in which the
+// server also counts the files that the agent has deleted.
+func (e *Engine) observeRelayLog(ctx context.Context, r *process.Run, at *sqlconn.ReplicaStatus, state *engine.State) {
 	settings, err := e.pollConn.RelaySettings(ctx)
 	if err != nil {
-		return err
+		warn(state, checkFailed(warning.SettingsUnknown, "the settings of the relay log", err))
+		return
 	}
-	e.keptRelay.update(settings, at, applied)
-	why := purgeRisk(settings, at.Received, applied)
-	if why == "" || !settings.Purge {
+	e.startRelaySync(ctx, r, settings.Index)
+	if !settings.Mirror || !at.Applying || !at.KnowsRelayEnd() || e.promoting.Load() {
+		return
+	}
+	switch {
+	case settings.SpaceLimit > 0 && at.RelayBytes >= settings.SpaceLimit/2: // At the limit, commits would wait.
+		err = e.pollConn.ResumePurging(ctx)
+	case !e.relay.rotating.Load():
+		err = e.suspendPurging(ctx, r, settings, agentAbsenceTimeout)
+	}
+	last, _ := e.relay.rounds.Latest(ctx, background.Check[purgeResult]{
+		Subject: r.ID, Interval: relayPurgeInterval, Timeout: syncTimeout, Start: e.tasks.Until(r.Gone),
+		Run: func(ctx context.Context) purgeResult { return e.purgeRelayLog(ctx, settings) },
+	})
+	if last.bytes > 0 {
+		at.PendingBytes = min(at.PendingBytes, last.bytes)
+	}
+	if err = errors.Join(err, last.err); err != nil {
+		warn(state, warning.RelayPurgeFailed.With("the agent cannot purge the relay log: "+engine.OneLine(err.Error()),
+			"remove the cause, and watch the free space of the relay log's disk"))
+	}
+}
+
+// suspendPurging turns a mirror's purging off. The server turns it on again once this agent has been absent for the
+// timeout, so that the disk does not fill.
+func (e *Engine) suspendPurging(
+	ctx context.Context, r *process.Run, settings sqlconn.RelaySettings, timeout time.Duration,
+) error {
+	if !settings.Watched {
+		e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
+			err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
+				s.SetQuiet()
+				return s.WatchPurger(ctx, timeout)
+			})
+			if err != nil && ctx.Err() == nil { // The next health check starts it again.
+				e.log.DebugContext(ctx, "the relay log's watchdog session has ended", slog.Any("error", err))
+			}
+		})
+	}
+	if !settings.Purge && settings.IsPurger {
 		return nil
 	}
-	e.log.InfoContext(ctx, "keeping the relay log, because parallel apply could purge unapplied transactions",
-		slog.String("reason", why))
-	// The expression leaves purging on if a promotion has completed meanwhile.
-	return e.pollConn.ExecAll(ctx, "set global relay_log_purge = not @@global.rpl_semi_sync_slave_enabled")
+	return e.pollConn.BecomePurger(ctx, timeout)
+}
+
+// purgeRelayLog removes the applied files. Calls must not overlap.
+func (e *Engine) purgeRelayLog(ctx context.Context, settings sqlconn.RelaySettings) (result purgeResult) {
+	listed, err := e.inst.RelayFiles(settings.Index)
+	if err != nil || len(listed) == 0 {
+		return purgeResult{err: err}
+	}
+	var closed []binlog.RelayFile
+	for i, name := range listed {
+		file, err := statRelayFile(name)
+		if result.bytes += file.Size; err == nil && i < len(listed)-1 {
+			closed = append(closed, file)
+		}
+	}
+	if len(listed) <= 2 { // The purge's own rotation leaves two files.
+		e.relay.attempts = 0
+		return result
+	}
+	result.err = e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
+		s.SetQuiet()
+		return e.removeApplied(ctx, s, settings, listed, closed)
+	})
+	return result
+}
+
+func statRelayFile(name string) (binlog.RelayFile, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return binlog.RelayFile{}, err
+	}
+	return binlog.RelayFile{Name: name, Size: info.Size(), Modified: info.ModTime().UnixNano()}, nil
+}
+
+// removeApplied removes those of the closed files that are applied. listed is the server's index.
+func (e *Engine) removeApplied(
+	ctx context.Context, s *sqlconn.Session, settings sqlconn.RelaySettings, listed []string,
+	closed []binlog.RelayFile,
+) error {
+	at, errStatus := s.ReplicaStatus(ctx)
+	applied, errApplied := s.AppliedPosition(ctx)
+	if err := errors.Join(errStatus, errApplied); err != nil || !at.Applying || !at.KnowsRelayEnd() {
+		return err
+	}
+	k := &e.relay
+	done := closed[:k.applied.Update(closed, at.Received, applied)]
+	canRotate := len(done) == len(closed) && at.PendingBytes <= maxPurgeBacklog
+	if len(done) > 0 {
+		k.attempts++
+	}
+	// The server would go on counting deleted files against its limit.
+	canDelete := len(done) > 0 && k.attempts > maxPurgeAttempts && settings.SpaceLimit == 0
+	if !canRotate && !canDelete {
+		return nil
+	}
+	// With mirror_sync memory, a power loss could otherwise undo what is applied.
+	if err := s.ExecAll(ctx, "flush local engine logs"); err != nil {
+		return err
+	}
+	if canRotate {
+		if purged, err := e.purgeByRotation(ctx, s, settings.Index, listed); purged || err != nil {
+			return err
+		}
+	}
+	if !canDelete || e.promoting.Load() {
+		return nil
+	}
+	return e.user.Do(func() error { return deleteUnchanged(done) })
+}
+
+// purgeByRotation has the server purge the closed files, unless its index has changed, and reports whether it did.
+func (e *Engine) purgeByRotation(
+	ctx context.Context, s *sqlconn.Session, index string, listed []string,
+) (purged bool, err error) {
+	if now, err := e.inst.RelayFiles(index); err != nil || !slices.Equal(now, listed) || e.promoting.Load() {
+		return false, err
+	}
+	e.relay.rotating.Store(true)
+	defer e.relay.rotating.Store(false)
+	defer func() { err = errors.Join(err, s.SuspendPurging(ctx)) }()
+	if err := errors.Join(s.ResumePurging(ctx), s.ExecAll(ctx, "flush local relay logs")); err != nil {
+		return false, err
+	}
+	for began := clock.Now(); clock.Since(began) < purgeRotationTimeout; {
+		if now, err := e.inst.RelayFiles(index); err != nil || !slices.Contains(now, listed[0]) {
+			return err == nil, err
+		}
+		if err := clock.Sleep(ctx, pollInterval); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// deleteUnchanged deletes files in order. It stops at one that a reset of the relay log has replaced.
+func deleteUnchanged(files []binlog.RelayFile) error {
+	for _, file := range files {
+		if now, _ := statRelayFile(file.Name); now != file {
+			return nil
+		}
+		if err := os.Remove(file.Name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("delete an applied file: %w", err)
+		}
+	}
+	return nil
 }

@@ -4,12 +4,17 @@ package mariadb
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -26,28 +31,25 @@ const (
 // files, waits for a lock on the mirror, and is followed by transactions of another domain.
 func TestOvertakenTransaction(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(a, b *host){
-		"small files when replication starts": func(a, b *host) {
-			b.mustExec("stop slave", useSmallFiles)
-			b.becomeMirror(a)
-			a.holdFor(b)
-		},
-		"small files on a running mirror": func(_, b *host) {
-			b.mustExec(useSmallFiles)
-			b.awaitPurgingOff()
-		},
-		"rotations that the agent does not see": func(a, b *host) {
-			a.mustExec(useOtherDomain, "insert into shop.t values (2, 'other domain')")
-			awaitSameRows(a.t, a, b)
-			b.awaitPurgingOff()
-			b.mustExec(useSmallFiles)
+	for name, prepare := range map[string]func(b *host){
+		"the agent has not polled yet": func(b *host) { b.mustExec(useSmallFiles) },
+		"purging was turned on by hand": func(b *host) {
+			b.mustExec(useSmallFiles, "set global relay_log_purge = on")
+			b.awaitPurging("0")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
-			prepare(a, b)
+			prepare(b)
 			blockOtherDomain(a, b)
+			a.mustExec("flush binary logs")
+			stop := b.startPolling()
+			for range 2 * maxPurgeAttempts { // Domain 0 goes on, and the agent looks for applied files.
+				a.mustExec("insert into shop.t select max(n) + 1, 'later' from shop.t")
+				time.Sleep(relayPurgeInterval)
+			}
+			stop()
 			want := a.checksum("shop.item, shop.t")
 			a.crash()
 			b.crash()
@@ -158,17 +160,17 @@ func TestLostRelayLogIsSaved(t *testing.T) {
 	}
 }
 
-// awaitPurgingOff polls the mirror until it keeps its relay log. On a busy machine, a poll may give up before that.
-func (h *host) awaitPurgingOff() {
+// awaitPurging polls the host until relay_log_purge has a value. On a busy machine, a poll may give up before that.
+func (h *host) awaitPurging(want string) {
 	h.t.Helper()
-	h.awaitState("it stops purging", func(engine.State) bool {
-		return h.queryValue("select @@global.relay_log_purge") == "0"
+	h.awaitState("relay_log_purge is "+want, func(engine.State) bool {
+		return h.queryValue("select @@global.relay_log_purge") == want
 	})
 }
 
 // blockOtherDomain commits a transaction of 1 MB whose last row is locked on the mirror b, and then more in domain 0.
 // It returns when the mirror has applied all that it can.
-func blockOtherDomain(a, b *host) (unlock func()) {
+func blockOtherDomain(a, b *host) {
 	t := a.t
 	t.Helper()
 	a.mustExec(createItems, "insert into shop.t values (1, 'before')")
@@ -188,9 +190,6 @@ func blockOtherDomain(a, b *host) (unlock func()) {
 	// The first overtakes, and the second makes the applier move on to another file, which is when it purges.
 	for _, rows := range []string{"seq_2001_to_2020", "seq_3001_to_3020"} {
 		a.mustExec(insertItems + rows)
-		if b.queryValue("select @@global.slave_parallel_mode") == "none" {
-			continue
-		}
 		eventually(t, "domain 0 overtakes", func() error {
 			if b.queryValue("select count(*) from shop.item join shop."+rows+" on n = seq") == "0" {
 				return errors.New("the rows are missing")
@@ -198,58 +197,97 @@ func blockOtherDomain(a, b *host) (unlock func()) {
 			return nil
 		})
 	}
-	return locker.Close
 }
 
-// TestKeptRelayLogIsBounded checks that the server purges again once the kept relay log is large and applied.
-func TestKeptRelayLogIsBounded(t *testing.T) {
+// TestRelayLogIsPurged checks that the relay log shrinks again, whether the mirror keeps up or not.
+func TestRelayLogIsPurged(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	index, rows := b.queryValue("select @@global.relay_log_index"), 0
+	// awaitPurge commits and polls until the oldest file is gone. It returns the files that the index lists then.
+	awaitPurge := func(statements ...string) []string {
+		t.Helper()
+		b.mustExec("flush local relay logs", "flush local relay logs")
+		before, err := b.inst.RelayFiles(index)
+		check(t, err)
+		b.awaitState("purges its relay log", func(s engine.State) bool {
+			rows++
+			a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'a')", rows))
+			b.mustExec(statements...)
+			return !fsutil.Exists(before[len(before)-2])
+		})
+		after, err := b.inst.RelayFiles(index)
+		check(t, err)
+		return after
+	}
+	// The newest file is never the same twice, so the server cannot be left to purge.
+	if listed := awaitPurge("flush local relay logs"); fsutil.Exists(listed[0]) {
+		t.Errorf("the server has purged files that the agent had not proved applied: it lists %v", listed)
+	}
+	eventually(t, "the server's index is purged", func() error {
+		if listed := awaitPurge(); !fsutil.Exists(listed[0]) {
+			return fmt.Errorf("it lists %v", listed)
+		}
+		return nil
+	})
+	b.awaitPurging("0")
+	if got := b.queryValue(`select time < 2 from information_schema.processlist
+		where id = is_used_lock('witness_agent.relay_watchdog')`); got != "1" {
+		t.Errorf("the watchdog is missing, or looks like a long query: %q", got)
+	}
+
+	// A promotion must find the pending transactions although the index lists deleted files.
+	awaitPurge("flush local relay logs")
+	b.mustExec("stop slave sql_thread")
+	a.mustExec("insert into shop.t values (0, 'pending')")
+	want := a.checksum("shop.t")
+	a.crash()
+	b.becomePrimary(a)
+	if got := b.checksum("shop.t"); got != want {
+		t.Errorf("the promoted mirror has %s, the primary had %s", got, want)
+	}
+	b.awaitPurging("1")
+}
+
+// TestPurgingWithoutAgent checks that a mirror purges by itself while its agent is gone or hangs, and at its space limit.
+func TestPurgingWithoutAgent(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t, func(c *Config) { c.Settings["relay_log_space_limit"] = "1800K" })
-	expect := func(want string) {
-		t.Helper()
-		b.awaitState("it follows", func(s engine.State) bool { return s.Following })
-		if got := b.queryValue(`select concat(@@global.slave_parallel_mode,
-			if(@@global.relay_log_purge, ' purges', ' keeps'))`); got != want {
-			t.Fatalf("the applier: got %q, want %q", got, want)
+	for name, leave := range map[string]func(){
+		"hangs": func() {},
+		"exits": func() { check(t, b.Engine.Close()); b.openEngine() },
+	} {
+		const findWatchdog = "select is_used_lock('witness_agent.relay_watchdog')"
+		if id := b.queryValue(findWatchdog); id != "" { // It has the full timeout.
+			b.mustExec("kill " + id)
 		}
+		eventually(t, "no watchdog runs", func() error { return atLeast(0, len(b.queryValue(findWatchdog))) })
+		check(t, b.suspendPurging(t.Context(), b.lastRun(), sqlconn.RelaySettings{}, time.Second))
+		eventually(t, "the watchdog runs", func() error { return atLeast(len(b.queryValue(findWatchdog)), 1) })
+		leave()
+		eventually(t, "purging resumes when the agent "+name, func() error {
+			return atLeast(strings.Count(b.queryValue("select @@global.relay_log_purge"), "1"), 1)
+		})
 	}
-	expect("conservative purges")
-
-	unlock := blockOtherDomain(a, b)
-	for range 3 { // Restarting replication would make commits wait for the lock.
-		expect("conservative keeps")
-	}
-
-	unlock()
-	b.awaitState("it asks for Follow", func(s engine.State) bool { return s.Promotable && !s.Following })
-	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
-		t.Errorf("rejoined by %q", steps)
-	}
-	expect("none purges")
-	awaitSameRows(t, a, b)
+	b.awaitPurging("0")
+	a.mustExec(createItems, insertItems+"seq_1_to_1000")
+	b.awaitPurging("1")
 }
 
-func TestPurgeRisk(t *testing.T) {
+// TestSyncIfChanged checks which state of a file counts as synced.
+func TestSyncIfChanged(t *testing.T) {
 	t.Parallel()
-	usual := sqlconn.RelaySettings{Parallel: true, FileSize: 1 << 30, BinlogFileSize: 1 << 30}
-	for name, c := range map[string]struct {
-		settings        sqlconn.RelaySettings
-		source, applied string
-		want            bool
-	}{
-		"one domain":            {usual, "0-2-9", "0-1-5", false},
-		"idle in this term":     {usual, "0-2-9,7-1-3", "0-2-8,7-1-3", false},
-		"unapplied":             {usual, "0-2-9,7-1-3", "0-2-8,7-1-2", true},
-		"used in this term":     {usual, "0-2-9,7-2-3", "0-2-9,7-2-3", true},
-		"serial":                {sqlconn.RelaySettings{FileSize: 4096}, "0-2-9,7-2-3", "", false},
-		"smaller than a binlog": {sqlconn.RelaySettings{Parallel: true, FileSize: 1e8, BinlogFileSize: 1e9}, "", "", true},
-		"both are small":        {sqlconn.RelaySettings{Parallel: true, FileSize: 1e6, BinlogFileSize: 1e6}, "", "", true},
-	} {
-		source, errSource := binlog.ParsePosition(c.source)
-		applied, errApplied := binlog.ParsePosition(c.applied)
-		check(t, errors.Join(errSource, errApplied))
-		if why := purgeRisk(c.settings, source, applied); (why != "") != c.want {
-			t.Errorf("%s: got %q, want a risk: %v", name, why, c.want)
+	name := filepath.Join(t.TempDir(), "relay")
+	var synced binlog.RelayFile
+	for _, text := range []string{"a", "ab"} {
+		check(t, os.WriteFile(name, []byte(text), 0o600))
+		var err error
+		if synced, err = syncIfChanged(name, synced); err != nil || synced.Size != int64(len(text)) {
+			t.Errorf("with %q: synced %+v, %v", text, synced, err)
 		}
+	}
+	check(t, errors.Join(os.Remove(name), unix.Mkfifo(name, 0o600))) // It cannot be synced.
+	if now, err := syncIfChanged(name, synced); err == nil || now != synced {
+		t.Errorf("a failed sync: got %+v, %v, want %+v and an error", now, err, synced)
 	}
 }

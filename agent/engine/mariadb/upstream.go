@@ -49,7 +49,7 @@ func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
 	// Deciding whether a filter was removed requires querying the primary.
 	was := f.inst.ReadMeta()
 	if err != nil || !now.IsReplicating(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" ||
-		was.PowerLost || f.rebootedUnsynced(was) || f.keptRelay.resetDue.Load() {
+		was.PowerLost || f.rebootedUnsynced(was) {
 		return false, err
 	}
 	if !f.peer.Verify {

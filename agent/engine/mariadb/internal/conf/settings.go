@@ -42,6 +42,7 @@ func FixedSettings() []Setting {
 		{"rpl_semi_sync_slave_enabled", "OFF"},
 		// The relay log must survive a restart.
 		{"relay_log_recovery", "OFF"},
+		// The agent turns this off on a mirror, for as long as it purges the relay log itself.
 		{"relay_log_purge", "ON"},
 		{"slave_net_timeout", "4"},
 		// Stopping the I/O thread connects to the primary once more, which may be unreachable.

@@ -3,7 +3,6 @@
 package sqlconn
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,32 +109,6 @@ func (s *Session) CheckCommitDelay(ctx context.Context) error {
 			"a second or more"), "lower binlog_commit_wait_usec")
 	}
 	return err
-}
-
-// RelaySettings determine when the server rotates and purges its relay log. Sizes are in bytes.
-type RelaySettings struct {
-	Parallel       bool // worker threads apply the transactions
-	Purge          bool
-	FileSize       int64
-	BinlogFileSize int64
-	SpaceLimit     int64 // 0: none
-}
-
-// RelaySettings returns the server's present settings.
-func (s *Session) RelaySettings(ctx context.Context) (RelaySettings, error) {
-	found, err := s.QueryRow(ctx, `select @@global.slave_parallel_threads as threads,
-		@@global.slave_parallel_mode as mode, @@global.relay_log_purge as purges, @@global.max_relay_log_size as relay_size,
-		@@global.max_binlog_size as binlog_size, @@global.relay_log_space_limit as space_limit`)
-	if err != nil {
-		return RelaySettings{}, fmt.Errorf("read the relay log's settings: %w", err)
-	}
-	return RelaySettings{
-		Parallel:       found["threads"] != "0" && found["mode"] != "none",
-		Purge:          found["purges"] != "0",
-		FileSize:       cmp.Or(found.number("relay_size"), found.number("binlog_size")),
-		BinlogFileSize: found.number("binlog_size"),
-		SpaceLimit:     found.number("space_limit"),
-	}, nil
 }
 
 // number returns the value of a column that is always numeric.

@@ -147,6 +147,9 @@ type Peer struct {
 	Lease time.Duration
 	// Password fetches the [PasswordProvider] password from the partner's agent. It is nil if there is no agent to ask.
 	Password func(ctx context.Context) (string, error)
+	// ReadCatalog sends a request to the partner's [CatalogReader]. It returns [errors.ErrUnsupported] if that agent is of
+	// an earlier release. It is nil if there is no agent to ask, and stays usable after the call that it is passed to.
+	ReadCatalog func(ctx context.Context, request []byte) ([]byte, error)
 	// BeforeStop, if not nil, is called by HandOver after all preparation, just before client sessions are terminated. An
 	// error aborts the handover and the database keeps running. An engine that does not call it is assumed to
 	// terminate sessions immediately.
@@ -339,6 +342,12 @@ type PasswordProvider interface {
 	// Password returns the replication password for the partner's instance (host:port), which is also valid here, or ""
 	// if there is none. It never waits for the instance. Only the partner's engine receives the result.
 	Password(partner string) string
+}
+
+// CatalogReader is an engine whose repaired standbys compare their catalog with the primary's.
+type CatalogReader interface {
+	// ReadCatalog answers a standby's [Peer.ReadCatalog]. It may be called at any time, and changes nothing.
+	ReadCatalog(ctx context.Context, request []byte) ([]byte, error)
 }
 
 // Caretaker is an engine that maintains an instance whose role is decided outside the witness.

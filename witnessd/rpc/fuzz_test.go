@@ -238,6 +238,7 @@ var elsewhere = map[string]string{
 	"PartnerService.Describe": "FuzzCalls in agent/link",
 	"PartnerService.Password": "FuzzCalls in agent/link",
 
+	"PartnerService.ReadCatalog":  "FuzzCalls in agent/link",
 	"PartnerService.WatchClients": "FuzzClients in agent/link",
 }
 

@@ -42,6 +42,12 @@ func FuzzCalls(f *testing.F) {
 		default:
 			t.Fatalf("%v: the request for the password is answered with %v", m, err)
 		}
+		_, err = client.ReadCatalog(t.Context(), &witnessv1.ReadCatalogRequest{Pair: m.GetPair(), Request: m.GetKnown()})
+		switch status.Code(err) {
+		case codes.Unimplemented, codes.InvalidArgument, codes.ResourceExhausted:
+		default:
+			t.Fatalf("%v: the request for the catalog is answered with %v", m, err)
+		}
 	})
 }
 

@@ -43,6 +43,9 @@ type Options struct {
 	// OnPassword returns the replication password for the partner's mirror, or "". It is called only for an
 	// authenticated partner. May be nil.
 	OnPassword func(partner, pair string) string
+	// OnReadCatalog answers a partner's ReadCatalog, and must return when ctx is canceled. partner is empty if
+	// unauthenticated. May be nil.
+	OnReadCatalog func(ctx context.Context, partner, pair string, request []byte) ([]byte, error)
 	// OnState is called when a link's state changes. Node is the partner host, and Endpoint is its address. A link
 	// is up after its first response. May be nil.
 	OnState func(wire.SessionState)

@@ -687,6 +687,107 @@ func (x *PasswordResponse) GetPassword() []byte {
 	return nil
 }
 
+// ReadCatalogRequest selects a part of the catalog.
+type ReadCatalogRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pair's id.
+	Pair string `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
+	// The selection, in the engine's own format.
+	Request       []byte `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadCatalogRequest) Reset() {
+	*x = ReadCatalogRequest{}
+	mi := &file_witness_v1_partner_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadCatalogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadCatalogRequest) ProtoMessage() {}
+
+func (x *ReadCatalogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadCatalogRequest.ProtoReflect.Descriptor instead.
+func (*ReadCatalogRequest) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReadCatalogRequest) GetPair() string {
+	if x != nil {
+		return x.Pair
+	}
+	return ""
+}
+
+func (x *ReadCatalogRequest) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+// ReadCatalogResponse contains neither rows nor definitions.
+type ReadCatalogResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The objects, in the engine's own format.
+	Response      []byte `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadCatalogResponse) Reset() {
+	*x = ReadCatalogResponse{}
+	mi := &file_witness_v1_partner_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadCatalogResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadCatalogResponse) ProtoMessage() {}
+
+func (x *ReadCatalogResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_partner_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadCatalogResponse.ProtoReflect.Descriptor instead.
+func (*ReadCatalogResponse) Descriptor() ([]byte, []int) {
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReadCatalogResponse) GetResponse() []byte {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
 // WatchClientsRequest covers all pairs that the two hosts share.
 type WatchClientsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -696,7 +797,7 @@ type WatchClientsRequest struct {
 
 func (x *WatchClientsRequest) Reset() {
 	*x = WatchClientsRequest{}
-	mi := &file_witness_v1_partner_proto_msgTypes[7]
+	mi := &file_witness_v1_partner_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +809,7 @@ func (x *WatchClientsRequest) String() string {
 func (*WatchClientsRequest) ProtoMessage() {}
 
 func (x *WatchClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_partner_proto_msgTypes[7]
+	mi := &file_witness_v1_partner_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +822,7 @@ func (x *WatchClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClientsRequest.ProtoReflect.Descriptor instead.
 func (*WatchClientsRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_partner_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{9}
 }
 
 // WatchClientsResponse replaces the list of one pair's connections.
@@ -737,7 +838,7 @@ type WatchClientsResponse struct {
 
 func (x *WatchClientsResponse) Reset() {
 	*x = WatchClientsResponse{}
-	mi := &file_witness_v1_partner_proto_msgTypes[8]
+	mi := &file_witness_v1_partner_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +850,7 @@ func (x *WatchClientsResponse) String() string {
 func (*WatchClientsResponse) ProtoMessage() {}
 
 func (x *WatchClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_partner_proto_msgTypes[8]
+	mi := &file_witness_v1_partner_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +863,7 @@ func (x *WatchClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClientsResponse.ProtoReflect.Descriptor instead.
 func (*WatchClientsResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_partner_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchClientsResponse) GetPair() string {
@@ -796,7 +897,7 @@ type ClientConnections struct {
 
 func (x *ClientConnections) Reset() {
 	*x = ClientConnections{}
-	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	mi := &file_witness_v1_partner_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +909,7 @@ func (x *ClientConnections) String() string {
 func (*ClientConnections) ProtoMessage() {}
 
 func (x *ClientConnections) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_partner_proto_msgTypes[9]
+	mi := &file_witness_v1_partner_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +922,7 @@ func (x *ClientConnections) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnections.ProtoReflect.Descriptor instead.
 func (*ClientConnections) Descriptor() ([]byte, []int) {
-	return file_witness_v1_partner_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_partner_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClientConnections) GetServerAddress() []byte {
@@ -912,7 +1013,12 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x0fPasswordRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\".\n" +
 	"\x10PasswordResponse\x12\x1a\n" +
-	"\bpassword\x18\x01 \x01(\fR\bpassword\"\x15\n" +
+	"\bpassword\x18\x01 \x01(\fR\bpassword\"B\n" +
+	"\x12ReadCatalogRequest\x12\x12\n" +
+	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\"1\n" +
+	"\x13ReadCatalogResponse\x12\x1a\n" +
+	"\bresponse\x18\x01 \x01(\fR\bresponse\"\x15\n" +
 	"\x13WatchClientsRequest\"c\n" +
 	"\x14WatchClientsResponse\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x127\n" +
@@ -922,11 +1028,12 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\vserver_port\x18\x02 \x01(\rR\n" +
 	"serverPort\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\fR\rclientAddress\x12!\n" +
-	"\fclient_ports\x18\x04 \x03(\rR\vclientPorts2\xb2\x02\n" +
+	"\fclient_ports\x18\x04 \x03(\rR\vclientPorts2\x82\x03\n" +
 	"\x0ePartnerService\x12=\n" +
 	"\x04Link\x12\x17.witness.v1.LinkRequest\x1a\x18.witness.v1.LinkResponse(\x010\x01\x12E\n" +
 	"\bDescribe\x12\x1b.witness.v1.DescribeRequest\x1a\x1c.witness.v1.DescribeResponse\x12E\n" +
-	"\bPassword\x12\x1b.witness.v1.PasswordRequest\x1a\x1c.witness.v1.PasswordResponse\x12S\n" +
+	"\bPassword\x12\x1b.witness.v1.PasswordRequest\x1a\x1c.witness.v1.PasswordResponse\x12N\n" +
+	"\vReadCatalog\x12\x1e.witness.v1.ReadCatalogRequest\x1a\x1f.witness.v1.ReadCatalogResponse\x12S\n" +
 	"\fWatchClients\x12\x1f.witness.v1.WatchClientsRequest\x1a .witness.v1.WatchClientsResponse0\x01B\xa4\x01\n" +
 	"\x0ecom.witness.v1B\fPartnerProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +
@@ -944,7 +1051,7 @@ func file_witness_v1_partner_proto_rawDescGZIP() []byte {
 	return file_witness_v1_partner_proto_rawDescData
 }
 
-var file_witness_v1_partner_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_witness_v1_partner_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_witness_v1_partner_proto_goTypes = []any{
 	(*LinkRequest)(nil),          // 0: witness.v1.LinkRequest
 	(*LinkResponse)(nil),         // 1: witness.v1.LinkResponse
@@ -953,34 +1060,38 @@ var file_witness_v1_partner_proto_goTypes = []any{
 	(*DescribeResponse)(nil),     // 4: witness.v1.DescribeResponse
 	(*PasswordRequest)(nil),      // 5: witness.v1.PasswordRequest
 	(*PasswordResponse)(nil),     // 6: witness.v1.PasswordResponse
-	(*WatchClientsRequest)(nil),  // 7: witness.v1.WatchClientsRequest
-	(*WatchClientsResponse)(nil), // 8: witness.v1.WatchClientsResponse
-	(*ClientConnections)(nil),    // 9: witness.v1.ClientConnections
-	(*durationpb.Duration)(nil),  // 10: google.protobuf.Duration
-	(*EngineState)(nil),          // 11: witness.v1.EngineState
-	(*DataMarks)(nil),            // 12: witness.v1.DataMarks
+	(*ReadCatalogRequest)(nil),   // 7: witness.v1.ReadCatalogRequest
+	(*ReadCatalogResponse)(nil),  // 8: witness.v1.ReadCatalogResponse
+	(*WatchClientsRequest)(nil),  // 9: witness.v1.WatchClientsRequest
+	(*WatchClientsResponse)(nil), // 10: witness.v1.WatchClientsResponse
+	(*ClientConnections)(nil),    // 11: witness.v1.ClientConnections
+	(*durationpb.Duration)(nil),  // 12: google.protobuf.Duration
+	(*EngineState)(nil),          // 13: witness.v1.EngineState
+	(*DataMarks)(nil),            // 14: witness.v1.DataMarks
 }
 var file_witness_v1_partner_proto_depIdxs = []int32{
 	2,  // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
 	2,  // 1: witness.v1.LinkResponse.pairs:type_name -> witness.v1.PartnerSays
-	10, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
-	10, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
-	11, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
-	10, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
-	10, // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
-	10, // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
-	12, // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
-	9,  // 9: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
+	12, // 2: witness.v1.PartnerSays.longest_lease:type_name -> google.protobuf.Duration
+	12, // 3: witness.v1.PartnerSays.lease:type_name -> google.protobuf.Duration
+	13, // 4: witness.v1.PartnerSays.engine:type_name -> witness.v1.EngineState
+	12, // 5: witness.v1.PartnerSays.incumbent_age:type_name -> google.protobuf.Duration
+	12, // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
+	12, // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
+	14, // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
+	11, // 9: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
 	0,  // 10: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
 	3,  // 11: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
 	5,  // 12: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
-	7,  // 13: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
-	1,  // 14: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4,  // 15: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6,  // 16: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	8,  // 17: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
+	7,  // 13: witness.v1.PartnerService.ReadCatalog:input_type -> witness.v1.ReadCatalogRequest
+	9,  // 14: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
+	1,  // 15: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4,  // 16: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6,  // 17: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	8,  // 18: witness.v1.PartnerService.ReadCatalog:output_type -> witness.v1.ReadCatalogResponse
+	10, // 19: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -998,7 +1109,7 @@ func file_witness_v1_partner_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_partner_proto_rawDesc), len(file_witness_v1_partner_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

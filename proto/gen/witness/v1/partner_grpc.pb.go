@@ -22,6 +22,7 @@ const (
 	PartnerService_Link_FullMethodName         = "/witness.v1.PartnerService/Link"
 	PartnerService_Describe_FullMethodName     = "/witness.v1.PartnerService/Describe"
 	PartnerService_Password_FullMethodName     = "/witness.v1.PartnerService/Password"
+	PartnerService_ReadCatalog_FullMethodName  = "/witness.v1.PartnerService/ReadCatalog"
 	PartnerService_WatchClients_FullMethodName = "/witness.v1.PartnerService/WatchClients"
 )
 
@@ -39,6 +40,9 @@ type PartnerServiceClient interface {
 	// Password returns the replication password for this host's database, so that operators need not copy it. Only the
 	// pair's other host may call it, and it must be authenticated. Agents of earlier releases do not implement it.
 	Password(ctx context.Context, in *PasswordRequest, opts ...grpc.CallOption) (*PasswordResponse, error)
+	// ReadCatalog returns the names and checksums of the objects in this host's database, so that a repaired standby can
+	// compare its own. Agents of earlier releases do not implement it.
+	ReadCatalog(ctx context.Context, in *ReadCatalogRequest, opts ...grpc.CallOption) (*ReadCatalogResponse, error)
 	// WatchClients reports the TCP connections to the virtual addresses that this host has for pairs with the caller, and
 	// again when they change. The caller ends them if it takes over. Agents of earlier releases do not implement it.
 	WatchClients(ctx context.Context, in *WatchClientsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClientsResponse], error)
@@ -85,6 +89,16 @@ func (c *partnerServiceClient) Password(ctx context.Context, in *PasswordRequest
 	return out, nil
 }
 
+func (c *partnerServiceClient) ReadCatalog(ctx context.Context, in *ReadCatalogRequest, opts ...grpc.CallOption) (*ReadCatalogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadCatalogResponse)
+	err := c.cc.Invoke(ctx, PartnerService_ReadCatalog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *partnerServiceClient) WatchClients(ctx context.Context, in *WatchClientsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClientsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &PartnerService_ServiceDesc.Streams[1], PartnerService_WatchClients_FullMethodName, cOpts...)
@@ -118,6 +132,9 @@ type PartnerServiceServer interface {
 	// Password returns the replication password for this host's database, so that operators need not copy it. Only the
 	// pair's other host may call it, and it must be authenticated. Agents of earlier releases do not implement it.
 	Password(context.Context, *PasswordRequest) (*PasswordResponse, error)
+	// ReadCatalog returns the names and checksums of the objects in this host's database, so that a repaired standby can
+	// compare its own. Agents of earlier releases do not implement it.
+	ReadCatalog(context.Context, *ReadCatalogRequest) (*ReadCatalogResponse, error)
 	// WatchClients reports the TCP connections to the virtual addresses that this host has for pairs with the caller, and
 	// again when they change. The caller ends them if it takes over. Agents of earlier releases do not implement it.
 	WatchClients(*WatchClientsRequest, grpc.ServerStreamingServer[WatchClientsResponse]) error
@@ -139,6 +156,9 @@ func (UnimplementedPartnerServiceServer) Describe(context.Context, *DescribeRequ
 }
 func (UnimplementedPartnerServiceServer) Password(context.Context, *PasswordRequest) (*PasswordResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Password not implemented")
+}
+func (UnimplementedPartnerServiceServer) ReadCatalog(context.Context, *ReadCatalogRequest) (*ReadCatalogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadCatalog not implemented")
 }
 func (UnimplementedPartnerServiceServer) WatchClients(*WatchClientsRequest, grpc.ServerStreamingServer[WatchClientsResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchClients not implemented")
@@ -207,6 +227,24 @@ func _PartnerService_Password_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PartnerService_ReadCatalog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadCatalogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PartnerServiceServer).ReadCatalog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PartnerService_ReadCatalog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PartnerServiceServer).ReadCatalog(ctx, req.(*ReadCatalogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PartnerService_WatchClients_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchClientsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -232,6 +270,10 @@ var PartnerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Password",
 			Handler:    _PartnerService_Password_Handler,
+		},
+		{
+			MethodName: "ReadCatalog",
+			Handler:    _PartnerService_ReadCatalog_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -127,8 +127,8 @@ func writeEvent(t *testing.T, kind byte, body []byte) string {
 
 // TestSplitStatement checks that DDL which spans files counts as unexecuted only if the binlog ends just before it.
 func TestSplitStatement(t *testing.T) {
-	files := []string{writeEvent(t, eventGTID, []byte{0: 10, 12: flagStandalone}), writeEvent(t, eventQuery, nil),
-		writeLog(t, nil, GTID{0, 1, 11})}
+	files := writeRelay(t, encode(eventGTID, []byte{0: 10, 12: flagStandalone})+rotate, encode(eventQuery, nil)+rotate,
+		beginAt(0, 11)+commit)
 	for _, c := range []struct{ applied, logged, want uint64 }{{10, 9, 9}, {10, 10, 10}, {10, 3, 10}, {11, 10, 11}} {
 		applied := Position{0: {0, 1, c.applied}}
 		l, err := ReadRelay(files, applied)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -11,15 +12,16 @@ import (
 	"slices"
 )
 
-// FindReceived finds the transactions in a relay log that other lacks.
+// FindReceived finds the transactions in a relay log that other lacks. After an error there may be more.
 func FindReceived(files []string, other History) (Missing, error) {
 	m := Missing{Files: files}
-	err := scanTransactions(files, func(History) {}, func(t Transaction) {
+	s := logScanner{begin: func(History) {}, each: func(t Transaction) {
 		if !other.Has(t.GTID) {
 			m.Transactions = append(m.Transactions, t)
 		}
-	})
-	return m, err
+	}}
+	err := s.scanFiles(files)
+	return m, errors.Join(err, s.damage())
 }
 
 // FindLast finds the transactions that other has among the last count of a binlog. It reads at most the last two files,

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -37,6 +38,15 @@ func Files(base string) ([]string, error) {
 		return strings.Compare(a, b)
 	})
 	return found, nil
+}
+
+// isNextFile reports whether two files of a log have consecutive numbers.
+func isNextFile(earlier, name string) bool {
+	number := func(name string) uint64 {
+		n, _ := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(name), "."), 10, 64) // The server numbers every file.
+		return n
+	}
+	return number(name) == number(earlier)+1
 }
 
 // Missing is the part of a binlog that another server lacks.

@@ -111,7 +111,7 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 	order := orderCheck{last: Position{}, skipped: Position{}}
 	var gap error
 	var starts []int
-	seen, contiguous := map[uint32]bool{}, false
+	seen, contiguous, lost := map[uint32]bool{}, false, false
 	// The primary begins each of its files with a list of all earlier GTIDs, which are applied or pending by then.
 	reached := maps.Clone(applied)
 	s := logScanner{begin: func(earlier History) {
@@ -122,7 +122,10 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 			order.last.Advance(g)
 		}
 	}, each: func(t Transaction) {
+		// Only in a single domain do the numbers prove that a hole held nothing unapplied.
+		continues := t.Sequence <= reached[t.Domain].Sequence+1
 		reached.Advance(t.GTID)
+		lost = lost || t.afterHole && (!continues || len(reached) > 1)
 		l.History.add(t.GTID)
 		last, first := applied[t.Domain], !seen[t.Domain]
 		seen[t.Domain] = true
@@ -131,7 +134,7 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 			contiguous = false
 			return
 		}
-		// The server may purge a file while another domain's transaction in it is still being applied.
+		// A server that purges by itself may remove a file while another domain's transaction in it is being applied.
 		if first && t.Sequence != last.Sequence+1 {
 			gap = fmt.Errorf("the relay log continues with %v, but only transactions up to %v are applied", t.GTID, last)
 		}
@@ -141,6 +144,9 @@ func ReadRelay(paths []string, applied Position) (Relay, error) {
 		l.Pending, contiguous = append(l.Pending, t), true
 	}}
 	err := s.scanFiles(paths)
+	if lost || s.orphaned {
+		gap = s.damage()
+	}
 	l.split, l.skipped = s.split, order.skipped
 	for i, start := range starts {
 		end := len(l.Pending)

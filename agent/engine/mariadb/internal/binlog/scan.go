@@ -3,6 +3,7 @@ package binlog
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -98,6 +99,8 @@ type Transaction struct {
 	atomic bool
 	// afterFragment is true if an incomplete transaction precedes it.
 	afterFragment bool
+	// afterHole is true if it is the first after a file that is missing or has lost its end.
+	afterHole bool
 }
 
 // scanTransactions reads files in order. It calls begin with each list of earlier GTIDs, and each with every complete
@@ -109,6 +112,10 @@ func scanTransactions(files []string, begin func(History), each func(Transaction
 
 func (s *logScanner) scanFiles(files []string) error {
 	for i, name := range files {
+		if i > 0 && (!s.closed || !isNextFile(files[i-1], name)) {
+			s.open, s.fragment, s.hole = nil, true, true
+		}
+		s.closed = false
 		if err := s.scanFile(i, name); err != nil {
 			return fmt.Errorf("read %s: %w", name, err)
 		}
@@ -129,6 +136,13 @@ type logScanner struct {
 	open     *Transaction
 	flags    byte // of the open transaction
 	fragment bool // something incomplete was skipped since the last complete transaction
+	closed   bool // the last event is one with which the server closes a file
+	// hole is true if events may be missing since the last complete transaction. That is normal at the end of a log,
+	// after a crash. damaged is the first file in which a transaction ends after a hole.
+	hole    bool
+	damaged string
+	// orphaned is true if the last transaction that ended had lost its start in a hole.
+	orphaned bool
 
 	split []GTID // as in Relay
 }
@@ -139,15 +153,15 @@ func (s *logScanner) scanFile(index int, name string) error {
 		return err
 	}
 	defer f.Close()
-	err = s.scanEvents(index, bufio.NewReaderSize(f, 1<<20))
+	err = s.scanEvents(index, name, bufio.NewReaderSize(f, 1<<20))
 	if errors.Is(err, io.ErrUnexpectedEOF) { // A crash has torn the last event.
-		s.open, s.fragment = nil, true
+		s.open, s.fragment, s.closed = nil, true, false
 		return nil
 	}
 	return err
 }
 
-func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
+func (s *logScanner) scanEvents(index int, name string, in *bufio.Reader) error {
 	var head [eventHeader]byte
 	if _, err := io.ReadFull(in, head[:len(magic)]); err != nil {
 		return ignoreEOF(err)
@@ -169,6 +183,7 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 			return err
 		}
 		start := at
+		s.closed = kind == eventRotate || kind == eventStop
 		at.Offset += int64(eventHeader + length)
 		if s.open != nil {
 			s.open.Size += uint64(eventHeader + length)
@@ -192,10 +207,32 @@ func (s *logScanner) scanEvents(index int, in *bufio.Reader) error {
 			s.open.Schema = parseSchema(body)
 		case s.open != nil && s.isLastEvent(kind, body):
 			s.open.End, s.open.atomic = at, kind == eventXID && s.flags&flagTransactional != 0
-			s.each(*s.open)
-			s.open, s.fragment = nil, false
+			s.endTransaction(name)
+		case s.open == nil && s.hole && mayEndTransaction(kind):
+			s.damaged, s.orphaned = cmp.Or(s.damaged, name), true
 		}
 	}
+}
+
+// endTransaction reports the open transaction, which ends in the named file.
+func (s *logScanner) endTransaction(name string) {
+	if s.open.afterHole = s.hole; s.hole {
+		s.damaged = cmp.Or(s.damaged, name)
+	}
+	s.each(*s.open)
+	s.open, s.fragment, s.hole, s.orphaned = nil, false, false, false
+}
+
+// damage returns an error if transactions go on after a hole.
+func (s *logScanner) damage() error {
+	if s.damaged == "" {
+		return nil
+	}
+	return fmt.Errorf("a file before %s is missing or has lost its end", s.damaged)
+}
+
+func mayEndTransaction(kind byte) bool {
+	return kind == eventXID || kind == eventXAPrepare || kind == eventQuery || kind == eventCompressedQuery
 }
 
 // isLastEvent reports whether an event is the last one of the open transaction.

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -14,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -36,8 +38,12 @@ import (
 // The request carries the fingerprint of a single-use certificate and a secret, so only the mirror can read the
 // stream and only the primary can send it. A request requires the pair's replication account.
 
-// backupStartTimeout is how long the primary's engine may take to start sending.
-const backupStartTimeout = 30 * time.Second
+const (
+	// backupStartTimeout is how long the primary's engine may take to start sending.
+	backupStartTimeout = 30 * time.Second
+	// requestRetryDelay is the pause before a request that was killed is repeated.
+	requestRetryDelay = 100 * time.Millisecond
+)
 
 // receiveBackup requests a backup from the primary's engine and extracts it into dir.
 func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
@@ -51,32 +57,14 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 		return fmt.Errorf("wait for the backup stream: %w", err)
 	}
 	defer listener.Close()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
 	rate, _ := conf.ParseRate(f.cfg.Rejoin.CloneRate) // Validate has checked the value.
 	wanted := backup.Request{Address: f.cfg.Advertise, Certificate: fingerprint, Secret: rand.Text(), Rate: rate}
-	asking, err := f.inst.ConnectPartner(ctx, f.peer)
-	if err != nil {
-		return err
-	}
-	defer asking.Close()
 	wanted.Sequences, wanted.Linked = true, f.layout.LinkedDatabases()
-	go func() {
-		_, err := asking.Query(ctx, backup.FormatMessage(backup.RequestMark, wanted, 24*time.Hour))
-		cancel(fmt.Errorf("the connection to the primary ended: %w", errors.Join(err, errors.New("the backup request is "+
-			"no longer active"))))
-	}()
-	timeout := time.AfterFunc(backupStartTimeout, func() {
-		cancel(fmt.Errorf("the agent on %s has not started to send the backup; see its log", f.peer.Host))
-	})
-	defer timeout.Stop()
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
-	conn, header, err := backup.Accept(ctx, listener, config, wanted.Secret)
+	conn, header, err := f.awaitStream(ctx, listener, config, wanted)
 	if err != nil {
 		return fmt.Errorf("wait for the backup stream: %w", err)
 	}
-	timeout.Stop()
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })()
 	if err := f.inst.CheckRoom(ctx, f.layout.SpaceNeeds(header.MinSize, header.Parts)); err != nil {
@@ -86,6 +74,40 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 		return err
 	}
 	return f.receiveSequences(conn, dir)
+}
+
+// awaitStream shows the request on the primary until the stream arrives. From then on the clone depends on no session
+// of this host, which a query killer would end.
+func (f *rejoin) awaitStream(
+	ctx context.Context, listener net.Listener, config *tls.Config, wanted backup.Request,
+) (*tls.Conn, backup.Header, error) {
+	asking, err := f.inst.ConnectPartner(ctx, f.peer)
+	if err != nil {
+		return nil, backup.Header{}, err
+	}
+	defer asking.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { cancel(f.repeatRequest(ctx, asking, wanted)) }()
+	return backup.Accept(ctx, listener, config, wanted.Secret)
+}
+
+// repeatRequest keeps the request in the primary's process list for backupStartTimeout, and returns why it gave up.
+func (f *rejoin) repeatRequest(ctx context.Context, asking *sqlconn.Session, wanted backup.Request) error {
+	ctx, cancel := context.WithTimeout(ctx, backupStartTimeout)
+	defer cancel()
+	advice := "see its log"
+	for {
+		_, errRequest := asking.Query(ctx, backup.FormatMessage(backup.RequestMark, wanted, 2*backupStartTimeout))
+		if over := clock.Sleep(ctx, requestRetryDelay) != nil; over {
+			return fmt.Errorf("the agent on %s has not started to send the backup; %s", f.peer.Host, advice)
+		}
+		if err := sqlconn.CheckConnected(ctx, asking); err != nil {
+			return fmt.Errorf("the connection to the primary ended: %w", err)
+		}
+		advice = fmt.Sprintf("the request was killed there or failed (%v); exempt the account %s from query killers",
+			cmp.Or(errRequest, errors.New("interrupted")), f.cfg.ReplicationUser)
+	}
 }
 
 // backupAddress returns where to wait for the backup. A server with several addresses may advertise any of them.
@@ -211,8 +233,8 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 		_ = cmd.Cancel() // Otherwise it would block on the pipe.
 	}
 	if err = errors.Join(sent, cmd.Wait()); err != nil {
-		err = fmt.Errorf("%s: %w: %s%s", instance.BackupProgram, err, instance.LastLines(string(output)),
-			e.inheritedLimits(ctx))
+		err = fmt.Errorf("%s: %w: %s%s%s", instance.BackupProgram, err, instance.LastLines(string(output)),
+			explainLostSession(string(output), e.cfg.User), e.inheritedLimits(ctx))
 	}
 	return e.finishStream(ctx, conn, wanted, err)
 }
@@ -232,6 +254,20 @@ func (e *Engine) finishStream(ctx context.Context, conn io.WriteCloser, wanted b
 		err = sendSequences(conn, sequences)
 	}
 	return errors.Join(err, conn.Close())
+}
+
+// lostSession matches how mariadb-backup reports that the server has ended its session or statement.
+var lostSession = regexp.MustCompile(`(?i)server has gone away|lost connection to|connection was killed|` +
+	`query execution was interrupted`)
+
+// explainLostSession names the likely cause if mariadb-backup has lost its session, which is idle during most of a
+// backup. A server that exits cancels the transfer instead.
+func explainLostSession(output, user string) string {
+	if !lostSession.MatchString(output) {
+		return ""
+	}
+	return "; its session was killed on the primary: exempt the account " + user + " from jobs such as pt-kill that end " +
+		"long queries or idle sessions"
 }
 
 // inheritedLimits names the server's limits that may have ended mariadb-backup, whose session the agent cannot set up.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -150,9 +151,22 @@ func (f *rejoin) decide(ctx context.Context, u unique, server serverState, waiti
 		evidence.Own, evidence.Primary = own.Lineage(false), f.up.tables().Lineage(true)
 		evidence.Received = historyOf(u.received).With(server.applied).With(server.received).Lineage(false).End()
 	}
-	verdict, err := discard.Decide(f.peer, evidence)
+	verdict, err := f.judge(evidence)
 	if err != nil {
 		f.refusal = refusal{own: evidence.Own, received: evidence.Received, stamp: stampLogs(f.inst.ReadMeta())}
+	}
+	return verdict, err
+}
+
+// judge is discard.Decide, with the right cause for a primary whose GTIDs have gone back within one term. A server that
+// starts from an older disk has a new server ID.
+func (f *rejoin) judge(evidence discard.Evidence) (discard.Verdict, error) {
+	verdict, err := discard.Decide(f.peer, evidence)
+	term := uint32(evidence.Own.End().Branch)
+	sameTerm := term == f.up.position[0].Server || term == f.up.history.End()[0].Server
+	if errors.Is(err, engine.ErrKeepsCommits) && sameTerm {
+		err = fmt.Errorf("%w, according to the GTIDs of %s, which have gone back without a restart: a binlog is being "+
+			"replayed there, or it has resumed from a memory snapshot", engine.ErrKeepsCommits, f.peer.Host)
 	}
 	return verdict, err
 }
@@ -185,7 +199,7 @@ func (f *rejoin) repeatRefusal(ctx context.Context) error {
 	if err := f.readUpstream(ctx); err != nil {
 		return err
 	}
-	_, err := discard.Decide(f.peer, discard.Evidence{
+	_, err := f.judge(discard.Evidence{
 		Own: f.refusal.own, Received: f.refusal.received, Primary: f.up.tables().Lineage(true), Requested: f.reclone,
 	})
 	return err

@@ -409,3 +409,20 @@ func (h *host) mustNeedClone(primary *host) {
 	}
 	awaitSameRows(h.t, primary, h)
 }
+
+// TestRefusalNamesCause checks that an older disk is blamed only if the primary has begun another term.
+func TestRefusalNamesCause(t *testing.T) {
+	t.Parallel()
+	own := binlog.History{{Server: 1}: 10, {Server: 2}: 100}.Lineage(false)
+	for history, want := range map[string]string{"0-1-10,0-2-40": "is being replayed", "0-2-40,0-3-41": "older disk"} {
+		f := &rejoin{peer: engine.Peer{Host: "a", Keep: []lineage.Point{own.End()}}}
+		var err error
+		f.up.history, err = binlog.ParseHistory(history)
+		check(t, err)
+		f.up.position = f.up.history.End()
+		_, err = f.judge(discard.Evidence{Own: own, Primary: f.up.history.Lineage(true)})
+		if !errors.Is(err, engine.ErrKeepsCommits) || !strings.Contains(err.Error(), want) {
+			t.Errorf("with the primary at %s: got %v, want %q", history, err, want)
+		}
+	}
+}

@@ -98,7 +98,7 @@ func (e *Engine) restartBinlog(ctx context.Context, history binlog.History, at b
 	if err := e.deleteBinlog(ctx); err != nil {
 		return err
 	}
-	if err := e.adminConn.Exec(ctx, "set global gtid_binlog_state = ?", history.UpTo(at).String()); err != nil {
+	if err := e.execWithoutReaders(ctx, "set global gtid_binlog_state = ?", history.UpTo(at).String()); err != nil {
 		return err
 	}
 	return e.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", at.String())
@@ -112,14 +112,7 @@ func (e *Engine) deleteBinlog(ctx context.Context) error {
 	}
 	var readers []string
 	for _, found := range all {
-		if !found.IsBinlogDump() {
-			continue
-		}
-		// The dump thread would stay on the deleted file and silently send nothing.
-		if err := e.adminConn.Kill(ctx, found["id"]); err != nil {
-			return err
-		}
-		if !e.accounts().Contains(found["user"]) {
+		if found.IsBinlogDump() && !e.accounts().Contains(found["user"]) {
 			readers = append(readers, found.ClientName())
 		}
 	}
@@ -135,7 +128,7 @@ func (e *Engine) deleteBinlog(ctx context.Context) error {
 	}
 	// The statement waits for the next redo log flush, which innodb_flush_log_at_timeout may delay for a long time.
 	reset := make(chan error, 1)
-	go func() { reset <- e.adminConn.ExecAll(ctx, "reset master") }()
+	go func() { reset <- e.execWithoutReaders(ctx, "reset master") }()
 	ticker := time.NewTicker(flushInterval)
 	defer ticker.Stop()
 	for {
@@ -148,8 +141,37 @@ func (e *Engine) deleteBinlog(ctx context.Context) error {
 	}
 }
 
-// flushInterval is how often InnoDB's log is flushed while RESET MASTER waits.
-const flushInterval = 100 * time.Millisecond
+const (
+	// flushInterval is how often InnoDB's log is flushed while RESET MASTER waits.
+	flushInterval = 100 * time.Millisecond
+	// readerExitTimeout is how long killed readers of the binlog may take to exit.
+	readerExitTimeout = 10 * time.Second
+)
+
+// execWithoutReaders runs a statement that deletes the binlog, after it has killed the dump threads. They would stay on
+// a deleted file and silently send nothing.
+func (e *Engine) execWithoutReaders(ctx context.Context, text string, args ...any) error {
+	return retryWhileInUse(ctx, func() error {
+		if err := e.killAllDumps(ctx); err != nil {
+			return err
+		}
+		return e.adminConn.Exec(ctx, text, args...)
+	})
+}
+
+// retryWhileInUse repeats a reset of the binlog, which MariaDB 12.3 refuses until the last reader has exited.
+func retryWhileInUse(ctx context.Context, reset func() error) error {
+	const codeInUse, retryDelay = 4243, 20 * time.Millisecond // ER_BINLOG_IN_USE
+	for began := clock.Now(); ; {
+		err := reset()
+		if !sqlconn.HasCode(err, codeInUse) || clock.Since(began) >= readerExitTimeout {
+			return err
+		}
+		if err := clock.Sleep(ctx, retryDelay); err != nil {
+			return err
+		}
+	}
+}
 
 // decodeBinlog writes mariadb-binlog's output for the missing transactions.
 func (e *Engine) decodeBinlog(ctx context.Context, m binlog.Missing, out io.Writer) error {

@@ -6,8 +6,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestErrantStatements checks how the statements that a real server has logged on a mirror are judged.
@@ -41,4 +45,26 @@ func TestErrantStatements(t *testing.T) {
 		}
 		check(t, b.resetBinlog(ctx))
 	}
+}
+
+// TestResetWaitsForReaders checks the answers of MariaDB 12.3, which refuses a reset while a dump thread lingers.
+func TestResetWaitsForReaders(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		inUse, denied := &mysql.MySQLError{Number: 4243}, &mysql.MySQLError{Number: 1227}
+		for _, c := range []struct {
+			answer, want error
+			lasts        time.Duration
+		}{{inUse, nil, time.Second}, {inUse, inUse, time.Hour}, {denied, denied, time.Second}} {
+			began := time.Now()
+			err := retryWhileInUse(t.Context(), func() error {
+				if time.Since(began) < c.lasts {
+					return c.answer
+				}
+				return nil
+			})
+			if !errors.Is(err, c.want) {
+				t.Errorf("%v for %v: got %v, want %v", c.answer, c.lasts, err, c.want)
+			}
+		}
+	})
 }

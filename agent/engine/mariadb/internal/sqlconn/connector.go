@@ -21,13 +21,17 @@ func sessionSettings() []string {
 			"idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0, net_read_timeout = 30, " +
 			"net_write_timeout = 60, lc_messages = 'en_US', old_passwords = 0, query_cache_type = 0, sql_auto_is_null = 0",
 		"set session sql_select_limit = " + unlimited + ", max_join_size = " + unlimited + ", sql_big_selects = 1, " +
-			"sql_safe_updates = 0, sql_buffer_result = 0, big_tables = 0, sql_if_exists = 0, foreign_key_checks = 1, " +
+			"sql_safe_updates = 0, sql_buffer_result = 0, sql_if_exists = 0, foreign_key_checks = 1, " +
 			"unique_checks = 1, sql_quote_show_create = 1, system_versioning_asof = default, " +
 			"tmp_memory_table_size = 16777216, max_heap_table_size = 16777216, tmp_disk_table_size = " + unlimited + ", " +
 			"sort_buffer_size = 262144, max_sort_length = 1024, join_buffer_size = 262144, read_buffer_size = 131072, " +
 			"read_rnd_buffer_size = 262144 /*M!110500 , max_tmp_session_space_usage = 0 */",
+		obsoleteSettings,
 	}
 }
+
+// obsoleteSettings no longer exist in MariaDB 12.
+const obsoleteSettings = "set session big_tables = 0"
 
 // AdminSettings need privileges that only the agent's own account has.
 const AdminSettings = "set session binlog_format = 'ROW', binlog_row_image = 'FULL', gtid_domain_id = 0, " +
@@ -67,7 +71,7 @@ func (c connector) initSession(ctx context.Context, conn driver.Conn) error {
 		for tries := 0; tries < 10 && HasCode(err, CodeStatementTimeout); tries++ {
 			_, err = client.ExecContext(ctx, text, nil)
 		}
-		if err != nil {
+		if err != nil && (text != obsoleteSettings || !HasCode(err, CodeNoVariable)) {
 			return err
 		}
 	}

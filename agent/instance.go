@@ -116,6 +116,9 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	i.operations = operations.New(operations.Options{
 		Host: a.config.Host, Instance: i.name, Engine: i.engine, Observer: i.health, Store: a.store, Clock: a.clock,
 		Log: i.log, Results: a.hooks, Password: password, Post: post, OnChange: reportNow,
+		ReadCatalog: func(ctx context.Context, host, pair string, request []byte) ([]byte, error) {
+			return a.partners.ReadCatalog(ctx, host, pair, request)
+		},
 		WithinLease: func(ctx context.Context, call func(context.Context) error) error { return i.fence.Within(ctx, call) },
 		OnRescue:    func(act engine.Action) { a.post(rescueStep{i.name, act}) },
 	})

@@ -125,6 +125,9 @@ func (r *Runner) Begin(ctx context.Context, s *hold.State, do hold.Do, handOver 
 		Switchover: do.Switchover,
 		Lease:      max(s.File.Longest, s.File.Timing.Lease),
 		Password:   func(ctx context.Context) (string, error) { return r.o.Password(ctx, do.Peer.Host, pair) },
+		ReadCatalog: func(ctx context.Context, request []byte) ([]byte, error) {
+			return r.o.ReadCatalog(ctx, do.Peer.Host, pair, request)
+		},
 	}
 	peer.OnSaving, peer.OnDiverged = r.saved.newCallbacks(&s.File)
 	r.next <- operation{

@@ -36,6 +36,8 @@ type Options struct {
 	WithinLease func(ctx context.Context, call func(context.Context) error) error
 	// Password fetches the replication password from a partner's agent; see [engine.Peer].
 	Password func(ctx context.Context, host, pair string) (string, error)
+	// ReadCatalog passes a request to a partner's engine; see [engine.Peer].
+	ReadCatalog func(ctx context.Context, host, pair string, request []byte) ([]byte, error)
 	// Post sends an event to the loop.
 	Post func(hold.Event)
 	// OnRescue is called from the background with a step that the loop must pass to RecordRescue.

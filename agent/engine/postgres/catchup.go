@@ -3,7 +3,9 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -13,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/internal/repair"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -40,10 +43,71 @@ func (f *follower) awaitConsistent(ctx context.Context, r *postmaster.Run) error
 			return fmt.Errorf("%w: %s", errWALRemoved, sample.Segment)
 		}
 		if !sample.MovedSince(before) {
+			if sample.Receives && !sample.Busy { // It has replayed all that the primary has.
+				err = cmp.Or(f.checkOwnWAL(ctx, repair.Resume), err)
+			}
 			return fmt.Errorf("%w; %v; its log ends with: %s", err, sample, f.lastLog())
 		}
 		before = sample
 	}
+}
+
+// walCheckDelay is how long a start may take before the agent reads the WAL itself, if replay is idle.
+const walCheckDelay = 3 * time.Second
+
+// awaitOwnWAL waits until a standby that has only its own WAL accepts connections, for as long as it makes progress.
+// PostgreSQL waits forever for a record that it cannot read.
+func (f *follower) awaitOwnWAL(ctx context.Context, r *postmaster.Run) error {
+	var before postmaster.Replaying
+	for isRead, movedAt := false, clock.Now(); ; {
+		waiting, cancel := context.WithTimeoutCause(ctx, walCheckDelay, errSlow)
+		err := f.awaitReady(waiting, r)
+		cancel()
+		if !errors.Is(err, errSlow) || ctx.Err() != nil {
+			return err
+		}
+		sample := f.sampleReplay()
+		if !isRead && sample.Recovers && !sample.Busy && !sample.Receives {
+			isRead = true
+			if err := f.checkOwnWAL(ctx, repair.Recover); err != nil {
+				return err
+			}
+		}
+		if sample.MovedSince(before) || sample.Busy {
+			before, movedAt = sample, clock.Now()
+		} else if clock.Since(movedAt) >= streamTimeout {
+			return fmt.Errorf("%w; %v; its log ends with: %s", err, sample, f.lastLog())
+		}
+	}
+}
+
+// checkOwnWAL returns a copyFault if the WAL files show that the standby cannot become consistent with them.
+func (f *follower) checkOwnWAL(ctx context.Context, needs repair.Rung) error {
+	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	err = f.walDir(c.SegmentSize).CheckReaches(ctx, c)
+	// A restartpoint may have removed the WAL while it was read.
+	if now, errNow := f.inst.ReadControl(ctx, f.cfg.DataDir); err == nil || errNow != nil || now != c {
+		return errNow
+	}
+	return copyFault{error: fmt.Errorf("the standby cannot become consistent: %w", err), needs: needs}
+}
+
+// findStuckReplay returns a copyFault if replay waits for WAL that it has already received, and so cannot read it.
+// PostgreSQL fetches that WAL again only after a restart.
+func (f *follower) findStuckReplay(ctx context.Context, r *postmaster.Run) error {
+	rows, err := f.actionConn.Query(ctx, r, `select at from pg_last_wal_replay_lsn() at
+		where at < pg_last_wal_receive_lsn() and (`+replayedSQL+`)`)
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	at, err := pgwal.ParseLSN(rows[0].Text(0))
+	if err != nil {
+		return err
+	}
+	return copyFault{error: fmt.Errorf("the server cannot read its WAL after %v", at), needs: repair.Recover, replayed: at}
 }
 
 // segmentRemoved reports whether the primary has removed a WAL segment that this standby needs to become consistent.
@@ -107,7 +171,7 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 			if sample.MovedSince(before) {
 				before, timeout = sample, clock.Now().Add(streamTimeout)
 			} else {
-				err = errSlow
+				err = cmp.Or(f.findStuckReplay(ctx, r), errSlow)
 			}
 		}
 		if err != nil {

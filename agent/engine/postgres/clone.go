@@ -60,11 +60,11 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 		Prepare:      func(ctx context.Context, dir string) error { return f.prepareClone(ctx, dir, step, layout) },
 		CheckStopped: f.checkStopped,
 		SaveOld:      f.saveDataDirs,
-		Prune:        f.savedStore().Prune,
 	})
 	if err != nil {
-		return err
+		return cloneFailure{err}
 	}
+	f.forgetFormerCopy()
 	f.removeCloneMarks(ctx)
 	restored := step == archive.RestoreStep
 	f.log.InfoContext(ctx, "clone complete", slog.Bool("from_backup", restored),
@@ -76,9 +76,23 @@ func (f *follower) clonePrimary(ctx context.Context, why string) error {
 	return f.startCopy(ctx)
 }
 
-// cloneOnRequest clones a standby that may be healthy. If the primary is proved to have all of its WAL, its old
-// directory counts towards rejoin.keep_diverged; otherwise that is kept.
+// forgetFormerCopy drops what was known about the data that a clone or a rewind has replaced.
+func (f *follower) forgetFormerCopy() {
+	f.incident, f.lost, f.lostInFiles = incident{}, nil, nil
+	f.copyCheck.before.Store(nil)
+}
+
+// cloneOnRequest clones a standby that may be healthy.
 func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) error {
+	f.compareForClone(ctx, up)
+	up.Close(ctx)
+	f.cloneHistory().Forget()
+	return f.clonePrimary(ctx, "an operator requested it")
+}
+
+// compareForClone compares a standby in any state with the primary. If that is proved to have all of its WAL, its old
+// directory counts towards rejoin.keep_diverged; otherwise the directory is kept.
+func (f *follower) compareForClone(ctx context.Context, up *sqlconn.Upstream) {
 	if r, _ := f.currentRun(); r != nil {
 		ctx, cancel := context.WithTimeout(ctx, streamTimeout) // The server may hang.
 		defer cancel()
@@ -99,9 +113,6 @@ func (f *follower) cloneOnRequest(ctx context.Context, up *sqlconn.Upstream) err
 	if f.lost == nil {
 		f.compareFiles(ctx, up.History)
 	}
-	up.Close(ctx)
-	f.cloneHistory().Forget()
-	return f.clonePrimary(ctx, "an operator requested it")
 }
 
 // reserveSpace deletes what failed attempts have left, and returns the layout of a clone that fits.
@@ -350,5 +361,5 @@ func (e *Engine) finishSwap() error {
 
 // cloneHistory returns the record of clones from this primary.
 func (f *follower) cloneHistory() copies.Clones {
-	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log}
+	return copies.Clones{Place: f.inst.Beside(), Primary: f.peer.Host, Log: f.log, IsRepair: f.isRepair}
 }

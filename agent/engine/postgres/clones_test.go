@@ -113,12 +113,12 @@ func TestStartRefused(t *testing.T) {
 		t.Error("the clone history still exists")
 	}
 
-	// A copy that has streamed is replaced once for faults in its data, but not twice in a row.
+	// A copy that has streamed is replaced once for a fault of its own, but not twice in a row.
+	file := a.queryValue("select pg_relation_filepath('information_schema.sql_parts')")
 	for _, want := range []error{nil, engine.ErrNeedsClone} {
-		f := &follower{Engine: b.Engine, peer: a.asPeer(), receiver: b.setReceiver(a.asPeer())}
-		f.conninfo, err = b.inst.ReceiverConninfo(t.Context(), a.Address(), f.receiver)
-		check(t, err)
-		if err := f.replaceCorrupt(timeoutContext(t, eventTimeout), "a fault"); !errors.Is(err, want) {
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+		check(t, os.Remove(b.inst.Path(file)))
+		if _, err := b.climbLadder(a); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}

@@ -3,17 +3,21 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
+	"math"
+	"os"
+	"runtime"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"golang.org/x/sys/unix"
+
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -31,11 +35,17 @@ import (
 
 // recoverIfNeeded recovers such a primary after it has failed to start as a standby. The server must be stopped,
 // and run.conf must exist.
-func (e *Engine) recoverIfNeeded(ctx context.Context, c pgwal.Control) (recovered bool, err error) {
-	if !e.needsRecovery(ctx) {
+func (e *Engine) recoverIfNeeded(
+	ctx context.Context, c pgwal.Control, raised []pgconf.Setting,
+) (recovered bool, err error) {
+	if !e.mayNeedRecovery(ctx) {
 		return false, nil
 	}
-	if err := e.checkPagesDropped(ctx, c); err != nil {
+	log, err := e.repeatFailedStart(ctx, raised)
+	if err != nil || !strings.Contains(log, walreport.InvalidPages) {
+		return false, err
+	}
+	if err := e.checkPagesDropped(ctx, c, log); err != nil {
 		if ctx.Err() != nil {
 			return false, ctx.Err() // An interrupted check says nothing about the data.
 		}
@@ -60,26 +70,52 @@ func (e *Engine) recoverIfNeeded(ctx context.Context, c pgwal.Control) (recovere
 	return false, nil
 }
 
-// needsRecovery reports whether the next start needs single-user recovery first.
-func (e *Engine) needsRecovery(ctx context.Context) bool {
-	if e.earlyCrash == (earlyCrash{}) || ctx.Err() != nil {
-		return false
-	}
-	_, why := e.lastDataFault(ctx)
-	return strings.Contains(why, postmaster.InvalidPages)
+// mayNeedRecovery reports whether such a primary has exited by itself after a start as a standby.
+func (e *Engine) mayNeedRecovery(ctx context.Context) bool {
+	last := e.lastRun()
+	return e.earlyCrash != earlyCrash{} && ctx.Err() == nil && last != nil && last.FailedInRecovery()
 }
 
-// checkPagesDropped returns an error unless the WAL shows a drop or truncation for each page that the last start
-// missed. Recovery as a primary skips that check, and would hide lost pages.
-func (e *Engine) checkPagesDropped(ctx context.Context, c pgwal.Control) error {
-	e.mu.Lock()
-	last := e.current
-	e.mu.Unlock()
-	log := e.exitCause(ctx, last, 0).Lines
-	missed := walreport.MissedRelations(log)
-	whole := slices.ContainsFunc(log, func(line string) bool { return strings.Contains(line, postmaster.StartingLine) })
-	if len(missed) == 0 || !whole {
-		return fmt.Errorf("not all missing pages are known, because more than %d bytes were logged", postmaster.LogTail)
+// repeatFailedStart starts the standby once more, and returns all that it has logged until it has exited or replayed
+// its WAL. Only the server knows which pages it misses, and this run reports them however the host is set to log.
+func (e *Engine) repeatFailedStart(ctx context.Context, raised []pgconf.Setting) (string, error) {
+	fd, err := unix.MemfdCreate("postgres-log", unix.MFD_CLOEXEC)
+	if err != nil {
+		return "", fmt.Errorf("create a file for the server's output: %w", err)
+	}
+	output := os.NewFile(uintptr(fd), "the server's output")
+	defer output.Close()
+	cmd := e.serverCommand(output, raised)
+	for _, setting := range []string{"listen_addresses=", "logging_collector=off", "log_destination=stderr",
+		"log_min_messages=warning", "log_error_verbosity=default", "log_line_prefix=", "lc_messages=C"} {
+		cmd.Args = append(cmd.Args, "-c", setting) // The last value wins.
+	}
+	runtime.LockOSThread() // Pdeathsig is tied to the thread that started the child.
+	defer runtime.UnlockOSThread()
+	cmd.SysProcAttr.Pdeathsig = unix.SIGQUIT // The next agent must not take this server for a real one.
+	r, err := e.launchServer(ctx, cmd, func(r *postmaster.Run) { r.Asked.Store(true) })
+	if err != nil {
+		return "", err
+	}
+	if e.awaitReady(ctx, r) == nil {
+		_ = e.awaitReplayEnd(ctx, r) // It fails if the server exits, and the output then has the cause.
+	}
+	killing, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), stopTimeout, errStillThere)
+	defer cancel()
+	err = cmp.Or(e.killServer(killing, exitDelay), context.Cause(ctx))
+	if err = cmp.Or(err, e.awaitExit(ctx, r, stopExitTimeout), e.clearFormerServer(ctx)); err != nil {
+		return "", err
+	}
+	log, err := io.ReadAll(io.NewSectionReader(output, 0, math.MaxInt64))
+	return string(log), err
+}
+
+// checkPagesDropped returns an error unless the WAL shows a drop or truncation for each page that a start has missed,
+// according to its log. Recovery as a primary skips that check, and would hide lost pages.
+func (e *Engine) checkPagesDropped(ctx context.Context, c pgwal.Control, log string) error {
+	missed := walreport.MissedRelations(strings.Split(log, "\n"))
+	if len(missed) == 0 {
+		return errors.New("the server has not named the missing pages")
 	}
 	size := pgwal.LSN(c.SegmentSize)
 	since := pgwal.Span{Timeline: c.MinRecovery.Timeline, Begin: c.MinRecovery.At, End: c.MinRecovery.At/size*size + size}
@@ -118,68 +154,4 @@ func (e *Engine) recoverSingleUser(ctx context.Context) error {
 		return fmt.Errorf("recover the killed primary: %w", err)
 	}
 	return nil
-}
-
-// lastDataFault returns the last run and the cause of its exit, if its data was at fault.
-func (e *Engine) lastDataFault(ctx context.Context) (last *postmaster.Run, why string) {
-	e.mu.Lock()
-	last = e.current
-	e.mu.Unlock()
-	if last == nil || last.Alive() || last.Asked.Load() {
-		return nil, ""
-	}
-	if why = e.exitCause(ctx, last, 0).Cause; !postmaster.IsDataFault(why) {
-		return nil, ""
-	}
-	return last, why
-}
-
-// faults counts the exits caused by the data since the same checkpoint. A later checkpoint resets the count.
-type faults struct {
-	since pgwal.Point
-	run   string // the last
-	count int
-	// replaced is when a clone last replaced a copy because of such faults.
-	replaced time.Time
-}
-
-// maxDataFaults is the number of such exits after which a standby is cloned.
-const maxDataFaults = 3
-
-// corruptionReason returns why another start of this data would not help, or "".
-func (f *follower) corruptionReason(ctx context.Context) string {
-	last, why := f.lastDataFault(ctx)
-	if last == nil || f.inst.CheckMounted() != nil { // The missing data may be on an unmounted disk.
-		return ""
-	}
-	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
-	if err != nil {
-		return ""
-	}
-	if f.faults.since != c.Checkpoint {
-		f.faults = faults{since: c.Checkpoint, replaced: f.faults.replaced}
-	}
-	if f.faults.run != last.ID {
-		f.faults.run = last.ID
-		f.faults.count++
-	}
-	if f.faults.count < maxDataFaults {
-		return ""
-	}
-	return fmt.Sprintf("this host's server has exited %d times because of the same fault in its data: %s",
-		f.faults.count, why)
-}
-
-// replaceCorrupt replaces corrupt data with a clone, unless it was recently cloned for the same kind of fault.
-// Even if it has streamed since, the fault then comes from the primary or this host's disk, and would recur.
-func (f *follower) replaceCorrupt(ctx context.Context, why string) error {
-	if last := f.faults.replaced; !last.IsZero() && clock.Since(last) < copies.FreshPeriod {
-		return fmt.Errorf("%w: %s; a clone replaced this copy for such a reason only %v ago, so check both hosts' disks; "+
-			"restart the agent to clone again now", engine.ErrNeedsClone, why, clock.Since(last).Round(time.Second))
-	}
-	err := f.clonePrimary(ctx, why)
-	if err == nil {
-		f.faults.replaced = clock.Now()
-	}
-	return err
 }

@@ -114,14 +114,17 @@ func TestEarlyCrashAcrossAgentRestart(t *testing.T) {
 			if full {
 				draft := b.earlyCrashFile() + ".new"
 				check(t, os.Symlink("/dev/full", draft))
-				b.editConfig().Settings = map[string]string{"log_min_messages": "error"} // Delays the recovery.
 				b.failToStart()
 				if fsutil.Exists(b.earlyCrashFile()) {
 					t.Fatal("the record was written")
 				}
 				check(t, os.Remove(draft))
+				c, err := b.inst.ReadControl(t.Context(), b.cfg.DataDir)
+				check(t, err)
+				b.updateEarlyCrash(c) // As the next start does first.
+			} else {
+				b.failToStart()
 			}
-			b.failToStart()
 			b.restartEngine()
 			b.becomePrimary(a)
 			b.awaitRows("2")
@@ -172,17 +175,14 @@ func TestStaleEarlyCrash(t *testing.T) {
 func TestEarlyCrashWithOtherLogging(t *testing.T) {
 	t.Parallel()
 	for name, settings := range map[string]map[string]string{
-		"csvlog":      {"logging_collector": "on", "log_destination": "csvlog"},
-		"nowhere":     {"log_destination": ""},
-		"errors only": {"log_min_messages": "error"},
+		"csvlog":  {"logging_collector": "on", "log_destination": "csvlog"},
+		"nowhere": {"log_destination": "", "log_min_messages": "panic"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newPair(t)
 			crashBeforeCheckpoint(t, a, b, true)
 			b.editConfig().Settings = settings
-			b.failToStart()
-			b.failToStart()
 			b.becomePrimary(a)
 			b.awaitRows("2")
 			for setting, want := range settings {
@@ -194,43 +194,21 @@ func TestEarlyCrashWithOtherLogging(t *testing.T) {
 	}
 }
 
-// TestCorruptDataCloned checks that corrupt data that fails every start is saved and replaced by a clone.
-func TestCorruptDataCloned(t *testing.T) {
-	t.Parallel()
-	for _, is := range []string{"damaged", "not recognized as a primary"} {
-		t.Run(is, func(t *testing.T) {
-			t.Parallel()
-			a, b := newPair(t)
-			crashBeforeCheckpoint(t, a, b, is != "damaged")
-			a.becomePrimary(b)
-			check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
-			if is != "damaged" {
-				// The next agent sees a standby, with no sign that it was a primary.
-				r, err := b.startStandby(timeoutContext(t, eventTimeout), pgconf.RunSettings{})
-				check(t, err)
-				<-r.Gone
-				check(t, os.Remove(b.earlyCrashFile()))
-				b.restartEngine()
-			}
-			refused := func(what string) {
-				t.Helper()
-				err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
-				if err == nil || !strings.Contains(err.Error(), "references to invalid pages") {
-					t.Errorf("%s: %v", what, err)
-				}
-			}
-			for range maxDataFaults {
-				refused("a start that fails")
-			}
-			b.editConfig().Rejoin.AllowClone = false
-			refused("where no clone is allowed")
-			b.editConfig().Rejoin.AllowClone = true
-			if steps := b.rejoin(a); steps != "clone keep-aside catch-up" {
-				t.Errorf("rejoined by %q", steps)
-			}
-			if kept := b.savedDirs(); len(kept) != 1 || !fsutil.Exists(filepath.Join(kept[0], "PG_VERSION")) {
-				t.Errorf("kept %v", kept)
-			}
-		})
+// TestLostPagesNotRecovered checks that single-user recovery is refused for pages that no drop explains. The only copy
+// stays down, and a standby is saved and cloned.
+func TestLostPagesNotRecovered(t *testing.T) {
+	startLongTest(t)
+	a, b := newPair(t)
+	crashBeforeCheckpoint(t, a, b, false)
+	for range 2 {
+		wantErrorText(t, b.Promote(timeoutContext(t, eventTimeout), a.asPeer()), "references to invalid pages")
+	}
+	a.becomePrimary(b)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	if clones, err := b.climbLadder(a); clones != 1 || err != nil {
+		t.Fatalf("%d clones, and then %v", clones, err)
+	}
+	if kept := b.savedDirs(); len(kept) != 1 || !fsutil.Exists(filepath.Join(kept[0], "PG_VERSION")) {
+		t.Errorf("kept %v", kept)
 	}
 }

@@ -70,7 +70,7 @@ func (f *follower) hasReceivedUpTo(ctx context.Context, end pgwal.LSN) bool {
 // compareFiles compares the WAL files of a server that cannot be asked with the primary's history.
 func (f *follower) compareFiles(ctx context.Context, primary pgwal.History) {
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
-	if err != nil || f.inst.CheckUsable() != nil {
+	if err != nil || c.Damaged || f.inst.CheckUsable() != nil {
 		return
 	}
 	dir := f.walDir(c.SegmentSize)

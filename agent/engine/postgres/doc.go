@@ -32,5 +32,6 @@
 //
 //   - pgwal, pgconf, sqlconn, postmaster, walreport and fsutil handle formats, connections and processes;
 //   - instance combines them with one instance's configuration;
-//   - checks, doctor, drift, settings, setup, slots, replicas, hostfiles and drilltable are built on instance.
+//   - checks, copycheck, doctor, drift, settings, setup, slots, replicas, hostfiles and drilltable are built on
+//     instance.
 package postgres

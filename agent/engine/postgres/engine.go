@@ -98,6 +98,7 @@ type Engine struct {
 	fullScan      fileScan
 
 	checkCache checkCache
+	copyCheck  copyCheck
 	highWater  highWaterState
 	canceled   canceledWaits
 	commitWait recentWait // used only by health checks
@@ -107,7 +108,7 @@ type Engine struct {
 
 	// These belong to the call that holds the turn.
 	earlyCrash earlyCrash
-	faults     faults
+	incident   incident
 	applyDelay time.Duration    // for the next start
 	preload    []pgconf.Setting // overrides shared_preload_libraries in the next start
 }
@@ -222,15 +223,19 @@ func (e *Engine) checkStarter(until <-chan struct{}) background.Starter {
 func (e *Engine) runExclusive(ctx context.Context, doing string, work func(context.Context) error) error {
 	return e.turn.Call(ctx, doing, func(ctx context.Context) error {
 		defer func() {
-			e.mu.Lock()
-			e.step = ""
-			e.mu.Unlock()
+			e.clearStep()
 			if e.unpaired.Load() {
 				e.actionConn.Disconnect(ctx)
 			}
 		}()
 		return work(ctx)
 	})
+}
+
+func (e *Engine) clearStep() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.step = ""
 }
 
 // setReceiver stores and returns the mirror's application_name, by which Observe finds its WAL sender.

@@ -26,10 +26,11 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// Follow makes the instance a mirror or replica of its peer. It tries streaming, then pg_rewind, then a clone.
+// Follow makes the instance a mirror or replica of its peer. It tries streaming, then pg_rewind, then a clone. A
+// copy that keeps failing is repaired; see followOrRepair.
 func (e *Engine) Follow(ctx context.Context, peer engine.Peer, progress func(engine.Progress)) error {
 	f := &follower{Engine: e, peer: peer, receiver: e.setReceiver(peer), progress: progress}
-	return e.runExclusive(ctx, "follow "+peer.Host, f.follow)
+	return e.runExclusive(ctx, "follow "+peer.Host, f.followOrRepair)
 }
 
 var _ engine.Recloner = (*Engine)(nil)
@@ -63,6 +64,8 @@ type follower struct {
 	fetchedFrom pgwal.LSN
 	// reclone is true if an operator has asked for a clone, and restored once a backup has replaced the data directory.
 	reclone, restored bool
+	// isRepair is true if the ladder has called for a clone.
+	isRepair bool
 
 	progressMu sync.Mutex // guards meter, which tool output and a ticker both update
 	meter      engine.Meter
@@ -135,6 +138,9 @@ func (f *follower) follow(ctx context.Context) error {
 	if err := f.finishSwap(); err != nil {
 		return err
 	}
+	if err := f.checkFiles(); err != nil {
+		return err
+	}
 	data, why := f.inst.Data()
 	if err := f.checkOwnData(ctx, data, why); err != nil {
 		return err
@@ -153,13 +159,6 @@ func (f *follower) follow(ctx context.Context) error {
 
 // chooseMethod rejoins, resumes or clones. why explains data that is not usable.
 func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data engine.Data, why string) error {
-	if data != engine.DataEmpty {
-		if why := f.corruptionReason(ctx); why != "" {
-			up.Close(ctx)
-			f.compareFiles(ctx, up.History)
-			return f.replaceCorrupt(ctx, why)
-		}
-	}
 	if data == engine.DataPresent {
 		return f.rejoin(ctx, up)
 	}
@@ -351,8 +350,9 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	if r == nil {
 		f.logCountError(f.canceled.Finish(clock.Now())) // A start may rotate the server log.
 		archive.PushRemaining(ctx, f.inst)              // A standby would recycle the files without archiving them.
+		f.takeInventory(ctx)
 	}
-	if r, err = f.ensureRunning(ctx); err != nil {
+	if r, err = f.ensureRunningWith(ctx, f.awaitOwnWAL); err != nil {
 		return nil, err
 	}
 	recovering, err := f.actionConn.InRecovery(ctx, r)
@@ -364,7 +364,7 @@ func (f *follower) runAsStandby(ctx context.Context) (*postmaster.Run, error) {
 	}
 	f.logCountError(f.canceled.Finish(clock.Now()))
 	archive.PushRemaining(ctx, f.inst)
-	return f.ensureRunning(ctx)
+	return f.ensureRunningWith(ctx, f.awaitOwnWAL)
 }
 
 // awaitLocalReplay waits until the standby has replayed its local WAL. It accepts connections earlier, and comparing at
@@ -401,9 +401,13 @@ func (f *follower) awaitLocalReplay(ctx context.Context, r *postmaster.Run) erro
 
 // localHistory returns the instance's timeline history and WAL segment size.
 func (f *follower) localHistory(ctx context.Context, r *postmaster.Run) (pgwal.History, uint64, error) {
-	own, err := f.queryHistory(ctx, r)
+	id, err := f.inst.IdentifySelf(ctx, r)
 	if err != nil {
 		return nil, 0, err
+	}
+	own, err := f.walDir(0).ReadHistory(id.End)
+	if err != nil {
+		return nil, 0, copyFault{error: err}
 	}
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
 	return own, c.SegmentSize, err
@@ -428,7 +432,7 @@ func (f *follower) attach(ctx context.Context, r *postmaster.Run) error {
 const streamTimeout = 15 * time.Second
 
 // errSlow means that the wait timed out without any known fault.
-var errSlow = errors.New("no WAL has arrived yet; the agent keeps waiting and takes no new base backup")
+var errSlow = errors.New("WAL replay has made no progress")
 
 // awaitStreaming waits until the standby is consistent and streaming, and then finishes the call.
 func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error {
@@ -448,11 +452,27 @@ func (f *follower) awaitStreaming(ctx context.Context, r *postmaster.Run) error 
 	return f.finishFollow(ctx, r)
 }
 
-// finishFollow removes from a consistent, streaming standby what only a primary or an unfinished clone needs.
+// finishFollow removes from a consistent, streaming standby what only a primary or an unfinished clone needs. A clone
+// or a restart counts as a repair only when the copy has passed its check, and the old copy is kept until then.
 func (f *follower) finishFollow(ctx context.Context, r *postmaster.Run) error {
-	f.cloneHistory().Forget()
 	f.logCountError(f.canceled.Reset())
-	return errors.Join(f.markComplete(ctx), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r))
+	if err := errors.Join(f.markComplete(ctx), f.dropSavedOwnFiles(), f.dropOwnSlots(ctx, r)); err != nil {
+		return err
+	}
+	isCloned := f.cloneHistory().Tried()
+	if f.pollCopyCheck(ctx, r).Damage != nil || isCloned || f.incident.isRestarted {
+		if err := f.awaitCopyCheck(ctx, r); err != nil {
+			return err
+		}
+	}
+	if isCloned {
+		if err := f.savedStore().Prune(); err != nil {
+			f.log.WarnContext(ctx, "could not delete a saved directory", slog.Any("error", err))
+		}
+	}
+	f.cloneHistory().Forget()
+	f.incident = incident{}
+	return nil
 }
 
 // markComplete allows a clone or rewound directory to be promoted.

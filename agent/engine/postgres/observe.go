@@ -14,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -133,8 +134,14 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 		return nil //nolint:nilerr // A rewind under way has moved the directory aside.
 	}
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
+	if err != nil || c.Damaged {
+		if damage := copycheck.FindFileDamage(e.inst); damage != nil {
+			state.NotPromotable = fmt.Sprintf("%v, so the server cannot start; %s", damage, recloneRemedy)
+			return nil // The agent calls Follow only for an instance that it can observe.
+		}
+	}
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, recloneRemedy)
+		return err
 	}
 	state.SystemID = c.SystemID
 	state.Position = c.Least().Position()
@@ -142,7 +149,7 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) error {
 		state.NotPromotable = "a base backup was restored and not yet replayed to its end"
 	}
 	if state.NotPromotable == "" && c.Damaged && !state.Running { // A running server may be writing the file.
-		state.NotPromotable = "pg_control has a wrong checksum, so the server cannot start; " + recloneRemedy
+		state.NotPromotable = "the installed PostgreSQL cannot read pg_control, so the server cannot start; check bin_dir"
 	}
 	end := e.observeWALFiles(ctx, c, state)
 	if state.NotPromotable == "" && end.Exact {
@@ -168,6 +175,10 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 			state.NotPromotable = err.Error()
 		}
 		return e.observeFiles(ctx, state)
+	}
+	if damage := e.confirmDamage(ctx, r, err); damage != nil {
+		state.NotPromotable, state.Warnings = err.Error(), []engine.Warning{damageWarning(damage)}
+		return e.observeFiles(ctx, state) // Without a role, the agent calls Follow.
 	}
 	if errors.Is(err, sqlconn.ErrRefused) {
 		return e.observeRefused(ctx, err, state)
@@ -276,6 +287,9 @@ func (e *Engine) observeStandby(
 		state.NotPromotable = why
 	}
 	e.reportHistory(sample.End, state)
+	if !e.unpaired.Load() {
+		e.observeCopyCheck(ctx, r, !row.Bool(12) || e.replay.idle != 0, state)
+	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
@@ -61,9 +62,10 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 	a := &attempt{peer: peer, receiver: e.setReceiver(peer), stopTerminating: func() {}}
 	e.promoting.Add(1)
 	defer e.promoting.Add(-1)
+	e.stopCopyCheck()
 	return e.runExclusive(ctx, "promote", func(ctx context.Context) error {
 		began := clock.Now()
-		e.applyDelay = 0
+		e.applyDelay, e.incident = 0, incident{}
 		err := e.promotePlan.Run(ctx, a)
 		a.stopTerminating()
 		if err != nil {
@@ -190,14 +192,20 @@ func (e *Engine) endRecovery(ctx context.Context, a *attempt) error {
 	if _, err := e.actionConn.Query(ctx, r, resume); err != nil {
 		return fmt.Errorf("resume WAL replay: %w", err)
 	}
-	rows, err := e.actionConn.Query(ctx, r, "select pg_promote(false)")
+	rows, err := e.actionConn.Query(ctx, r, `select pg_promote(false),
+		(select pid from pg_stat_get_activity(null) where backend_type = 'walsummarizer')`)
 	if err != nil {
 		return fmt.Errorf("end recovery: %w", err)
 	}
 	if !rows[0].Bool(0) {
 		return errors.New("end recovery: pg_promote could not signal the server; see the server log")
 	}
+	summarizer, noSummarizer := processOf(rows[0].Text(1))
 	for {
+		if noSummarizer == nil {
+			// The end of recovery waits for the WAL summarizer, whose sleep grows while no WAL arrives. This sets its latch.
+			_ = summarizer.Signal(unix.SIGUSR1) // It also wakes by itself.
+		}
 		recovering, err := e.actionConn.InRecovery(ctx, r)
 		if err != nil {
 			return fmt.Errorf("wait for the end of recovery: %w", err)

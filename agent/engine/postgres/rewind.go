@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/archive"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/hostfiles"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -24,7 +25,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// errNoRewind marks a rewind failure that a retry would not fix.
+// errNoRewind marks a rewind failure that a retry would not fix. Any other leads to a clone if it lasts.
 var errNoRewind = errors.New("cannot rewind")
 
 // rewind discards diverged changes with pg_rewind. The directory is renamed meanwhile, so that a half-rewound one
@@ -41,13 +42,16 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 		return fmt.Errorf("%w: wal_log_hints is off and there are no data checksums, so pg_rewind cannot find the "+
 			"changed pages; it is on in a server that the agent has started", errNoRewind)
 	}
+	if loss := copycheck.RecordedLoss(f.inst); loss != nil {
+		return fmt.Errorf("%w: %w", errNoRewind, loss)
+	}
 	f.reportProgress(engine.Progress{Step: "rewind", Detail: "prepares"})
-	if err := f.preparePartner(ctx); err != nil {
-		return err
+	if err := f.preparePartner(ctx, c); err != nil {
+		return copyFault{error: fmt.Errorf("prepare the rewind: %w", err)}
 	}
 	// pg_rewind needs a cleanly stopped target.
 	if err := f.stopAtReplayEnd(ctx, r); err != nil {
-		return err
+		return copyFault{error: err}
 	}
 	f.fetchDivergedWAL(ctx) // Again, because the shutdown may have removed it.
 	dir := f.cfg.DataDir + instance.RewindingSuffix
@@ -84,7 +88,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 			return fmt.Errorf("%w: %w", errNoRewind, err)
 		}
 		err = errors.Join(err, copies.Rename(dir, f.cfg.DataDir))
-		return f.classifyRewindError(ctx, err)
+		return copyFault{error: f.classifyRewindError(ctx, err)}
 	}
 	saved.Report(f.peer, f.saved.Divergence())
 	if err := f.prepareCopy(dir, "rewind"); err != nil {
@@ -93,8 +97,11 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 	if err := copies.Rename(dir, f.cfg.DataDir); err != nil {
 		return err
 	}
-	if err := f.savedStore().Prune(); err != nil {
-		return err
+	f.forgetFormerCopy()
+	if !f.cloneHistory().Tried() { // Otherwise finishFollow prunes, once the clone is proved.
+		if err := f.savedStore().Prune(); err != nil {
+			return err
+		}
 	}
 	return f.startCopy(ctx)
 }
@@ -143,7 +150,7 @@ func (f *follower) classifyRewindError(ctx context.Context, err error) error {
 
 // preparePartner checkpoints the partner, because pg_rewind reads the timeline from its pg_control, and rejects cases
 // that pg_rewind would get wrong.
-func (f *follower) preparePartner(ctx context.Context) error {
+func (f *follower) preparePartner(ctx context.Context, own pgwal.Control) error {
 	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if sqlconn.HasCode(err, sqlconn.CodeTooMany) && !f.peer.Async && f.partnerHoldsCommits(ctx) {
 		// No connection will be free until this mirror streams. A clone needs only WAL senders.
@@ -153,6 +160,15 @@ func (f *follower) preparePartner(ctx context.Context) error {
 		return err
 	}
 	defer sqlconn.CloseConn(ctx, conn)
+	// pg_rewind installs the partner's pg_control over this host's pages, without comparing the two.
+	rows, err := sqlconn.Query(ctx, conn, `select current_setting('data_checksums') <> 'off',
+		pg_size_bytes(current_setting('wal_segment_size'))`)
+	if err != nil {
+		return err
+	}
+	if rows[0].Bool(0) != own.Checksums || rows[0].Text(1) != strconv.FormatUint(own.SegmentSize, 10) {
+		return fmt.Errorf("%w: this host and %s differ in data checksums or WAL segment size", errNoRewind, f.peer.Host)
+	}
 	err = f.sameTablespaces(ctx, func(ctx context.Context, sql string, args ...string) ([]sqlconn.Row, error) {
 		return sqlconn.Query(ctx, conn, sql, args...)
 	})

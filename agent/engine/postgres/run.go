@@ -64,6 +64,13 @@ func (e *Engine) registerRun(r *postmaster.Run) {
 	})
 }
 
+// lastRun returns the latest server that the engine knows of, whether it still runs or not, or nil.
+func (e *Engine) lastRun() *postmaster.Run {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.current
+}
+
 // currentRun returns the running server, or nil. It starts to watch a server that it did not know yet.
 func (e *Engine) currentRun() (*postmaster.Run, error) {
 	r, found, err := e.findRun()

@@ -8,21 +8,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// exitCause reads from the server log why run r exited. It waits up to late for the logging collector.
-func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Duration) *postmaster.StartFailed {
+// exitCause reads from the server log why run r exited. It waits a moment for the logging collector.
+func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run) *postmaster.StartFailed {
 	text, err := postmaster.ReadFrom(e.cfg.LogFile, r.LogFrom)
 	if err != nil {
-		why := fmt.Sprintf("its log cannot be read: %v", err)
-		return &postmaster.StartFailed{Cause: why, All: why}
+		return &postmaster.StartFailed{Cause: fmt.Sprintf("its log cannot be read: %v", err)}
 	}
 	if begin := strings.LastIndex(text, postmaster.StartingLine); !r.Own && begin >= 0 {
 		text = text[begin:] // The file also has the output of earlier runs.
@@ -30,7 +27,7 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Dur
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	cause := postmaster.CauseOf(lines)
 	// The logging collector has taken over, and may still write after the postmaster's exit.
-	for end := clock.Now().Add(late); cause == "" && strings.Contains(text, "logging collector"); {
+	for end := clock.Now().Add(postmaster.LateLogTimeout); cause == "" && strings.Contains(text, "logging collector"); {
 		if later, err := e.readCollectorLog(); err == nil {
 			lines = strings.Split(strings.TrimSpace(text+later), "\n")
 			cause = postmaster.CauseOf(lines)
@@ -39,10 +36,10 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run, late time.Dur
 			break
 		}
 	}
-	if cause == "" {
-		cause = "its log names no cause; see " + e.cfg.LogFile
+	if cause == "" { // The log may be in another language.
+		cause = fmt.Sprintf("see %s, which ends with: %s", e.cfg.LogFile, strings.Join(lines[max(0, len(lines)-6):], "; "))
 	}
-	return &postmaster.StartFailed{Cause: cause, All: strings.Join(lines[max(0, len(lines)-6):], "; "), Lines: lines}
+	return &postmaster.StartFailed{Cause: cause}
 }
 
 // readCollectorLog returns the logging collector's output since the last start.
@@ -67,23 +64,13 @@ func (e *Engine) readCollectorLog() (string, error) {
 	return "", errors.New("no plain-text server log")
 }
 
-// diagnosticSettings returns what the configuration lacks for exitCause to explain a failed start: a plain-text log
-// with warnings. The settings only add output, because they stay in effect if the start succeeds. run.conf must exist.
-func (e *Engine) diagnosticSettings(ctx context.Context) (more []pgconf.Setting) {
-	configured := func(name string) (string, error) {
-		text, err := e.inst.Output(ctx, "postgres", append([]string{"-C", name}, e.serverArgs(nil)...)...)
-		return strings.ToLower(strings.TrimSpace(text)), err
-	}
-	destinations, errDestinations := configured("log_destination")
-	level, errLevel := configured("log_min_messages")
-	if errDestinations != nil || errLevel != nil {
+// diagnosticSettings returns what the configuration lacks for exitCause to explain a failed start: a plain-text log.
+// The setting only adds output, because it stays in effect if the start succeeds. run.conf must exist.
+func (e *Engine) diagnosticSettings(ctx context.Context) []pgconf.Setting {
+	text, err := e.inst.Output(ctx, "postgres", append([]string{"-C", "log_destination"}, e.serverArgs(nil)...)...)
+	destinations := strings.ToLower(strings.TrimSpace(text))
+	if err != nil || strings.Contains(destinations, "stderr") {
 		return nil // The server reports an invalid configuration on its standard error.
 	}
-	if !strings.Contains(destinations, "stderr") {
-		more = append(more, pgconf.Setting{Name: "log_destination", Value: strings.Trim("stderr,"+destinations, ",")})
-	}
-	if slices.Contains([]string{"error", "log", "fatal", "panic"}, level) {
-		more = append(more, pgconf.Setting{Name: "log_min_messages", Value: "warning"})
-	}
-	return more
+	return []pgconf.Setting{{Name: "log_destination", Value: strings.Trim("stderr,"+destinations, ",")}}
 }

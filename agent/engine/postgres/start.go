@@ -63,7 +63,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	e.choosePreload(ctx)
-	diagnostic, err := e.treatFailedStart(ctx)
+	diagnostic, err := e.treatFailedStart(ctx, raised)
 	if err != nil {
 		return nil, err
 	}
@@ -72,17 +72,23 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	defer output.Close()
-
-	e.adopting.Lock()
-	defer e.adopting.Unlock()
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("start the server: %w", context.Cause(ctx))
-	}
 	began, err := output.Stat()
 	if err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
 	cmd := e.serverCommand(output, slices.Concat(raised, diagnostic))
+	return e.launchServer(ctx, cmd, func(r *postmaster.Run) { r.LogFrom = began.Size() })
+}
+
+// launchServer starts a postmaster and makes it the current run, after prepare has completed that.
+func (e *Engine) launchServer(
+	ctx context.Context, cmd *exec.Cmd, prepare func(*postmaster.Run),
+) (*postmaster.Run, error) {
+	e.adopting.Lock()
+	defer e.adopting.Unlock()
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("start the server: %w", context.Cause(ctx))
+	}
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
@@ -93,7 +99,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	// The database must not inherit the agent's raised CPU priority. This is best effort, and its children inherit the
 	// result.
 	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
-	r.LogFrom, r.Diagnostic = began.Size(), len(diagnostic) > 0
+	prepare(r)
 	e.registerRun(r)
 	e.inst.SaveMounts()
 	return r, nil
@@ -101,28 +107,23 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 
 // treatFailedStart repairs what made the last start fail, if it can. Otherwise it returns the settings with which the
 // next failure is logged in full.
-func (e *Engine) treatFailedStart(ctx context.Context) (diagnostic []pgconf.Setting, err error) {
+func (e *Engine) treatFailedStart(ctx context.Context, raised []pgconf.Setting) ([]pgconf.Setting, error) {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	e.updateEarlyCrash(c)
-	e.mu.Lock()
-	last := e.current
-	e.mu.Unlock()
-	if last != nil && last.FailedToStart() {
-		diagnostic = e.diagnosticSettings(ctx)
-	}
-	if len(diagnostic) > 0 && !last.Diagnostic {
-		e.log.WarnContext(ctx, "the last start failed; logging more until the server is restarted",
-			slog.Any("settings", diagnostic))
-		return diagnostic, nil // No repair is chosen from an incomplete log.
-	}
-	recovered, err := e.recoverIfNeeded(ctx, c)
-	if recovered {
+	last := e.lastRun()
+	recovered, err := e.recoverIfNeeded(ctx, c, raised)
+	if err != nil || recovered || last == nil || !last.FailedToStart() && !last.FailedInRecovery() {
 		return nil, err
 	}
-	return diagnostic, err
+	diagnostic := e.diagnosticSettings(ctx)
+	if len(diagnostic) > 0 {
+		e.log.WarnContext(ctx, "the last start failed; logging more until the server is restarted",
+			slog.Any("settings", diagnostic))
+	}
+	return diagnostic, nil
 }
 
 // clearFormerServer removes the processes and lock files that would keep a new server from starting, and
@@ -173,8 +174,10 @@ func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd
 	//nolint:noctx // The server outlives every context of the agent.
 	cmd := exec.Command(filepath.Join(e.inst.BinDir(), "postgres"), e.serverArgs(more)...)
 	cmd.Dir = "/"
+	// LANGUAGE is for the tools whose output the agent reads. In the server it would override lc_messages.
+	cmd.Env = slices.DeleteFunc(e.inst.Environment(), func(v string) bool { return strings.HasPrefix(v, "LANGUAGE=") })
 	// Backends must not inherit the agent's protection from the OOM killer.
-	cmd.Env = append(e.inst.Environment(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
+	cmd.Env = append(cmd.Env, "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
 	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
 	return cmd
@@ -216,14 +219,17 @@ func (e *Engine) lastLog() string {
 func (e *Engine) awaitReady(ctx context.Context, r *postmaster.Run) error {
 	ticker := time.NewTicker(postmaster.PollInterval)
 	defer ticker.Stop()
+	watch := postmaster.StartWatch{Run: r, DataDir: e.cfg.DataDir}
+	defer watch.Close()
 	for {
-		if e.acceptsConnections(r) {
+		if watch.Poll() == "ready" && e.acceptsConnections(r) {
 			r.WasReady.Store(true)
 			return e.ensureGate() // The server has written its command line meanwhile.
 		}
 		select {
 		case <-r.Gone:
-			return fmt.Errorf("start the server: it exited during startup: %w", e.exitCause(ctx, r, postmaster.LateLogTimeout))
+			watch.Poll()
+			return fmt.Errorf("start the server: it exited during startup: %w", e.exitCause(ctx, r))
 		case <-ctx.Done():
 			return fmt.Errorf("wait for the server to accept connections: %w", context.Cause(ctx))
 		case <-ticker.C:
@@ -239,6 +245,13 @@ func (e *Engine) acceptsConnections(r *postmaster.Run) bool {
 // ensureRunning returns the server that the agent controls, starting a standby if none runs. A server started outside
 // the agent is restarted, because its commits cannot be controlled. Only Promote tries adoption first (adoptOrStart).
 func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
+	return e.ensureRunningWith(ctx, e.awaitReady)
+}
+
+// ensureRunningWith is ensureRunning with another way to wait until the server accepts connections.
+func (e *Engine) ensureRunningWith(
+	ctx context.Context, awaitReady func(context.Context, *postmaster.Run) error,
+) (*postmaster.Run, error) {
 	r, err := e.currentRun()
 	if err != nil {
 		return nil, err
@@ -262,9 +275,9 @@ func (e *Engine) ensureRunning(ctx context.Context) (*postmaster.Run, error) {
 			return nil, err
 		}
 	}
-	if err = e.awaitReady(ctx, r); err != nil && e.needsRecovery(ctx) {
+	if err = awaitReady(ctx, r); err != nil && e.mayNeedRecovery(ctx) {
 		if r, err = e.startStandby(ctx, pgconf.RunSettings{}); err == nil {
-			err = e.awaitReady(ctx, r)
+			err = awaitReady(ctx, r)
 		}
 	}
 	if err != nil {

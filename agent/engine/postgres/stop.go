@@ -30,9 +30,7 @@ const (
 // Fence cuts clients off immediately. When it returns nil, no process is left that could acknowledge a commit. It
 // waits neither for other calls nor for a response from the server.
 func (e *Engine) Fence(ctx context.Context) error {
-	e.mu.Lock()
-	r := e.current
-	e.mu.Unlock()
+	r := e.lastRun()
 	if r != nil && r.HandedOver.Load() && r.Alive() {
 		return nil
 	}

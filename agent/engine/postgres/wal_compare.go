@@ -68,7 +68,7 @@ func (e *Engine) readLocalWAL(own pgwal.History, start, end pgwal.LSN, segmentSi
 		defer f.Close()
 		text := make([]byte, end-start)
 		if _, err := f.ReadAt(text, int64(uint64(start)%segmentSize)); err != nil {
-			return nil, fmt.Errorf("read the local WAL before %v: %w", end, err)
+			return nil, copyFault{error: fmt.Errorf("read the local WAL before %v: %w", end, err)}
 		}
 		return text, nil
 	}

@@ -34,7 +34,8 @@ type Source struct {
 	CheckStopped func() error
 	// SaveOld moves the data directory aside, unless it is empty; see package saved.
 	SaveOld func(context.Context) error
-	// Prune deletes the saved directories that are no longer needed.
+	// Prune deletes the saved directories that are no longer needed. It is nil if the engine does that
+	// once the clone is proved.
 	Prune func() error
 }
 
@@ -78,7 +79,7 @@ func (c Clones) Replace(ctx context.Context, why string, s Source) error {
 	if err := s.SaveOld(ctx); err != nil {
 		return err
 	}
-	if err := Rename(whole, c.Dir); err != nil {
+	if err := Rename(whole, c.Dir); err != nil || s.Prune == nil {
 		return err
 	}
 	return s.Prune()

@@ -33,28 +33,10 @@ func (in *Instance) DialLocal(
 func (in *Instance) DialLocalWith(
 	ctx context.Context, r *postmaster.Run, name string, settings map[string]string,
 ) (*pgconn.PgConn, error) {
-	file, err := postmaster.ReadPidFile(in.Cfg.DataDir)
+	cfg, file, err := in.localConfig(r, name, settings)
 	if err != nil {
 		return nil, err
 	}
-	if file.PID != r.PID {
-		return nil, fmt.Errorf("connect to the server: the postmaster is now process %d, not %d", file.PID, r.PID)
-	}
-	if file.SocketDir == "" {
-		return nil, sqlconn.ErrNotReady
-	}
-	cfg, err := pgconn.ParseConfig(sqlconn.DSN(map[string]string{
-		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
-		"dbname": in.Cfg.Database, "sslmode": "disable",
-		// Use the password that psql would find as the instance's owner.
-		"passfile": filepath.Join(in.User.Home, ".pgpass"),
-	}))
-	if err != nil {
-		return nil, fmt.Errorf("connect to the server: %w", err)
-	}
-	cfg.DialFunc = in.User.Dial
-	cfg.RuntimeParams = settings
-	cfg.RuntimeParams["application_name"] = name
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if sqlconn.HasCode(err, sqlconn.CodeNoDatabase) || sqlconn.HasCode(err, sqlconn.CodeClosedDatabase) ||
 		sqlconn.ServerFault(err) {
@@ -72,6 +54,47 @@ func (in *Instance) DialLocalWith(
 		return nil, loginFailed(ctx, err, file.SocketDir, in.Cfg)
 	}
 	return conn, nil
+}
+
+// DialDatabase connects to one database of run r, without DialLocal's fallbacks.
+func (in *Instance) DialDatabase(
+	ctx context.Context, r *postmaster.Run, database string, settings map[string]string,
+) (*pgconn.PgConn, error) {
+	cfg, _, err := in.localConfig(r, sqlconn.AgentName, settings)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Database = database
+	return pgconn.ConnectConfig(ctx, cfg)
+}
+
+// localConfig returns the parameters of a connection to run r, and the postmaster.pid that they come from.
+func (in *Instance) localConfig(
+	r *postmaster.Run, name string, settings map[string]string,
+) (*pgconn.Config, postmaster.PidFileContents, error) {
+	file, err := postmaster.ReadPidFile(in.Cfg.DataDir)
+	if err != nil {
+		return nil, file, err
+	}
+	if file.PID != r.PID {
+		return nil, file, fmt.Errorf("connect to the server: the postmaster is now process %d, not %d", file.PID, r.PID)
+	}
+	if file.SocketDir == "" {
+		return nil, file, sqlconn.ErrNotReady
+	}
+	cfg, err := pgconn.ParseConfig(sqlconn.DSN(map[string]string{
+		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
+		"dbname": in.Cfg.Database, "sslmode": "disable",
+		// Use the password that psql would find as the instance's owner.
+		"passfile": filepath.Join(in.User.Home, ".pgpass"),
+	}))
+	if err != nil {
+		return nil, file, fmt.Errorf("connect to the server: %w", err)
+	}
+	cfg.DialFunc = in.User.Dial
+	cfg.RuntimeParams = settings
+	cfg.RuntimeParams["application_name"] = name
+	return cfg, file, nil
 }
 
 // connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that

@@ -1,6 +1,7 @@
 package pgwal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,13 +20,17 @@ type Control struct {
 	SystemID    string
 	State       string // "in production", "shut down", "shut down in recovery", ...
 	Checkpoint  Point  // where the last checkpoint record begins
+	Redo        LSN    // where replay from that checkpoint begins
 	MinRecovery Point  // a standby is not consistent before this point
+	// SettledXID is above the transactions that had ended before the checkpoint began; 0 if unknown.
+	SettledXID uint32
 	// Backup is true while a base backup was restored but not yet replayed to its end.
 	Backup bool
 	// Damaged is true if the file's checksum is wrong.
 	Damaged bool
 	// Rewindable means that pg_rewind can find the pages that changed.
 	Rewindable  bool
+	Checksums   bool // data pages have checksums
 	SegmentSize uint64
 	// Logical means that the WAL was written with wal_level = logical, whatever a standby's own setting is.
 	Logical bool
@@ -96,13 +101,39 @@ func ParseControl(text string) (Control, error) {
 		Damaged:     strings.Contains(text, "CRC checksum does not match"),
 		Rewindable:  fields["wal_log_hints setting"] == "on" || number("Data page checksum version") != 0,
 		Logical:     fields["wal_level setting"] == "logical",
+		Checksums:   number("Data page checksum version") != 0,
 		SegmentSize: number("Bytes per WAL segment"),
+	}
+	c.Redo, _ = ParseLSN(fields["Latest checkpoint's REDO location"])
+	// A shutdown checkpoint has no active transaction.
+	_, next, _ := strings.Cut(fields["Latest checkpoint's NextXID"], ":")
+	for _, text := range []string{fields["Latest checkpoint's oldestActiveXID"], next} {
+		xid, _ := strconv.ParseUint(text, 10, 32)
+		c.SettledXID = cmp.Or(c.SettledXID, uint32(xid))
+	}
+	if size := fields["WAL block size"]; size != "" && size != strconv.Itoa(pageSize) && !c.Damaged {
+		wrong = append(wrong, fmt.Errorf("the WAL block size is %s bytes, but the agent can read only WAL with %d; use a "+
+			"PostgreSQL that was built without --with-wal-blocksize", size, pageSize))
 	}
 	if c.SystemID == "" || c.SegmentSize == 0 {
 		wrong = append(wrong, errors.New("no database system identifier or segment size in it; "+
 			"if this is a standby, replace its data with witnessctl pair reclone"))
 	}
 	return c, errors.Join(wrong...)
+}
+
+// IsControlIntact reports whether the content of a pg_control has a correct checksum. That follows the last field,
+// whose offset depends on the version, so every offset is tried.
+func IsControlIntact(control []byte) bool {
+	const minSize, maxSize = 256, 512
+	table := crc32.MakeTable(crc32.Castagnoli)
+	for end, sum := 4, uint32(0); end+4 <= min(len(control), maxSize); end += 4 {
+		sum = crc32.Update(sum, table, control[end-4:end])
+		if end >= minSize && sum == binary.NativeEndian.Uint32(control[end:]) {
+			return true
+		}
+	}
+	return false
 }
 
 // DataClosed reports whether pg_control records a clean shutdown. Clients are waiting, so it reads the file directly.

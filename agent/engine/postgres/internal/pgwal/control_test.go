@@ -43,6 +43,7 @@ func TestParseControl(t *testing.T) {
 	for from, to := range map[string]string{
 		"wal_log_hints setting:                on": "wal_log_hints setting: off",
 		"0/3000028": "here", "Bytes per WAL segment": "Bytes",
+		"Backup end location:                  0/0": "WAL block size: 16384",
 	} {
 		c, err := ParseControl(strings.ReplaceAll(controlText, from, to))
 		if err == nil && c.Rewindable {

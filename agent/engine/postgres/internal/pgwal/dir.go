@@ -123,6 +123,21 @@ func (d Dir) FindRecoveryEnd(ctx context.Context, c Control) (History, error) {
 	return h, nil
 }
 
+// CheckReaches returns an error unless the WAL can be read from the last checkpoint up to where the copy is consistent.
+func (d Dir) CheckReaches(ctx context.Context, c Control) error {
+	redo := d.LowerBound(Control{Checkpoint: Point{Timeline: c.Checkpoint.Timeline, At: c.Redo}})
+	h, err := d.FindEnd(ctx, redo)
+	switch {
+	case err != nil:
+		return err
+	case c.Backup:
+		return fmt.Errorf("its WAL ends at %v, before the end of the backup", h.End().At)
+	case h.End().At <= c.Checkpoint.At || h.End().At < c.MinRecovery.At:
+		return fmt.Errorf("its WAL is missing or damaged at %v, but it needs the WAL up to %v", h.End().At, c.Least().At)
+	}
+	return nil
+}
+
 // Sync makes the WAL durable up to the end of h. A killed server may have written more than it has flushed, but only
 // in its last segment.
 func (d Dir) Sync(h History) error {

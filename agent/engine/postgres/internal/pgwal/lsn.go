@@ -19,7 +19,7 @@ func ParseLSNPair(a, b string) (LSN, LSN, error) {
 	return first, second, err
 }
 
-// WAL page sizes in bytes. They are the same in all common builds.
+// WAL page sizes in bytes. ParseControl refuses a build with others.
 const (
 	pageSize        = 8192 // XLOG_BLCKSZ
 	pageHeader      = 24   // XLogPageHeaderData, aligned

@@ -25,6 +25,8 @@ func ProcessTitle(pid int) string {
 
 // Replaying is a sample of WAL replay, taken from /proc.
 type Replaying struct {
+	Recovers    bool      // a startup process is running
+	Busy        bool      // it is on a CPU or waits for a disk
 	Receives    bool      // a WAL receiver is running
 	Received    pgwal.LSN // 0 just after the receiver's start
 	Segment     string
@@ -39,7 +41,7 @@ func (r Replaying) MovedSince(before Replaying) bool {
 		muchTime = 50 // clock ticks of 10 ms
 		muchRead = 4 << 20
 	)
-	return r.Place() != before.Place() || r.Received > before.Received ||
+	return r.Place() > before.Place() || r.Received > before.Received ||
 		r.ticks-before.ticks > muchTime || r.read-before.read > muchRead
 }
 
@@ -91,6 +93,7 @@ func SampleReplay(dataDir string) Replaying {
 		if rest, ok := strings.CutPrefix(text, "startup"); ok {
 			verb, segment, _ := strings.Cut(strings.TrimSpace(rest), " ")
 			r.Segment, r.Waits = strings.TrimPrefix(segment, "for "), verb == "waiting"
+			r.Recovers, r.Busy = true, p.State == 'R' || p.State == 'D'
 			r.Measure(p.PID)
 		}
 	}

@@ -129,8 +129,8 @@ type Run struct {
 
 	Own     bool  // the postmaster is a child of this agent process
 	LogFrom int64 // offset in the server log at which this run begins
-	// Diagnostic is true if the server logs more than its configuration says, because the previous start failed.
-	Diagnostic bool
+	// BeganRecovery is true once the postmaster was seen to hand over to its startup process; see [StartWatch].
+	BeganRecovery atomic.Bool
 	// WasReady is true once the server was seen to accept connections.
 	WasReady atomic.Bool
 
@@ -141,6 +141,12 @@ type Run struct {
 // FailedToStart reports whether the agent started the server, and it exited by itself before it accepted connections.
 func (r *Run) FailedToStart() bool {
 	return r.Own && !r.Alive() && !r.Asked.Load() && !r.WasReady.Load()
+}
+
+// FailedInRecovery reports whether the server has exited with an error although its configuration could run it. One
+// that was stopped or killed has another exit status.
+func (r *Run) FailedInRecovery() bool {
+	return !r.Alive() && !r.Asked.Load() && r.BeganRecovery.Load() && r.ExitStatus == "exit status 1"
 }
 
 // NewRun opens a handle on a running postmaster.
@@ -167,6 +173,10 @@ func ReadPidFile(dataDir string) (PidFileContents, error) {
 	if err != nil {
 		return PidFileContents{}, fmt.Errorf("look for a running server: %w", err)
 	}
+	return parsePidFile(dataDir, text)
+}
+
+func parsePidFile(dataDir string, text []byte) (PidFileContents, error) {
 	lines := strings.Split(string(text), "\n")
 	pid, err := strconv.Atoi(strings.TrimSpace(lines[0]))
 	if err != nil || pid <= 0 {
@@ -193,6 +203,39 @@ func ReadPidFile(dataDir string) (PidFileContents, error) {
 		file.State = strings.TrimSpace(lines[7])
 	}
 	return file, nil
+}
+
+// StartWatch follows a starting server through its postmaster.pid. The postmaster writes a state there only when it has
+// read its configuration, loaded its libraries, allocated its memory and bound its ports, just before recovery. The
+// file is kept open, so that this can still be read after a quick exit has removed it.
+type StartWatch struct {
+	Run     *Run
+	DataDir string
+	file    *os.File
+}
+
+// Poll returns the server's state, which is "" until recovery begins, and updates Run.BeganRecovery.
+func (w *StartWatch) Poll() string {
+	if w.file == nil {
+		w.file, _ = os.Open(filepath.Join(w.DataDir, "postmaster.pid"))
+	}
+	text := make([]byte, 4<<10)
+	n, _ := w.file.ReadAt(text, 0) // Nothing is read from a file that is not there yet.
+	contents, err := parsePidFile(w.DataDir, text[:n])
+	if err != nil || contents.PID != w.Run.PID {
+		w.Close() // The file may be a former server's.
+		return ""
+	}
+	if contents.State != "" {
+		w.Run.BeganRecovery.Store(true)
+	}
+	return contents.State
+}
+
+// Close closes the file.
+func (w *StartWatch) Close() {
+	_ = w.file.Close() // It was only read, and may be nil.
+	w.file = nil
 }
 
 // Pause sleeps for PollInterval.

@@ -11,12 +11,9 @@ import (
 	"time"
 )
 
-// StartFailed describes a server that exited before it accepted connections. It implies damaged data only if
-// IsDataFault is true of the cause: a bad setting, a busy port or a missing library also fails a start.
+// StartFailed describes a server that has exited, in the words of its log. It explains, and decides nothing.
 type StartFailed struct {
-	Cause string   // the cause from the server log, with its hint
-	All   string   // the last log lines of this start
-	Lines []string // all log output that was read
+	Cause string // the cause from the server log, with its hint
 }
 
 func (f *StartFailed) Error() string { return f.Cause }
@@ -99,20 +96,6 @@ func isSessionError(reported string) bool {
 		"terminating ", "could not connect to the primary", "could not receive data from WAL stream",
 		"could not start WAL streaming", "canceling authentication", "connection to client lost", `role "`, `database "`,
 		"remaining connection slots", "too many clients", "too many connections",
-	}, func(part string) bool { return strings.Contains(reported, part) })
-}
-
-// InvalidPages is PostgreSQL's message for pages that are missing when a standby becomes consistent.
-const InvalidPages = "WAL contains references to invalid pages"
-
-// IsDataFault reports whether an exit message proves a permanent fault in the data or WAL. Only unambiguous messages
-// count, because a full disk, a missing directory or a setting can also abort recovery.
-func IsDataFault(reported string) bool {
-	return slices.ContainsFunc([]string{
-		InvalidPages,
-		"could not locate a valid checkpoint record", "could not locate required checkpoint record",
-		"could not find redo location", "invalid redo in checkpoint record",
-		"is not a child of this server's history", "does not contain minimum recovery point", "unexpected timeline ID",
 	}, func(part string) bool { return strings.Contains(reported, part) })
 }
 

@@ -1,0 +1,279 @@
+//go:build linux
+
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/copycheck"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// Every failed Follow is a step on the ladder of package repair. This file makes the observations that the ladder
+// needs, and does what it says. None of them comes from the server log.
+
+// incident is the state of the ladder since the standby last worked, or was rewound or cloned.
+type incident struct {
+	ladder    repair.Ladder
+	lastEnded time.Time // of the previous attempt
+	// isRestarted is true once the server was restarted as a repair, and restartedAt is how far it had replayed then.
+	isRestarted bool
+	restartedAt uint64
+}
+
+// copyFault is a failure that was seen to come from the copy, provided that the primary and this host's disks work.
+type copyFault struct {
+	error
+	needs    repair.Rung // Recover if a restart of the server is worth trying
+	replayed pgwal.LSN   // where replay is stuck, if that is the fault
+}
+
+func (c copyFault) Unwrap() error { return c.error }
+
+// cloneFailure is the error of a clone that was needed and has not replaced the data directory.
+type cloneFailure struct{ error }
+
+func (c cloneFailure) Unwrap() error { return c.error }
+
+// followOrRepair tries to follow the primary, and repairs the copy if that keeps failing.
+func (f *follower) followOrRepair(ctx context.Context) error {
+	before, _ := f.currentRun() // follow reports the error.
+	former := f.lastRun()
+	err := f.follow(ctx)
+	isFinal := errors.Is(err, engine.ErrForeign) || errors.Is(err, engine.ErrKeepsCommits) ||
+		errors.Is(err, engine.ErrNeedsClone)
+	if err == nil || isFinal || ctx.Err() != nil {
+		return err
+	}
+	r := f.lastRun()
+	if r == former && before == nil {
+		r = nil // Its exit says nothing about this attempt.
+	}
+	attempt, err := f.examineFailure(ctx, r, err)
+	if ctx.Err() != nil {
+		return err
+	}
+	attempt.Ended = clock.Now()
+	f.incident.lastEnded = attempt.Ended
+	switch f.incident.ladder.Climb(attempt) {
+	case repair.Resume:
+	case repair.Recover:
+		f.log.WarnContext(ctx, "restarting the server, which does not work as a standby", slog.Any("error", err))
+		f.incident.isRestarted, f.incident.restartedAt = true, attempt.Reached
+		return errors.Join(err, f.stopServer(ctx, r))
+	case repair.Clone:
+		return f.replaceFaulty(ctx, attempt, err)
+	case repair.Operator:
+		return attempt.AskOperator(f.explainNoClone(attempt, err))
+	}
+	return err
+}
+
+// examineFailure returns what is known about a failed attempt, and its cause. r is the attempt's server, or nil.
+func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failure error) (repair.Attempt, error) {
+	if _, ok := errors.AsType[cloneFailure](failure); ok {
+		return repair.Attempt{CopyAtFault: true}, failure // Follow retries it; another clone is no remedy.
+	}
+	var a repair.Attempt
+	if c, err := f.inst.ReadControl(ctx, f.cfg.DataDir); err == nil && !c.Damaged {
+		a.Reached = uint64(c.Least().At)
+	}
+	fault, found := errors.AsType[copyFault](failure)
+	if !found && r != nil {
+		fault, found = f.examineServer(ctx, r, failure)
+	}
+	if !found {
+		a.Working = errors.Is(failure, errSlow) && f.sampleReplay().Busy
+		return a, failure
+	}
+	if err := f.checkSurroundings(ctx); err != nil {
+		return a, fmt.Errorf("%w; %w", fault.error, err)
+	}
+	if fault.needs > repair.Resume {
+		a.Reached = uint64(fault.replayed) // A damaged copy may go on replaying.
+	}
+	wasRestarted := f.incident.isRestarted && a.Reached <= f.incident.restartedAt
+	a.CopyAtFault, a.Needs = true, fault.needs
+	a.MayRecover = fault.needs == repair.Recover && r != nil && r.Alive() && !wasRestarted
+	a.MayClone = f.cfg.Rejoin.AllowClone && f.cloneHistory().MayRepair()
+	// A directory that an operator is restoring also lacks files, but it changes.
+	a.Working = r == nil && hasChangedSince(f.cfg.DataDir, f.incident.lastEnded)
+	return a, fault.error
+}
+
+// exitDelay is how long a postmaster may outlive the sessions that a crash has ended.
+const exitDelay = 2 * time.Second
+
+// examineServer looks for a fault of the copy in what has become of the attempt's server.
+func (f *follower) examineServer(ctx context.Context, r *postmaster.Run, failure error) (copyFault, bool) {
+	if r.Alive() && f.acceptsConnections(r) {
+		damage := copycheck.FindFileDamage(f.inst)
+		if damage == nil && copycheck.SuggestsDamage(failure) { // The error may also be the primary's.
+			damage = (&copycheck.Checker{Inst: f.inst, Run: r}).Check(ctx, nil).Damage
+		}
+		if damage != nil {
+			return errors.AsType[copyFault](newDamageFault(damage))
+		}
+		asking, cancel := context.WithTimeout(ctx, exitDelay)
+		defer cancel()
+		if _, err := f.actionConn.Query(asking, r, "select"); err != nil && !errors.Is(err, sqlconn.ErrRefused) {
+			select {
+			case <-r.Gone:
+			case <-asking.Done():
+			}
+		}
+	}
+	if !r.FailedInRecovery() {
+		return copyFault{}, false
+	}
+	if _, isExplained := errors.AsType[*postmaster.StartFailed](failure); !isExplained {
+		failure = fmt.Errorf("the server exited during WAL replay: %w", f.exitCause(ctx, r))
+	}
+	return copyFault{error: failure}, true
+}
+
+// checkFiles fails if a database lacks the files without which no server starts, and no rejoin can tell where it ends.
+// A directory with other content is left to checkOwnData.
+func (f *follower) checkFiles() error {
+	damage := copycheck.FindFileDamage(f.inst)
+	if damage == nil || f.reclone {
+		return nil
+	}
+	if data, _ := f.inst.Data(); data == engine.DataUnknown && !f.isCopyOfPrimary() {
+		return nil
+	}
+	return copyFault{error: damage}
+}
+
+// isCopyOfPrimary reports whether pg_control or the WAL has the primary's system identifier.
+func (f *follower) isCopyOfPrimary() bool {
+	id, err := pgwal.ReadSystemID(f.cfg.DataDir)
+	return err == nil && strconv.FormatUint(id, 10) == f.systemID ||
+		pgwal.FindSystemID(f.inst.Path("pg_wal")) == f.systemID
+}
+
+// hasChangedSince reports whether a file below dir has changed since t. A time in the future is no evidence.
+func hasChangedSince(dir string, t time.Time) (changed bool) {
+	_ = filepath.WalkDir(dir, func(name string, _ fs.DirEntry, _ error) error { // It ends only with SkipAll.
+		var info unix.Stat_t
+		if unix.Lstat(name, &info) == nil && info.Mode&unix.S_IFMT == unix.S_IFREG {
+			changed = info.Ctim.Nano() > t.UnixNano() && info.Ctim.Nano() <= clock.Now().UnixNano()
+		}
+		if changed {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return changed
+}
+
+// checkSurroundings returns an error unless this host's disks and the primary are seen to work.
+func (f *follower) checkSurroundings(ctx context.Context) error {
+	if err := f.checkMounts(); err != nil {
+		return err
+	}
+	for _, dir := range f.inst.DataDirs() {
+		if err := cmp.Or(f.user.ProbeFileSystem(dir), owner.CheckFreeSpace(dir, uint64(copies.Headroom(0)))); err != nil {
+			return err
+		}
+	}
+	up, err := f.connectPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	up.Close(ctx)
+	return f.checkNewTablespaces(ctx)
+}
+
+// checkMounts fails if a file system or a tablespace of the copy is missing.
+func (e *Engine) checkMounts() error {
+	links, err := instance.OwnTablespaces(e.cfg.DataDir)
+	err = cmp.Or(e.inst.CheckMounted(), err)
+	for oid := range links {
+		err = cmp.Or(err, e.checkTablespace(e.inst.Path("pg_tblspc/"+oid)))
+	}
+	return err
+}
+
+// checkNewTablespaces fails if replay could not create one of the primary's tablespaces on this host, which makes the
+// server exit. A primary that admits only replication connections cannot be asked, and may be the reason for the clone.
+func (f *follower) checkNewTablespaces(ctx context.Context) error {
+	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
+	if err != nil && sqlconn.LoginRefused(err) && !sqlconn.HasCode(err, sqlconn.CodeTooMany) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer sqlconn.CloseConn(ctx, conn)
+	rows, err := sqlconn.Query(ctx, conn, `select oid, path from pg_tablespace, pg_tablespace_location(oid) path
+		where path like '/%'`)
+	own, errOwn := instance.OwnTablespaces(f.cfg.DataDir)
+	for _, row := range rows {
+		if own[row.Text(0)] != "" {
+			continue
+		}
+		if err := f.user.CheckWritable(row.Text(1)); err != nil {
+			return fmt.Errorf("create the directory of the primary's new tablespace on this host: %w", err)
+		}
+	}
+	return cmp.Or(err, errOwn)
+}
+
+// replaceFaulty clones a copy that nothing else has repaired.
+func (f *follower) replaceFaulty(ctx context.Context, attempt repair.Attempt, cause error) error {
+	up, err := f.connectPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	defer up.Close(ctx)
+	f.end, f.systemID, f.isRepair = up.End, up.SystemID, true
+	if !f.isCopyOfPrimary() {
+		return attempt.AskOperator(fmt.Errorf("%w, and nothing shows that this is a copy of %s", cause, f.peer.Host))
+	}
+	if err := up.EnsureSlot(ctx, f.receiver, f.slotLost(ctx, up)); err != nil {
+		return fmt.Errorf("reserve WAL on %s: %w", f.peer.Host, err)
+	}
+	if err := errors.Join(f.readOwn(), f.openArchive(ctx, up)); err != nil {
+		return attempt.AskOperator(fmt.Errorf("%w; %w", cause, err))
+	}
+	if f.lost == nil {
+		f.compareForClone(ctx, up)
+	}
+	up.Close(ctx)
+	err = f.clonePrimary(ctx, cause.Error())
+	if _, failed := errors.AsType[cloneFailure](err); failed && ctx.Err() == nil && !errors.Is(err, engine.ErrNeedsClone) {
+		return attempt.AskOperator(fmt.Errorf("%w; %w", cause, err))
+	}
+	return err
+}
+
+// explainNoClone adds to a fault of the copy why the agent does not replace it.
+func (f *follower) explainNoClone(attempt repair.Attempt, cause error) error {
+	_, hasTried := errors.AsType[cloneFailure](cause)
+	switch {
+	case !attempt.CopyAtFault, hasTried:
+		return cause
+	case !f.cfg.Rejoin.AllowClone:
+		return fmt.Errorf("%w; rejoin.allow_clone is false", cause)
+	}
+	return fmt.Errorf("%w; this copy is a recent clone, so check both hosts' disks and the primary's data", cause)
+}

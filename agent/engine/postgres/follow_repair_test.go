@@ -1,0 +1,229 @@
+//go:build linux
+
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/agent/internal/repair"
+)
+
+// climbLadder calls Follow as the agent does, until the standby has passed its check or the operator is asked.
+func (h *host) climbLadder(primary *host) (clones int, err error) {
+	h.t.Helper()
+	for end := time.Now().Add(2 * eventTimeout); time.Now().Before(end); time.Sleep(time.Second) {
+		var cloned int
+		cloned, err = h.followCountingClones(1, eventTimeout, primary)
+		if clones += cloned; errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, repair.ErrBlocked) {
+			return clones, err
+		}
+		if err == nil && h.awaitCheck().Following {
+			return clones, nil
+		}
+	}
+	h.t.Fatalf("%s keeps retrying after %d clones: %v", h.name, clones, err)
+	return clones, err
+}
+
+// awaitCheck returns the first state in which the standby's check is not pending.
+func (h *host) awaitCheck() engine.State {
+	h.t.Helper()
+	return h.awaitState("is checked", func(s engine.State) bool {
+		return !slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "checks_pending" })
+	})
+}
+
+// newSilentPair returns a pair whose servers log nothing, with commits released and a database "shop".
+func newSilentPair(t *testing.T) (a, b *host) {
+	t.Helper()
+	a, b = newPair(t, func(c *Config) { c.Settings = map[string]string{"log_destination": ""} })
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	a.mustExec("create database shop strategy file_copy")
+	a.mustExec("insert into t select generate_series(1, 1000)")
+	a.mustExec("checkpoint")
+	b.awaitRows("1000")
+	b.mustExec("checkpoint")
+	return a, b
+}
+
+// TestDamagedCopyCloned damages a stopped standby. Each kind of damage costs one clone, without the help of a log.
+func TestDamagedCopyCloned(t *testing.T) {
+	startLongTest(t)
+	for name, damage := range map[string]string{
+		"pg_control is missing":    "rm global/pg_control",
+		"pg_control is garbled":    "echo garbage | dd of=global/pg_control conv=notrunc",
+		"the WAL is zeroed":        "for f in pg_wal/0*[0-9A-F]; do dd if=/dev/zero of=$f bs=8k seek=1 count=127 conv=notrunc; done",
+		"recovery fails":           "echo garbage > backup_label",
+		"no session starts":        "echo garbage | dd of=global/pg_filenode.map conv=notrunc",
+		"a catalog is garbled":     "yes | head -c 8192 | dd of=base/$SHOP/2606 conv=notrunc",
+		"replay recreates a table": "rm $TABLE",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newSilentPair(t)
+			vars := a.queryValue(`select format('SHOP=%s TABLE=%s; ', oid, pg_relation_filepath('t'))
+				from pg_database where datname = 'shop'`)
+			a.mustExec("insert into t values (0)") // The next start replays it again.
+			b.awaitRows("1001")
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
+			b.runShell(vars + damage)
+			b.restartEngine()
+			b.observeState() // The agent needs one to call Follow.
+			if clones, err := b.climbLadder(a); clones != 1 || err != nil {
+				t.Fatalf("%d clones, and then %v", clones, err)
+			}
+			b.awaitRows("1001")
+			if kept := b.savedDirs(); len(kept) != 1 {
+				t.Errorf("kept %v", kept)
+			}
+		})
+	}
+}
+
+// TestIntactCopyNotCloned checks that the operator is told a cause that a clone would not remove.
+func TestIntactCopyNotCloned(t *testing.T) {
+	startLongTest(t)
+	for cause, block := range map[string]func(a, b *host) (undo func()){
+		"none_such": func(_, b *host) func() {
+			b.editConfig().Settings["shared_preload_libraries"] = "none_such"
+			return func() { b.editConfig().Settings = nil }
+		},
+		"Address already in use": func(_, b *host) func() {
+			taken, err := new(net.ListenConfig).Listen(t.Context(), "tcp", b.cfg.Listen)
+			check(b.t, err)
+			return func() { check(b.t, taken.Close()) }
+		},
+		"new tablespace": func(a, b *host) func() {
+			a.runShell("mkdir ../space")
+			a.mustExec("create tablespace space location '" + a.cfg.SocketDir + "/space'")
+			a.runShell("mv ../space ../away") // The hosts share a file system.
+			return func() { a.runShell("mv ../away ../space") }
+		},
+	} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			a, b := newSilentPair(t)
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
+			undo := block(a, b)
+			clones, err := b.climbLadder(a)
+			for clones == 0 && err == nil { // Replay may fail only after streaming has begun.
+				clones, err = b.climbLadder(a)
+			}
+			if clones != 0 || !errors.Is(err, repair.ErrBlocked) || !strings.Contains(err.Error(), cause) {
+				t.Fatalf("%d clones, and then %v", clones, err)
+			}
+			undo()
+			if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
+				t.Errorf("rejoined by %q", steps)
+			}
+		})
+	}
+}
+
+// TestOneCloneForAnIncident removes a file on both hosts. The running standby notices, its clone fails the check too, and
+// the old copy stays. The damaged copy can still be promoted.
+func TestOneCloneForAnIncident(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	b.editConfig().Rejoin.KeepDiverged = 0
+	file := a.queryValue("select pg_relation_filepath('information_schema.sql_parts')")
+	check(t, errors.Join(os.Remove(a.inst.Path(file)), os.Remove(b.inst.Path(file))))
+	b.awaitNotReady("standby_damaged", "sql_parts")
+	for _, want := range []int{1, 0} {
+		if clones, err := b.climbLadder(a); clones != want || !errors.Is(err, engine.ErrNeedsClone) {
+			t.Fatalf("%d clones, want %d, and then %v", clones, want, err)
+		}
+		if kept := b.savedDirs(); len(kept) != 1 {
+			t.Errorf("kept %v", kept)
+		}
+		b.restartEngine()
+	}
+	b.awaitNotReady("standby_damaged", "sql_parts")
+	a.crashServer()
+	b.awaitPromotable()
+	b.becomePrimary(a)
+}
+
+// TestCheckSparesIntactCopy checks that neither a lock, a refused login nor an invalid database counts as damage.
+func TestCheckSparesIntactCopy(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	a.mustExec("create database half strategy file_copy")
+	a.mustExec("update pg_database set datconnlimit = -2 where datname = 'half'")
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	b.runShell("sed -i '1i local shop all reject' pg_hba.conf")
+	locker := a.newClient()
+	locker.mustExec("begin; lock pg_seclabel")
+	a.mustExec("checkpoint")
+	b.becomeMirror(a)
+	eventually(t, "b has replayed the lock", func() error {
+		if n := b.queryValue("select count(*) from pg_locks where relation = 'pg_seclabel'::regclass and mode ~ 'Excl'"); n != "1" {
+			return errors.New(n)
+		}
+		return nil
+	})
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	b.becomeMirror(a)
+	b.awaitNotReady("standby_unchecked", "lock timeout")
+	locker.mustExec("commit")
+	if w := b.awaitWarning("standby_unchecked", "shop"); w.NotReady || !b.observeState().Following {
+		t.Errorf("a refused login: %+v", w)
+	}
+}
+
+// TestUnreadableWALFetchedAgain checks that a restart, not a clone, repairs WAL that was damaged before its replay.
+func TestUnreadableWALFetchedAgain(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	b.mustExec("select pg_wal_replay_pause()")
+	a.mustExec("insert into t select generate_series(1, 50000)")
+	end := a.observeState().Position.Offset
+	has := b.awaitState("has received all", func(s engine.State) bool { return s.Position.Offset >= end })
+	const segment = 1 << 20
+	name := pgwal.SegmentName(uint32(has.Position.Timeline), pgwal.LSN(has.Replayed.Offset+2*segment), segment)
+	b.runShell(fmt.Sprintf("dd if=/dev/zero of=%s bs=8k seek=5 count=1 conv=notrunc", filepath.Join("pg_wal", name)))
+	b.mustExec("select pg_wal_replay_resume()")
+	b.awaitState("has stopped streaming", func(s engine.State) bool { return !s.Following })
+	if clones, err := b.climbLadder(a); clones != 0 || err != nil {
+		t.Fatalf("%d clones, and then %v", clones, err)
+	}
+	b.awaitRows("51000")
+}
+
+// TestRewindImpossible checks that a former primary is cloned if its rewind is refused for good, or would corrupt it.
+func TestRewindImpossible(t *testing.T) {
+	startLongTest(t)
+	for name, prevent := range map[string]func(a, b *host){
+		"no login": func(a, b *host) {
+			b.mustExec("revoke connect on database postgres from public, " + a.cfg.ReplicationUser)
+		},
+		"other checksums": func(a, _ *host) {
+			check(a.t, a.becomeStandby(timeoutContext(a.t, eventTimeout)))
+			toggle := map[string]string{"on": "--disable", "off": "--enable"}[a.queryValue("show data_checksums")]
+			check(a.t, a.Stop(timeoutContext(a.t, eventTimeout)))
+			_, err := a.inst.Output(a.t.Context(), "pg_checksums", toggle, "--no-sync", "-D", a.cfg.DataDir)
+			check(a.t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := newPair(t)
+			diverge(t, a, b)
+			prevent(a, b)
+			if clones, err := a.climbLadder(b); clones != 1 || err != nil {
+				t.Fatalf("%d clones, and then %v", clones, err)
+			}
+			a.awaitRows("2")
+		})
+	}
+}

@@ -1,0 +1,7 @@
+// Package copycheck finds out whether a standby's copy of the data is usable. A copy passes if every database that
+// allows connections accepts a new session, its system catalogs can be read, and its relations have their files. The
+// cost grows with the number of relations, not with their size.
+//
+// Damage is reported only if it is seen twice. A lock, a recovery conflict, a refused login and a database that is
+// being dropped are never damage. The check does not read the pages of users' tables and indexes; pg_amcheck does.
+package copycheck

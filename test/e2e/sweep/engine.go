@@ -21,8 +21,6 @@ type engine interface {
 	initialize(ctx context.Context, data string) error
 	// install creates the workload's tables.
 	install(ctx context.Context, admin workload.Session) error
-	// readCatalog lists the server's settings.
-	readCatalog(ctx context.Context, admin workload.Session) (catalog, error)
 
 	// configLines returns the lines of a configuration file for a small server with these settings.
 	configLines(settings []fault) []string

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/test/internal/check"
 	"github.com/witnessd/witnessd/test/internal/poll"
+	"github.com/witnessd/witnessd/test/internal/sysvar"
 	"github.com/witnessd/witnessd/test/internal/workload"
 )
 
@@ -55,7 +56,7 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 	var settings catalog
 	err := l.withServer(ctx, dir, nil, func(server *loneServer, admin workload.Session) error {
 		var err error
-		settings, err = l.db.readCatalog(ctx, admin)
+		settings, err = sysvar.Read(ctx, l.engine, admin.Query)
 		err = errors.Join(err, l.db.install(ctx, admin))
 		admin.Close()
 		server.stop(syscall.SIGTERM)
@@ -64,7 +65,6 @@ func (l *loneServers) makeTemplate(ctx context.Context) (catalog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the template database: %w", err)
 	}
-	settings.applyExclusions()
 	return settings, nil
 }
 

@@ -10,13 +10,11 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/test/fleet"
+	"github.com/witnessd/witnessd/test/internal/sysvar"
 	"github.com/witnessd/witnessd/test/internal/workload"
 	"github.com/witnessd/witnessd/test/mariadbtest"
 )
@@ -33,36 +31,6 @@ func (mariadb) install(ctx context.Context, admin workload.Session) error {
 	return errors.Join(err, workload.For("mariadb").Install(ctx, admin))
 }
 
-func (mariadb) readCatalog(ctx context.Context, admin workload.Session) (catalog, error) {
-	rows, err := admin.Query(ctx, `SELECT LOWER(variable_name), variable_type,
-		variable_scope = 'SESSION ONLY' OR (read_only = 'YES' AND command_line_argument IS NULL),
-		numeric_min_value, numeric_max_value, global_value, enum_value_list
-		FROM information_schema.system_variables ORDER BY 1`)
-	var all catalog
-	for _, row := range rows {
-		s := setting{name: row[0]}
-		switch kind, members := row[1], strings.Split(row[6], ","); {
-		case row[2] == "1":
-			s.excluded = excludedConstant
-		case row[4] != "":
-			s.min, s.max, s.current = row[3], row[4], row[5]
-		case kind == "BOOLEAN":
-			s.choices = []string{"ON", "OFF"}
-		case row[6] == "":
-			s.excluded = excludedText
-		case kind == "SET":
-			s.choices = append([]string{"", row[6]}, members...)
-		case kind == "FLAGSET":
-			flags := slices.DeleteFunc(members, func(flag string) bool { return flag == "default" })
-			s.choices = []string{strings.Join(flags, "=on,") + "=on", strings.Join(flags, "=off,") + "=off"}
-		default:
-			s.choices = members
-		}
-		all = append(all, s)
-	}
-	return all, err
-}
-
 func (mariadb) configLines(settings []fault) []string {
 	lines := []string{"innodb_buffer_pool_size=16M", "innodb_log_file_size=8M", "aria_pagecache_buffer_size=8M",
 		"key_buffer_size=1M"}
@@ -73,18 +41,12 @@ func (mariadb) configLines(settings []fault) []string {
 	return lines
 }
 
-var plainNumber = regexp.MustCompile(`^-?[0-9.]+$`)
-
 func (mariadb) setLive(ctx context.Context, admin workload.Session, settings []fault) error {
 	for _, f := range settings {
 		if f.name() == "innodb_max_purge_lag_wait" {
 			continue // Setting it changes nothing: the statement waits for the purge, which a busy table never finishes.
 		}
-		value := f.value()
-		if !plainNumber.MatchString(value) {
-			value = "'" + value + "'"
-		}
-		_, err := admin.Query(ctx, fmt.Sprintf("SET GLOBAL `%s` = %s", f.name(), value))
+		_, err := admin.Query(ctx, fmt.Sprintf("SET GLOBAL `%s` = %s", f.name(), sysvar.Literal(f.value())))
 		if _, refused := errors.AsType[*mysql.MySQLError](err); err != nil && !refused {
 			return fmt.Errorf("set %s: %w", f.name(), err)
 		}

@@ -45,29 +45,6 @@ func (postgres) install(ctx context.Context, admin workload.Session) error {
 	return workload.For("postgres").Install(ctx, admin)
 }
 
-func (postgres) readCatalog(ctx context.Context, admin workload.Session) (catalog, error) {
-	rows, err := admin.Query(ctx, `SELECT lower(name), vartype, context, min_val, max_val, reset_val,
-		array_to_string(enumvals, ',') FROM pg_settings ORDER BY 1`)
-	var all catalog
-	for _, row := range rows {
-		s := setting{name: row[0]}
-		switch kind := row[1]; {
-		case row[2] == "internal":
-			s.excluded = excludedConstant
-		case kind == "string":
-			s.excluded = excludedText
-		case kind == "bool":
-			s.choices = []string{"on", "off"}
-		case kind == "enum":
-			s.choices = strings.Split(row[6], ",")
-		default:
-			s.min, s.max, s.current = row[3], row[4], row[5]
-		}
-		all = append(all, s)
-	}
-	return all, err
-}
-
 func (postgres) configLines(settings []fault) []string {
 	var lines []string
 	for _, f := range settings {

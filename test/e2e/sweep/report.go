@@ -22,12 +22,12 @@ func logDir(root string, t trial) string {
 func (c catalog) printOverview() {
 	swept, values, excluded := 0, 0, map[string]int{}
 	for _, s := range c {
-		if s.excluded != "" {
-			excluded[s.excluded]++
+		if s.Excluded != "" {
+			excluded[s.Excluded]++
 			continue
 		}
 		swept++
-		values += len(s.values())
+		values += len(s.Extremes())
 	}
 	fmt.Printf("Of %d settings, %d are swept, with %d values. Excluded:\n", len(c), swept, values)
 	for _, reason := range slices.Sorted(maps.Keys(excluded)) {

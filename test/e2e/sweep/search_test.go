@@ -13,18 +13,19 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/test/internal/report"
+	"github.com/witnessd/witnessd/test/internal/sysvar"
 )
 
 func testCatalog() catalog {
 	c := catalog{
-		{name: "level", choices: []string{"a", "b", "c", "d", "e", "f", "g"}},
-		{name: "path", excluded: excludedText},
-		{name: "memory", min: "16", max: "1000000", current: "128"},
-		{name: "timeout", min: "0", max: "60", current: "0"},
-		{name: "slave_parallel_threads", min: "0", max: "16383", current: "4"},
+		{Name: "level", Choices: []string{"a", "b", "c", "d", "e", "f", "g"}},
+		{Name: "path", Excluded: sysvar.ExcludedText},
+		{Name: "memory", Min: "16", Max: "1000000", Current: "128"},
+		{Name: "timeout", Min: "0", Max: "60", Current: "0"},
+		{Name: "slave_parallel_threads", Min: "0", Max: "16383", Current: "4"},
 	}
 	for i := range 20 {
-		c = append(c, setting{name: fmt.Sprint("flag", i), choices: []string{"on", "off"}})
+		c = append(c, sysvar.Setting{Name: fmt.Sprint("flag", i), Choices: []string{"on", "off"}})
 	}
 	return c
 }

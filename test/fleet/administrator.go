@@ -88,8 +88,8 @@ func (h *Host) AppendConfig(name string, lines ...string) error {
 	return nil
 }
 
-// mainConfigFile returns postgresql.conf, or MariaDB's option file.
-func (h *Host) mainConfigFile() string {
+// MainConfigFile returns postgresql.conf, or MariaDB's option file.
+func (h *Host) MainConfigFile() string {
 	if k, ok := h.engine.(*mariadbKit); ok {
 		return k.optionFile()
 	}

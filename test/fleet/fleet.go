@@ -377,7 +377,7 @@ func (f *Fleet) makeDatabases(ctx context.Context, p *Pair) error {
 	}
 	for i, h := range p.Hosts {
 		if lines := h.Made.Lines[i]; len(lines) > 0 {
-			if err := appendLines(h.mainConfigFile(), lines); err != nil {
+			if err := appendLines(h.MainConfigFile(), lines); err != nil {
 				return fmt.Errorf("configure %s: %w", h.Name, err)
 			}
 		}

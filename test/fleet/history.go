@@ -175,7 +175,7 @@ func (c *Clients) Check(ctx context.Context, hosts ...*Host) check.Result {
 	h := c.history
 	c.mu.Unlock()
 	if h.Copies, h.Findings = copies, slices.Clone(h.Findings); errCopies != nil {
-		h.Add(check.Progress, "%v", errCopies)
+		h.Unreadable = errCopies.Error()
 	}
 	if errEvents != nil {
 		h.Add(check.Inconclusive, "read the witness's events: %v", errEvents)

@@ -23,6 +23,7 @@ const usage = `Examples:
   go run ./test/e2e/explore -for 1h                     plans drawn from fresh seeds
   go run ./test/e2e/explore -seed 7 -plan               print the plan of one seed
   go run ./test/e2e/explore -steps 'crash@both 5s'      a plan of your own; -list names the actions
+  go run ./test/e2e/explore -actions damage -seeds 60   damaged standbys, and settings that differ
   go run ./test/e2e/explore -run crash,host -runs 5     rows of the failure matrix
   go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
 

@@ -59,6 +59,12 @@ func runSuite(ctx context.Context, o options) (report.Verdict, error) {
 		return report.Passed, err
 	}
 	printCoverage(records)
+	printEndings(records)
+	for _, r := range records {
+		if r.Err() != nil {
+			fmt.Println("repeat:", o.formatCommand(r))
+		}
+	}
 	for _, w := range rows {
 		runs := w.judgeLimits(s.store.Named(o.nameRecord(w)), o.config.Slack)
 		fmt.Printf("%s: %s\n", w.name, summarizeRuns(runs...))
@@ -162,6 +168,9 @@ func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 		r = addFinding(r, check.Inconclusive, "%v", err)
 	} else {
 		r.Result, r.Figures = t.play(ctx), t.Figures
+		for _, damage := range t.ListDamage() {
+			fmt.Println("   ", damage)
+		}
 		if r.Notes = t.ListOverlaps(); t.Omitted != nil {
 			fmt.Println("   ", strings.Join(t.Omitted, ", "))
 		}
@@ -181,7 +190,13 @@ func (s suite) runRow(ctx context.Context, w row, seed uint64) error {
 	if len(w.limits) > 0 { // They apply to all runs of the row together.
 		summary = strings.Replace(summary, "1 passed", "limits not yet judged", 1)
 	}
+	if r.Ending != "" {
+		summary += "; " + string(r.Ending)
+	}
 	fmt.Printf("    %s; took %.0f s\n", summary, r.Took.Seconds())
+	for _, f := range r.Excused {
+		fmt.Println("    excused:", f)
+	}
 	for _, f := range r.Findings {
 		fmt.Println("   ", f)
 	}
@@ -225,10 +240,12 @@ func (w row) judgeLimits(runs []report.Record, slack int) []report.Record {
 
 // printCoverage names the first few pairs of actions that never overlapped, beginning with those that are drawn most.
 func printCoverage(records []report.Record) {
-	if len(records) < 2 {
+	if len(records) < 2 || slices.ContainsFunc(records, func(r report.Record) bool { return r.Ending != "" }) {
 		return
 	}
-	all := slices.DeleteFunc(action.All(), func(a action.Action) bool { return a.Form == "" || a.Kind == action.State })
+	all := slices.DeleteFunc(action.All(), func(a action.Action) bool {
+		return a.Form == "" || a.Kind == action.State || a.Kind == action.Damage
+	})
 	var seen, missing []string
 	for _, r := range records {
 		seen = append(seen, r.Notes...)
@@ -249,6 +266,33 @@ func printCoverage(records []report.Record) {
 	}
 	fmt.Printf("\n%d of %d pairs of actions never overlapped, such as %v.\nThese overlapped with nothing: %v.\n",
 		len(missing), len(all)*(len(all)-1)/2, missing[:min(12, len(missing))], alone)
+}
+
+// printEndings counts how the runs with damage have ended, so that those within the stated limit stand apart.
+func printEndings(records []report.Record) {
+	runs, excused := map[check.Ending]int{}, map[check.Ending]int{}
+	for _, r := range records {
+		if r.Ending != "" && r.Err() == nil {
+			runs[r.Ending]++
+			excused[r.Ending] += min(1, len(r.Excused))
+		}
+	}
+	for _, ending := range slices.Sorted(maps.Keys(runs)) {
+		fmt.Printf("%3d passed, %d of them with excused findings: %s\n", runs[ending], excused[ending], ending)
+	}
+}
+
+// formatCommand returns the command that runs the seed of a record again.
+func (o options) formatCommand(r report.Record) string {
+	command := fmt.Sprintf("go run ./test/e2e/explore -engine %s -seed %d -slack %d", o.config.Engine, r.Seed, r.Slack)
+	for _, flag := range [][2]string{
+		{"actions", o.only}, {"with", o.with}, {"programs", o.config.Programs}, {"release", o.config.Release},
+	} {
+		if flag[1] != "" {
+			command += fmt.Sprintf(" -%s '%s'", flag[0], flag[1])
+		}
+	}
+	return command
 }
 
 func printSummary(records []report.Record) (report.Verdict, error) {

@@ -27,6 +27,7 @@ const (
 	Fault   Kind = "fault"
 	Command Kind = "command" // of an operator; it may be refused
 	State   Kind = "state"   // a setting or a condition of PostgreSQL that nobody repairs
+	Damage  Kind = "damage"  // to a standby's copy, or a setting of one host; prove-standby judges it
 	Control Kind = "control" // waits or asserts, and changes nothing
 )
 
@@ -84,6 +85,7 @@ func buildCatalog() (all []Action) {
 	add(Fault, powerFaults(), processFaults(), networkFaults(), machineFaults())
 	add(Command, procedureCommands(), policyCommands(), memberCommands(), witnessCommands())
 	add(State, setupStates(), fileStates(), leftoverStates(), liveStates())
+	add(Damage, damages())
 	add(Control, controls())
 	return all
 }

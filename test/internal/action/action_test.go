@@ -44,10 +44,13 @@ func TestEveryChangingRPCHasAction(t *testing.T) {
 func TestSchedule(t *testing.T) {
 	need.Time(t)
 	drawn, plans := map[string]bool{}, map[string]bool{}
-	for seed := range uint64(900) {
+	for seed := range uint64(1000) {
 		g, only := generator{engine: "postgres"}, [][]string{nil, nil, {"state"}}[seed%3]
 		if seed%3 == 0 {
 			g.engine = "mariadb"
+		}
+		if seed >= 900 {
+			only = []string{"damage"}
 		}
 		plan, _ := Draw(g.engine, seed, only)
 		again, _ := Draw(g.engine, seed, only)
@@ -67,7 +70,7 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("%s is never drawn", a.Name)
 		}
 	}
-	if len(plans) < 880 {
+	if len(plans) < 970 {
 		t.Errorf("only %d plans differ", len(plans))
 	}
 }

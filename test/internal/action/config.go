@@ -111,6 +111,7 @@ func features() []Action {
 			lines := []string{"[mariadbd]", "max_relay_log_size=4096"}
 			c.Setup.Lines = [2][]string{lines, lines}
 		}),
+		with("+light", func(c *Config) { c.ListClients = listLightClients }),
 		with("+timeouts", func(c *Config) { c.clientTimeout = time.Second }),
 		with("+mixed", func(c *Config) { c.mixed = true }), // it begins with Config.Release, if there is one
 		with("+next-major", func(c *Config) { c.nextMajor = isPostgres(c) }),
@@ -170,6 +171,15 @@ func (c *Config) listAllClients(p *fleet.Pair) (list []*fleet.Client) {
 		if one.Interval, one.Timeout = 30*time.Millisecond, c.clientTimeout; one.Work == fleet.Reads {
 			one.Interval = 80 * time.Millisecond
 		}
+	}
+	return list
+}
+
+// listLightClients returns one slow writer for each host.
+func listLightClients(p *fleet.Pair) []*fleet.Client {
+	list := p.PerHostWriters()
+	for _, one := range list {
+		one.Interval = 40 * time.Millisecond
 	}
 	return list
 }

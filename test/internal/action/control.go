@@ -38,6 +38,9 @@ func controls() []Action {
 			err := c.awaitCommands()
 			c.Expect(check.Progress, err == nil, "%v", err)
 		}},
+		{Name: "rearmed", Start: func(c *Call) { // It is ready, but not yet for long enough to be put to the test.
+			c.Await("the pair is ready again", func() bool { return c.isReadyFor(time.Second) })
+		}},
 		{Name: "ready", Start: func(c *Call) {
 			c.Within(max(c.Lasts, 2*readyPeriod), func() bool { return c.isReadyFor(readyPeriod) })
 		}},
@@ -46,6 +49,8 @@ func controls() []Action {
 		}},
 		{Name: "repair", Start: repairNamed},
 		{Name: "settle", Start: settle},
+		{Name: "cold-data", Start: addColdData},
+		{Name: "prove-standby", Start: proveStandby, Can: func(c *Call) bool { return c.incident != nil }},
 		{Name: "lose-if-ready", Start: loseIfReady, Can: func(c *Call) bool { return len(c.calls) > 0 }},
 	}
 }
@@ -291,7 +296,7 @@ func (c *Call) upgradeStuckPrograms(p *witnessv1.Pair) {
 
 // deleteMetadata accepts what a MariaDB host may have lost, if the advice names its file. It reports whether it did.
 func (c *Call) deleteMetadata(host, advice string) bool {
-	path := filepath.Join(c.Lab.Host(host).Path(fleet.DataDir), "data", "witness-agent.json")
+	path := filepath.Join(dataDirOf(c.Lab.Host(host)), "witness-agent.json")
 	if !strings.Contains(advice, path) {
 		return false
 	}

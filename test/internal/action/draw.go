@@ -2,6 +2,7 @@ package action
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
@@ -44,6 +45,12 @@ func Draw(engine string, seed uint64, only []string) (string, error) {
 		if !slices.ContainsFunc(pool, func(a Action) bool { return a.Name == name || string(a.Kind) == name }) {
 			return "", fmt.Errorf("%q is no action or kind that can be drawn", name)
 		}
+	}
+	if damage := filterKind(pool, Damage); len(damage) > 0 && only != nil {
+		if len(damage) < len(pool) {
+			return "", errors.New("damage cannot be drawn together with other kinds of actions")
+		}
+		return g.drawIncident(damage), nil
 	}
 	states := filterKind(pool, State)
 	if len(states) > 0 && engine == "postgres" && (len(states) == len(pool) || g.IntN(12) == 0) {

@@ -54,6 +54,7 @@ type Run struct {
 	accepted []check.Permit // by the operator, on the advice of pair show
 	snapshot *Call
 	backup   string
+	incident *incident // set by cold-data
 }
 
 // Call is a step that is being run.
@@ -70,6 +71,8 @@ type Call struct {
 	undo                            []func()
 	due                             bool // for its repair
 	reverted                        *reversion
+	damage                          *check.Damage
+	cure                            func(*Call) // what an operator does to undo the damage; nil: only a clone can
 }
 
 // Start starts the lab and its clients. The caller has the turn, and must call Close.

@@ -181,7 +181,7 @@ func (r *Run) isExcused(reasons string) bool {
 
 // loseIfReady ends a combination: the pair either names the state that keeps it from being ready, or fails over.
 func loseIfReady(c *Call) {
-	const readyTimeout, worstPause = 75 * time.Second, 12 * time.Second
+	const readyTimeout = 75 * time.Second
 	ready := c.Within(readyTimeout, func() bool { return c.isReadyFor(readyPeriod) })
 	reasons, pause := formatReasons(c.Seen()), c.Clients.Gap(c.calls[0].began, time.Now())
 	mayStop := c.isExcused(reasons) && slices.ContainsFunc(c.calls, func(c *Call) bool { return c.Stops })

@@ -42,6 +42,9 @@ type Result struct {
 	LostSpan time.Duration `json:"lost_span,omitempty"` // the longest of one change of primary
 	// OutOfTurn counts the responses of a primary to requests that were sent after its successor had responded.
 	OutOfTurn int `json:"out_of_turn,omitempty"`
+	// Ending is how a run with a [History.Incident] has ended, and Excused what would otherwise have been findings.
+	Ending  Ending    `json:"ending,omitempty"`
+	Excused []Finding `json:"excused,omitempty"`
 }
 
 // Has reports whether there is a finding of the class.
@@ -86,23 +89,35 @@ func Judge(h *History) Result {
 			j.result.Reads++
 		}
 	}
+	j.checkWriters()
+	if h.Incident == nil {
+		j.checkService()
+	} else {
+		j.checkIncident(h.Incident)
+	}
+	return j.result
+}
+
+// checkService requires that the workload has gone on, with every acknowledged commit and equal copies.
+func (j *judge) checkService() {
+	if j.Unreadable != "" {
+		j.add(Progress, "%s", j.Unreadable)
+	}
 	if j.result.Commits < minCommits {
 		j.add(Inconclusive, "only %d commits were acknowledged", j.result.Commits)
 	}
-	j.checkWriters()
 	j.checkClaims()
-	if len(h.Copies) == 0 {
+	if len(j.Copies) == 0 {
 		j.add(Inconclusive, "no primary could be read at the end")
-		return j.result
+		return
 	}
-	j.final = h.Copies[0]
+	j.final = j.Copies[0]
 	j.checkLoss()
 	j.checkCopies()
 	if positions, ok := j.checkLists(); ok {
 		j.checkLinearizable()
 		j.checkReads(positions)
 	}
-	return j.result
 }
 
 func sortByEnd(ops []workload.Op) []workload.Op {

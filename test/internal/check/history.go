@@ -29,9 +29,13 @@ type History struct {
 	Saves   []Save       `json:"saves,omitempty"`
 	Lags    []StatedLag  `json:"lags,omitempty"` // in the order of At
 	Claims  []Claim      `json:"claims,omitempty"`
+	// Incident is set if the run has damaged a standby or changed a host's setting.
+	Incident *Incident `json:"incident,omitempty"`
 	// Findings are those of the lab or the scenario itself, such as an unexpected exit or a wrong decision.
 	Findings []Finding `json:"findings,omitempty"`
 
+	// Unreadable is why a copy could not be read.
+	Unreadable string `json:"unreadable,omitempty"`
 	// Copies were read after the clients had stopped. The first is the primary's; without that, there are none.
 	Copies []workload.Copy `json:"copies,omitempty"`
 	Ops    []workload.Op   `json:"-"`

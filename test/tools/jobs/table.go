@@ -50,6 +50,7 @@ const (
 var e2eJobs = []job{
 	{"faults", 20 * minute, sideBySide, explore + "-run short"},
 	{"explore", 20 * minute, sideBySide, explore + "-seed $SEED -seeds 1"},
+	{"damage-sample", 10 * minute, postgres, explore + "-actions damage -seed 2"},
 	{"layout", 10 * minute, sideBySide, layouts},
 	{"site", 10 * minute, postgres, explore + "-run site-forced"},
 	{"demo", 10 * minute, [][]string{{"demo"}}, "make demo"},
@@ -71,6 +72,7 @@ var nightlyJobs = []job{
 	{"matrix", 75 * minute, sideBySide, explore + "-run pairs,states"},
 	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},
 	{"matrix-soaks", 25 * minute, sideBySide, explore + "-run soaks -soak 5m"},
+	{"damage", 60 * minute, sideBySide, explore + "-actions damage -seed $SEED -seeds 60"},
 	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -random 40 -json "$OUT.jsonl" -logs "$OUT-logs"`},
 	{"sweep", 25 * minute, inTurn, sweep + `-seed $SEED -results "$OUT.jsonl"`},
 	{"layouts", 30 * minute, sideBySide, layouts + "-seeds 30"},

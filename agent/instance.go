@@ -124,6 +124,7 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	})
 	i.upkeep = upkeep.New(upkeep.Options{
 		Host: a.config.Host, Instance: i.name, Engine: i.engine, Store: a.store, Log: i.log, OnChange: reportNow,
+		AcceptedDifferences: i.config.AcceptedDifferences,
 	})
 }
 

@@ -43,6 +43,9 @@ type Instance struct {
 	MariaDB   mariadb.Config   `yaml:"mariadb"`
 	SQLServer sqlserver.Config `yaml:"sqlserver"`
 	Demo      demo.Config      `yaml:"demo"`
+
+	// AcceptedDifferences names the settings, plugins and files that may differ from the partner's. A * is any text.
+	AcceptedDifferences []string `yaml:"accepted_differences"`
 }
 
 func (i *Instance) engineSections() engines.Sections {
@@ -72,6 +75,7 @@ func (i Instance) MarshalYAML() (any, error) {
 	m := yaml.MapSlice{
 		{Key: "name", Value: i.Name}, {Key: "engine", Value: i.Engine}, {Key: "gate", Value: i.Gate},
 		{Key: "vip", Value: i.VIP}, {Key: "pgbouncer", Value: i.PgBouncer},
+		{Key: "accepted_differences", Value: i.AcceptedDifferences},
 	}
 	if spec := i.Spec(); spec.Name != "" {
 		m = append(m, yaml.MapItem{Key: spec.Section, Value: spec.Config})
@@ -86,6 +90,11 @@ func (i Instance) validate() error {
 	}
 	if err := i.PgBouncer.Validate(); err != nil {
 		return fmt.Errorf("pgbouncer: %w", err)
+	}
+	for _, name := range i.AcceptedDifferences {
+		if name == "" || strings.ContainsAny(name, " ,=") {
+			return fmt.Errorf("accepted_differences: %q must be one name, such as timezone, or a pattern, such as log_*", name)
+		}
 	}
 	var err error
 	if spec.Name == "" {

@@ -32,6 +32,7 @@ func (h host) examineInstance(ctx context.Context, c config.Instance, options Op
 		}
 	}
 	partner := h.partnerOf(ctx, c.Name, options)
+	partner.Accepted = c.AcceptedDifferences
 	var found []Finding
 	if options.Fix {
 		found = FixFindings(c.Name, examiner.Mend(ctx, partner.Address, options.DryRun), options.DryRun)

@@ -89,6 +89,9 @@ programs: {}
 instances:
   - name: main
     engine: postgres
+    # Settings, plugins and files that may differ from the partner's without a warning, such as [timezone, "log_*"].
+    # For PostgreSQL and MariaDB. One host's list is enough. Critical differences cannot be accepted.
+    accepted_differences: []
     # Built-in TCP proxy: clients that connect to the gate of either host always reach the primary.
     gate:
       # Where clients connect (":6432"); empty: no gate.

@@ -21,16 +21,19 @@ type Comparer struct {
 }
 
 type comparedInstance struct {
-	engine engine.Engine
-	file   state.EpochFile
-	log    *slog.Logger
+	engine   engine.Engine
+	file     state.EpochFile
+	log      *slog.Logger
+	accepted []string
 }
 
 // NewComparer returns the comparer for all instances of a host.
 func NewComparer(host string, instances []*Instance) *Comparer {
 	x := &Comparer{host: host}
 	for _, u := range instances {
-		x.instances = append(x.instances, comparedInstance{u.o.Engine, u.o.Store.Epoch(u.o.Instance), u.o.Log})
+		x.instances = append(x.instances, comparedInstance{
+			engine: u.o.Engine, file: u.o.Store.Epoch(u.o.Instance), log: u.o.Log, accepted: u.o.AcceptedDifferences,
+		})
 	}
 	return x
 }
@@ -71,7 +74,9 @@ func (x *Comparer) compareWithPartner(
 		return
 	}
 	known[file.Pair] = says
-	c.Compare(engine.Partner{Pair: file.Name, Self: x.host, Host: file.Peer.Host, Description: says.Text})
+	c.Compare(engine.Partner{
+		Pair: file.Name, Self: x.host, Host: file.Peer.Host, Description: says.Text, Accepted: i.accepted,
+	})
 }
 
 // DescribeInstance returns the local configuration for a partner.

@@ -16,6 +16,8 @@ type Options struct {
 	Engine         engine.Engine
 	Store          state.Store
 	Log            *slog.Logger
+	// AcceptedDifferences is the configuration key of that name.
+	AcceptedDifferences []string
 	// OnChange is called from the background when there is something new to report.
 	OnChange func()
 }

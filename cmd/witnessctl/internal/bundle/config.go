@@ -15,8 +15,9 @@ import (
 
 // harmlessKeys hold names, paths, addresses and numbers. Listing these, and not the secret ones, also protects the
 // value of a misspelled or future key.
-const harmlessKeys = `addresses advertise allow allowed_libraries api backup_slots bin_dir ca cert certificate
-	clone_rate config_file configuration_replica corosync_conf data_dir database databases days dir encrypt endpoints
+const harmlessKeys = `accepted_differences addresses advertise allow allowed_libraries api backup_slots bin_dir ca
+	cert certificate clone_rate
+	config_file configuration_replica corosync_conf data_dir database databases days dir encrypt endpoints
 	engine events exclude fencing fingerprints format group groups health_level host id instances interface interval keep
 	keep_diverged key level listen listen_addresses log_file max_connections mirror_reads mirror_sync name node on os_user
 	pairs partner password_env patience probe profile program proxy_protocol raft replication_tls replication_user

@@ -187,7 +187,7 @@ func TestHostsDiffer(t *testing.T) {
 	var decoded drift.Description
 	check(t, json.Unmarshal(a.Description(), &decoded))
 	language := drift.Library{File: "plpgsql.so", Of: "extension plpgsql in database postgres",
-		Package: "postgresql-" + a.version}
+		Package: "postgresql-" + a.version, InDatabase: true}
 	if !slices.Contains(decoded.Needs, language) || !slices.Contains(decoded.Installed, language.File) {
 		t.Errorf("libraries: %+v of %q", decoded.Needs, decoded.Installed)
 	}
@@ -203,4 +203,50 @@ func TestHostsDiffer(t *testing.T) {
 		check(t, appendText(filepath.Join(b.etc, name), "\n  # a comment\n\n"))
 	}
 	await("comments", none)
+}
+
+// TestEverythingIsCompared starts with hosts of different size. A marker that differs proves that they were compared,
+// and that nothing else is named.
+func TestEverythingIsCompared(t *testing.T) {
+	startLongTest(t)
+	a, b := debianPair(t, func(a, _ *debian) {
+		check(t, appendText(a.etc+"/postgresql.conf", "shared_buffers = 200MB\nwork_mem = 64MB\nmax_wal_size = 2GB\n"+
+			"effective_cache_size = 48GB\nmax_parallel_workers = 2\nrandom_page_cost = 1.1\nmax_worker_processes = 12\n"))
+		a.ctl(t, "restart")
+	})
+	await := func(code, want string) {
+		t.Helper()
+		eventually(t, code+" "+want, func() error {
+			a.expireWarnings()
+			b.expireWarnings()
+			found, err := b.driftWarnings(a.host)
+			if err == nil && (len(found) == 0 || found[0].Code != code || !strings.HasSuffix(found[0].Text, want)) {
+				err = fmt.Errorf("differences: %+v", found)
+			}
+			return err
+		})
+	}
+	// The agent's sessions hide the server's value of each: by their own, by the role's, and by their Unix socket.
+	a.mustExec("alter role postgres set deadlock_timeout = '3s'")
+	check(t, appendText(b.etc+"/postgresql.conf", "exit_on_error = on\ntcp_user_timeout = 1\n"))
+	b.ctl(t, "reload")
+	await("setting_differs", "a: exit_on_error is off on a and on on b; tcp_user_timeout is 0 on a and 1ms on b")
+
+	// Both servers use the same binaries, so only a directory of its own can give the primary more libraries.
+	own := filepath.Join(a.etc, "lib")
+	check(t, os.Mkdir(own, 0o755))
+	runTool(t, "cp", "/usr/lib/postgresql/"+a.version+"/lib/autoinc.so", own+"/own.so")
+	check(t, appendText(a.etc+"/postgresql.conf", "dynamic_library_path = '$libdir:"+own+"'\n"))
+	a.ctl(t, "reload")
+	await("setting_differs", "b has no library own.so")
+	a.mustExec("create function own() returns trigger language c as 'own', 'autoinc'")
+	await("library_missing", "b has no library own.so, which database postgres needs")
+
+	var described drift.Description
+	check(t, json.Unmarshal(a.Description(), &described))
+	if !slices.ContainsFunc(described.NeededFiles, func(l drift.Library) bool { return l.File == "english.stop" }) ||
+		described.Files["english.stop"] == "" || described.Files["plpgsql.control"] == "" ||
+		!described.Settings["data_checksums"].ReadOnly {
+		t.Errorf("text search files, extensions or pg_control are not described: %s", a.Description())
+	}
 }

@@ -140,10 +140,6 @@ var (
 		"the mirror would refuse a client that the primary accepts")
 	HostsDiffer = postgres.declare("hosts_differ", warning,
 		"the hosts differ in further ways, which the doctor lists")
-	SettingDiffers = postgres.declare("setting_differs", warning,
-		"a setting differs between the hosts")
-	LibraryMissing = postgres.declare("library_missing", warning,
-		"the standby lacks a library that the database uses")
 	CollationDiffers = postgres.declare("collation_differs", warning,
 		"a collation differs between the hosts")
 	EnvironmentDiffers = postgres.declare("environment_differs", warning,

@@ -45,18 +45,25 @@ type Description struct {
 	Variables       []string `json:"variables"`
 	NeededVariables []string `json:"needed_variables,omitempty"`
 
+	// Files has the content of the extensions' control files and of the text search files, by name. NeededFiles is what
+	// Needs cannot hold, because an older agent would not find it among its libraries.
+	Files       map[string]string `json:"files"`
+	NeededFiles []Library         `json:"needed_files,omitempty"`
+	Accepted    []string          `json:"accepted,omitempty"` // the key accepted_differences
+
 	Troubles []problem `json:"troubles"` // problems that do not depend on the partner
 }
 
 // SettingValue is one setting.
 type SettingValue struct {
-	Now     string `json:"now"`               // in force
-	Unit    string `json:"unit,omitempty"`    // unit of the value
-	File    string `json:"file,omitempty"`    // the file that sets it
-	Next    string `json:"next,omitempty"`    // the value in the files, if different
-	Pending bool   `json:"pending,omitempty"` // Next awaits a restart
-	Restart bool   `json:"restart,omitempty"` // a change takes a restart
-	Digest  bool   `json:"digest,omitempty"`  // Now holds a digest instead of the value
+	Now      string `json:"now"`                 // in force
+	Unit     string `json:"unit,omitempty"`      // unit of the value
+	File     string `json:"file,omitempty"`      // the file that sets it
+	Next     string `json:"next,omitempty"`      // the value in the files, if different
+	Pending  bool   `json:"pending,omitempty"`   // Next awaits a restart
+	Restart  bool   `json:"restart,omitempty"`   // a change takes a restart
+	ReadOnly bool   `json:"read_only,omitempty"` // no configuration file can change it
+	Digest   bool   `json:"digest,omitempty"`    // Now holds a digest instead of the value
 	// Unmasked is the digest with this host's names left in: equal values may name one of the hosts.
 	Unmasked string `json:"unmasked,omitempty"`
 }
@@ -66,6 +73,8 @@ type Library struct {
 	File    string `json:"file"`
 	Of      string `json:"of"`                // the setting, extension or database that needs it
 	Package string `json:"package,omitempty"` // the Debian package that provides it
+	// InDatabase means that an object in a database needs it, and not only a setting.
+	InDatabase bool `json:"in_database,omitempty"`
 }
 
 // collation describes how a database sorts text.
@@ -93,6 +102,7 @@ type Difference struct {
 	Name    string // in a few words, for lists
 	Code    string
 	What    string
+	summary string // replaces a What that may be too long for a warning
 	remedy  string // in words
 	command string
 	Host    string // where command must run; "" for anywhere
@@ -129,9 +139,9 @@ func compareHosts(serves, follows Description) []Difference {
 	add(compareRules(serves, follows)...)
 	add(comparePartnerRule(serves, follows)...)
 	add(compareMaps(serves, follows)...)
-	add(compareLibraries(serves, follows)...)
+	add(compareFacts(serves, follows)...)
 	add(compareEnvironments(serves, follows)...)
-	add(compareSettings(serves, follows)...)
+	add(compareRequired(serves, follows)...)
 	add(compareCollations(serves, follows)...)
 	add(compareWALDisks(serves, follows)...)
 	add(compareVersions(serves, follows)...)
@@ -170,30 +180,6 @@ func compareWALDisks(with, without Description) []Difference {
 		What:   fmt.Sprintf("%s has pg_wal on a separate disk, but %s has it on the data disk", with.Host, without.Host),
 		remedy: "if " + without.Host + " has a WAL disk, stop its agent and server, move pg_wal there and link to it",
 	}}
-}
-
-// compareLibraries finds libraries that the mirror lacks, which would otherwise go unnoticed until a client needs one.
-func compareLibraries(serves, follows Description) []Difference {
-	if follows.Installed == nil {
-		return nil
-	}
-	var all []Difference
-	for _, need := range serves.Needs {
-		if slices.Contains(follows.Installed, need.File) {
-			continue
-		}
-		d := Difference{
-			Name: "library " + need.File, Code: warning.LibraryMissing.Code, Host: follows.Host,
-			What: fmt.Sprintf("%s has no library %s, which %s needs", follows.Host, need.File, need.Of),
-		}
-		if need.Package != "" {
-			d.command = "apt-get install -y " + shell.Quote(need.Package)
-		} else {
-			d.remedy = "install on " + follows.Host + " the package that provides " + need.File + " on " + serves.Host
-		}
-		all = append(all, d)
-	}
-	return all
 }
 
 // compareCollations finds missing locales, and collation versions whose sort order could invalidate the other host's

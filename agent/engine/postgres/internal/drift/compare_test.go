@@ -9,10 +9,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
@@ -109,7 +111,8 @@ func TestCompare(t *testing.T) {
 		{"a setting", func(s, f *Description) {
 			set(s, "statement_timeout", SettingValue{Now: "0", Unit: "ms"})
 			set(f, "statement_timeout", SettingValue{Now: "5000", Unit: "ms", File: "/etc/conf.d/x.conf"})
-		}, "statement_timeout is 0 on db1 and 5000ms on db2 | pg_conftool /etc/conf.d/x.conf set " +
+		}, "statement_timeout is 0 on db1 and 5000ms on db2 | " + facts.AcceptRemedy +
+			": pg_conftool /etc/conf.d/x.conf set " +
 			"statement_timeout 0 && pg_ctlcluster 15 main reload"},
 		{"a setting that one version does not have", func(s, _ *Description) {
 			set(s, "transaction_timeout", SettingValue{Now: "0"})
@@ -133,16 +136,41 @@ func TestCompare(t *testing.T) {
 		{"a secret setting", func(s, f *Description) {
 			set(s, "app.key", SettingValue{Now: "aa", Digest: true, File: "/one"})
 			set(f, "app.key", SettingValue{Now: "bb", Digest: true, File: "/two"})
-		}, "app.key is not the same on db1 and db2 (its value stays on its host) " +
-			"| give app.key in /two the value that it has in /one on db1"},
+		}, "app.key is not the same on db1 and db2 (its value stays on its host)"},
+		{"a custom setting of the mirror", func(_, f *Description) {
+			set(f, "app.key", SettingValue{Now: "bb", Digest: true})
+		}, "app.key is not the same"},
+		{"a setting that an older agent hides", func(s, f *Description) {
+			set(s, "jit_provider", SettingValue{Now: "aa", Digest: true})
+			set(f, "jit_provider", SettingValue{Now: "llvmjit"})
+		}, ""},
+		{"files that an older agent does not list", func(_, f *Description) { f.Files = map[string]string{"a.stop": "1"} }, ""},
+		{"a dictionary", func(s, f *Description) {
+			s.Files, f.Files = map[string]string{"a.stop": "1"}, map[string]string{}
+			s.NeededFiles = []Library{{File: "a.stop", Of: "dictionary a"}}
+		}, "db2 has no file a.stop, which dictionary a needs"},
+		{"an extension that is not preloaded", func(s, f *Description) {
+			s.Needs = []Library{{File: "citus.so", InDatabase: true}}
+			set(s, "shared_preload_libraries", SettingValue{Now: "auto_explain, citus"})
+			set(f, "shared_preload_libraries", SettingValue{Now: "auto_explain"})
+		}, "so an installed extension would not be loaded"},
+		{"a session's library that does not exist", func(s, f *Description) {
+			set(s, "session_preload_libraries", SettingValue{})
+			set(f, "session_preload_libraries", SettingValue{Now: "absent"})
+		}, "so sessions would fail"},
+		{"checksums", func(s, f *Description) {
+			set(s, "data_checksums", SettingValue{Now: "off", ReadOnly: true})
+			set(f, "data_checksums", SettingValue{Now: "on", ReadOnly: true})
+		}, "data_checksums is off on db1 and on on db2, so a former primary cannot be rewound"},
 		{"a setting that awaits a restart", func(s, _ *Description) {
 			set(s, "ssl", SettingValue{Now: "on", Next: "off", Pending: true})
 		}, "db1 needs a server restart to apply ssl | witnessctl pair restart sales"},
 		{"a library of an extension", func(s, _ *Description) {
+			s.Installed = append(s.Installed, "postgis-3.so")
 			s.Needs = []Library{{File: "plpgsql.so", Of: "x"}, {File: "postgis-3.so", Of: "extension postgis in database gis",
 				Package: "postgresql-15-postgis-3"}}
 		}, "db2 has no library postgis-3.so, which extension postgis in database gis needs " +
-			"| apt-get install -y postgresql-15-postgis-3"},
+			"| install on db2 what db1 has: apt-get install -y postgresql-15-postgis-3"},
 		{"another glibc", func(_, f *Description) {
 			f.Collations["app"] = collation{Provider: "glibc", Locale: "C.UTF-8", Version: "2.41"}
 		}, "db1 sorts text by glibc 2.36 and db2 by 2.41 in app"},
@@ -165,7 +193,7 @@ func TestCompare(t *testing.T) {
 		{"less memory", func(s, f *Description) {
 			set(s, "shared_buffers", SettingValue{Now: "1048576", Unit: "8kB"})
 			set(f, "shared_buffers", SettingValue{Now: "16384", Unit: "8kB"})
-		}, "shared_buffers is 64 times as much on db1 as on db2"},
+		}, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			serves, follows := hostPair()
@@ -318,8 +346,13 @@ func TestCanonical(t *testing.T) {
 // description yields none.
 func TestDifferenceWarnings(t *testing.T) {
 	serves, follows := hostPair()
-	for _, name := range servingSettings() {
+	for i := range 400 {
+		name := "setting_" + strconv.Itoa(i)
 		serves.Settings[name], follows.Settings[name] = SettingValue{Now: "a"}, SettingValue{Now: "b"}
+		serves.Troubles = append(serves.Troubles, problem{Name: name})
+	}
+	if found := compareFacts(serves, follows); len(found) != 1 || !strings.Contains(found[0].What, "setting_399 is a") {
+		t.Errorf("got %+v, want one difference with all settings", found)
 	}
 	text, err := encodeDescription(serves)
 	check(t, err)

@@ -4,6 +4,7 @@ package drift
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -42,14 +43,10 @@ type Detector struct {
 		inputs   string
 		warnings []engine.Warning
 	}
-	run       string
-	read      map[string]string // content of each file at the last reload
-	libraries struct {
-		run string
-		at  time.Time
-		all []Library
-	}
-	packages map[string]string // by library
+	run      string
+	read     map[string]string       // content of each file at the last reload
+	scans    map[string]databaseScan // by database
+	packages map[string]string       // by library
 	named    struct {
 		at  time.Time
 		all []string
@@ -79,6 +76,12 @@ func (c *Detector) SetPartner(partner engine.Partner) (changed bool) {
 	return changed
 }
 
+func (c *Detector) currentPartner() engine.Partner {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.partner
+}
+
 // DifferenceWarnings describes this instance for the partner and, on a mirror, reports what clients would find
 // different after a failover. The primary reports nothing, so that each difference appears once.
 func (c *Detector) DifferenceWarnings(
@@ -88,9 +91,7 @@ func (c *Detector) DifferenceWarnings(
 	if err != nil {
 		return nil, err // The partner keeps the last description.
 	}
-	c.mu.Lock()
-	partner := c.partner
-	c.mu.Unlock()
+	partner := c.currentPartner()
 	own.Host = partner.Self
 	other, _ := partnerDescription(partner)
 	copied, err := c.copyRulesOnce(ctx, r, ask, own, other)
@@ -100,6 +101,7 @@ func (c *Detector) DifferenceWarnings(
 	if err != nil {
 		return nil, err
 	}
+	own.Accepted = partner.Accepted
 	text, err := encodeDescription(own)
 	if err != nil {
 		return nil, err
@@ -145,7 +147,7 @@ func FindDifferences(own Description, partner engine.Partner) []Difference {
 	if !ok {
 		return nil
 	}
-	own.Host, own.Pair = partner.Self, partner.Pair
+	own.Host, own.Pair, own.Accepted = partner.Self, partner.Pair, partner.Accepted
 	if own.Mirror && other.Mirror {
 		// The partner has described itself before its promotion, and "pair restart" has restarted it since.
 		return slices.DeleteFunc(compareHosts(other, own), func(d Difference) bool { return EndsWithRestart(d.Code) })
@@ -158,7 +160,8 @@ func FindDifferences(own Description, partner engine.Partner) []Difference {
 
 // EndsWithRestart reports whether "pair restart" may have removed a difference with this code.
 func EndsWithRestart(code string) bool {
-	return code == warning.SettingDiffers.Code || code == warning.RestartPending.Code
+	return code == warning.SettingDiffers.Code || code == warning.SettingIncompatible.Code ||
+		code == warning.RestartPending.Code
 }
 
 const (
@@ -174,7 +177,7 @@ func asWarnings(all []Difference, partner engine.Partner) []engine.Warning {
 	prefix := "differs from " + partner.Host + ": "
 	var critical, others []engine.Warning
 	for _, d := range all {
-		w := warning.Find(d.Code).With(prefix+d.What, d.remedy)
+		w := warning.Find(d.Code).With(prefix+cmp.Or(d.summary, d.What), d.remedy)
 		if len(d.command) > maxCommandLength {
 			w.Remedy, d.command = "the doctor prints the command that fixes it", "witness-agent doctor"
 		}

@@ -1,3 +1,4 @@
-// Package drift finds differences between two hosts' configurations that clients would notice after a failover, and
-// copies the primary's pg_hba.conf rules to a new mirror.
+// Package drift finds differences between two hosts: in settings and installed files by package facts, and in
+// pg_hba.conf, locales and TLS by their effect on clients. It also copies the primary's pg_hba.conf rules to a new
+// mirror.
 package drift

@@ -12,10 +12,12 @@ func TestHostNamesInCommands(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	describe := func(masked, unmasked string) Description {
-		return Description{Settings: map[string]SettingValue{"archive_command": {Now: masked, Unmasked: unmasked}}}
+		return Description{Settings: map[string]SettingValue{"archive_command": {
+			Now: masked, Unmasked: unmasked, Digest: true,
+		}}}
 	}
 	for unmasked, want := range map[string]int{"same": 0, "": 1} { // An older agent sends none.
-		if got := compareSettings(describe("1", unmasked), describe("2", unmasked)); len(got) != want {
+		if got := compareFacts(describe("1", unmasked), describe("2", unmasked)); len(got) != want {
 			t.Errorf("unmasked %q: got %+v, want %d differences", unmasked, got, want)
 		}
 	}

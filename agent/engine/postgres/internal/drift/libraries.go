@@ -4,7 +4,8 @@ package drift
 
 import (
 	"context"
-	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,95 +13,182 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// readLibraries lists the installed libraries, and those that the settings and databases need.
-func (r *reader) readLibraries(ctx context.Context, run *postmaster.Run, dir string) {
-	if dir == "" {
-		return
+// readFiles lists the files that the server could load, and those that the settings and databases need.
+func (r *reader) readFiles(ctx context.Context, run *postmaster.Run, libDir, shareDir string) error {
+	if libDir == "" {
+		return nil
 	}
-	dirs := []string{dir}
-	for path := range strings.SplitSeq(r.d.Settings["dynamic_library_path"].Now, ":") {
-		if filepath.IsAbs(path) {
-			dirs = append(dirs, path)
+	dirs := append([]string{libDir}, absolutePaths(r.d.Settings["dynamic_library_path"].Now)...)
+	var preloads []Library
+	for _, name := range []string{"shared_preload_libraries", "session_preload_libraries", "local_preload_libraries"} {
+		for _, file := range librariesIn(r.d.Settings[name].Now) {
+			preloads = append(preloads, Library{File: file, Of: name})
 		}
 	}
-	r.d.Installed = []string{}
+	c := r.detector
+	partner, _ := partnerDescription(c.currentPartner())
+	named := slices.Concat(preloads, c.databaseNeeds(), partner.Needs, partner.NeededFiles)
+	if err := c.User.Do(func() error { r.listLibraries(dirs, named); r.listSharedFiles(shareDir); return nil }); err != nil {
+		return err
+	}
+	c.scanDatabases(ctx, run, r.ask, installedFilesDiffer(*r.d, partner))
+	seen := map[string]bool{}
+	for _, need := range append(c.databaseNeeds(), preloads...) {
+		switch {
+		case seen[need.File]:
+		case !strings.HasSuffix(need.File, ".so"), need.InDatabase && filepath.IsAbs(need.File):
+			r.d.NeededFiles = append(r.d.NeededFiles, need)
+		default:
+			r.d.Needs = append(r.d.Needs, need)
+		}
+		seen[need.File] = true
+	}
+	r.d.Needs = c.withPackages(ctx, dirs, r.d.Needs)
+	return nil
+}
+
+// listLibraries lists the libraries in dirs, and those among named that have a path and exist.
+func (r *reader) listLibraries(dirs []string, named []Library) {
+	all := facts.Libraries(os.DirFS(filepath.Join(dirs[0], "plugins"))) // for local_preload_libraries
 	for _, dir := range dirs {
-		entries, _ := os.ReadDir(dir)
-		for _, entry := range entries {
-			if strings.HasSuffix(entry.Name(), ".so") {
-				r.d.Installed = append(r.d.Installed, entry.Name())
+		all = append(all, facts.Libraries(os.DirFS(dir))...)
+	}
+	for _, l := range named {
+		path := l.File
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(dirs[0], path)
+		}
+		if strings.Contains(l.File, "/") && facts.HasLibrary(os.DirFS(filepath.Dir(path)), filepath.Base(path)) {
+			all = append(all, l.File)
+		}
+	}
+	slices.Sort(all)
+	r.d.Installed = append([]string{}, slices.Compact(all)...)
+}
+
+// listSharedFiles lists the extensions' control files and the text search files.
+func (r *reader) listSharedFiles(shareDir string) {
+	r.d.Files = map[string]string{}
+	add := func(path, pattern string) {
+		dir := os.DirFS(path)
+		names, _ := fs.Glob(dir, pattern) // The pattern is valid.
+		for _, name := range names {
+			if content, readable := facts.FileContent(dir, name, ""); readable {
+				r.d.Files[name] = content
 			}
 		}
 	}
-	var needs []Library
-	add := func(file, of string) {
-		if !slices.ContainsFunc(needs, func(n Library) bool { return n.File == file }) {
-			needs = append(needs, Library{File: file, Of: of})
-		}
+	add(filepath.Join(shareDir, "tsearch_data"), "*")
+	for _, dir := range append(absolutePaths(r.d.Settings["extension_control_path"].Now), shareDir) {
+		add(filepath.Join(dir, "extension"), "*.control")
 	}
-	for _, name := range []string{"shared_preload_libraries", "session_preload_libraries", "local_preload_libraries"} {
-		for _, file := range librariesIn(r.d.Settings[name].Now) {
-			add(file, name)
-		}
-	}
-	for _, need := range r.detector.databaseLibraries(ctx, run, r.ask) {
-		add(need.File, need.Of)
-	}
-	r.d.Needs = r.detector.withPackages(ctx, dirs, needs)
 }
 
-// librariesInterval limits how often databases are scanned for libraries, which takes a connection to each.
-const librariesInterval = 10 * time.Minute
+// absolutePaths returns the directories of a search path, without placeholders such as $libdir.
+func absolutePaths(path string) []string {
+	return slices.DeleteFunc(strings.Split(path, ":"), func(dir string) bool { return !filepath.IsAbs(dir) })
+}
 
-// databaseLibraries returns the libraries that functions in any database use.
-func (c *Detector) databaseLibraries(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) []Library {
-	known := &c.libraries
-	if known.run == r.ID && clock.Now().Sub(known.at) < librariesInterval {
-		return known.all
-	}
-	rows, err := ask(ctx, "select datname from pg_database where datallowconn and not datistemplate order by datname")
-	if err != nil {
-		return known.all
-	}
-	var all []Library
-	for _, row := range rows {
-		found, err := c.librariesOf(ctx, r, row.Text(0))
-		if err != nil {
-			c.Log.DebugContext(ctx, "could not list a database's libraries", "database", row.Text(0), "error", err)
-			continue
+// librariesIn returns the files that a list of libraries names.
+func librariesIn(list string) []string {
+	var files []string
+	for item := range strings.SplitSeq(list, ",") {
+		item = strings.TrimPrefix(strings.Trim(item, ` "`), "$libdir/")
+		if item != "" {
+			files = append(files, strings.TrimSuffix(item, ".so")+".so")
 		}
-		all = append(all, found...)
 	}
-	known.run, known.at, known.all = r.ID, clock.Now(), all
+	return files
+}
+
+// installedFilesDiffer reports whether one host has a file that the other lacks.
+func installedFilesDiffer(own, partner Description) bool {
+	return partner.Installed != nil && !slices.Equal(own.Installed, partner.Installed) ||
+		partner.Files != nil && !maps.EqualFunc(own.Files, partner.Files, func(_, _ string) bool { return true })
+}
+
+const (
+	// scanInterval is how often a database is scanned while both hosts have the same files, so that nothing depends on
+	// the result. A scan takes a connection.
+	scanInterval = 10 * time.Minute
+	// scanTimeout ends the repeated scans of one round of checks. The next round continues with the other databases.
+	scanTimeout = 250 * time.Millisecond
+)
+
+// databaseScan holds the files that one database needs.
+type databaseScan struct {
+	at    time.Time
+	needs []Library
+}
+
+// scanDatabases scans new databases and those that are due. If urgent, all are due.
+func (c *Detector) scanDatabases(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc, urgent bool) {
+	names, err := sqlconn.Column(ask(ctx, "select datname from pg_database where datallowconn and not datistemplate"))
+	if err != nil {
+		return
+	}
+	scans := make(map[string]databaseScan, len(names))
+	for _, name := range names {
+		scans[name] = c.scans[name]
+	}
+	c.scans = scans
+	slices.SortFunc(names, func(a, b string) int { return scans[a].at.Compare(scans[b].at) })
+	began := clock.Now()
+	for _, name := range names {
+		scan := scans[name]
+		due := (urgent || began.Sub(scan.at) >= scanInterval) && clock.Since(began) < scanTimeout
+		if !due && !scan.at.IsZero() || ctx.Err() != nil {
+			return
+		}
+		if needs, err := c.needsOf(ctx, r, name); err != nil {
+			c.Log.DebugContext(ctx, "could not list a database's libraries", "database", name, "error", err)
+		} else {
+			scan.needs = needs
+		}
+		scan.at = clock.Now()
+		scans[name] = scan
+	}
+}
+
+// databaseNeeds returns the result of the latest scans.
+func (c *Detector) databaseNeeds() (all []Library) {
+	for _, name := range slices.Sorted(maps.Keys(c.scans)) {
+		all = append(all, c.scans[name].needs...)
+	}
 	return all
 }
 
-func (c *Detector) librariesOf(ctx context.Context, r *postmaster.Run, database string) ([]Library, error) {
-	rows, err := c.QueryIn(ctx, r, database, `select p.probin, coalesce(min(x.extname), '') from pg_proc p
+// needsQuery lists the libraries of functions, and the files that the options of text search dictionaries name. The
+// option dictfile has two possible suffixes; a file that neither host has is not reported.
+const needsQuery = `select true, p.probin, coalesce('extension ' || min(x.extname) || ' in ', '') from pg_proc p
 		left join pg_depend d on d.classid = 'pg_proc'::regclass and d.objid = p.oid and d.deptype = 'e'
 		left join pg_extension x on x.oid = d.refobjid
-		where p.probin is not null group by p.probin order by p.probin`)
-	if err != nil {
-		return nil, err
-	}
-	var all []Library
+		where p.probin is not null group by p.probin
+	union all select false, m[2] || suffix, 'dictionary ' || dictname || ' in '
+		from pg_ts_dict, regexp_matches(dictinitoption, '(\w+)"? = ''([^'']*)''', 'g') m,
+			(values ('stopwords', '.stop'), ('dictfile', '.dict'), ('dictfile', '.ths'), ('afffile', '.affix'),
+				('synonyms', '.syn'), ('rules', '.rules')) kinds (option, suffix)
+		where lower(m[1]) = option
+	order by 2, 3`
+
+func (c *Detector) needsOf(ctx context.Context, r *postmaster.Run, database string) (all []Library, err error) {
+	rows, err := c.QueryIn(ctx, r, database, needsQuery)
 	for _, row := range rows {
-		of := "database " + database
-		if extension := row.Text(1); extension != "" {
-			of = fmt.Sprintf("extension %s in database %s", extension, database)
+		files := []string{row.Text(1)}
+		if row.Bool(0) {
+			files = librariesIn(row.Text(1))
 		}
-		for _, file := range librariesIn(row.Text(0)) {
-			if !filepath.IsAbs(file) {
-				all = append(all, Library{File: file, Of: of})
-			}
+		for _, file := range files {
+			all = append(all, Library{File: file, Of: row.Text(2) + "database " + database, InDatabase: true})
 		}
 	}
-	return all, nil
+	return all, err
 }
 
 // withPackages fills in the Debian package of each library.

@@ -35,7 +35,8 @@ func (c *Detector) Describe(ctx context.Context, r *postmaster.Run, ask sqlconn.
 	rows, err := ask(ctx, `select pg_is_in_recovery(), current_setting('server_version'), current_setting('hba_file'),
 		current_setting('ident_file'), extract(epoch from pg_conf_load_time())::text,
 		coalesce((select setting from pg_config where name = 'PKGLIBDIR'), ''),
-		exists (select from pg_authid where rolcanlogin and rolpassword like 'md5%')`)
+		exists (select from pg_authid where rolcanlogin and rolpassword like 'md5%'),
+		coalesce((select setting from pg_config where name = 'SHAREDIR'), '')`)
 	if err != nil {
 		return d, err
 	}
@@ -50,8 +51,7 @@ func (c *Detector) Describe(ctx context.Context, r *postmaster.Run, ask sqlconn.
 	err = errors.Join(read.readRules(ctx), read.readMaps(ctx), read.readSettings(ctx, r), read.readCollations(ctx),
 		read.readTablespaces(ctx),
 		read.readEnvironment(ctx, r))
-	read.readLibraries(ctx, r, row.Text(5))
-	return d, errors.Join(err, read.checkCertificates(ctx))
+	return d, errors.Join(err, read.readFiles(ctx, r, row.Text(5), row.Text(7)), read.checkCertificates(ctx))
 }
 
 // parseUnixTime parses Unix time in seconds, with microsecond precision.

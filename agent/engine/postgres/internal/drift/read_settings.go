@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/internal/warning"
@@ -65,12 +66,12 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 	if err != nil {
 		return err
 	}
-	open := slices.Concat(servingSettings(), standbyNeeds(), memorySettings())
-	rows, err := r.ask(ctx, `select lower(name), coalesce(setting, ''), coalesce(unit, ''), coalesce(boot_val, ''),
-		vartype, context = 'postmaster', pending_restart, source = 'client' from pg_settings
-		where lower(name) = any ($1::text[]) or name like '%.%' and source in ('configuration file', 'command line')
-			or pending_restart and lower(name) <> all ($2::text[])`,
-		"{"+strings.Join(slices.Concat(open, secretSettings()), ",")+"}", "{"+strings.Join(pgconf.ManagedSettings(), ",")+"}")
+	// Over a Unix socket, the column setting shows 0 for TCP options. A value of the session, role or database hides the
+	// server's.
+	rows, err := r.ask(ctx, `select lower(name), coalesce(case when name like 'tcp%' then reset_val else setting end, ''),
+		coalesce(unit, ''), coalesce(boot_val, ''), vartype, context, pending_restart,
+		source in ('client', 'session', 'user', 'database', 'database user', 'global') from pg_settings
+		where name not like '%.%' or source in ('configuration file', 'command line') or pending_restart`)
 	if err != nil {
 		return err
 	}
@@ -83,18 +84,23 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		return err
 	}
 	for name, value := range r.detector.Cfg.Settings {
-		if server.Managed {
+		if server.Governed() {
 			args = slices.Insert(args, 0, name+"="+value) // They override the files, and the command line overrides them.
 		}
 	}
 	r.d.Settings = map[string]SettingValue{}
+	exempt, managed := exemptions(), pgconf.ManagedSettings()
 	for _, row := range rows {
 		name, unit, kind := row.Text(0), row.Text(2), row.Text(4)
+		if slices.Contains(managed, name) || exempt.Ignores(name) && !row.Bool(6) && !isRequired(name) {
+			continue
+		}
 		reported, set := files[name]
-		v := SettingValue{Now: row.Text(1), Unit: unit, File: reported.file, Restart: row.Bool(5)}
+		v := SettingValue{Now: row.Text(1), Unit: unit, File: reported.file}
+		v.Restart, v.ReadOnly = row.Text(5) == "postmaster", row.Text(5) == "internal"
 		next := canonicalValue(reported.value, kind, unit)
 		switch given := postmaster.CommandLineSetting(args, name); {
-		case row.Bool(7) && given != "": // The agent's sessions have a value of their own, which hides the server's.
+		case row.Bool(7) && given != "":
 			v.Now = canonicalValue(given, kind, unit)
 		case row.Bool(7) && set:
 			v.Now = next
@@ -105,7 +111,7 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		case set && next != v.Now:
 			v.Next, v.Pending = next, row.Bool(6)
 		}
-		if !slices.Contains(open, name) {
+		if mayHoldSecret(name, kind) {
 			v.Now, v.Unmasked, v.Digest = digest(name, r.withoutHost(v.Now)), digest(name, v.Now), true
 			if v.Next != "" {
 				v.Next = digest(name, v.Next)
@@ -113,16 +119,46 @@ func (r *reader) readSettings(ctx context.Context, server *postmaster.Run) error
 		}
 		r.d.Settings[name] = v
 	}
-	for name, reported := range files { // pg_settings omits custom settings.
-		if _, shown := r.d.Settings[name]; !shown && strings.Contains(name, ".") {
+	r.addCustomSettings(files)
+	if r.d.Settings["archive_mode"].Now == "off" {
+		delete(r.d.Settings, "archive_command")
+	}
+	return r.detector.User.Do(func() error { r.readTrustFiles(); return nil })
+}
+
+func isRequired(name string) bool {
+	all := pgconf.RequiredSettings()
+	return slices.ContainsFunc(all[:], func(s pgconf.RequiredSetting) bool { return s.Name == name })
+}
+
+// mayHoldSecret reports whether a setting leaves its host only as a digest.
+func mayHoldSecret(name, kind string) bool {
+	return isCustom(name) || kind == "string" && facts.Matches([]string{"*_command", "*conninfo", "*password"}, name)
+}
+
+// addCustomSettings adds the settings of the files that pg_settings omits.
+func (r *reader) addCustomSettings(files map[string]fileValue) {
+	for name, reported := range files {
+		if _, shown := r.d.Settings[name]; !shown && isCustom(name) {
 			r.d.Settings[name] = SettingValue{Now: digest(name, r.withoutHost(reported.value)), File: reported.file,
 				Digest: true, Unmasked: digest(name, reported.value)}
 		}
 	}
-	if r.d.Settings["archive_mode"].Now == "off" {
-		delete(r.d.Settings, "archive_command")
+}
+
+// readTrustFiles replaces the paths of the files that decide on client certificates by their content.
+func (r *reader) readTrustFiles() {
+	for _, name := range []string{"ssl_ca_file", "ssl_crl_file"} {
+		v := r.d.Settings[name]
+		if path := v.Now; path != "" {
+			if !filepath.IsAbs(path) {
+				path = filepath.Join(r.detector.Cfg.DataDir, path)
+			}
+			v.Now, _ = facts.FileContent(os.DirFS(filepath.Dir(path)), filepath.Base(path), "") // See checkCertificates.
+		}
+		v.Digest = true
+		r.d.Settings[name] = v
 	}
-	return nil
 }
 
 // withoutHost masks this host's names in a command, so that they do not count as a difference.
@@ -164,8 +200,11 @@ func canonicalValue(value, kind, unit string) string {
 		number := strings.TrimRight(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ ")
 		given := strings.TrimSpace(value[len(number):])
 		n, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-		if err != nil || given == "" {
+		if err != nil {
 			return value
+		}
+		if given == "" {
+			return strconv.FormatFloat(n, 'f', -1, 64)
 		}
 		size, base := unitSize(given), unitSize(unit)
 		if size > 0 && base > 0 {

@@ -3,157 +3,202 @@
 package drift
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/shell"
 )
 
-// servingSettings lists the settings that affect clients. It omits those that the agent manages, that must differ
-// (addresses, paths, logs) or that depend on hardware.
-func servingSettings() []string {
-	return []string{
-		"archive_library", "archive_mode", "array_nulls", "authentication_timeout", "autovacuum", "backslash_quote",
-		"bytea_output", "check_function_bodies", "client_connection_check_interval", "datestyle", "db_user_namespace",
-		"default_table_access_method", "default_tablespace", "default_text_search_config", "default_toast_compression",
-		"default_transaction_deferrable", "default_transaction_isolation", "default_transaction_read_only",
-		"dynamic_library_path", "event_triggers", "extension_control_path", "extra_float_digits", "gss_accept_delegation",
-		"idle_in_transaction_session_timeout", "idle_session_timeout", "intervalstyle", "krb_caseins_users", "lc_monetary",
-		"lc_numeric", "lc_time", "lo_compat_privileges", "local_preload_libraries", "lock_timeout",
-		"max_pred_locks_per_transaction", "password_encryption", "quote_all_identifiers", "reserved_connections",
-		"row_security", "search_path", "session_preload_libraries", "session_replication_role", "shared_preload_libraries",
-		"ssl", "ssl_ciphers", "ssl_ecdh_curve", "ssl_groups", "ssl_max_protocol_version", "ssl_min_protocol_version",
-		"ssl_tls13_ciphers", "standard_conforming_strings", "statement_timeout", "superuser_reserved_connections",
-		"synchronize_seqscans", "synchronous_commit", "temp_file_limit", "temp_tablespaces", "timezone",
-		"timezone_abbreviations", "transaction_timeout", "transform_null_equals", "wal_level", "xmlbinary", "xmloption",
+// exemptions lists what may differ. Every other row of pg_settings is compared, including the read-only ones that show
+// pg_control, such as data_checksums and wal_segment_size.
+func exemptions() facts.Policy {
+	const (
+		identity = "cluster_name bonjour_name event_source application_name server_version server_version_num"
+		// checkCertificates checks the TLS files, and the doctor the directories.
+		paths = `hba_file ident_file external_pid_file data_directory_mode ssl_cert_file ssl_key_file ssl_dh_params_file
+			log_destination logging_collector log_directory log_filename log_file_mode log_rotation_* log_truncate_on_rotation
+			syslog_*`
+		role = `in_hot_standby transaction_read_only transaction_isolation transaction_deferrable hot_standby_feedback
+			max_standby_*_delay`
+		managed = "max_slot_wal_keep_size synchronized_standby_slots " + pgconf.TriggerFile
+		memory  = `effective_cache_size autovacuum_work_mem logical_decoding_work_mem vacuum_buffer_usage_limit wal_buffers
+			commit_timestamp_buffers subtransaction_buffers transaction_buffers multixact_*_buffers shared_memory_size*
+			min_dynamic_shared_memory huge_page* num_os_semaphores`
+		cpu  = "max_parallel_*workers max_parallel_workers_per_gather autovacuum_max_workers autovacuum_worker_slots"
+		disk = "*_io_concurrency io_* *_page_cost bgwriter_* *_flush_after max_wal_size min_wal_size wal_keep_size"
+	)
+	own := pgconf.ManagedSettings()
+	for _, s := range pgconf.RecoverySettings() {
+		own = append(own, s.Name)
+	}
+	for _, s := range pgconf.RequiredSettings() { // A standby never runs with less than its primary.
+		own = append(own, s.Name)
+	}
+	return facts.Policy{
+		facts.MayDiffer(identity, paths, role, managed, memory, cpu, disk), facts.MayDiffer(own...),
+		facts.Size("shared_buffers", 1024, facts.Unlimited),        // in blocks: 8 MB
+		facts.Size("temp_buffers", 1024, 512<<10),                  // in blocks: 8 MB to 4 GB
+		facts.Size("work_mem maintenance_work_mem", 1<<10, 64<<20), // in kB: 1 MB to 64 GB
+		facts.Size("max_stack_depth", 2048, facts.Unlimited),       // in kB
 	}
 }
 
-// secretSettings lists settings that may hold a password or key. Custom settings may too.
-func secretSettings() []string {
-	return []string{"archive_command", "ssl_passphrase_command"}
-}
-
-// standbyNeeds lists the settings that must be at least as high on a standby as on its primary.
-func standbyNeeds() []string {
-	return []string{"max_connections", "max_locks_per_transaction", "max_prepared_transactions", "max_wal_senders",
-		"max_worker_processes"}
-}
-
-// memorySettings lists the settings that depend on the host's memory.
-func memorySettings() []string {
-	return []string{"effective_cache_size", "maintenance_work_mem", "shared_buffers", "work_mem"}
-}
-
-// compareSettings compares the values in effect, because a promotion does not restart the server.
-func compareSettings(serves, follows Description) []Difference {
-	if serves.Settings == nil || follows.Settings == nil {
-		return nil
+// newPolicy adds the differences that are critical between these hosts.
+func newPolicy(serves, follows Description) facts.Policy {
+	unloaded := func(primary, mirror string) bool {
+		return slices.ContainsFunc(serves.Needs, func(l Library) bool {
+			return l.InDatabase && slices.Contains(librariesIn(primary), l.File) && !slices.Contains(librariesIn(mirror), l.File)
+		})
 	}
-	var all []Difference
-	for _, name := range slices.Sorted(maps.Keys(union(serves.Settings, follows.Settings))) {
-		want, known := serves.Settings[name]
-		have, here := follows.Settings[name]
+	uninstalled := func(_, mirror string) bool {
+		return follows.Installed != nil && slices.ContainsFunc(librariesIn(mirror), func(file string) bool {
+			return !slices.Contains(follows.Installed, file)
+		})
+	}
+	return append(exemptions(),
+		facts.Critical("data_checksums", facts.Always, "a former primary cannot be rewound, and needs a clone"),
+		facts.Critical("ssl", facts.PrimaryIs("on"), "clients that require TLS would be refused"),
+		facts.Critical("wal_level", facts.PrimaryIs("logical"), "logical replication would stop"),
+		facts.Critical("shared_preload_libraries", unloaded, "an installed extension would not be loaded"),
+		facts.Critical("session_preload_libraries local_preload_libraries", uninstalled,
+			"sessions would fail to load a library that is not installed"),
+	)
+}
+
+// asFacts converts a description. other is the partner's, and decides what both hosts have described.
+func (d Description) asFacts(other Description) facts.Host {
+	h := facts.Host{
+		Name: d.Host, Version: d.Version, Accepted: d.Accepted, Settings: map[string]facts.Setting{},
+		Needs: map[string]string{},
+	}
+	for name, v := range d.Settings {
+		theirs, known := other.Settings[name]
 		switch {
 		case !pgconf.PlainName(name): // Not a valid name, and unsafe in a command.
-		case slices.Contains(standbyNeeds(), name):
-			all = append(all, higherOf(name, serves, follows)...)
-		case slices.Contains(memorySettings(), name):
-			all = append(all, lessMemory(name, serves, follows)...)
-		case known && here && equivalentValues(name, want.Now, have.Now):
-		case want.Unmasked != "" && want.Unmasked == have.Unmasked:
-		case known != here && !strings.Contains(name, "."): // another version, or an older agent
+		case known && v.Digest != theirs.Digest: // An older agent hides settings that await a restart.
+		case v.Digest:
+			h.Settings[name] = facts.Setting{Value: v.Now, Alias: v.Unmasked, Hidden: true}
 		default:
-			all = append(all, otherValue(name, want, have, known, serves, follows))
+			h.Settings[name] = facts.Setting{Value: v.Now, Unit: v.suffix(), Alias: canonicalForm(name, v.Now)}
 		}
 	}
-	return all
-}
-
-func otherValue(name string, want, have SettingValue, known bool, serves, follows Description) Difference {
-	d := Difference{Name: name, Code: warning.SettingDiffers.Code, Host: follows.Host}
-	if name == "ssl" && want.Now == "on" {
-		d.Code = warning.ClientsLockedOut.Code // This locks out clients that use sslmode=require or hostssl rules.
-	}
-	place := follows.Place
-	if !known && have.Digest { // Suggest adding it on the host that lacks it.
-		want, have, serves, follows = have, want, follows, serves
-	}
-	switch {
-	case want.Digest || have.Digest:
-		d.What = fmt.Sprintf("%s is not the same on %s and %s (its value stays on its host)", name, serves.Host, follows.Host)
-		d.remedy = fmt.Sprintf("give %s in %s the value that it has in %s on %s", name, orConfig(have, follows),
-			orConfig(want, serves), serves.Host)
-		return d
-	case !known:
-		want.Now = ""
-	}
-	d.What = fmt.Sprintf("%s is %s on %s and %s on %s", name, displayValue(want), serves.Host, displayValue(have),
-		follows.Host)
-	d.command = place.Set(name, have.File, want.Now+want.suffix())
-	if want.Restart || have.Restart {
-		d.remedy = follows.thenRestart()
-	} else {
-		d.command += " && " + place.Reload()
-	}
-	if strings.HasSuffix(name, "_preload_libraries") {
-		if missing := missingPackages(want.Now, serves, follows); missing != "" {
-			d.command = missing + " && " + d.command
+	for name := range other.Settings { // A custom setting is described only where it is set.
+		if _, known := d.Settings[name]; !known && d.Settings != nil && isCustom(name) {
+			h.Settings[name] = facts.Setting{Hidden: true}
 		}
 	}
-	return d
-}
-
-func orConfig(v SettingValue, d Description) string {
-	if v.File != "" {
-		return v.File
-	}
-	return d.Place.Config
-}
-
-// missingPackages returns the command that installs missing preload libraries, or "".
-func missingPackages(list string, serves, follows Description) string {
-	var packages []string
-	for _, file := range librariesIn(list) {
-		for _, need := range serves.Needs {
-			if need.File == file && need.Package != "" && !slices.Contains(follows.Installed, file) &&
-				!slices.Contains(packages, shell.Quote(need.Package)) {
-				packages = append(packages, shell.Quote(need.Package))
+	if d.Installed != nil {
+		h.Installed = map[string]facts.Item{}
+		for _, file := range d.Installed {
+			h.Installed[file] = facts.Item{Kind: facts.KindLibrary}
+		}
+		for file, content := range d.Files {
+			if other.Files != nil {
+				h.Installed[file] = facts.Item{Kind: facts.KindFile, Content: content}
 			}
 		}
 	}
-	if len(packages) == 0 {
-		return ""
+	for _, need := range slices.Concat(d.Needs, d.NeededFiles) {
+		h.Needs[need.File] = need.Of
 	}
-	return "apt-get install -y " + strings.Join(packages, " ")
+	return h
 }
 
-// librariesIn returns the files that a list of libraries names.
-func librariesIn(list string) []string {
-	var files []string
-	for item := range strings.SplitSeq(list, ",") {
-		item = strings.TrimPrefix(strings.Trim(item, ` "`), "$libdir/")
-		if item != "" {
-			files = append(files, strings.TrimSuffix(item, ".so")+".so")
+// isCustom reports whether a setting belongs to an extension or an application.
+func isCustom(name string) bool { return strings.Contains(name, ".") }
+
+// compareFacts compares the settings in effect, because a promotion does not restart the server, and the installed
+// files. It returns at most one difference of each code.
+func compareFacts(serves, follows Description) (all []Difference) {
+	found := facts.Compare(serves.asFacts(follows), follows.asFacts(serves), newPolicy(serves, follows))
+	add := func(name string, kind *warning.Kind, list []facts.Difference, remedy string) {
+		if len(list) == 0 {
+			return
+		}
+		d := Difference{
+			Name: name, Code: kind.Code, What: facts.Join(list), summary: facts.Summarize(list), Host: follows.Host,
+			remedy: remedy,
+		}
+		var restart bool
+		if d.command, restart = fixCommand(list, serves, follows); restart {
+			d.remedy += "; to make them equal, " + follows.thenRestart()
+		}
+		all = append(all, d)
+	}
+	var tls, critical []facts.Difference
+	remedy := "make the hosts equal"
+	for _, d := range found.Critical {
+		if d.Name == "ssl" { // It has had this code since before the others had one.
+			tls = append(tls, d)
+		} else {
+			critical = append(critical, d)
+		}
+		if d.Name == "data_checksums" {
+			remedy += "; to change checksums one host at a time, switch over with --accept-warnings, then run pg_checksums " +
+				"on the stopped former primary"
 		}
 	}
-	return files
+	add("libraries", warning.LibraryMissing, found.Missing, "install on "+follows.Host+" what "+serves.Host+" has")
+	add("TLS", warning.ClientsLockedOut, tls, "turn TLS on")
+	add("incompatible settings", warning.SettingIncompatible, critical, remedy)
+	add("settings and files", warning.SettingDiffers, found.Other, facts.AcceptRemedy)
+	return all
 }
 
-// equivalentValues reports whether two spellings mean the same value.
-func equivalentValues(name, a, b string) bool {
-	switch name {
-	case "timezone":
-		return canonicalZone(a) == canonicalZone(b)
-	case "datestyle":
-		return dateStyle(a) == dateStyle(b)
+// fixCommand returns the command that gives the mirror the primary's packages and settings, as far as a command can,
+// and whether a restart must follow it.
+func fixCommand(list []facts.Difference, serves, follows Description) (command string, restart bool) {
+	var files, steps []string
+	for _, d := range list {
+		want, isSetting := serves.Settings[d.Name]
+		have := follows.Settings[d.Name]
+		switch {
+		case !isSetting:
+			files = append(files, d.Name)
+		case want.Digest, have.Digest, want.ReadOnly, have.ReadOnly:
+		default:
+			steps = append(steps, follows.Place.Set(d.Name, have.File, want.Now+want.suffix()))
+			restart = restart || want.Restart || have.Restart
+			if strings.HasSuffix(d.Name, "_preload_libraries") {
+				files = append(files, librariesIn(want.Now)...)
+			}
+		}
+	}
+	if len(steps) > 0 {
+		steps = append(steps, follows.Place.Reload())
+	}
+	var packages []string
+	for _, need := range serves.Needs {
+		if need.Package != "" && slices.Contains(files, need.File) && !slices.Contains(follows.Installed, need.File) {
+			packages = append(packages, shell.Quote(need.Package))
+		}
+	}
+	if slices.Sort(packages); len(packages) > 0 {
+		steps = slices.Insert(steps, 0, "apt-get install -y "+strings.Join(slices.Compact(packages), " "))
+	}
+	return strings.Join(steps, " && "), restart
+}
+
+// canonicalForm returns one spelling of a value that has several, and otherwise "".
+func canonicalForm(name, value string) string {
+	switch {
+	case name == "timezone", name == "log_timezone":
+		return canonicalZone(value)
+	case name == "datestyle":
+		return dateStyle(value)
+	case strings.HasPrefix(name, "lc_"):
+		return plainLocale(value)
+	case strings.HasSuffix(name, "_preload_libraries"):
+		return strings.Join(librariesIn(value), ",")
 	default:
-		return a == b
+		return ""
 	}
 }
 
@@ -167,13 +212,6 @@ func canonicalZone(name string) string {
 	}
 }
 
-func displayValue(v SettingValue) string {
-	if v.Now == "" {
-		return "empty"
-	}
-	return v.Now + v.suffix()
-}
-
 // suffix returns the unit to append in a configuration file. Block units such as "8kB" are not valid there.
 func (v SettingValue) suffix() string {
 	if v.Unit == "" || v.Unit[0] >= '0' && v.Unit[0] <= '9' || v.Now == "-1" || v.Now == "0" {
@@ -182,39 +220,23 @@ func (v SettingValue) suffix() string {
 	return v.Unit
 }
 
-// higherOf reports a setting that the agent raises at start because the standby's value is below the primary's.
-func higherOf(name string, serves, follows Description) []Difference {
-	want, have := serves.Settings[name], follows.Settings[name]
-	reported := have.Now
-	if have.Next != "" {
-		reported = have.Next
+// compareRequired reports the settings that the agent raises at start because the standby's value is below the
+// primary's.
+func compareRequired(serves, follows Description) (all []Difference) {
+	for _, s := range pgconf.RequiredSettings() {
+		want, have := serves.Settings[s.Name], follows.Settings[s.Name]
+		need, err := strconv.Atoi(want.Now)
+		own, errOwn := strconv.Atoi(cmp.Or(have.Next, have.Now))
+		if err != nil || errOwn != nil || own >= need {
+			continue
+		}
+		all = append(all, Difference{
+			Name: s.Name, minor: true, command: follows.Place.Set(s.Name, have.File, want.Now), Host: follows.Host,
+			What: fmt.Sprintf("%s is %d on %s and %d in the files of %s, which the agent starts with the higher one, %d: a "+
+				"standby cannot run with a lower value than its primary", s.Name, need, serves.Host, own, follows.Host, need),
+		})
 	}
-	need, err := strconv.Atoi(want.Now)
-	own, errOwn := strconv.Atoi(reported)
-	if err != nil || errOwn != nil || own >= need {
-		return nil
-	}
-	return []Difference{{
-		Name: name, minor: true, command: follows.Place.Set(name, have.File, want.Now), Host: follows.Host,
-		What: fmt.Sprintf("%s is %d on %s and %d in the files of %s, which the agent starts with the higher one, %d: a "+
-			"standby cannot run with a lower value than its primary", name, need, serves.Host, own, follows.Host, need),
-	}}
-}
-
-// lessMemory reports a memory setting that is at least four times lower on the mirror. Hosts need not be equal.
-func lessMemory(name string, serves, follows Description) []Difference {
-	want, have := serves.Settings[name], follows.Settings[name]
-	there, err := strconv.Atoi(want.Now)
-	here, errHere := strconv.Atoi(have.Now)
-	if err != nil || errHere != nil || here <= 0 || there < 4*here || want.Unit != have.Unit {
-		return nil
-	}
-	return []Difference{{
-		Name: name, minor: true, command: follows.Place.Set(name, have.File, want.Now), Host: follows.Host,
-		remedy: "if the host has that much memory, raise it",
-		What: fmt.Sprintf("%s is %d times as much on %s as on %s: after a failover clients may be slower", name, there/here,
-			serves.Host, follows.Host),
-	}}
+	return all
 }
 
 // waitForRestart returns the names of the settings that await a restart.
@@ -226,10 +248,4 @@ func (d Description) waitForRestart() []string {
 		}
 	}
 	return names
-}
-
-func union[V any](a, b map[string]V) map[string]V {
-	all := maps.Clone(a)
-	maps.Copy(all, b)
-	return all
 }

@@ -32,6 +32,8 @@ type notices struct {
 	nextScan       time.Time
 	clone          []engine.Warning
 	nextCloneCheck time.Time
+
+	comparison comparison
 }
 
 // noticeInterval is the time between rounds of checks, and the timeout of each.
@@ -49,14 +51,15 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 			return append(e.findNotices(ctx, primary, writes), updateWarnings(r)...)
 		},
 	})
+	found = slices.Concat(found, e.differenceWarnings(ctx, r, primary))
 	switch status {
 	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
-		return append(slices.Clone(found), warning.CheckFailed.If(true).With(
+		return append(found, warning.CheckFailed.If(true).With(
 			fmt.Sprintf("the checks for warnings have not finished for more than %v", noticeInterval),
 			"check whether the database or its disks hang"))
 	}
-	return slices.Clone(found)
+	return found
 }
 
 func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {

@@ -1,0 +1,2 @@
+// Package drift describes a MariaDB server as facts, and compares two such descriptions.
+package drift

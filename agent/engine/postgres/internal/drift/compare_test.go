@@ -144,7 +144,9 @@ func TestCompare(t *testing.T) {
 			set(s, "jit_provider", SettingValue{Now: "aa", Digest: true})
 			set(f, "jit_provider", SettingValue{Now: "llvmjit"})
 		}, ""},
-		{"files that an older agent does not list", func(_, f *Description) { f.Files = map[string]string{"a.stop": "1"} }, ""},
+		{"files that an older agent does not list", func(_, f *Description) {
+			f.Files = map[string]string{"a.stop": "1"}
+		}, ""},
 		{"a dictionary", func(s, f *Description) {
 			s.Files, f.Files = map[string]string{"a.stop": "1"}, map[string]string{}
 			s.NeededFiles = []Library{{File: "a.stop", Of: "dictionary a"}}

@@ -34,7 +34,12 @@ func (r *reader) readFiles(ctx context.Context, run *postmaster.Run, libDir, sha
 	c := r.detector
 	partner, _ := partnerDescription(c.currentPartner())
 	named := slices.Concat(preloads, c.databaseNeeds(), partner.Needs, partner.NeededFiles)
-	if err := c.User.Do(func() error { r.listLibraries(dirs, named); r.listSharedFiles(shareDir); return nil }); err != nil {
+	err := c.User.Do(func() error { // A file that the server may not read is as good as missing.
+		r.listLibraries(dirs, named)
+		r.listSharedFiles(shareDir)
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	c.scanDatabases(ctx, run, r.ask, installedFilesDiffer(*r.d, partner))

@@ -119,6 +119,21 @@ func (e *Engine) rewindUnexecuted(ctx context.Context, relay binlog.Relay) (bool
 	return true, e.adminConn.Exec(ctx, "set global gtid_slave_pos = ?", executed.String())
 }
 
+// provesExecuted reports whether the applier has run its last statement although the binlog ends just before it. An
+// unreadable relay log proves nothing. But only a serial applier records a GTID early, and a filter shortens the binlog
+// too.
+func (e *Engine) provesExecuted(ctx context.Context, applied, logged binlog.Position) bool {
+	relay, errRelay := e.readRelay(ctx)
+	if !relay.Executed(applied, logged).Covers(applied) {
+		return false
+	}
+	if errRelay == nil || e.inst.ReadMeta().Filtered != "" {
+		return true
+	}
+	settings, err := e.adminConn.RelaySettings(ctx)
+	return err == nil && settings.Parallel
+}
+
 // applyRun has the server apply consecutive transactions of its relay log.
 func (e *Engine) applyRun(ctx context.Context, files []string, run []binlog.Transaction) error {
 	start, end := run[0].Start, run[len(run)-1].End

@@ -96,8 +96,17 @@ func TestSplitDDL(t *testing.T) {
 		},
 		"the applier ends as it is stopped": func(_, b *host) {
 			killApplier(b)
-			if err := b.stopApplier(timeoutContext(b.t, eventTimeout)); !errors.Is(err, errNotApplying) {
-				b.t.Fatalf("the statement counts as executed: %v", err)
+			files, err := binlog.Files(b.inst.ReadMeta().Relay)
+			check(b.t, err)
+			first, err := os.OpenFile(files[0], os.O_WRONLY, 0)
+			check(b.t, err)
+			defer first.Close()
+			for _, magic := range []string{"torn", "\xfebin"} { // An unreadable relay log, and the intact one.
+				_, err := first.WriteAt([]byte(magic), 0)
+				check(b.t, err)
+				if err := b.stopApplier(timeoutContext(b.t, eventTimeout)); !errors.Is(err, errNotApplying) {
+					b.t.Fatalf("with a log that begins with %q, the statement counts as executed: %v", magic, err)
+				}
 			}
 			b.mustExec("kill " + b.queryValue(`select id from information_schema.processlist where db = 'shop'`))
 			check(b.t, b.finishReplication(timeoutContext(b.t, eventTimeout)))

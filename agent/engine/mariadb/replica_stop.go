@@ -85,8 +85,7 @@ func (e *Engine) stopApplier(ctx context.Context) error {
 	if !binlog.MayBeUnexecuted(applied, logged.End()) {
 		return nil
 	}
-	// A filter or RESET MASTER leaves the binlog behind too, so an encrypted relay log must not prevent the promotion.
-	if relay, _ := e.readRelay(ctx); !relay.Executed(applied, logged.End()).Covers(applied) {
+	if !e.provesExecuted(ctx, applied, logged.End()) {
 		return errNotApplying
 	}
 	return nil

@@ -14,6 +14,8 @@ instances:
     mariadb:
       # Directory of mariadbd, mariadb-binlog, mariadb-backup and mbstream; empty: the standard locations.
       bin_dir: ""
+      # A release series newer than 11.8, such as "12.3", to accept although the agent has not been tested with it.
+      allow_untested_version: ""
       # The parent directory must have space for a second copy, because a clone is written next to data_dir and then
       # replaces it. (site)
       data_dir: /var/lib/mysql

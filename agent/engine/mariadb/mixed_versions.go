@@ -6,11 +6,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
+
+// observeVersion reports the running server's version, and whether it is supported.
+func (e *Engine) observeVersion(text string, state *engine.State) {
+	state.ServerVersion, _, _ = strings.Cut(text, "-")
+	v, err := e.inst.CheckVersion(text)
+	switch {
+	case err != nil:
+		state.NotPromotable = err.Error()
+		warn(state, warning.VersionUnsupported.With(err.Error(), ""))
+	case v.IsUntested():
+		warn(state, warning.VersionUntested.With(
+			"this agent has not been tested with MariaDB "+v.Series()+", which allow_untested_version permits",
+			"rehearse a failover, a rejoin and a clone before you rely on the pair"))
+	}
+}
 
 func queryVersion(ctx context.Context, s *sqlconn.Session) (instance.Version, error) {
 	found, err := s.QueryRow(ctx, "select version() as version")

@@ -149,11 +149,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	if err != nil {
 		return err
 	}
-	state.ServerVersion, _, _ = strings.Cut(found["version"], "-")
-	if err := instance.CheckVersion(found["version"]); err != nil {
-		state.NotPromotable = err.Error()
-		warn(state, warning.VersionUnsupported.With(err.Error(), ""))
-	}
+	e.observeVersion(found["version"], state)
 	if e.unpaired.Load() {
 		return nil
 	}

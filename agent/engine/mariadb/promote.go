@@ -169,7 +169,7 @@ func (e *Engine) prepareServing(ctx context.Context) error {
 	found, err := e.adminConn.QueryRow(ctx, "select version() as version, @@global.rpl_semi_sync_master_enabled as held, "+
 		sqlconn.ReadOnlyColumn)
 	if err == nil {
-		err = instance.CheckVersion(found["version"])
+		_, err = e.inst.CheckVersion(found["version"])
 	}
 	if err != nil || found["closed"] == "1" || found["held"] == "1" {
 		return err

@@ -37,8 +37,8 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	}
 	if v, err := e.inst.ProgramVersion(ctx, instance.ServerProgram); err != nil {
 		return nil, err
-	} else if !v.IsSupported() {
-		return nil, v.UnsupportedError()
+	} else if err := e.inst.CheckSupported(v, set); err != nil {
+		return nil, err
 	}
 	if err := e.awaitReaped(ctx); err != nil {
 		return nil, err

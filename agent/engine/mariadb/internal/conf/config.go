@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,9 @@ import (
 type Config struct {
 	// BinDir contains mariadbd, mariadb-binlog, mariadb-backup and mbstream. Empty searches the standard locations.
 	BinDir string `yaml:"bin_dir"`
+	// AllowUntestedVersion is a release series, such as "12.3", that is accepted although it is newer than the tested
+	// ones. It names one series, so that the next upgrade needs a new decision.
+	AllowUntestedVersion string `yaml:"allow_untested_version"`
 	// DataDir is the data directory. Its parent needs space for a second copy, because a clone is written next to it and
 	// then replaces it. A mount point cannot be replaced.
 	DataDir string `yaml:"data_dir"`
@@ -114,6 +118,8 @@ func Default() Config {
 // maxSocketPath is the kernel's limit for a socket path, in bytes, excluding the terminating NUL.
 const maxSocketPath = 107
 
+var releaseSeries = regexp.MustCompile(`^\d+\.\d+$`)
+
 // Validate returns an error that lists every problem in the configuration.
 func (c Config) Validate() error {
 	var problems []error
@@ -145,6 +151,9 @@ func (c Config) Validate() error {
 	}
 	if c.ReplicationTLS.CA == "" && c.ReplicationTLS.Cert != "" {
 		fail("replication_tls.ca must be set for a connection with TLS")
+	}
+	if c.AllowUntestedVersion != "" && !releaseSeries.MatchString(c.AllowUntestedVersion) {
+		fail(`allow_untested_version (%q) must be a release series, such as "12.3"`, c.AllowUntestedVersion)
 	}
 	if c.Rejoin.KeepDiverged < 0 {
 		fail("rejoin.keep_diverged (%d) must be 0 or more", c.Rejoin.KeepDiverged)

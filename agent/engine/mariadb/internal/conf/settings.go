@@ -131,7 +131,7 @@ func managedSettings() []string {
 		"rpl_semi_sync_master_enabled", "sync_relay_log", "init_rpl_role", "skip_networking", "skip_grant_tables",
 		"extra_port", "user", "log_bin", "relay_log", "replicate_do_db", "replicate_ignore_db", "replicate_do_table",
 		"replicate_ignore_table", "replicate_wild_do_table", "replicate_wild_ignore_table", "binlog_do_db",
-		"binlog_ignore_db", "slave_skip_errors", "slave_exec_mode",
+		"binlog_ignore_db", "slave_skip_errors", "slave_exec_mode", "binlog_storage_engine",
 	}, Names(FixedSettings())...)
 }
 

@@ -74,12 +74,15 @@ func (x *examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 func (x *examiner) checkPrograms(ctx context.Context) {
 	const name = "programs"
 	server, err := x.inst.ProgramVersion(ctx, instance.ServerProgram)
+	refusal := server.Check(x.cfg.AllowUntestedVersion)
 	switch {
 	case err != nil:
 		x.Bad(name, "install MariaDB 10.11 or 11.8, or set bin_dir", "%v", err)
 		return
-	case !server.IsSupported():
-		x.Bad(name, "see the message", "%v", server.UnsupportedError())
+	case refusal != nil:
+		x.Bad(name, "see the message", "%v", refusal)
+	case server.IsUntested():
+		x.Weak(name, "rehearse a failover, a rejoin and a clone", "this agent has not been tested with MariaDB %v", server)
 	default:
 		x.Good(name, "MariaDB %v", server)
 	}

@@ -183,8 +183,8 @@ func (in *Instance) validateOptions(ctx context.Context, set map[string]string) 
 	if err != nil {
 		return optionProblem{}, err
 	}
-	if !v.IsSupported() {
-		return optionProblem{text: v.UnsupportedError().Error()}, nil
+	if refusal := in.CheckSupported(v, set); refusal != nil {
+		return optionProblem{text: refusal.Error()}, nil //nolint:nilerr // The check has worked, and this is its result.
 	}
 	args := append(in.OptionArgs(), in.ExtraArgs(set)...)
 	// Another data directory keeps it away from the running server's files, and from being taken for that server.
@@ -217,16 +217,18 @@ func unknownOption(output string) string {
 func (in *Instance) RestartReason(ctx context.Context, s *sqlconn.Session) (string, error) {
 	found, err := s.QueryRow(ctx, `select @@global.log_bin as log_bin, @@global.log_slave_updates as log_slave_updates,
 		@@global.port as port, @@global.bind_address as bound, @@global.skip_networking as offline,
-		version() as version`)
+		version() as version /*M!120301 , @@global.binlog_storage_engine as binlog_engine */`)
 	if err != nil {
 		return "", err
 	}
-	err = CheckVersion(found["version"])
+	_, err = in.CheckVersion(found["version"])
 	switch {
 	case err != nil:
 		return "", err
 	case found["log_bin"] != "1":
 		return "it writes no binary log (log_bin)", nil
+	case found["binlog_engine"] != "":
+		return "it keeps its binlog in a storage engine (binlog_storage_engine)", nil
 	case found["log_slave_updates"] != "1":
 		return "it does not log replicated transactions (log_slave_updates)", nil
 	case found["offline"] == "1":

@@ -33,19 +33,24 @@ func ParseVersion(text string) (Version, error) {
 	return Version{}, fmt.Errorf("no version number in %q", text)
 }
 
-// IsSupported reports whether the engine supports v. The server must truncate unacknowledged transactions from the
-// binlog on request rather than at every start. Each series gained that in a different release.
-func (v Version) IsSupported() bool {
-	switch least := map[[2]int]int{{10, 11}: 11, {11, 4}: 5}; {
-	case v[0] < 10, v[0] == 10 && v[1] < 11:
-		return false
-	case v.isUntested():
-		return false
-	case v[0] == 11 && v[1] < 4:
-		return false // These series are no longer maintained.
-	default:
-		return v[2] >= least[[2]int{v[0], v[1]}]
+// IsUntested reports whether a version is newer than the last series that the tests run on.
+func (v Version) IsUntested() bool { return Version{11, 8}.IsOlderSeries(v) }
+
+// Check fails unless the engine supports v. allowed is the untested series that the administrator accepts, if any.
+//
+// The server must truncate unacknowledged transactions from the binlog on request rather than at every start. Each
+// series gained that in a different release. 11.0 to 11.3 are no longer maintained.
+func (v Version) Check(allowed string) error {
+	least := map[string]int{"10.11": 11, "11.4": 5}
+	maintained := v.Series() == "10.11" || !v.IsOlderSeries(Version{11, 4})
+	switch {
+	case !maintained || v[2] < least[v.Series()]:
+		return fmt.Errorf("MariaDB %v may lose commits that were acknowledged; install 10.11 (10.11.11 or later) or 11.8", v)
+	case v.IsUntested() && v.Series() != allowed:
+		return fmt.Errorf("MariaDB %v is a major version that this agent has not been tested with; install 10.11 or 11.8, "+
+			"or accept the risk with allow_untested_version: %q", v, v.Series())
 	}
+	return nil
 }
 
 // ProgramVersion returns the version of a MariaDB program.
@@ -62,22 +67,20 @@ func (in *Instance) ProgramVersion(ctx context.Context, name string) (Version, e
 	return ParseVersion(string(out))
 }
 
-// UnsupportedError returns the error for an unsupported version.
-func (v Version) UnsupportedError() error {
-	if v.isUntested() {
-		return fmt.Errorf("MariaDB %v is a major version that this agent has not been tested with; install 10.11 or 11.8", v)
+// CheckVersion returns the version in a running server's version string, and fails unless it is supported.
+func (in *Instance) CheckVersion(text string) (Version, error) {
+	v, err := ParseVersion(text)
+	if err != nil {
+		return Version{}, err
 	}
-	return fmt.Errorf("MariaDB %v may lose commits that were acknowledged; install 10.11 (10.11.11 or later) or 11.8", v)
+	return v, v.Check(in.cfg.AllowUntestedVersion)
 }
 
-// isUntested reports whether a version is newer than the last series that the tests run on.
-func (v Version) isUntested() bool { return v[0] > 11 || v[0] == 11 && v[1] > 8 }
-
-// CheckVersion fails unless a running server's version string is supported.
-func CheckVersion(text string) error {
-	v, err := ParseVersion(text)
-	if err == nil && !v.IsSupported() {
-		return v.UnsupportedError()
+// CheckSupported fails unless the engine supports a server of version v with the options in its files.
+func (in *Instance) CheckSupported(v Version, files map[string]string) error {
+	if name := in.LayoutFor(files).Options["binlog_storage_engine"]; name != "" {
+		return fmt.Errorf("binlog_storage_engine = %s keeps the binlog in a format that the agent cannot read; remove the "+
+			"option", name)
 	}
-	return err
+	return v.Check(in.cfg.AllowUntestedVersion)
 }

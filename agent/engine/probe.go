@@ -13,8 +13,8 @@ var ErrLoginRefused = errors.New("the replication login was refused")
 type Prober interface {
 	// ProbePartner opens a new connection to the partner's database at peer.Address, logs in as a mirror would, and
 	// closes the connection. The partner may be primary or mirror. The error wraps [ErrLoginRefused] if only this login
-	// is at fault; any other error means that clients could not be served at that address either. A probe changes no
-	// data and may run beside any other call.
+	// is at fault. An error from the agent's catalog of warnings is reported as it is. Any other error means that
+	// clients could not be served at that address either. A probe changes no data and may run beside any other call.
 	ProbePartner(ctx context.Context, peer Peer) error
 }
 

@@ -62,6 +62,7 @@ type partnerProbe struct {
 	proven   bool // an attempt at this target has succeeded
 	failures int  // in a row
 	err      error
+	finding  *warning.PartnerError // of the last attempt that succeeded
 }
 
 type (
@@ -93,7 +94,7 @@ func (r *partnerProbe) setTarget(target reachTarget) {
 	if target == r.target {
 		return
 	}
-	r.target, r.proven, r.failures, r.err = target, false, 0, nil
+	r.target, r.proven, r.failures, r.err, r.finding = target, false, 0, nil, nil
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -106,6 +107,8 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	defer r.mu.Unlock()
 	host, address, toMirror := r.target.peer.Host, r.target.peer.ServiceAddress, !r.target.primary
 	switch {
+	case r.failures < 2 && r.finding != nil:
+		return []hold.Warning{r.finding.Kind.If(toMirror).With(engine.OneLine(r.finding.Text), r.finding.Remedy)}
 	case address == "", r.failures < 2 && (r.proven || !toMirror):
 		return nil
 	case r.failures < 2:
@@ -161,15 +164,19 @@ func (r *partnerProbe) probeOnce(ctx context.Context) int {
 	attempt, cancel := context.WithTimeout(timeouts.WithLease(ctx, target.timing.Lease), target.timing.Scale(reachTimeout))
 	err := r.probe(attempt, target)
 	cancel()
+	finding, reached := errors.AsType[*warning.PartnerError](err)
+	if reached {
+		err = nil
+	}
 
 	r.mu.Lock()
 	if r.target != target || ctx.Err() != nil {
 		r.mu.Unlock()
 		return 0
 	}
-	unchanged := err == nil && r.proven && r.failures == 0
+	unchanged := err == nil && r.proven && r.failures == 0 && finding == r.finding
 	if r.err = err; err == nil {
-		r.proven, r.failures = true, 0
+		r.proven, r.failures, r.finding = true, 0, finding
 	} else {
 		r.failures++
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -62,6 +63,16 @@ func TestReach(t *testing.T) {
 		}
 		fail(fmt.Errorf("%w: certificate expired", engine.ErrLoginRefused))
 		after(detection, "replication_login_refused not-ready=false blocks=true")
+
+		fail(&warning.PartnerError{Kind: warning.PartnerBusy, Text: "db2 has no free WAL sender"})
+		after(detection, "partner_busy not-ready=false blocks=true")
+		before := tries.Load()
+		fail(errors.New("no route to host"))
+		for tries.Load() == before {
+			time.Sleep(moment)
+		}
+		after(moment, "partner_busy not-ready=false blocks=true") // a finding does not count as a first failure
+		fail(fmt.Errorf("%w: certificate expired", engine.ErrLoginRefused))
 
 		primary := mirror
 		primary.primary = true

@@ -35,7 +35,7 @@ var (
 	HealthCheckFailed = agent.declare("health_check_failed", critical|notReady|noSwitchover,
 		"the database's state is unreadable for 3 s (`patient`: 12 s)")
 	LoginRefused = agent.declare("login_refused", critical|notReady,
-		"PostgreSQL or SQL Server rejects the agent's login").
+		"SQL Server rejects the agent's login, or PostgreSQL has no free connection or usable socket for it").
 		vary("on a standby", critical|notReady|noSwitchover)
 	EnvironmentUnreadable = agent.declare("environment_unreadable", warning,
 		"the server's saved environment cannot be read")
@@ -52,9 +52,9 @@ var (
 		"the primary cannot connect to the mirror's database")
 	PrimaryUnreachable = agent.declare("primary_unreachable", warning,
 		"a standby cannot connect to the primary's database")
-	ReplicationLoginRefused = agent.declare("replication_login_refused", warning,
+	ReplicationLoginRefused = agent.declare("replication_login_refused", warning|noRestart,
 		"the partner rejects a new replication login").
-		vary("if the mirror rejects it", warning|noSwitchover)
+		vary("if the mirror rejects it", warning|noSwitchover|noRestart)
 	HostCertificate = agent.declare("host_certificate", warning,
 		"the agent's certificate expires soon, or its files have a problem")
 	Other = agent.declare("other", warning,

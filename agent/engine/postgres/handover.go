@@ -193,6 +193,9 @@ func (e *Engine) checkpointAndStop(
 	if recovering {
 		return nil, errors.New("the server is a standby; only a primary hands over")
 	}
+	if err := e.checkLoginsForSwitchover(ctx, r, peer); err != nil {
+		return nil, err
+	}
 	sampled := clock.Now()
 	if err := e.awaitMirrorReplay(ctx, r, peer); err != nil {
 		return nil, err

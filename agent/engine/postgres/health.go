@@ -55,6 +55,8 @@ type health struct {
 	mu sync.Mutex
 	probeState
 	preAuthDelay time.Duration // pre_auth_delay, which does not count as a hang
+
+	rewind rewindProbe // not guarded by mu
 }
 
 func (h *health) expireLogin() {
@@ -79,6 +81,8 @@ type probeState struct {
 	loginDue       bool          // a login probe is due immediately
 	loginErr       error         // of the last login
 	loggedInAt     time.Time     // when a login last succeeded
+	rulesLoaded    string        // when the server last loaded a pg_hba.conf that admits the local replication login
+	replicationErr error         // of that login, if it is refused
 	unusable       time.Duration // how long new sessions have been failing
 }
 
@@ -170,6 +174,8 @@ func (h *health) warningsLocked(primary bool, stallTimeout time.Duration) []engi
 		add(warning.ConnectStalled, seeLog, "the server has not answered new connections for %v", connect.Round(time.Second))
 	case h.connect.Failed != "" && h.connect.Ended.After(h.loggedInAt):
 		add(warning.ConnectFailed, seeLog, "a new connection failed: %s", h.connect.Failed)
+	case sqlconn.LockedOut(h.loginErr):
+		found = append(found, warning.LockedOut.With(h.loginErr.Error(), ""))
 	case errors.Is(h.loginErr, sqlconn.ErrRefused):
 		found = append(found, warning.LoginRefused.If(!primary).With(h.loginErr.Error(), ""))
 	case h.loginErr != nil:
@@ -177,6 +183,8 @@ func (h *health) warningsLocked(primary bool, stallTimeout time.Duration) []engi
 	case login >= stallTimeout:
 		add(warning.LoginStalled, "look for locks on system catalogs",
 			"a new session has not started for %v", login.Round(time.Second))
+	case h.replicationErr != nil:
+		found = append(found, warning.LocalReplicationRefused.With(h.replicationErr.Error(), ""))
 	}
 	return found
 }
@@ -223,7 +231,8 @@ func (e *Engine) probeLogin(ctx context.Context, r *postmaster.Run) error {
 	delete(settings, "local_preload_libraries")
 	conn, asClient := e.inst.DialLocalWith(ctx, r, sqlconn.AgentName, settings)
 	if asClient == nil {
-		sqlconn.CloseConn(ctx, conn)
+		defer sqlconn.CloseConn(ctx, conn)
+		e.probeLocalReplication(ctx, r, conn)
 		return nil
 	}
 	conn, err := e.inst.DialLocal(ctx, r, sqlconn.AgentName, nil)

@@ -5,31 +5,130 @@ package postgres
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/rejoin"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
 var _ engine.Prober = (*Engine)(nil)
 
-// ProbePartner opens a new replication connection to the partner's server, as this host would as a mirror.
+// ProbePartner makes the logins of a rejoin at the partner's server, on new connections: the one that streams and
+// clones, and the one of pg_rewind.
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
-	conn, err := e.inst.DialPartner(ctx, peer.Address, e.cfg.Database, true)
+	if err := e.tryReplication(ctx, peer); err != nil || !e.cfg.Rejoin.AllowRewind {
+		return err
+	}
+	p := &e.health.rewind
+	refusal := p.latest(peer.Address, func() (bool, error) { return e.tryRewind(ctx, peer) })
+	if refusal == nil {
+		return nil
+	}
+	found := &warning.PartnerError{
+		Kind: warning.RejoinRefused,
+		Remedy: fmt.Sprintf("on %s, the first pg_hba.conf rule that matches must admit %s to database %s from this host, "+
+			"and the role needs CONNECT and a connection limit above 0", peer.Host, e.cfg.ReplicationUser, e.cfg.Database),
+	}
+	if errors.Is(refusal, rejoin.ErrRewindDenied) {
+		found.Remedy = "run witness-agent doctor --fix on the primary"
+	}
+	effect := "would need a clone"
+	if !e.cfg.Rejoin.AllowClone || p.cloneBlocked.Load() {
+		found.Kind, effect = warning.RejoinImpossible, "cannot be cloned either, so it could not rejoin"
+	}
+	found.Text = fmt.Sprintf("%s refuses pg_rewind, and this host %s after a failover: %v", peer.Host, effect, refusal)
+	return found
+}
+
+// The rewind's login is tried less often than the other, because it starts a full session. The interval doubles after
+// each failure: the server logs a refusal, and a login that waits for a lock keeps its process after a timeout.
+const (
+	rewindProbeInterval      = 8 * time.Second // every second probe
+	maxRefusedRewindInterval = 30 * time.Second
+	maxFailedRewindInterval  = 5 * time.Minute
+)
+
+// rewindProbe limits the rate of the rewind's test logins, and keeps their result.
+type rewindProbe struct {
+	cloneBlocked atomic.Bool // the dry run of a clone fails
+
+	mu       sync.Mutex // held during a login
+	address  string
+	next     time.Time
+	interval time.Duration
+	refusal  error
+}
+
+// latest calls try if that is due, and returns why the server at address refuses a rewind. A server that is busy or
+// does not answer leaves the result as it was.
+func (p *rewindProbe) latest(address string, try func() (refused bool, err error)) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.address != address {
+		p.address, p.interval, p.refusal = address, 0, nil
+	} else if clock.Now().Before(p.next) {
+		return p.refusal
+	}
+	refused, err := try()
+	switch {
+	case err == nil:
+		p.refusal, p.interval = nil, 0
+	case refused:
+		p.refusal, p.interval = err, min(2*p.interval, maxRefusedRewindInterval)
+	default:
+		p.interval = min(2*p.interval, maxFailedRewindInterval)
+	}
+	p.interval = max(p.interval, rewindProbeInterval)
+	p.next = clock.Now().Add(p.interval)
+	return p.refusal
+}
+
+// tryRewind logs in as pg_rewind would, and calls its functions. refused tells whether an error will last.
+func (e *Engine) tryRewind(ctx context.Context, peer engine.Peer) (refused bool, err error) {
+	conn, err := e.dialForProbe(ctx, peer, false)
+	if err != nil {
+		return !sqlconn.Unreachable(err) && !sqlconn.OutOfConnections(err) && sqlconn.LoginRefused(err), err
+	}
+	defer sqlconn.CloseConn(ctx, conn)
+	err = rejoin.Source{Host: peer.Host, Conn: conn}.TryRewind(ctx)
+	return errors.Is(err, rejoin.ErrRewindDenied), err
+}
+
+func (e *Engine) dialForProbe(ctx context.Context, peer engine.Peer, replication bool) (*pgconn.PgConn, error) {
+	conn, err := e.inst.DialPartner(ctx, peer.Address, e.cfg.Database, replication)
 	if sqlconn.HasCode(err, sqlconn.CodeNoPassword) && e.cfg.ReplicationPassfile != "" && peer.Password != nil {
 		// Follow would ask the partner's agent too. Unlike Follow, a probe does not store the answer.
 		if password, unknown := peer.Password(ctx); unknown == nil && password != "" {
-			conn, err = e.inst.DialPartnerWith(ctx, peer.Address, e.cfg.Database, true, password)
+			return e.inst.DialPartnerWith(ctx, peer.Address, e.cfg.Database, replication, password)
 		}
 	}
+	return conn, err
+}
+
+// tryReplication opens a replication connection, as this host would as a mirror.
+func (e *Engine) tryReplication(ctx context.Context, peer engine.Peer) error {
+	conn, err := e.dialForProbe(ctx, peer, true)
 	switch {
 	case err == nil:
 		sqlconn.CloseConn(ctx, conn)
 		return nil
 	case sqlconn.Unreachable(err):
 		return err
+	case sqlconn.OutOfConnections(err):
+		return &warning.PartnerError{
+			Kind:   warning.PartnerBusy,
+			Text:   fmt.Sprintf("%s has no room for another replication connection: %v", peer.Host, err),
+			Remedy: "end other replication connections there, or raise max_wal_senders on every host",
+		}
 	}
 	// A server that rejects a certificate may reset the connection before its reason has been read.
 	if expired := e.checkClientCertificate(); expired != nil {

@@ -19,6 +19,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/test/ports"
 )
 
@@ -78,4 +80,72 @@ func TestProbePartner(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// probeNow is ProbePartner without the pause between two logins of a rewind.
+func (h *host) probeNow(partner *host) error {
+	h.health.rewind.next = time.Time{}
+	return h.ProbePartner(timeoutContext(h.t, eventTimeout), partner.asPeer())
+}
+
+// awaitProbe waits until a probe finds a warning of the kind that names the cause.
+func (h *host) awaitProbe(partner *host, kind *warning.Kind, cause string) {
+	h.t.Helper()
+	eventually(h.t, kind.Code+" naming "+cause, func() error {
+		err := h.probeNow(partner)
+		if found, ok := errors.AsType[*warning.PartnerError](err); ok && found.Kind == kind &&
+			strings.Contains(found.Text, cause) {
+			return nil
+		}
+		return fmt.Errorf("probe: %v", err) //nolint:errorlint // It may be nil.
+	})
+}
+
+// TestProbeRewind: whatever refuses only pg_rewind is found, also on a standby, and a busy server refuses nothing.
+func TestProbeRewind(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	role, rules := a.cfg.ReplicationUser, b.inst.Path("pg_hba.conf")
+	const ranged = "execute on function pg_read_binary_file(text, bigint, bigint, boolean)"
+	onMirror := func(script string) { b.runShell(script); b.mustExec("select pg_reload_conf()") }
+	for _, c := range []struct {
+		run            func(string)
+		do, undo, want string
+	}{
+		{a.mustExec, "revoke pg_checkpoint from " + role, "grant pg_checkpoint to " + role, "pg_checkpoint"},
+		{a.mustExec, "revoke " + ranged + " from " + role, "grant " + ranged + " to " + role, "pg_read_binary_file"},
+		{a.mustExec, "revoke all on database postgres from public", "grant all on database postgres to public", "42501"},
+		{
+			a.mustExec, "alter database postgres connection limit 0", "alter database postgres connection limit -1",
+			"too many connections for database",
+		},
+		{onMirror, "sed -i '1i host all " + role + " all reject' " + rules, "sed -i 1d " + rules, "pg_hba.conf rejects"},
+	} {
+		c.run(c.do)
+		a.awaitProbe(b, warning.RejoinRefused, c.want)
+		a.health.rewind.cloneBlocked.Store(true)
+		a.awaitProbe(b, warning.RejoinImpossible, c.want)
+		a.health.rewind.cloneBlocked.Store(false)
+		c.run(c.undo)
+		eventually(t, "the refusal ends", func() error { return a.probeNow(b) })
+	}
+
+	for {
+		conn, err := a.inst.DialPartner(timeoutContext(t, eventTimeout), b.Address(), a.cfg.Database, false)
+		if sqlconn.OutOfConnections(err) {
+			break
+		}
+		check(t, err)
+		defer sqlconn.CloseConn(t.Context(), conn)
+	}
+	check(t, a.probeNow(b))
+	for {
+		conn, err := a.inst.DialPartner(timeoutContext(t, eventTimeout), b.Address(), a.cfg.Database, true)
+		if sqlconn.OutOfConnections(err) {
+			break
+		}
+		check(t, err)
+		defer sqlconn.CloseConn(t.Context(), conn)
+	}
+	a.awaitProbe(b, warning.PartnerBusy, "max_wal_senders")
 }

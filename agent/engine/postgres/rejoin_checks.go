@@ -74,9 +74,10 @@ func (e *Engine) rejoinWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
 	quick, full := e.latestScan(ctx, r, &e.quickScan, false), e.latestScan(ctx, r, &e.fullScan, true)
-	found, err := rejoin.AccessWarnings(ctx, e.inst, ask)
+	found, err := rejoin.SenderWarnings(ctx, ask)
 	found = append(found, rejoin.FileWarnings(e.inst, slices.Concat(quick.Inaccessible, full.Inaccessible))...)
-	if why := e.findCloneObstacle(full); why != "" {
+	why := e.findCloneObstacle(full)
+	if e.health.rewind.cloneBlocked.Store(why != ""); why != "" {
 		found = append(found, warning.CloneImpossible.With("this host could not be cloned again: "+why,
 			"a clone is written beside the old data; provide for that before a rejoin needs it"))
 	}
@@ -115,10 +116,20 @@ func (f *follower) checkRewind(ctx context.Context, conn *pgconn.PgConn) error {
 	return context.Cause(ctx)
 }
 
-// checkBackupSource keeps a requested clone from stopping a standby if the primary's files would make it fail. A
-// suspicion is confirmed by a backup that the primary discards.
+// checkBackupSource keeps a requested clone from stopping a standby if the agent could not log in to the copy, or if
+// the primary's files would make it fail. A suspicion of those is confirmed by a backup that the primary discards.
 func (f *follower) checkBackupSource(ctx context.Context, conn *pgconn.PgConn) error {
-	if !f.reclone || f.cfg.Rejoin.CloneCommand != "" ||
+	if !f.reclone {
+		return nil
+	}
+	// The standby's own catalog may be the damage that the clone is to repair, so the primary's decides.
+	usable, err := sqlconn.Query(ctx, conn, "select from pg_roles where rolname = $1 and rolcanlogin and rolsuper",
+		f.cfg.Superuser)
+	if err == nil && len(usable) == 0 {
+		return fmt.Errorf("the agent could not log in to a clone; on %s, make %s a superuser that may log in", f.peer.Host,
+			f.cfg.Superuser)
+	}
+	if f.cfg.Rejoin.CloneCommand != "" ||
 		!errors.Is(rejoin.Source{Host: f.peer.Host, Conn: conn}.CheckReadable(ctx), rejoin.ErrUnreadable) {
 		return nil
 	}
@@ -160,7 +171,7 @@ const recloneRemedy = "if this is a damaged standby, replace it with witnessctl 
 // whatever is there, so it refuses only an unmounted disk and proof of another database. why explains unknown data.
 func (f *follower) checkOwnData(ctx context.Context, data engine.Data, why string) error {
 	if f.reclone {
-		if err := f.inst.CheckMounted(); err != nil {
+		if err := cmp.Or(f.inst.CheckMounted(), f.checkOwnRules(ctx)); err != nil {
 			return err
 		}
 	} else if data == engine.DataUnknown {
@@ -176,6 +187,16 @@ func (f *follower) checkOwnData(ctx context.Context, data engine.Data, why strin
 	if own.SystemID != "" && own.SystemID != f.systemID {
 		return fmt.Errorf("%w: this host holds database system %s, %s serves %s; move the data "+
 			"directory away if it is not needed", engine.ErrForeign, own.SystemID, f.peer.Host, f.systemID)
+	}
+	return nil
+}
+
+// checkOwnRules fails if the running server's pg_hba.conf rejects the agent, because a clone keeps that file.
+func (f *follower) checkOwnRules(ctx context.Context) error {
+	if r, _ := f.currentRun(); r != nil {
+		if err := f.tryLocalLogins(ctx, r); sqlconn.ByRules(err) {
+			return fmt.Errorf("the agent could not log in to a clone: %w", err)
+		}
 	}
 	return nil
 }

@@ -40,7 +40,6 @@ func TestRejoinAndRestartWarnings(t *testing.T) {
 		files.Visited > 200 {
 		t.Errorf("a quick scan of harmless files: %+v, %v", files, err)
 	}
-	role := a.cfg.ReplicationUser
 	for _, c := range []struct {
 		run            func(string)
 		do, undo, want string
@@ -49,9 +48,6 @@ func TestRejoinAndRestartWarnings(t *testing.T) {
 		{a.runShell, "mkdir -m 0 pg_wal/lost+found", "rmdir pg_wal/lost+found", "lost+found"},
 		// Not a table's file, which autovacuum or a checkpoint could need meanwhile.
 		{a.runShell, "touch base/1/x; chmod 400 base/1/x", "rm -f base/1/x", "cannot write " + a.inst.Path("base/1/x")},
-		{a.mustExec, "revoke pg_checkpoint from " + role, "grant pg_checkpoint to " + role, "lacks pg_checkpoint"},
-		{a.mustExec, "alter role " + role + " rename to x", "alter role x rename to " + role, "is missing"},
-		{a.mustExec, "revoke all on database postgres from public", "grant all on database postgres to public", "CONNECT"},
 		{a.runShell, "chmod 755 .", "chmod 700 .", "would not start again: " + a.cfg.DataDir},
 		{a.runShell, "chmod 500 pg_twophase", "chmod 700 pg_twophase", "would not start again: user"},
 	} {

@@ -155,19 +155,18 @@ func (x *examiner) checkPartnerDatabase(ctx context.Context, partner string) {
 		return
 	}
 	defer sqlconn.CloseConn(ctx, conn)
+	if err := (rejoin.Source{Host: partner, Conn: conn}).TryRewind(ctx); err != nil {
+		x.Weak(name, "on the primary: witness-agent doctor --fix", "%s cannot run pg_rewind on the partner: %s",
+			x.Cfg.ReplicationUser, firstLine(err))
+	} else {
+		x.Good(name, "%s has the privileges for pg_rewind on the partner", x.Cfg.ReplicationUser)
+	}
 	began := clock.Now()
-	rows, err := sqlconn.Query(ctx, conn, `select extract(epoch from clock_timestamp()) * 1000,
-		pg_has_role('pg_checkpoint', 'usage') and has_function_privilege('pg_read_binary_file(text)', 'execute')`)
+	rows, err := sqlconn.Query(ctx, conn, "select extract(epoch from clock_timestamp()) * 1000")
 	took := clock.Since(began)
 	if err != nil {
 		x.Weak(name, "see the message", "%s", firstLine(err))
 		return
-	}
-	if rows[0].Bool(1) {
-		x.Good(name, "%s has the privileges for pg_rewind on the partner", x.Cfg.ReplicationUser)
-	} else {
-		x.Weak(name, "on the primary: witness-agent doctor --fix", "%s lacks the privileges for pg_rewind on the partner",
-			x.Cfg.ReplicationUser)
 	}
 	var ms float64
 	if _, err := fmt.Sscan(rows[0].Text(0), &ms); err != nil {

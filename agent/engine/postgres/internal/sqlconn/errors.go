@@ -86,6 +86,19 @@ func LoginRefused(err error) bool {
 	return ServerAnswered(err)
 }
 
+// OutOfConnections reports whether a login failed because all of the server's connections or WAL senders are in use.
+// The limit of a role or a database has the same code, but is a refusal.
+func OutOfConnections(err error) bool {
+	reported, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && reported.Code == CodeTooMany && reported.Routine != "InitializeSessionUserId" &&
+		reported.Routine != "CheckMyDatabase"
+}
+
+// LockedOut reports whether a login failed because of pg_hba.conf, a password or the role, which a restart keeps.
+func LockedOut(err error) bool {
+	return HasCode(err, CodeNoLogin) || HasCode(err, CodeNoPassword) || HasCode(err, CodeForbidden)
+}
+
 // SQLSTATE codes that the engine handles.
 const (
 	CodeForbidden     = "42501" // insufficient_privilege

@@ -204,7 +204,7 @@ func (c *accountChange) grantStreaming(ctx context.Context, user string) error {
 		if i := slices.IndexFunc(c.logins, func(o sqlconn.Login) bool { return o.User == user && o.Host == l.Host }); i >= 0 {
 			l = c.logins[i]
 		}
-		if model.User != c.Shared || l.Streams && l.Current {
+		if model.User != c.Shared || l.Streams && l.Current && l.Open {
 			continue
 		}
 		if err := c.session.GrantStreaming(ctx, l, c.Shared, c.password); err != nil {

@@ -51,7 +51,9 @@ func (e *Engine) newHandoverPlan() *emergency.Plan[*handover] {
 		return emergency.WithRemedy(e.inst.CheckStartable(ctx, e.checkConn), instance.FixOptions)
 	}
 	return emergency.NewPlan(emergency.HandOver,
-		emergency.Required("startable", startable, startable),
+		emergency.Required("startable", startable, func(ctx context.Context, h *handover) error {
+			return errors.Join(startable(ctx, h), e.checkLoginForSwitchover(ctx, h.peer))
+		}),
 		emergency.Required("restart_gate", func(ctx context.Context, _ *handover) error { return e.inst.CheckGate(ctx) },
 			func(ctx context.Context, _ *handover) error { return e.inst.CloseGate(ctx) }),
 		emergency.Required("mirror", func(context.Context, *handover) error { return e.mirror.checkFollows() },
@@ -240,7 +242,7 @@ func (e *Engine) undoDrain(ctx context.Context, r *process.Run) error {
 	if err := e.adminConn.ExecAll(ctx, "set global read_only = off"); err != nil {
 		return fmt.Errorf("let clients write again: %w", err)
 	}
-	defer e.finishPromotion(ctx, r)
+	defer e.finishPromotion(ctx, &promotion{run: r, serving: true})
 	return e.inst.UpdateMeta(func(n *instance.Meta) { n.Events = cmp.Or(n.Events, eventsScheduler) })
 }
 

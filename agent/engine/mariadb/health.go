@@ -34,6 +34,8 @@ const (
 	testCommitInterval = time.Second
 	// testConnectInterval is the time between two test connections.
 	testConnectInterval = 3 * time.Second
+	// refusedConnectInterval applies instead while the login is refused, because the server logs every attempt.
+	refusedConnectInterval = 10 * time.Second
 )
 
 // health is the state of the probes for one run of the server.
@@ -47,8 +49,11 @@ type health struct {
 	locked         time.Time     // when a lock began to block the commit; zero if none does
 	unserved       time.Duration // how long new connections have been failing
 	rejectsAll     bool
+	refusal        error // why the server has refused the agent's last test login
 	large          largeCommit
 	write, connect engine.Trial
+
+	own ownChecks // not guarded by mu
 }
 
 // warnAboutTrial reports a trial that hangs or has failed.
@@ -79,7 +84,7 @@ func (e *Engine) tryCommit(ctx context.Context) error {
 	}
 	h.locked = time.Time{}
 	if sqlconn.HasCode(err, sqlconn.CodeNoTable, sqlconn.CodeNoDatabase) {
-		return nil // It has not been in a pair yet.
+		return nil // It has not been in a pair yet, or ownWarnings reports the table.
 	}
 	return err
 }
@@ -93,7 +98,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	if h.run != r.ID {
 		h.run, h.end, h.moved, h.checked = r.ID, state.Position.Offset, at, at
 		h.write, h.connect = engine.Trial{}, engine.Trial{}
-		h.locked, h.unserved, h.rejectsAll, h.large = time.Time{}, 0, false, largeCommit{}
+		h.locked, h.unserved, h.rejectsAll, h.refusal, h.large = time.Time{}, 0, false, nil, largeCommit{}
 	}
 	passed := at.Sub(h.checked)
 	h.checked = at
@@ -110,8 +115,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 		(at.Sub(h.moved) >= testCommitInterval || h.write.Failed != "" || !h.locked.IsZero()) &&
 		(state.Commits == engine.CommitsAlone || state.Mirror.Attached)
 	h.write.Wait(passed, due, func() bool { return e.startTrial(ctx, r, &h.write, e.tryCommit) })
-	due = at.Sub(h.connect.Ended) >= testConnectInterval || h.connect.Failed != "" &&
-		at.Sub(h.connect.Ended) >= testCommitInterval
+	due = at.Sub(h.connect.Ended) >= h.connectIntervalLocked()
 	h.connect.Wait(passed, due, func() bool { return e.startTrial(ctx, r, &h.connect, e.tryConnect) })
 	if h.write.Stall() > 0 {
 		switch full, waits := e.commitWaitCause(ctx); {
@@ -133,6 +137,31 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 		}
 	}
 	warnAboutTrial(&h.connect, state, warning.ConnectionSlow, warning.ConnectionFailed, "a new connection to the server")
+	if h.refusal != nil {
+		warn(state, e.newRefusalWarning("the agent could not manage this server after a restart of either", h.refusal))
+	} else {
+		state.Warnings = append(state.Warnings, e.ownWarnings(ctx, r, state)...)
+	}
+}
+
+func (h *health) connectIntervalLocked() time.Duration {
+	switch {
+	case h.refusal != nil:
+		return refusedConnectInterval
+	case h.connect.Failed != "":
+		return testCommitInterval
+	}
+	return testConnectInterval
+}
+
+// newRefusalWarning reports an error that wraps sqlconn.ErrRefused.
+func (e *Engine) newRefusalWarning(effect string, err error) engine.Warning {
+	remedy := "close connections, or raise max_connections"
+	lockedOut := sqlconn.IsLoginError(err)
+	if lockedOut {
+		remedy = "let " + e.cfg.User + " log in over " + e.cfg.Socket + ": by unix_socket, or with password_file"
+	}
+	return warning.AgentLoginRefused.If(lockedOut).With(effect+": "+err.Error(), remedy)
 }
 
 // commitWaitCause reports whether commits are waiting for disk space or for the mirror.
@@ -165,9 +194,12 @@ func (e *Engine) startTrial(
 	})
 }
 
-// tryConnect opens a new connection and records whether the server rejects all clients.
+// tryConnect opens a new connection and records whether the server rejects the agent, or all clients.
 func (e *Engine) tryConnect(ctx context.Context) error {
-	err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error { return s.ExecAll(ctx, "do 1") })
+	err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
+		_, err := s.Query(ctx, "do 1")
+		return err
+	})
 	rejectsAll := false
 	if err != nil && !errors.Is(err, sqlconn.ErrRefused) && ctx.Err() == nil {
 		// Only the socket may be gone, or only this account at fault. Without a password the server still answers.
@@ -184,5 +216,8 @@ func (e *Engine) tryConnect(ctx context.Context) error {
 	e.health.mu.Lock()
 	defer e.health.mu.Unlock()
 	e.health.rejectsAll = rejectsAll
+	if err == nil || sqlconn.IsLoginError(err) { // A server without a free connection has not checked the login.
+		e.health.refusal = err
+	}
 	return err
 }

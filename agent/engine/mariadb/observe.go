@@ -113,8 +113,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	switch {
 	case errors.Is(err, sqlconn.ErrRefused):
 		state.Refused = fmt.Sprintf("%v; allow %s to log in over the socket %s", err, e.cfg.User, e.cfg.Socket)
-		warn(state, warning.AgentLoginRefused.With(
-			"the readiness checks cannot run: "+err.Error(), "let "+e.cfg.User+" in over "+e.cfg.Socket))
+		warn(state, e.newRefusalWarning("the readiness checks cannot run", err))
 		e.observeFiles(ctx, state)
 		switch e.inst.ReadMeta().Role {
 		case instance.WasPrimary:

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,15 +12,25 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 var _ engine.Prober = (*Engine)(nil)
 
 // ProbePartner logs in at the partner's server as a mirror would, on a new connection.
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
-	password, err := e.inst.ReplicationPassword()
-	if errors.Is(err, instance.ErrNoPassword) && peer.Password != nil {
+	refused, standby := &e.health.own.refusedByPartner, !e.inst.ReadMeta().WroteLast()
+	own, err := e.inst.ReplicationPassword()
+	password := own
+	switch {
+	case peer.Password == nil:
+	case errors.Is(err, instance.ErrNoPassword):
 		password, err = peer.Password(ctx)
+	case standby && refused.Load():
+		// Follow would fetch the primary's password too. Repeating an outdated one could make max_password_errors block
+		// the account.
+		theirs, _ := peer.Password(ctx)
+		password = cmp.Or(theirs, own)
 	}
 	if err == nil {
 		_, err = conf.ClientTLS(e.cfg.ReplicationTLS, peer.Address)
@@ -27,15 +38,16 @@ func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
 	}
-	accounts := e.accounts()
-	err = e.inst.CheckStreaming(ctx, peer.Address, accounts.Shared, password)
-	// A server that requires dedicated accounts admits its mirror only as the primary, but replicas at any time.
-	if errors.Is(err, instance.ErrNoStreaming) &&
-		e.inst.CheckStreaming(ctx, peer.Address, accounts.Replica(), password) == nil {
-		return nil
-	}
-	if isNotAdmitted(err) {
+	err = e.inst.CheckRejoin(ctx, peer.Address, password)
+	refused.Store(isNotAdmitted(err) || password != own)
+	switch {
+	case isNotAdmitted(err):
 		return fmt.Errorf("%w: %w", engine.ErrLoginRefused, err)
+	case standby && sqlconn.HasCode(err, sqlconn.CodeTooMany): // A mirror in that state could not take over.
+		return &warning.PartnerError{
+			Kind: warning.PartnerBusy, Text: peer.Host + " has no free connection, so this host could not reconnect",
+			Remedy: "close connections on " + peer.Host + ", or raise max_connections",
+		}
 	}
 	return err
 }

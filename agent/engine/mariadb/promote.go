@@ -61,6 +61,12 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 		emergency.Deferred("record_durable", plain(func(context.Context) error {
 			return e.inst.UpdateMeta(func(n *instance.Meta) { n.Boot = "" })
 		})),
+		emergency.Deferred("unblock_clients", func(ctx context.Context, p *promotion) error {
+			if p.serving {
+				return nil
+			}
+			return e.inst.WithSession(ctx, unblockClients)
+		}),
 		emergency.Deferred("events", inSession(e.restoreEvents)),
 		emergency.Deferred("forget_primary", inSession(func(ctx context.Context, s *sqlconn.Session) error {
 			if was, err := s.ReplicaStatus(ctx); err != nil || !was.Configured {
@@ -69,7 +75,9 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 			return s.ResetReplica(ctx)
 		})),
 		emergency.Deferred("restore_limits", inSession(e.restoreLimits)),
-		emergency.Deferred("replication_account", inSession(e.prepareAccount)),
+		emergency.Deferred("replication_account", inSession(func(ctx context.Context, s *sqlconn.Session) error {
+			return e.restoreAccount(ctx, s, false)
+		})),
 		emergency.Deferred("option_file", plain(e.inst.WriteGate)),
 	)
 }
@@ -89,7 +97,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		}
 		e.log.InfoContext(ctx, "promoted", slog.String("run", p.run.ID), slog.Bool("was_primary", p.serving),
 			slog.Duration("took", clock.Since(began)))
-		e.finishPromotion(ctx, p.run)
+		e.finishPromotion(ctx, p)
 		return nil
 	})
 }
@@ -100,14 +108,16 @@ func (e *Engine) stopDeferred(ctx context.Context) {
 	e.lossAccepted.Store(nil)
 	e.afterPromote.Stop(ctx)
 	e.afterRelease.Stop(ctx)
+	e.health.own.repair.Stop(ctx)
 }
 
 // finishPromotion starts the deferred steps.
-func (e *Engine) finishPromotion(ctx context.Context, r *process.Run) {
+func (e *Engine) finishPromotion(ctx context.Context, p *promotion) {
+	r := p.run
 	e.promoted.Store(r)
 	e.startAdmission(ctx, r)
 	e.afterPromote.Start(ctx, e.tasks.Until(r.Gone), func(ctx context.Context) {
-		e.promotePlan.RunDeferred(ctx, &promotion{run: r})
+		e.promotePlan.RunDeferred(ctx, &promotion{run: r, serving: p.serving})
 	})
 }
 
@@ -174,7 +184,11 @@ func (e *Engine) prepareServing(ctx context.Context) error {
 	if err != nil || found["closed"] == "1" || found["held"] == "1" {
 		return err
 	}
-	if err := e.prepareSchema(ctx); err != nil || e.inst.ReadMeta().Role != "" {
+	was := e.inst.ReadMeta()
+	if was.Role != "" && was.SystemID != "" {
+		return nil // A restore may be running, which checkOwnTables waits for.
+	}
+	if err := e.prepareSchema(ctx); err != nil || was.Role != "" {
 		return err
 	}
 	// After a restart, an earlier pair's stamp would cost the server its binlog.
@@ -258,18 +272,26 @@ func (e *Engine) beginTerm(ctx context.Context, p *promotion) error {
 	return e.enforceSettings(ctx, p.run)
 }
 
-// checkTables only reads: a promotion creates what is missing.
+// checkTables only reads: a promotion replaces what is missing or damaged, but it must know the pair's ID.
 func (e *Engine) checkTables(ctx context.Context, _ *promotion) error {
-	_, err := e.checkConn.HasTables(ctx)
+	if e.inst.ReadMeta().SystemID != "" {
+		return nil
+	}
+	_, err := e.checkConn.SystemID(ctx)
 	return err
 }
 
 func (e *Engine) ensureTables(ctx context.Context, p *promotion) error {
 	if p.serving {
-		// prepareServing has done it, unless commits are held and it would have waited for the mirror.
+		return nil // prepareServing has created them, and checkOwnTables restores them.
+	}
+	err := e.prepareSchema(ctx)
+	if err != nil && e.inst.ReadMeta().SystemID != "" {
+		// Clients need only the table of the probe commit, without which hold_commits fails.
+		e.log.WarnContext(ctx, "the agent's tables are not restored yet", slog.Any("error", err))
 		return nil
 	}
-	return e.prepareSchema(ctx)
+	return err
 }
 
 // recordRole precedes the first commit: from then on a crash leaves transactions that may not have been acknowledged.
@@ -307,15 +329,16 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 }
 
 // holdOrWarn makes commits wait for the mirror. The promotion still succeeds if another replica could acknowledge them,
-// a backup locks a writable primary, or a filter drops the probe commit. Commits then do not count as held, and State
-// reports why. A server does not begin to accept writes while a former mirror can connect.
+// a backup locks a writable primary, its tables are damaged, or a filter drops the probe commit. Commits then do not
+// count as held, and State reports why. A server does not begin to accept writes while a former mirror can connect.
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	if p.serving && p.keepReleased {
 		mirror := e.currentMirror()
 		return errors.Join(e.stopHolding(ctx, p.run), e.recordPartner(mirror.Host, mirror.Mirror))
 	}
 	err := e.enableSemiSync(ctx, p.run, p.stopEvicting == nil)
-	if errors.Is(err, errForeignReplica) || errors.Is(err, errLocked) || errors.Is(err, errFormerMirror) && p.serving ||
+	keepsServing := err != nil && p.serving && (errors.Is(err, errFormerMirror) || e.hasDamagedTables(ctx))
+	if errors.Is(err, errForeignReplica) || errors.Is(err, errLocked) || keepsServing ||
 		errors.Is(err, errNotHeld) && e.filtersLog(ctx) {
 		e.log.ErrorContext(ctx, "commits not proven to wait for the mirror", slog.Any("error", err))
 		if p.serving {
@@ -341,7 +364,25 @@ func (e *Engine) allowWrites(ctx context.Context, p *promotion) error {
 		return nil
 	}
 	p.endEviction()
+	_ = e.adminConn.ExecAll(ctx, flushLockouts) // The step unblock_clients repeats it, and reports a failure.
 	return e.adminConn.ExecAll(ctx, "set global read_only = off")
+}
+
+// flushLockouts unblocks the hosts that have reached max_connect_errors, and resets the accounts' hourly limits. A
+// mirror collects both from health checks and readers. The statement waits for no lock or disk, and is not logged.
+const flushLockouts = "flush local hosts, user_resources"
+
+// unblockClients clears what a former mirror holds against clients in memory. Accounts that have reached
+// max_password_errors need a reload of the grant tables, which may wait for a lock and so cannot precede the writes.
+func unblockClients(ctx context.Context, s *sqlconn.Session) error {
+	found, err := s.QueryRow(ctx, "select @@global.max_password_errors < 4294967295 as limited")
+	if err != nil {
+		return err
+	}
+	if found["limited"] == "1" {
+		return s.ExecAll(ctx, flushLockouts+", privileges")
+	}
+	return s.ExecAll(ctx, flushLockouts)
 }
 
 // dataLossRisk returns why this instance may lack acknowledged commits, or "" if it has them all.

@@ -15,7 +15,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 )
@@ -77,8 +76,9 @@ const (
 	tryServerID = "set global server_id = 'dry run'"
 	trySyncLog  = "set global sync_binlog = 'dry run'"
 	tryInnoDB   = "set global innodb_flush_log_at_trx_commit = 'dry run'"
-	tryApplier  = "stop slave 'witness dry run'"
-	tryKill     = "set global max_connections = 'dry run'" // CONNECTION ADMIN, as KILL needs it
+	tryApplier  = "set global slave_net_timeout = 'dry run'" // REPLICATION SLAVE ADMIN, as STOP SLAVE needs it
+	tryKill     = "set global max_connections = 'dry run'"   // CONNECTION ADMIN, as KILL needs it
+	tryReload   = "reset slave 'witness dry run'"
 )
 
 // checkAllowed fails unless the session that acts in an emergency has the privileges for the statements. A connection
@@ -90,11 +90,11 @@ func (e *Engine) checkAllowed(ctx context.Context, statements ...string) error {
 		if tried, _ := e.allowed.Load(text); tried == connection {
 			continue
 		}
-		err := e.adminConn.ExecAll(ctx, text)
+		err := e.adminConn.TryPrivileges(ctx, text)
 		if ctx.Err() != nil {
 			return err
 		}
-		if err != nil && !sqlconn.HasCode(err, sqlconn.CodeWrongValue, sqlconn.CodeWrongType, sqlconn.CodeNoConnectionName) {
+		if err != nil {
 			return emergency.WithRemedy(err, "grant ALL PRIVILEGES to the agent's account, "+e.cfg.User)
 		}
 		e.allowed.Store(text, connection)

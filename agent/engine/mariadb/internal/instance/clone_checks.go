@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -21,13 +20,17 @@ func (in *Instance) CheckCloneSource(ctx context.Context, s *sqlconn.Session, l 
 	if err != nil {
 		return err
 	}
-	missing, err := s.MissingPrivileges(ctx, "RELOAD", "PROCESS", "BINLOG MONITOR")
-	if err != nil {
-		return err
-	}
-	if len(missing) > 0 {
-		return fmt.Errorf("%s needs %s; grant ALL PRIVILEGES to the agent's account, %s", BackupProgram,
-			strings.Join(missing, ", "), in.cfg.User)
+	for _, need := range []struct{ privilege, statement string }{
+		{"RELOAD", "reset slave 'witness dry run'"},
+		{"PROCESS", "show engine myisam mutex"},
+		{"BINLOG MONITOR", "show binlog events in 'witness dry run'"},
+	} {
+		if err := s.TryPrivileges(ctx, need.statement); sqlconn.HasCode(err, sqlconn.CodeNoPrivilege) {
+			return fmt.Errorf("%s needs %s; grant ALL PRIVILEGES to the agent's account, %s", BackupProgram, need.privilege,
+				in.cfg.User)
+		} else if err != nil {
+			return err
+		}
 	}
 	if cmd.SysProcAttr.Credential == nil {
 		return l.CheckReadable(owner.User{})

@@ -52,6 +52,15 @@ func (in *Instance) openLocal(connected func(net.Conn)) (s *sqlconn.Session, err
 			return nil, fmt.Errorf("password_file: %w", err)
 		}
 		cfg.Passwd = password
+		// The password may have been changed by the time that a session reconnects.
+		if err := cfg.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
+			if password, err := firstLine(in.cfg.PasswordFile); err == nil {
+				next.Passwd = password
+			}
+			return nil
+		})); err != nil {
+			return nil, err
+		}
 	}
 	return sqlconn.Open(cfg, sqlconn.AdminSettings)
 }
@@ -118,6 +127,29 @@ func (in *Instance) CheckStreaming(ctx context.Context, address, user, password 
 		return err
 	}
 	defer s.Close()
+	return checkStreams(ctx, s, address, user)
+}
+
+// CheckRejoin fails unless this host could query the server at address and replicate from it.
+func (in *Instance) CheckRejoin(ctx context.Context, address, password string) error {
+	accounts := conf.Accounts{Shared: in.cfg.ReplicationUser}
+	s, err := in.LogIn(ctx, address, password)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if err := s.TryMonitoring(ctx); err != nil {
+		return fmt.Errorf("query %s as %s: %w", address, accounts.Shared, err)
+	}
+	err = checkStreams(ctx, s, address, accounts.Shared)
+	// A server that requires dedicated accounts admits its mirror only as the primary, but replicas at any time.
+	if errors.Is(err, ErrNoStreaming) && in.CheckStreaming(ctx, address, accounts.Replica(), password) == nil {
+		return nil
+	}
+	return err
+}
+
+func checkStreams(ctx context.Context, s *sqlconn.Session, address, user string) error {
 	if allowed, err := s.MayStream(ctx); err != nil {
 		return fmt.Errorf("read the privileges of %s at %s: %w", user, address, err)
 	} else if !allowed {

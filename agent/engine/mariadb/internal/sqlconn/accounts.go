@@ -17,37 +17,103 @@ const unlogged = "set statement sql_log_bin = 0, lock_wait_timeout = 1 for "
 type Login struct {
 	User, Host string
 	Streams    bool // it has the privilege REPLICATION SLAVE
-	Current    bool // it has the password that was passed to Logins
+	Monitors   bool // it has monitorPrivileges, and may read the agent's tables
+	Current    bool // it has the password that was passed to Logins, and that has not expired
+	Open       bool // it is not locked, and its password never expires
 }
+
+// monitorPrivileges let an agent poll another host's position and list its databases.
+const (
+	monitorPrivileges = "replica monitor, binlog monitor, show databases"
+	monitorBits       = uint64(privilegeReplicaMonitor | privilegeBinlogMonitor | privilegeShowDatabases)
+)
 
 // Logins returns the accounts whose names begin with prefix.
 func (s *Session) Logins(ctx context.Context, prefix, password string) ([]Login, error) {
 	rows, err := s.Query(ctx, unlogged+`select user, host, json_value(priv, '$.access') & ? <> 0 as streams,
-		json_value(priv, '$.authentication_string') = password(?) as same
-		from mysql.global_priv where locate(?, user) = 1`, privilegeReplicationSlave, password, prefix)
+		~json_value(priv, '$.access') & ? = 0 and exists (select 1 from mysql.db d
+			where d.user = g.user and d.host = g.host and d.db = ? and d.select_priv = 'Y') as monitors,
+		json_value(priv, '$.authentication_string') = password(?) and
+			not json_value(priv, '$.password_last_changed') <=> '0' as same,
+		json_value(priv, '$.account_locked') as locked, json_value(priv, '$.password_lifetime') as lifetime
+		from mysql.global_priv g where locate(?, user) = 1`,
+		privilegeReplicationSlave, monitorBits, Schema, password, prefix)
 	if err != nil {
 		return nil, fmt.Errorf("read the replication accounts: %w", err)
 	}
 	logins := make([]Login, len(rows))
 	for i, r := range rows {
-		logins[i] = Login{User: r["user"], Host: r["host"], Streams: r["streams"] == "1", Current: r["same"] == "1"}
+		logins[i] = Login{
+			User: r["user"], Host: r["host"], Streams: r["streams"] == "1", Monitors: r["monitors"] == "1",
+			Current: r["same"] == "1", Open: !isSet(r["locked"]) && r["lifetime"] == "0",
+		}
 	}
 	return logins, nil
+}
+
+// isSet reads a Boolean of mysql.global_priv, whose text depends on the server's version.
+func isSet(value string) bool { return value == "1" || value == "true" }
+
+// openAccount also clears the count of wrong passwords, by which max_password_errors blocks an account.
+const openAccount = " password expire never account unlock"
+
+// SharedAccount is the wanted state of the account with which agents query each other's servers.
+type SharedAccount struct {
+	Password string
+	// Initial is a random password for the account until it has its privileges.
+	Initial string
+	Streams bool
+	// Local keeps the change out of the binlog.
+	Local bool
+}
+
+// WriteShared creates or restores the shared account, and keeps its TLS requirements and resource limits. The
+// statements succeed on a replica whether or not that has the account.
+func (s *Session) WriteShared(ctx context.Context, l Login, want SharedAccount) error {
+	prefix, privileges := "", monitorPrivileges
+	if want.Local {
+		prefix = unlogged
+	}
+	if want.Streams {
+		privileges += ", replication slave"
+	}
+	alter, values := "alter user ?@?", []any{l.User, l.Host}
+	if !l.Current { // A password policy may forbid setting the same one again.
+		alter, values = alter+" identified by ?", append(values, want.Password)
+	}
+	for _, one := range []struct {
+		text   string
+		values []any
+	}{
+		{"create user if not exists ?@? identified by ?", []any{l.User, l.Host, want.Initial}},
+		{"grant " + privileges + " on *.* to ?@?", []any{l.User, l.Host}},
+		{"grant select on " + Schema + ".* to ?@?", []any{l.User, l.Host}},
+		{alter + openAccount, values},
+	} {
+		if err := s.Exec(ctx, prefix+one.text, one.values...); err != nil {
+			return fmt.Errorf("write the replication account %s@%s: %w", l.User, l.Host, err)
+		}
+	}
+	return nil
+}
+
+// TryMonitoring fails if the session may not run the queries with which an agent polls or joins this server.
+func (s *Session) TryMonitoring(ctx context.Context) error {
+	for _, text := range []string{
+		"show slave 'witness dry run' status",
+		"set statement lock_wait_timeout = 0 for select 1 from " + Schema + ".pair limit 0",
+	} {
+		// The server's own agent reports a missing table.
+		if _, err := s.Query(ctx, text); HasCode(err, CodeNoPrivilege, CodeTableDenied, CodeDatabaseDenied) {
+			return fmt.Errorf("%w: %w", ErrRefused, err)
+		}
+	}
+	return nil
 }
 
 // RevokeStreaming keeps new connections of an account from reading this server's binlog. Open ones are unaffected.
 func (s *Session) RevokeStreaming(ctx context.Context, l Login) error {
 	return s.Exec(ctx, unlogged+"revoke replication slave on *.* from ?@?", l.User, l.Host)
-}
-
-// GrantShowDatabases lets an account list this server's databases, unless it can already.
-func (s *Session) GrantShowDatabases(ctx context.Context, user, host string) error {
-	found, err := s.QueryRow(ctx, `select json_value(priv, '$.access') & ? = 0 as lacks
-		from mysql.global_priv where user = ? and host = ?`, privilegeShowDatabases, user, host)
-	if err != nil || found["lacks"] != "1" {
-		return err
-	}
-	return s.Exec(ctx, unlogged+"grant show databases on *.* to ?@?", user, host)
 }
 
 var requireClause = regexp.MustCompile(` REQUIRE (SSL|X509|( ?(ISSUER|SUBJECT|CIPHER) '[^']*')+)`)
@@ -69,7 +135,7 @@ func (s *Session) GrantStreaming(ctx context.Context, l Login, model, password s
 	if err := s.Exec(ctx, text, values...); err != nil {
 		return err
 	}
-	return s.Exec(ctx, unlogged+"alter user ?@? password expire never", l.User, l.Host)
+	return s.Exec(ctx, unlogged+"alter user ?@?"+openAccount, l.User, l.Host)
 }
 
 // MayStream reports whether the session's account has the privilege REPLICATION SLAVE.

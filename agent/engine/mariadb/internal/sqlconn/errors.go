@@ -35,6 +35,11 @@ const (
 	CodeTableDenied    = 1142 // ER_TABLEACCESS_DENIED_ERROR
 	CodeDatabaseDenied = 1044 // ER_DBACCESS_DENIED_ERROR
 
+	CodeNoPrivilege      = 1227 // ER_SPECIFIC_ACCESS_DENIED_ERROR
+	CodeCommandFailed    = 1220 // ER_ERROR_WHEN_EXECUTING_COMMAND
+	CodeInterrupted      = 1317 // ER_QUERY_INTERRUPTED
+	CodeKilled           = 1927 // ER_CONNECTION_KILLED
+	CodeShutdown         = 1053 // ER_SERVER_SHUTDOWN
 	CodeLockTimeout      = 1205 // ER_LOCK_WAIT_TIMEOUT
 	CodeStatementTimeout = 1969 // ER_STATEMENT_TIMEOUT
 	CodeWrongValue       = 1231 // ER_WRONG_VALUE_FOR_VAR
@@ -60,6 +65,13 @@ func HasCode(err error, codes ...uint16) bool {
 		}
 	}
 	return false
+}
+
+// IsLasting reports whether the server has rejected a statement, and not merely interrupted it or refused the login.
+func IsLasting(err error) bool {
+	_, answered := errors.AsType[*mysql.MySQLError](err)
+	return answered && !errors.Is(err, ErrRefused) &&
+		!HasCode(err, CodeLockTimeout, CodeStatementTimeout, CodeInterrupted, CodeKilled, CodeShutdown)
 }
 
 // classifyError maps a driver error to ErrRefused, ErrNotReady or the context's cause, where one applies.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // Bits of a global privilege in mysql.global_priv.
@@ -15,8 +14,10 @@ const (
 	privilegeShowDatabases    = 1 << 14
 	privilegeSuper            = 1 << 15
 	privilegeReplicationSlave = 1 << 19
+	privilegeBinlogMonitor    = 1 << 20
 	privilegeReadOnlyAdmin    = 1 << 33
 	privilegeBinlogAdmin      = 1 << 36
+	privilegeReplicaMonitor   = 1 << 38
 )
 
 // account is a user, or a role if it has no host.
@@ -42,7 +43,6 @@ func (s *Session) privilegedAccounts(ctx context.Context, agent string) (privile
 		return privileged{}, fmt.Errorf("read the grants of roles: %w", err)
 	}
 	access := effectiveAccess(entries, grants)
-	isSet := func(value string) bool { return value == "1" || value == "true" }
 	var found privileged
 	for _, entry := range entries {
 		who := account{entry["user"], entry["host"]}
@@ -90,21 +90,14 @@ func effectiveAccess(entries, grants []Row) map[account]uint64 {
 	return access
 }
 
-// MissingPrivileges returns those of the global privileges that neither the session's account nor its role has.
-func (s *Session) MissingPrivileges(ctx context.Context, wanted ...string) ([]string, error) {
-	rows, err := s.Query(ctx, "show grants")
-	if err != nil {
-		return nil, fmt.Errorf("read the agent's privileges: %w", err)
-	}
-	var granted []string
-	for _, row := range rows {
-		for _, text := range row {
-			if list, _, global := strings.Cut(strings.TrimPrefix(text, "GRANT "), " ON *.* "); global {
-				granted = append(granted, strings.Split(list, ", ")...)
-			}
+// TryPrivileges fails unless the session may run the statements. Each must change nothing, usually because the server
+// checks the privilege first and then rejects an argument.
+func (s *Session) TryPrivileges(ctx context.Context, statements ...string) error {
+	for _, text := range statements {
+		err := s.ExecAll(ctx, text)
+		if err != nil && !HasCode(err, CodeWrongValue, CodeWrongType, CodeNoConnectionName, CodeCommandFailed) {
+			return err
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(wanted), func(name string) bool {
-		return slices.Contains(granted, name) || slices.Contains(granted, "ALL PRIVILEGES")
-	}), nil
+	return nil
 }

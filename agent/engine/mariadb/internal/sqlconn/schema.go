@@ -34,19 +34,6 @@ func (s *Session) SystemID(ctx context.Context) (string, error) {
 	return found["system_id"], nil
 }
 
-// HasTables reports whether the agent's tables are complete.
-func (s *Session) HasTables(ctx context.Context) (bool, error) {
-	id, err := s.SystemID(ctx)
-	if err != nil || id == "" {
-		return false, err
-	}
-	found, err := s.QueryRow(ctx, "select count(*) as n from "+Schema+".proof where id = ?", RowHeld)
-	if HasCode(err, CodeNoTable) {
-		return false, nil
-	}
-	return found["n"] == "1", err
-}
-
 // DatabaseDefaults returns the collation and comment of each user database that the session can see. It omits
 // the directories that the server lists although it could not have created them, such as lost+found.
 func (s *Session) DatabaseDefaults(ctx context.Context) (map[string]string, error) {

@@ -138,7 +138,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	}
 	warnAboutTrial(&h.connect, state, warning.ConnectionSlow, warning.ConnectionFailed, "a new connection to the server")
 	if h.refusal != nil {
-		warn(state, e.newRefusalWarning("the agent could not manage this server after a restart of either", h.refusal))
+		warn(state, e.newRefusalWarning("the agent could not manage this server after its next restart", h.refusal))
 	} else {
 		state.Warnings = append(state.Warnings, e.ownWarnings(ctx, r, state)...)
 	}

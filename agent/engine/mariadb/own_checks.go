@@ -103,7 +103,7 @@ func (c *ownChecks) describeFindings(user string) (found []engine.Warning) {
 	grantAll := "grant ALL PRIVILEGES WITH GRANT OPTION to " + user
 	if c.errPrivileges != nil {
 		found = append(found, warning.AgentPrivileges.With(
-			"the agent could not manage this server after a restart of either: "+c.errPrivileges.Error(), grantAll))
+			"the agent could not manage this server after its next restart: "+c.errPrivileges.Error(), grantAll))
 	}
 	if f := c.tables; f.text != "" {
 		remedy := "the agent restores its tables once no session uses them; leave " + sqlconn.Schema + " out of dumps"
@@ -242,6 +242,7 @@ func (e *Engine) repairFault(ctx context.Context, r *process.Run, f *fault, repa
 		})
 		if f.err == nil {
 			e.log.WarnContext(ctx, "restored what the agent keeps in the database", slog.String("fault", f.text))
+			e.health.own.poller.Expire()
 		}
 		if !sqlconn.HasCode(f.err, sqlconn.CodeLockTimeout) {
 			f.delay = min(max(2*f.delay, firstRepairDelay), maxRepairDelay)

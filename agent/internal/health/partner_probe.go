@@ -123,7 +123,7 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	case errors.Is(r.err, engine.ErrLoginRefused):
 		return []hold.Warning{warning.ReplicationLoginRefused.If(toMirror).With(
 			fmt.Sprintf("this host could not open a new replication connection to %s: %s", host, cause),
-			"check the replication account's password, certificate and access rules on both hosts")}
+			"check the replication account's password, certificate and access rules; run witness-agent doctor on both hosts")}
 	case toMirror:
 		return []hold.Warning{warning.MirrorUnreachable.With(
 			fmt.Sprintf("the database of %s cannot be reached at %s, where clients would connect after a failover: %s",

@@ -44,7 +44,11 @@ func changeSetting(c *Call) {
 		var cure func(*Call)
 		if cure, err = change(s, value); err == nil {
 			text := fmt.Sprintf("%s = '%s' instead of '%s' (%s)", name, value, s.Current, how)
-			c.recordDamage(check.Damage{Target: check.Setting, Text: text, Names: []string{name}}, cure)
+			d := check.Damage{Target: check.Setting, Text: text, Names: []string{name}}
+			if value == sysvar.Missing {
+				d.Names = append(d.Names, value)
+			}
+			c.recordDamage(d, cure)
 			return
 		}
 		c.Logf("error: %v", err)

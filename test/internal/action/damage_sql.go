@@ -128,10 +128,14 @@ func damageBySQL(c *Call, target check.Target) {
 		if unlogged {
 			text = "set sql_log_bin = 0; " + statement
 		}
+		var changed []string
 		if isPostgres(&c.Config) {
 			err = c.Host.WriteOffline(c.Ctx, text)
-		} else if _, err = c.queryLines(c.Host, text); err != nil {
+		} else if changed, err = c.queryLines(c.Host, text, "select row_count()"); err != nil {
 			continue // not every table has a primary key, for example
+		}
+		if target == check.Rows && slices.Contains(changed, "0") {
+			continue // the table is still empty
 		}
 		name, _, _ := strings.Cut(statements[statement], "@")
 		name = strings.Trim(name[strings.LastIndex(name, ".")+1:], "'")

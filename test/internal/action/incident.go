@@ -156,14 +156,15 @@ func (c *Call) awaitRepair(failedOver bool) (w check.Wait) {
 	since := time.Now()
 	c.Within(ladderTime+c.Scale(repairTimeout), func() bool {
 		c.noteCopies()
-		p, code := c.Seen(), advice.Code
+		p, before := c.Seen(), advice.Code
 		w = check.Wait{Ready: c.isReadyFor(period), Warnings: listWarnings(p), Reasons: formatReasons(p)}
 		advice, advised = c.incident.FindAdvice(w.Warnings, failedOver)
-		if !advised || advice.Code != code || fleet.Armed(p) {
+		hasGivenUp := slices.ContainsFunc(w.Warnings, check.Warning.IsLastRung)
+		if !advised && !hasGivenUp || advice.Code != before || fleet.Armed(p) {
 			since = time.Now()
 		}
 		mirror, _ := sample{Pair: p}.findHost(p.GetMirror())
-		isFinal := advice.IsLastRung() || mirror.GetReport().GetEngine().GetFollowing()
+		isFinal := advice.IsLastRung() || advised && mirror.GetReport().GetEngine().GetFollowing()
 		return w.Ready || isFinal && time.Since(since) > adviceDelay || time.Since(since) > ladderTime
 	})
 	if c.Logf("ready: %t; %s", w.Ready, w.Reasons); w.Ready || !advised {

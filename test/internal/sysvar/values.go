@@ -46,17 +46,20 @@ var needsSandbox = []string{
 	"innodb_max_purge_lag_wait", // Setting it changes nothing: the statement waits for the purge.
 }
 
+// Missing is the value that names an object which does not exist. A server's error then has it instead of the setting.
+const Missing = "no_such_object"
+
 // texts holds values for free text. Any other text may be a path, an address or a command, so it is never changed.
 var texts = map[string][]string{
 	"timezone": {"Asia/Kathmandu"}, "log_timezone": {"Asia/Kathmandu"}, "datestyle": {"German"},
 	"search_path": {"pg_catalog"}, "lc_monetary": {"C"}, "lc_numeric": {"C"}, "lc_time": {"C"},
-	"default_text_search_config": {"pg_catalog.german"}, "default_tablespace": {"missing"}, "cluster_name": {"other"},
-	"shared_preload_libraries": {"pg_stat_statements", "missing"}, "session_preload_libraries": {"missing"},
+	"default_text_search_config": {"pg_catalog.german"}, "default_tablespace": {Missing}, "cluster_name": {"other"},
+	"shared_preload_libraries": {"pg_stat_statements", Missing}, "session_preload_libraries": {Missing},
 	"log_line_prefix": {""}, "recovery_target_name": {"before"}, "synchronous_standby_names": {"reports"},
 
 	"time_zone": {"+05:45"}, "lc_time_names": {"de_DE"}, "lc_messages": {"de_DE"}, "character_set_server": {"latin2"},
 	"collation_server": {"utf8mb4_bin"}, "default_storage_engine": {"MyISAM"}, "enforce_storage_engine": {"Aria"},
-	"replicate_ignore_db": {"app"}, "replicate_wild_do_table": {"other.%"}, "init_connect": {"missing"},
+	"replicate_ignore_db": {"app"}, "replicate_wild_do_table": {"other.%"}, "init_connect": {Missing},
 }
 
 // Alternatives returns values other than the current one that are safe to try without a sandbox.

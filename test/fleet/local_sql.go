@@ -57,10 +57,14 @@ func (h *Host) WriteOffline(ctx context.Context, sql string) error {
 	if err != nil {
 		return err
 	}
+	if !h.IsOff() {
+		return fmt.Errorf("%s must be off before its standby can be written to", h.Name)
+	}
 	ctx, cancel := context.WithTimeout(ctx, localTimeout)
 	defer cancel()
 	signal := filepath.Join(k.dataDir(), "standby.signal")
-	if err := os.Remove(signal); err != nil {
+	// A killed postmaster that nobody has reaped yet would seem to hold its lock file.
+	if err := errors.Join(os.Remove(signal), os.RemoveAll(filepath.Join(k.dataDir(), "postmaster.pid"))); err != nil {
 		return err
 	}
 	cmd := k.command(ctx, "postgres", "--single", "-D", k.configDir(), "-c", "exit_on_error=on",

@@ -117,7 +117,9 @@ func proveStandby(c *Call) {
 	}
 	in.Clones, in.Changed = map[string]int{}, map[string]string{}
 	for host, ids := range in.copies {
-		in.Clones[host] = max(0, len(ids)-1-in.ordered[host])
+		if n := len(ids) - 1 - in.ordered[host]; n > 0 {
+			in.Clones[host], in.notes = n, append(in.notes, fmt.Sprintf("automatic clones of %s: %d", host, n))
+		}
 	}
 	for _, h := range c.checked {
 		if change := c.findChange(h); change != "" {

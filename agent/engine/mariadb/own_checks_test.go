@@ -70,6 +70,15 @@ func TestOwnTablesAreRestored(t *testing.T) {
 		b.awaitOwnID(id)
 	}
 
+	// Until the repair, no standby joins.
+	a.mustExec("update witness_agent.pair set system_id = 'production'")
+	primary := a.asPeer()
+	primary.SystemID = id
+	if err := (&rejoin{Engine: b.Engine, peer: primary}).readUpstream(timeoutContext(t, eventTimeout)); err == nil ||
+		!strings.Contains(err.Error(), "instead of the pair's") {
+		t.Errorf("a primary with another ID: %v", err)
+	}
+
 	// A new agent keeps such a primary.
 	a.mustExec("drop database witness_agent")
 	a.restartAgent()

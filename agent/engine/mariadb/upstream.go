@@ -107,6 +107,9 @@ func (f *rejoin) readUpstream(ctx context.Context) error {
 	switch {
 	case f.up.systemID == "":
 		return fmt.Errorf("the database on %s is not initialized for a pair yet", f.peer.Host)
+	case f.peer.SystemID != "" && f.up.systemID != f.peer.SystemID: // A clone would adopt that ID.
+		return fmt.Errorf("the server at %s has the ID %s instead of the pair's, %s; see the warnings of %s, whose agent "+
+			"restores the ID after a dump has replaced it", f.peer.Address, f.up.systemID, f.peer.SystemID, f.peer.Host)
 	case f.up.readOnly:
 		return fmt.Errorf("the server on %s is read-only, so it is not the primary yet", f.peer.Host)
 	}

@@ -45,6 +45,7 @@ var harmless = []string{
 	"mirror_unreachable", "state_dir_hung", "state_dir_unwritable",
 	"clients_locked_out", "logical_slot_not_synchronized", "logical_slots_not_held", "login_failed", "other_manager",
 	"primary_storage", "read_only_default", "saved_data", "library_missing", "setting_incompatible",
+	"rejoin_impossible",
 	"applier_stalled", "binlog_disk_full", "diverged_data_kept", "replication_impossible", "storage_unusable",
 	"version_unsupported",
 	"configuration_change_stuck", "configuration_replica_missing", "database_unavailable", "edition_differs",

@@ -187,7 +187,7 @@ func TestOwnLoginIsRefused(t *testing.T) {
 
 	refusesSwitchover("alter user "+account+" identified by 'hardened'", "rejected the agent's login")
 	for _, h := range []*host{a, b} {
-		if w := h.awaitWarning("agent_login_refused", "password_file"); !w.BlocksSwitchover {
+		if w := h.awaitWarning("agent_login_refused", "password_file"); !w.BlocksSwitchover || !w.BlocksRestart {
 			t.Errorf("%+v", w)
 		}
 	}

@@ -11,7 +11,8 @@ var (
 	LocalReplicationRefused = postgres.declare("local_replication_refused", warning|noSwitchover|noRestart,
 		"the server rejects the local replication login that a rejoin needs")
 	RejoinImpossible = postgres.declare("rejoin_impossible", warning,
-		"the partner refuses pg_rewind, and this host cannot be cloned either")
+		"the partner refuses pg_rewind, and this host cannot be cloned either").
+		vary("on the primary", critical)
 
 	AgentPrivileges = mariadb.declare("agent_privileges", warning|noSwitchover|noRestart,
 		"a new session of the agent lacks a privilege")

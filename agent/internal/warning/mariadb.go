@@ -5,7 +5,8 @@ const mariadb section = "MariaDB"
 // MariaDB.
 var (
 	AgentLoginRefused = mariadb.declare("agent_login_refused", critical|notReady|noSwitchover,
-		"the server rejects the agent's login")
+		"the server rejects the agent's login").
+		vary("unless it is only out of connections", critical|notReady|noSwitchover|noRestart)
 	CommitSlow = mariadb.declare("commit_slow", warning,
 		"the agent's test commit is slow")
 	TestCommitFailed = mariadb.declare("commit_failed", warning|notReady,

@@ -68,7 +68,7 @@ var (
 	RejoinFiles = postgres.declare("rejoin_files", warning,
 		"`os_user` cannot read or write a file that pg_rewind or a clone needs")
 	RejoinRefused = postgres.declare("rejoin_refused", warning,
-		"the replication role lacks a privilege for a rejoin, or no WAL sender is free")
+		"the partner refuses the login or the functions of pg_rewind, or no WAL sender is free for a clone")
 	CloneImpossible = postgres.declare("clone_impossible", notice,
 		"a clone would not fit beside the data, or could not replace it")
 	RestartImpossible = postgres.declare("restart_impossible", warning|noRestart,
@@ -148,8 +148,6 @@ var (
 		"`pg_hba.conf` differs between the hosts")
 	IdentDiffers = postgres.declare("ident_differs", warning,
 		"`pg_ident.conf` differs between the hosts")
-	ReplicationRuleMissing = postgres.declare("replication_rule_missing", warning,
-		"`pg_hba.conf` would not let the former primary replicate")
 	TLSFileMissing = postgres.declare("tls_file_missing", warning,
 		"a TLS file that the next start needs is unusable")
 	CertificateExpired = postgres.declare("certificate_expired", warning,

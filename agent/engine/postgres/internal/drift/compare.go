@@ -137,7 +137,6 @@ func compareHosts(serves, follows Description) []Difference {
 	}
 	add(serves.LocalProblems()...)
 	add(compareRules(serves, follows)...)
-	add(comparePartnerRule(serves, follows)...)
 	add(compareMaps(serves, follows)...)
 	add(compareFacts(serves, follows)...)
 	add(compareEnvironments(serves, follows)...)

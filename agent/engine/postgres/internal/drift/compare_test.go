@@ -100,10 +100,6 @@ func TestCompare(t *testing.T) {
 			s.Rules = append(s.Rules, authRule{Type: "host", Databases: []string{"a"}, Users: []string{"all"}, Address: "all",
 				Method: "ldap", Options: []string{"ldapbindpasswd=0a0b0c"}, Secret: true, File: "/etc/hba", Line: 7})
 		}, "copy line 7 of /etc/hba on db1 to /hba"},
-		{"the primary cannot rejoin", func(_, f *Description) {
-			f.Rules = slices.Delete(f.Rules, 1, 2)
-		}, "does not allow witness_replication from db1 (10.0.0.1) to replication, so db1 cannot " +
-			"replicate after a failover | witness-agent doctor --fix"},
 		{"users' map", func(s, _ *Description) { s.Maps = []userMap{{Map: "m", System: `a'b`, User: "my user"}} },
 			`pg_ident.conf of db2 lacks "m a'b \"my user\"" | printf '\n%s\n' 'm a'\''b "my user"' >> /ident && pg_ctlcluster`},
 		{"users' map of the mirror", func(_, f *Description) { f.Maps = []userMap{{Map: "m", System: "a", User: "b"}} },

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
-	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/shell"
@@ -399,37 +398,6 @@ func commonSubsequence(first, second int, same func(i, j int) bool) []int {
 		}
 	}
 	return at
-}
-
-// comparePartnerRule checks that the current primary could replicate from the mirror after a failover.
-func comparePartnerRule(serves, follows Description) []Difference {
-	if follows.Rules == nil || follows.Role == "" {
-		return nil
-	}
-	var rules []pgconf.HBARule
-	for _, r := range follows.Rules {
-		rules = append(rules, pgconf.HBARule{Kind: r.Type, Databases: r.Databases, Users: r.Users, Address: r.Address,
-			Mask:   r.Mask,
-			Method: r.Method})
-	}
-	for _, address := range serves.Addresses {
-		ip := net.ParseIP(address)
-		if ip == nil || ip.IsLoopback() {
-			continue
-		}
-		for _, database := range []string{"replication", follows.Database} {
-			if admitted, unsure := pgconf.Admits(rules, database, follows.Role, ip); admitted || unsure {
-				continue
-			}
-			return []Difference{{
-				Name: "replication from " + serves.Host, Code: warning.ReplicationRuleMissing.Code,
-				command: "witness-agent doctor --fix", Host: follows.Host,
-				What: fmt.Sprintf("pg_hba.conf of %s does not allow %s from %s (%s) to %s, so %s cannot replicate after a "+
-					"failover", follows.Host, follows.Role, serves.Host, ip, database, serves.Host),
-			}}
-		}
-	}
-	return nil
 }
 
 // userMap is one line of pg_ident.conf.

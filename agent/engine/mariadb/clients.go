@@ -15,7 +15,8 @@ import (
 
 // isAgent reports whether a process list row is a persistent session of this agent, or a session of another host.
 func (e *Engine) isAgent(r *process.Run, found sqlconn.Row) bool {
-	return e.accounts().Contains(found["user"]) || found.IsOneOf(r, e.keptSessions()...)
+	return e.accounts().Contains(found["user"]) || found.IsOneOf(r, e.keptSessions()...) ||
+		e.relay.isWatchdog(r, found)
 }
 
 // terminateClients terminates the client sessions that chosen selects.

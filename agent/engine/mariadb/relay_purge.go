@@ -47,12 +47,18 @@ const (
 // relayKeeper is the state of the work on a standby's relay log.
 type relayKeeper struct {
 	rounds   background.Poller[purgeResult]
-	rotating atomic.Bool // purging is on for one rotation
-	syncing  atomic.Bool // syncRelayLog is running
+	rotating atomic.Bool  // purging is on for one rotation
+	syncing  atomic.Bool  // syncRelayLog is running
+	watchdog atomic.Value // string: the run and the session ID of the watchdog, which an earlier agent may have started
 
 	// Only the current round uses these.
 	applied  binlog.AppliedFiles
 	attempts int
+}
+
+// isWatchdog reports whether a row of run r's process list is the session that would resume purging.
+func (k *relayKeeper) isWatchdog(r *process.Run, found sqlconn.Row) bool {
+	return k.watchdog.Load() == r.ID+"/"+found["id"]
 }
 
 // purgeResult is the outcome of one round.
@@ -81,6 +87,7 @@ func (e *Engine) observeRelayLog(ctx context.Context, r *process.Run, at *sqlcon
 		warn(state, checkFailed(warning.SettingsUnknown, "the settings of the relay log", err))
 		return
 	}
+	e.relay.watchdog.Store(r.ID + "/" + settings.Watchdog)
 	e.startRelaySync(ctx, r, settings.Index)
 	if !settings.Mirror || !at.Applying || !at.KnowsRelayEnd() || e.promoting.Load() {
 		return
@@ -109,7 +116,7 @@ func (e *Engine) observeRelayLog(ctx context.Context, r *process.Run, at *sqlcon
 func (e *Engine) suspendPurging(
 	ctx context.Context, r *process.Run, settings sqlconn.RelaySettings, timeout time.Duration,
 ) error {
-	if !settings.Watched {
+	if settings.Watchdog == "" {
 		e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 			err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
 				s.SetQuiet()

@@ -244,6 +244,10 @@ func TestRelayLogIsPurged(t *testing.T) {
 		where id = is_used_lock('witness_agent.relay_watchdog')`); got != "1" {
 		t.Errorf("the watchdog is missing, or looks like a long query: %q", got)
 	}
+	watchdog := sqlconn.Row{"id": b.queryValue("select is_used_lock('witness_agent.relay_watchdog')")}
+	if !b.isAgent(b.lastRun(), watchdog) {
+		t.Error("the watchdog counts as a client, and so as the cause of a blocked applier")
+	}
 
 	// A promotion must find the pending transactions although the index lists deleted files.
 	awaitPurge("flush local relay logs")

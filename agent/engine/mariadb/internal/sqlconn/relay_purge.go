@@ -20,9 +20,9 @@ type RelaySettings struct {
 	Mirror     bool   // the server is set to acknowledge commits
 	Parallel   bool   // worker threads apply the transactions
 	Purge      bool
-	SpaceLimit int64 // in bytes; 0: none
-	IsPurger   bool  // this session has run BecomePurger
-	Watched    bool  // a session runs WatchPurger
+	SpaceLimit int64  // in bytes; 0: none
+	IsPurger   bool   // this session has run BecomePurger
+	Watchdog   string // the ID of the session that runs WatchPurger, if any
 }
 
 // RelaySettings returns the server's present settings.
@@ -41,7 +41,7 @@ func (s *Session) RelaySettings(ctx context.Context) (RelaySettings, error) {
 		Purge:      found["purges"] != "0",
 		SpaceLimit: found.number("space_limit"),
 		IsPurger:   found["purger"] == "1",
-		Watched:    found["watchdog"] != "",
+		Watchdog:   found["watchdog"],
 	}, nil
 }
 

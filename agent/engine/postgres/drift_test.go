@@ -205,6 +205,26 @@ func TestHostsDiffer(t *testing.T) {
 	await("comments", none)
 }
 
+// TestRolesAreNoDifference runs on every version. A marker that differs proves that the hosts were compared.
+func TestRolesAreNoDifference(t *testing.T) {
+	startLongTest(t)
+	a, b := newPair(t, func(c *Config) {
+		size := map[string]string{"a": "300MB", "b": "16MB"}[filepath.Base(filepath.Dir(c.DataDir))]
+		c.Settings = map[string]string{"shared_buffers": size} // Other values are derived from this one.
+	})
+	a.mustExec("alter system set geqo_effort = 6")
+	a.mustExec("select pg_reload_conf()")
+	eventually(t, "only the marker is named", func() error {
+		a.expireWarnings()
+		b.expireWarnings()
+		found, err := b.driftWarnings(a)
+		if err == nil && (len(found) != 1 || found[0].Text != "differs from a: geqo_effort is 6 on a and 5 on b") {
+			err = fmt.Errorf("differences: %+v", found)
+		}
+		return err
+	})
+}
+
 // TestEverythingIsCompared starts with hosts of different size. A marker that differs proves that they were compared,
 // and that nothing else is named.
 func TestEverythingIsCompared(t *testing.T) {

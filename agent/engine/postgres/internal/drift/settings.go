@@ -22,16 +22,17 @@ func exemptions() facts.Policy {
 	const (
 		identity = "cluster_name bonjour_name event_source application_name server_version server_version_num"
 		// checkCertificates checks the TLS files, and the doctor the directories.
-		paths = `hba_file ident_file external_pid_file data_directory_mode ssl_cert_file ssl_key_file ssl_dh_params_file
-			log_destination logging_collector log_directory log_filename log_file_mode log_rotation_* log_truncate_on_rotation
-			syslog_*`
+		paths = `hba_file ident_file hosts_file external_pid_file data_directory_mode ssl_cert_file ssl_key_file
+			ssl_dh_params_file log_destination logging_collector log_directory log_filename log_file_mode log_rotation_*
+			log_truncate_on_rotation syslog_*`
 		role = `in_hot_standby transaction_read_only transaction_isolation transaction_deferrable hot_standby_feedback
 			max_standby_*_delay`
 		managed = "max_slot_wal_keep_size synchronized_standby_slots " + pgconf.TriggerFile
 		memory  = `effective_cache_size autovacuum_work_mem logical_decoding_work_mem vacuum_buffer_usage_limit wal_buffers
 			commit_timestamp_buffers subtransaction_buffers transaction_buffers multixact_*_buffers shared_memory_size*
 			min_dynamic_shared_memory huge_page* num_os_semaphores`
-		cpu  = "max_parallel_*workers max_parallel_workers_per_gather autovacuum_max_workers autovacuum_worker_slots"
+		cpu = `max_parallel_*workers max_parallel_workers_per_gather autovacuum_max_*workers autovacuum_worker_slots
+			timing_clock_source`
 		disk = "*_io_concurrency io_* *_page_cost bgwriter_* *_flush_after max_wal_size min_wal_size wal_keep_size"
 	)
 	own := pgconf.ManagedSettings()

@@ -21,7 +21,9 @@ func newHost(name string) Host {
 }
 
 func TestCompare(t *testing.T) {
-	policy := Policy{MayDiffer("host_*"), Size("cache", 10, 1000), Critical("tls", PrimaryIs("on"), "clients fail")}
+	policy := Policy{
+		MayDiffer("host_*"), Size("cache", 10, 1000).OrZero(), Critical("tls", PrimaryIs("on"), "clients fail"),
+	}
 	set := func(h *Host, name, value string) { h.Settings[name] = Setting{Value: value} }
 	for _, tt := range []struct {
 		name   string
@@ -35,6 +37,7 @@ func TestCompare(t *testing.T) {
 		{"a setting of one version", func(a, b *Host) { set(a, "old", "1"); set(b, "new", "1") }, "||"},
 		{"an older partner", func(a, _ *Host) { *a = Host{Name: "a"} }, "||"},
 		{"another size", func(_, b *Host) { set(b, "cache", "10") }, "||"},
+		{"no limit", func(_, b *Host) { set(b, "cache", "0") }, "||"},
 		{"too small", func(_, b *Host) { set(b, "cache", "9") }, "||cache is 100 on a and 9 on b"},
 		{"too large", func(_, b *Host) { set(b, "cache", "1001") }, "||cache is 100 on a and 1001 on b"},
 		{"critical, and not acceptable", func(_, b *Host) { set(b, "tls", "off"); b.Accepted = []string{"*"} },

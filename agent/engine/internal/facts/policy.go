@@ -17,6 +17,7 @@ type Rule struct {
 	patterns    []string
 	free        bool
 	least, most float64 // the standby's values that may differ; none if most is 0
+	zero        bool    // 0 may differ too
 	fails       func(primary, mirror string) bool
 	consequence string
 }
@@ -33,6 +34,12 @@ const Unlimited = math.MaxFloat64
 // them, statements could fail that work on the primary.
 func Size(names string, least, most float64) Rule {
 	return Rule{patterns: strings.Fields(names), least: least, most: most}
+}
+
+// OrZero also exempts the value 0, for a size whose 0 means no limit.
+func (r Rule) OrZero() Rule {
+	r.zero = true
+	return r
 }
 
 // Critical makes a difference critical if fails returns true. consequence completes "so ...".
@@ -62,7 +69,8 @@ func (p Policy) ruleFor(name string) Rule {
 
 func (r Rule) permits(mirror string) bool {
 	n, err := strconv.ParseFloat(mirror, 64)
-	return r.free || r.most > 0 && err == nil && r.least <= n && n <= r.most
+	withinBounds := r.most > 0 && err == nil && r.least <= n && n <= r.most
+	return r.free || withinBounds || r.zero && mirror == "0"
 }
 
 // Matches reports whether a name is among the patterns, in which * stands for any text. Case does not matter.

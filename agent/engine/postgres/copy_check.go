@@ -69,13 +69,15 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 			c.checker.AssumePassed()
 		}
 	}
-	before := c.before.Load()
+	before, began := c.before.Load(), clock.Now()
 	result := c.checker.Check(ctx, before)
 	var err error
 	switch {
 	case !r.Alive(): // A rejoin may have replaced the directory.
 		return copycheck.Result{}
 	case result.Passed && !c.isSaved:
+		e.log.InfoContext(ctx, "the standby has passed its check",
+			slog.Duration("took", clock.Since(began).Round(logPrecision)))
 		c.before.CompareAndSwap(before, nil)
 		if c.isSaved = true; file != "" && result.Obstacle == nil {
 			err = safefile.Replace(file, []byte(r.ID), false)

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -33,6 +34,10 @@ func TestEnvironmentKept(t *testing.T) {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %q", name, got[name], want)
 		}
+	}
+	environ, err := os.ReadFile(fmt.Sprint("/proc/", r.PID, "/environ"))
+	if err != nil || strings.Contains(string(environ), "LANGUAGE=") {
+		t.Errorf("LANGUAGE overrides lc_messages: %q, %v", environ, err)
 	}
 	if all := strings.Join(a.inst.Environment(), " "); strings.Contains(all, "NOTIFY_SOCKET") {
 		t.Errorf("systemd's variable is passed on: %s", all)

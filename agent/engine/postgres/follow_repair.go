@@ -132,15 +132,8 @@ func (f *follower) examineServer(ctx context.Context, r *postmaster.Run, failure
 		if damage != nil {
 			return errors.AsType[copyFault](newDamageFault(damage))
 		}
-		asking, cancel := context.WithTimeout(ctx, exitDelay)
-		defer cancel()
-		if _, err := f.actionConn.Query(asking, r, "select"); err != nil && !errors.Is(err, sqlconn.ErrRefused) {
-			select {
-			case <-r.Gone:
-			case <-asking.Done():
-			}
-		}
 	}
+	f.awaitCrash(ctx, r)
 	if !r.FailedInRecovery() {
 		return copyFault{}, false
 	}
@@ -148,6 +141,21 @@ func (f *follower) examineServer(ctx context.Context, r *postmaster.Run, failure
 		failure = fmt.Errorf("the server exited during WAL replay: %w", f.exitCause(ctx, r))
 	}
 	return copyFault{error: failure}, true
+}
+
+// awaitCrash waits for the exit of a server that has stopped answering. A crash ends the sessions first.
+func (f *follower) awaitCrash(ctx context.Context, r *postmaster.Run) {
+	if !r.WasReady.Load() || !r.Alive() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, exitDelay)
+	defer cancel()
+	if _, err := f.actionConn.Query(ctx, r, "select"); err != nil && !errors.Is(err, sqlconn.ErrRefused) {
+		select {
+		case <-r.Gone:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // checkFiles fails if a database lacks the files without which no server starts, and no rejoin can tell where it ends.

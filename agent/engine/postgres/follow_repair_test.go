@@ -90,6 +90,24 @@ func TestDamagedCopyCloned(t *testing.T) {
 	}
 }
 
+// TestFailingReplayCloned covers a server that accepts sessions, and then exits at the same record in every run.
+func TestFailingReplayCloned(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.runShell("mkdir ../space")
+	a.mustExec("create tablespace space location '" + a.cfg.SocketDir + "/space'")
+	a.mustExec("drop tablespace space")
+	a.runShell("rmdir ../space")
+	clones, err := b.climbLadder(a)
+	for clones == 0 && err == nil { // Replay may fail only after streaming has begun.
+		clones, err = b.climbLadder(a)
+	}
+	if clones != 1 || err != nil {
+		t.Errorf("%d clones, and then %v", clones, err)
+	}
+}
+
 // TestIntactCopyNotCloned checks that the operator is told a cause that a clone would not remove.
 func TestIntactCopyNotCloned(t *testing.T) {
 	startLongTest(t)

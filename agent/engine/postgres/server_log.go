@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -27,7 +28,8 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run) *postmaster.S
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	cause := postmaster.CauseOf(lines)
 	// The logging collector has taken over, and may still write after the postmaster's exit.
-	for end := clock.Now().Add(postmaster.LateLogTimeout); cause == "" && strings.Contains(text, "logging collector"); {
+	hasCollector := fsutil.Exists(e.inst.Path("current_logfiles"))
+	for end := clock.Now().Add(postmaster.LateLogTimeout); cause == "" && hasCollector; {
 		if later, err := e.readCollectorLog(); err == nil {
 			lines = strings.Split(strings.TrimSpace(text+later), "\n")
 			cause = postmaster.CauseOf(lines)
@@ -57,9 +59,7 @@ func (e *Engine) readCollectorLog() (string, error) {
 			name = e.inst.Path(name)
 		}
 		text, err := postmaster.ReadFrom(name, 0)
-		if begin := strings.LastIndex(text, postmaster.StartingLine); begin >= 0 {
-			return text[begin:], err
-		}
+		return text[max(0, strings.LastIndex(text, postmaster.StartingLine)):], err // That line may be translated.
 	}
 	return "", errors.New("no plain-text server log")
 }

@@ -38,6 +38,7 @@ type backlog struct {
 
 	applied  uint64
 	progress time.Time // when the applier last committed, had nothing to do, or waited for a client's lock
+	unlocked time.Time // when it last did not wait for one
 }
 
 // update records the applied position and the number of transactions left. locked means that a client blocks the
@@ -94,6 +95,13 @@ func (e *Engine) observeBacklog(
 	// A promotion terminates the session that holds the lock, and restarts an applier that has stopped.
 	b.update(left, applied, locked || !at.Applying, t)
 	state.ServeIn = b.estimate(left, at.PendingBytes, t)
+	if !locked || b.unlocked.IsZero() {
+		b.unlocked = t
+	}
+	if !delayed && t.Sub(b.unlocked) > applierStallTimeout {
+		warn(state, warning.ApplierBlocked.With("the applier waits for "+e.describeLockHolders(ctx, e.pollConn, r),
+			"wait for it, or terminate its session, as a failover would"))
+	}
 	switch {
 	case delayed:
 	case b.stalledFor(t) > applierStallTimeout:

@@ -28,8 +28,12 @@ import (
 // clone copies the primary into a sibling of the data directory, which stays untouched until the copy is complete.
 // why explains why a clone is unavoidable.
 func (f *rejoin) clone(ctx context.Context, why string) error {
+	f.cloneFailed = true
 	if err := f.permitClone(ctx); err != nil {
 		return err
+	}
+	if f.repairing || f.inst.ReadMeta().Unchecked { // Its GTIDs do not show all that it holds, so it is never pruned.
+		f.replaced.accepted = false
 	}
 	err := f.checkClone(ctx, why)
 	if err == nil {
@@ -47,15 +51,15 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 		Prepare:      f.prepareClone,
 		CheckStopped: f.checkStopped,
 		SaveOld:      f.saveDataDir,
-		Prune:        f.savedStore().Prune,
 	})
 	if err != nil {
 		return err
 	}
 	f.cloneHistory().Installed()
-	f.aborts.run = nil
+	f.cloneFailed = false
+	f.incident.reset()
 	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", clock.Since(began)))
-	r, err := f.ensureRunning(ctx, false)
+	r, err := f.startStandby(ctx, false)
 	if err == nil {
 		err = f.startReplication(ctx, r)
 	}
@@ -93,6 +97,7 @@ func (f *rejoin) stopForClone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	f.copyCheck.job.Stop(ctx) // It must not take the new copy for the one that it has checked.
 	// A running replica has applied more since the last query, which would count as diverged.
 	return f.queryPrimary(ctx)
 }
@@ -150,7 +155,7 @@ func (e *Engine) siblingDirs() copies.Place {
 
 // cloneHistory returns the record of clone attempts from this primary.
 func (f *rejoin) cloneHistory() copies.Clones {
-	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log}
+	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log, IsRepair: f.repairing}
 }
 
 // prepareBackup makes a backup consistent and records the position from which it will replicate.
@@ -170,7 +175,7 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 	}
 	was := f.inst.ReadMeta() // Former mirrors know this host, whatever data it has.
 	return f.inst.WriteMetaIn(dir, instance.Meta{
-		SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true, Begin: begin, Fresh: true,
+		SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true, Begin: begin, Fresh: true, Unchecked: true,
 		Partner: was.Partner, Mirror: was.Mirror, Dedicated: was.Dedicated,
 	})
 }

@@ -19,6 +19,12 @@
 // restart. The engine therefore always has the server apply the relay log first (relay.go). It steps over a
 // transaction only with proof that the transaction is applied, and otherwise clones.
 //
+// # Repair
+//
+// A standby that fails to start, to receive or to apply climbs the ladder of package repair, whatever the error says
+// (repair.go). It is cloned only if the host and the primary are seen to work (repair_obstacles.go). Once it replicates,
+// its catalog is compared with the primary's in the background (copy_check.go).
+//
 // # History and discarding
 //
 // history.go reports what the copy holds, and discard.go stands before every step that removes data. power_loss.go
@@ -41,6 +47,7 @@
 //   - conf defines the configuration and the server settings.
 //   - sqlconn provides SQL sessions and typed queries.
 //   - instance accesses the local installation: binaries, option files, data directory and logins.
+//   - catalog reads and compares the definitions of databases, tables and routines.
 //   - backup is the wire format of a clone.
 //   - doctor and setup implement the commands of those names.
 package mariadb

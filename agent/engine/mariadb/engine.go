@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 var (
@@ -84,7 +85,8 @@ type Engine struct {
 	relay             relayKeeper
 	killed            killedWaits
 	refusal           refusal // used by the call that holds the turn
-	aborts            aborts  // used by the call that holds the turn
+	incident          incident
+	copyCheck         copyCheck
 	dump              dumpWatch
 	health            health
 	storage           background.Poller[error]
@@ -116,7 +118,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e := &Engine{
 		cfg: inst.Config(), log: logger, user: inst.User(), inst: inst, turn: turn.New(),
-		polls: turn.NewHealthChecks(),
+		polls: turn.NewHealthChecks(), incident: incident{now: clock.Now, idleStartTimeout: idleStartTimeout},
 	}
 	for _, s := range []**sqlconn.Session{
 		&e.adminConn, &e.pollConn, &e.probeConn, &e.healthConn, &e.checkConn, &e.killConn,
@@ -143,6 +145,7 @@ func (e *Engine) SetPaired(paired bool) {
 	if !paired {
 		e.afterPromote.Cancel()
 		e.afterRelease.Cancel()
+		e.copyCheck.cancel()
 	}
 }
 

@@ -11,10 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
@@ -59,16 +56,18 @@ type rejoin struct {
 	saved summary
 	// retrying is true if the applier restarts at a transaction on which it has failed before.
 	retrying bool
-	// differing describes the databases that differed from the primary's after a power loss, before catching up.
-	differing map[string]string
 	// reclone is true if an operator has asked for a clone.
 	reclone bool
+	// primaryAnswered is true once the peer was seen as the primary. An earlier failure says nothing about this host.
+	primaryAnswered bool
 
 	// These are set during a clone.
 	layout      layout.Layout
 	staged      *layout.Clone
 	aside       string // where the old data directory goes
 	olderSource bool   // the primary runs an older release series
+	repairing   bool   // it replaces a copy that does not work, and not one whose history calls for it
+	cloneFailed bool   // it was refused, or has failed before it replaced the copy
 }
 
 // reportProgress reports a step, and shows it in State.
@@ -85,8 +84,9 @@ func (e *Engine) setStep(step string) {
 	e.step = step
 }
 
-func (f *rejoin) follow(ctx context.Context) error {
-	f.stopDeferred(ctx)
+// resume makes one attempt. It clones only if the copy's history proves that nothing else can work, or if its last run
+// has brought the ladder to that rung.
+func (f *rejoin) resume(ctx context.Context) error {
 	r, err := f.findServer()
 	if err != nil {
 		return err
@@ -94,10 +94,10 @@ func (f *rejoin) follow(ctx context.Context) error {
 	if f.reclone {
 		f.cloneHistory().Forget()
 	} else if r != nil && f.inst.CheckStamps() == nil {
-		if done, err := f.isReplicating(ctx); err != nil {
+		if at, receiving, err := f.isReceiving(ctx); err != nil {
 			return err
-		} else if done {
-			return errors.Join(f.recordPartner(f.peer.Host, ""), f.recordBinlogPath(ctx), f.applyDurability(ctx))
+		} else if receiving {
+			return f.keepReceiver(ctx, r, at)
 		}
 		if r, err = f.killIfSpaceFreed(ctx, r); err != nil {
 			return err
@@ -129,8 +129,8 @@ func (f *rejoin) follow(ctx context.Context) error {
 	if err := f.inst.CheckStamps(); err != nil {
 		return f.clone(ctx, err.Error())
 	}
-	if f.keepsAborting() {
-		return f.cloneAfterAborts(ctx)
+	if err := f.judgeLastExit(ctx); err != nil {
+		return f.cloneAsRepair(ctx, err)
 	}
 	if r, err = f.startReadOnly(ctx, r); err == nil {
 		err = f.inst.CheckStamps() // A backup's binlog is known only once its server runs.
@@ -139,15 +139,31 @@ func (f *rejoin) follow(ctx context.Context) error {
 		err = f.checkTruncation(ctx)
 	}
 	if err == nil {
-		err = f.checkUnsyncedFiles(ctx)
+		err = f.checkUnsyncedFiles()
 	}
-	if errors.Is(err, errInconsistent) || errors.Is(err, errDamaged) || errors.Is(err, instance.ErrDataReverted) {
+	if errors.Is(err, errInconsistent) || errors.Is(err, instance.ErrDataReverted) {
 		return f.clone(ctx, err.Error())
 	}
 	if err != nil {
 		return err
 	}
 	return f.startReplication(ctx, r)
+}
+
+// keepReceiver completes a rejoin whose receiver is already as it must be.
+func (f *rejoin) keepReceiver(ctx context.Context, r *process.Run, at sqlconn.ReplicaStatus) error {
+	if status, _ := f.startCheck(ctx, r); status.failure != nil {
+		if err := f.checkPrimaryAnswers(ctx); err != nil {
+			return err
+		}
+		return status.failure
+	}
+	if !at.Applying {
+		if err := f.restartApplier(ctx, r, at); err != nil {
+			return err
+		}
+	}
+	return errors.Join(f.recordPartner(f.peer.Host, ""), f.recordBinlogPath(ctx), f.applyDurability(ctx))
 }
 
 // resumeFreeSpace is the free space, in bytes, that a mirror needs to resume after its disk was full.
@@ -167,11 +183,7 @@ func (f *rejoin) killIfSpaceFreed(ctx context.Context, r *process.Run) (*process
 		return nil, fmt.Errorf("%w; free some space", err)
 	}
 	f.log.InfoContext(ctx, "disk space is available again; restarting the mirror")
-	r.Asked.Store(true)
-	if err := r.Send(unix.SIGKILL); err != nil {
-		return nil, err
-	}
-	return nil, f.awaitReaped(ctx)
+	return nil, f.killServer(ctx, r)
 }
 
 // checkSystemID returns engine.ErrForeign unless the local data has the primary's system ID.
@@ -208,22 +220,14 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 		}
 		if found["closed"] == "0" {
 			f.log.WarnContext(ctx, "killing the local server: it accepts writes, but the peer is the primary")
-			r.Asked.Store(true)
-			if err := r.Send(unix.SIGKILL); err != nil {
-				return nil, err
-			}
-			if err := f.awaitReaped(ctx); err != nil {
+			if err := f.killServer(ctx, r); err != nil {
 				return nil, err
 			}
 			r = nil
 		}
 	}
 	if r != nil || was.Role != instance.WasPrimary {
-		r, err := f.ensureRunning(ctx, false)
-		if err != nil && ctx.Err() == nil && f.rebootedUnsynced(was) {
-			err = fmt.Errorf("%w: %w", errInconsistent, err)
-		}
-		return r, err
+		return f.startStandby(ctx, false)
 	}
 	f.reportProgress(engine.Progress{Step: "attach", Detail: "rolling back unacknowledged transactions"})
 	if !was.Behind { // A promotion may have failed to save the copy that copyBinlogEnd replaces.
@@ -240,12 +244,12 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 	}); err != nil {
 		return nil, err
 	}
-	r, err := f.ensureRunning(ctx, true)
-	if err != nil && ctx.Err() == nil && strings.Contains(f.logSince(), "Cannot truncate the binary log") {
-		// The transactions include DDL or changes to a non-transactional table.
-		f.log.WarnContext(ctx, "cannot roll back unacknowledged transactions; starting the server without truncation",
+	r, err := f.startStandby(ctx, true)
+	if errors.Is(err, errStartAborted) {
+		// The server refuses to roll back DDL or changes to a non-transactional table. Any other cause stops this start too.
+		f.log.WarnContext(ctx, "the server has refused to start; trying without rolling back unacknowledged transactions",
 			slog.Any("error", err))
-		r, err = f.ensureRunning(ctx, false)
+		r, err = f.startStandby(ctx, false)
 	}
 	return r, err
 }
@@ -308,15 +312,15 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	// The mirror acknowledges commits from here on, but a promotion would not apply them until its role is
 	// recorded.
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Behind = n.Behind ||
-			n.Role != instance.WasMirror
+		n.Behind, n.Unchecked = n.Behind || n.Role != instance.WasMirror, true
 	}); err != nil {
 		return err
 	}
 	if err := f.adminConn.ExecAll(ctx, "start slave"); err != nil {
 		return err
 	}
-	return f.awaitCatchUp(ctx)
+	f.startCheck(ctx, r)
+	return f.awaitCatchUp(ctx, r)
 }
 
 // prepareRole updates the accounts for a later promotion, and keeps a replica asynchronous after a manual start.
@@ -437,10 +441,9 @@ const (
 )
 
 // awaitCatchUp waits until the mirror has received everything up to the primary's last queried position. If the applier
-// has failed before or has never run, or databases differ, it also waits until that is applied, except on a delayed
-// replica.
-func (f *rejoin) awaitCatchUp(ctx context.Context) error {
-	mustApply := f.retrying || f.inst.ReadMeta().Fresh || len(f.differing) > 0
+// has failed before or has never run, it also waits until that is applied, except on a delayed replica.
+func (f *rejoin) awaitCatchUp(ctx context.Context, r *process.Run) error {
+	mustApply := f.retrying || f.inst.ReadMeta().Fresh
 	proven := f.peer.Delay > 0 || !mustApply
 	deadline, before := clock.Now().Add(replicaConnectTimeout), int64(0)
 	for {
@@ -458,19 +461,14 @@ func (f *rejoin) awaitCatchUp(ctx context.Context) error {
 		switch {
 		case at.Code == codeNotInLog:
 			return f.clone(ctx, at.LastError)
-		case at.HasDiverged():
-			return f.clone(ctx, "the mirror cannot apply the primary's transactions: "+at.ApplyError)
 		case !at.Applying:
-			return fmt.Errorf("%w: %s", errNotApplying, at.ApplyError)
+			return f.describeStoppedApplier(ctx, r, at)
 		case proven && at.Receiving && at.Received.Covers(f.up.position):
-			if err := f.checkDatabases(ctx); errors.Is(err, errInconsistent) {
-				return f.clone(ctx, err.Error())
-			} else if err != nil {
-				return err
-			}
 			return f.recordCaughtUp(ctx)
+		case at.StreamFailed: // A clone begins behind whatever the receiver cannot get past.
+			return &copyFault{error: fmt.Errorf("%w at %s: %s", errNotReceiving, f.peer.Address, at.LastError)}
 		case !at.Receiving && clock.Now().After(deadline):
-			return fmt.Errorf("the mirror cannot replicate from the primary at %s: %s", f.peer.Address, at.LastError)
+			return fmt.Errorf("%w at %s: %s", errNotReceiving, f.peer.Address, at.LastError)
 		}
 		if left := f.up.position.AheadOf(at.Received); left != before {
 			before = left
@@ -487,7 +485,6 @@ func (f *rejoin) recordCaughtUp(ctx context.Context) error {
 	if err := errors.Join(f.recordSourceFilter(ctx), f.releaseTruncated(ctx, f.up.tables())); err != nil {
 		return err
 	}
-	f.cloneHistory().Forget()
 	return f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Role, n.Behind, n.Alone, n.Fresh, n.SystemID = instance.WasMirror, false, false, false, f.up.systemID
 		n.CanceledWaits, n.Stuck, n.Logged = 0, false, ""

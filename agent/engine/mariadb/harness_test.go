@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,6 +55,8 @@ type host struct {
 	t    testing.TB
 	cfg  Config
 	name string
+	// current is Engine for other hosts' goroutines, which may call it during an agent restart.
+	current atomic.Pointer[Engine]
 }
 
 // newHosts makes two hosts: the first with a database that was never started, the second empty.
@@ -153,6 +156,7 @@ func (h *host) openEngine() {
 		"host", h.name))
 	check(h.t, err)
 	h.Engine = e
+	h.current.Store(e)
 }
 
 // asPeer is this host as its partner knows it.
@@ -160,6 +164,9 @@ func (h *host) asPeer() engine.Peer {
 	return engine.Peer{
 		Pair: "Sales-DB", Mirror: h.name + "=db", Host: h.name, Address: h.Address(),
 		Password: func(context.Context) (string, error) { return h.Engine.Password(""), nil },
+		ReadCatalog: func(ctx context.Context, request []byte) ([]byte, error) {
+			return h.current.Load().ReadCatalog(ctx, request)
+		},
 	}
 }
 
@@ -205,7 +212,19 @@ func (h *host) followWith(partner *host, peer engine.Peer) string {
 			steps = append(steps, p.Step)
 		}
 	}))
+	h.awaitChecked()
 	return strings.Join(steps, " ")
+}
+
+// awaitChecked waits until a standby has passed its check.
+func (h *host) awaitChecked() {
+	h.t.Helper()
+	eventually(h.t, h.name+" passes its check", func() error {
+		if status, needed := h.startCheck(h.t.Context(), h.lastRun()); needed {
+			return fmt.Errorf("%+v", status)
+		}
+		return nil
+	})
 }
 
 // startPolling polls the host as its agent would, until the returned function is called.

@@ -33,7 +33,11 @@ func (h *host) reclone(primary *host) error {
 	defer primary.startPolling()()
 	peer := primary.asPeer()
 	peer.Mirror = h.asPeer().Mirror
-	return h.Reclone(timeoutContext(h.t, eventTimeout), peer, nil)
+	err := h.Reclone(timeoutContext(h.t, eventTimeout), peer, nil)
+	if err == nil {
+		h.awaitChecked()
+	}
+	return err
 }
 
 // TestLayoutIsKept takes a host whose files are all elsewhere through clones in both directions.

@@ -18,9 +18,15 @@ import (
 const applierSettings = "set global slave_max_statement_time = 0, global slave_max_allowed_packet = 1073741824, " +
 	"global read_binlog_speed_limit = 0"
 
-// liftLimits also lifts the limits that the applier shares with clients, until restore is called. The metadata keeps
-// their values for restoreLimits, in case restore fails or the agent dies first.
+// liftLimits is liftSharedLimits for a replay, which also applies serially: parallel workers drop their queue when the
+// reader meets the torn end of a file. Replication must be stopped.
 func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
+	return e.liftSharedLimits(ctx, true)
+}
+
+// liftSharedLimits also lifts the limits that the applier shares with clients, until restore is called. The metadata
+// keeps their values for restoreLimits, in case restore fails or the agent dies first.
+func (e *Engine) liftSharedLimits(ctx context.Context, serial bool) (restore func(), err error) {
 	const unlimited = "9223372036854771712"
 	lifted := []conf.Setting{
 		{Name: "max_binlog_cache_size", Value: unlimited},
@@ -29,8 +35,9 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 		{Name: "lock_wait_timeout", Value: "86400"},
 		{Name: "innodb_lock_wait_timeout", Value: "86400"},
 		{Name: "tx_read_only", Value: "0"},
-		// Parallel workers drop their queue when the reader meets the torn end of a file.
-		{Name: "slave_parallel_mode", Value: "none"},
+	}
+	if serial {
+		lifted = append(lifted, conf.Setting{Name: "slave_parallel_mode", Value: "none"})
 	}
 	before, err := e.adminConn.QueryRow(ctx, "select @@global."+strings.Join(conf.Names(lifted), ", @@global."))
 	if err != nil {
@@ -46,7 +53,7 @@ func (e *Engine) liftLimits(ctx context.Context) (restore func(), err error) {
 		undo = was.Limits // They are still lifted.
 	}
 	if err := e.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Limits, n.LimitsRun, n.Serial = undo, run, true
+		n.Limits, n.LimitsRun, n.Serial = undo, run, n.Serial || serial
 	}); err != nil {
 		e.log.WarnContext(ctx, "could not record the limits lifted for the replay", slog.Any("error", err))
 	}

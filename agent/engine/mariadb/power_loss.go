@@ -9,14 +9,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
@@ -148,10 +146,9 @@ func (e *Engine) awaitSync(ctx context.Context) {
 	}
 }
 
-// checkUnsyncedFiles returns errInconsistent if a power loss may have undone changes that the position includes.
-// InnoDB keeps the position, but the server syncs neither a database's directory and defaults nor the tables
-// of other engines.
-func (f *rejoin) checkUnsyncedFiles(ctx context.Context) error {
+// checkUnsyncedFiles returns errInconsistent for the losses of power that the check of the catalog would miss. InnoDB
+// keeps the position, but the server does not sync the tables of other engines, nor all the files that define a table.
+func (f *rejoin) checkUnsyncedFiles() error {
 	was := f.inst.ReadMeta()
 	if !was.PowerLost && !f.rebootedUnsynced(was) {
 		return nil
@@ -166,68 +163,8 @@ func (f *rejoin) checkUnsyncedFiles(ctx context.Context) error {
 		return nil
 	case len(found.Tables) > 0:
 		return fmt.Errorf("%w: tables outside InnoDB may lack rows: %s", errInconsistent, textlist.JoinFew(found.Tables))
-	case f.peer.Delay == 0: // A delayed replica is meant to differ.
-		if f.differing, err = f.compareDatabases(ctx); err != nil || len(f.differing) > 0 {
-			return err // The standby may only lag, so checkDatabases decides.
-		}
 	}
-	return f.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost = false })
-}
-
-// compareDatabases describes, by name, the databases that only one host has or whose defaults differ.
-func (f *rejoin) compareDatabases(ctx context.Context) (map[string]string, error) {
-	own, err := f.adminConn.DatabaseDefaults(ctx)
-	if err != nil {
-		return nil, err
-	}
-	s, err := f.inst.ConnectPartner(ctx, f.peer)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	ctx, cancel := context.WithTimeout(ctx, replicaConnectTimeout)
-	defer cancel()
-	theirs, err := s.DatabaseDefaults(ctx)
-	if err != nil {
-		return nil, err
-	}
-	differing := map[string]string{}
-	for name, want := range theirs {
-		if have, found := own[name]; !found {
-			differing[name] = "is missing"
-		} else if have != want {
-			differing[name] = fmt.Sprintf("has %s, but %s on %s", have, want, f.peer.Host)
-		}
-	}
-	for name := range own {
-		// The server lists any directory, such as one with this host's certificates.
-		plainDir := fsutil.Exists(f.inst.Path(name)) && !fsutil.Exists(f.inst.Path(name+"/db.opt"))
-		if _, found := theirs[name]; !found && !plainDir {
-			differing[name] = "does not exist on " + f.peer.Host
-		}
-	}
-	return differing, nil
-}
-
-// checkDatabases completes checkUnsyncedFiles once the standby has applied what the primary had logged by then. It
-// returns errInconsistent if one of the databases that differed still does.
-func (f *rejoin) checkDatabases(ctx context.Context) error {
-	if len(f.differing) == 0 || !f.inst.ReadMeta().PowerLost {
-		return nil
-	}
-	now, err := f.compareDatabases(ctx)
-	if err != nil {
-		return err
-	}
-	for _, name := range slices.Sorted(maps.Keys(f.differing)) {
-		if now[name] == "" {
-			continue
-		}
-		// The copy must not count as a mirror if the clone is refused.
-		return errors.Join(fmt.Errorf("%w: database %s %s", errInconsistent, name, now[name]),
-			f.inst.UpdateMeta(func(n *instance.Meta) { n.Behind = true }), f.adminConn.ExecAll(ctx, "stop slave"))
-	}
-	return f.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost = false })
+	return f.inst.UpdateMeta(func(n *instance.Meta) { n.PowerLost, n.Unchecked = false, true })
 }
 
 // describeEmptiedFiles names the files that a primary has lost with its power. No clone can repair a primary.

@@ -93,9 +93,6 @@ func TestUnsyncedFiles(t *testing.T) {
 	a, b := newPair(t, func(c *Config) { c.Rejoin.AllowClone = false })
 	awaitSameRows(t, a, b)
 	a.mustRelease()
-	// As an earlier release has left the account.
-	a.mustExec("set sql_log_bin = 0", "revoke show databases on *.* from "+a.cfg.ReplicationUser)
-	check(t, a.inst.WithSession(t.Context(), a.prepareAccount))
 	needsClone := func(why string) {
 		t.Helper()
 		err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
@@ -106,7 +103,6 @@ func TestUnsyncedFiles(t *testing.T) {
 	b.losePower("shop/db.opt")
 	needsClone("shop/db.opt")
 	b.mustExec("set sql_log_bin = 0", "alter database shop collate latin2_bin")
-	needsClone("latin2_bin")
 	a.mustExec("alter database shop collate latin2_bin")
 	b.mustExec("set sql_log_bin = 0", "create table shop.old (n int) engine = MyISAM")
 	needsClone("shop/old.MYD")
@@ -114,7 +110,8 @@ func TestUnsyncedFiles(t *testing.T) {
 	b.becomeMirror(a)
 
 	// An orderly reboot leaves nothing in doubt.
-	b.mustExec("set sql_log_bin = 0", "create table shop.old (n int) engine = MyISAM")
+	a.mustExec("create table shop.old (n int) engine = MyISAM", "insert into shop.t values (1, 'after')")
+	awaitSameRows(t, a, b)
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Started, n.Boot = "another", "another" }))
 	b.becomeMirror(a)
@@ -155,8 +152,8 @@ func TestLostDatabase(t *testing.T) {
 			a.mustExec("create database later", "drop database leaving")
 			check(t, mariadbtest.OwnDir(b.inst.Path("certificates")))
 			check(t, mariadbtest.OwnDir(a.inst.Path("lost+found")))
-			if steps := b.becomeMirror(a); strings.Contains(steps, "clone") != c.wantClone {
-				t.Errorf("rejoined by %q", steps)
+			if cloned := b.mustRepair(a); cloned != c.wantClone {
+				t.Errorf("cloned: %t", cloned)
 			}
 			const list = `select group_concat(schema_name order by 1) from information_schema.schemata
 				where schema_name in ('tenant', 'dropped', 'later', 'leaving')`

@@ -39,8 +39,10 @@ func (e *Engine) awaitApplied(ctx context.Context, received binlog.Position) err
 	}
 }
 
-// errNotApplying means that the mirror's applier has stopped.
-var errNotApplying = errors.New("the mirror's applier has stopped")
+var (
+	errNotApplying  = errors.New("the mirror's applier has stopped")
+	errNotReceiving = errors.New("the mirror cannot replicate from the primary")
+)
 
 // changeMaster configures replication from peer, with the account user.
 func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string) error {

@@ -162,6 +162,9 @@ func (e *Engine) startupErrors() string {
 	return cmp.Or(instance.ErrorLines(e.logSince()), "see "+e.inst.LogFile())
 }
 
+// errStartAborted means that the server has given up its start, and was neither killed nor has crashed.
+var errStartAborted = errors.New("it exited during startup")
+
 // awaitReady waits until the server accepts the agent's login.
 func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 	for {
@@ -170,6 +173,8 @@ func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 			return cmp.Or(e.recordBinlogPath(ctx), e.removeObsoleteStamps(ctx))
 		}
 		switch {
+		case !r.Alive() && r.ExitStatus == "exit status 1":
+			return fmt.Errorf("start the server: %w: %s", errStartAborted, e.startupErrors())
 		case !r.Alive():
 			return fmt.Errorf("start the server: it exited during startup: %s", e.startupErrors())
 		case ctx.Err() != nil:
@@ -227,9 +232,13 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 	if err := e.inst.CheckData(); err != nil {
 		return nil, err
 	}
+	base := e.inst.ReadMeta().Binlog
+	closed := binlog.WasClosed(base)
 	r, err = e.startAndAwait(ctx, truncate)
-	if base := e.inst.ReadMeta().Binlog; errors.Is(err, errPrepared) && binlog.WasClosed(base) {
-		e.log.WarnContext(ctx, "the last shutdown was interrupted; starting the server again with crash recovery")
+	// A shutdown closes the binlog before InnoDB writes its last commit records. After a kill in between, the server finds
+	// prepared transactions and refuses to start. Crash recovery resolves them, and is harmless if the cause is another.
+	if errors.Is(err, errStartAborted) && closed && binlog.WasClosed(base) {
+		e.log.WarnContext(ctx, "the server has refused to start; trying with crash recovery", slog.Any("error", err))
 		if failed := e.user.Do(func() error { return binlog.MarkInUse(base) }); failed != nil {
 			return nil, errors.Join(err, failed)
 		}
@@ -240,21 +249,18 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 
 // startAndAwait starts the server, and waits until it accepts the agent's login.
 func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run, error) {
-	aborted := e.lastAssertion() != ""
 	r, err := e.startServer(ctx, truncate)
 	if err != nil {
 		return nil, err
 	}
-	e.aborts.run, e.aborts.started, e.aborts.earlier = r, clock.Now(), aborted
+	e.incident.run, e.incident.ready = r, time.Time{}
 	if err = e.awaitReady(ctx, r); err == nil {
+		e.incident.ready = clock.Now()
 		e.advanceStamps(ctx)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), engine.ErrFenced) {
 		r.Asked.Store(true)
 		err = errors.Join(err, r.Send(unix.SIGKILL))
-	}
-	if err != nil && ctx.Err() == nil && !r.Alive() {
-		err = classifyStartError(err, e.logSince())
 	}
 	return r, err
 }

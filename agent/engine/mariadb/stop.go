@@ -33,6 +33,7 @@ func (e *Engine) Fence(ctx context.Context) error {
 	began := clock.Now()
 	if r := e.lastRun(); r != nil {
 		r.Asked.Store(true)
+		e.incident.fenced.Store(r)
 		if err := r.Send(unix.SIGKILL); err != nil {
 			e.log.WarnContext(ctx, "first attempt to kill the server failed", slog.Any("error", err))
 		}
@@ -123,10 +124,16 @@ func (e *Engine) shutDown(ctx context.Context, r *process.Run) error {
 		return engine.ErrFenced
 	}
 	e.log.WarnContext(ctx, "server did not stop in time; killing it", slog.String("run", r.ID))
+	return e.killServer(context.WithoutCancel(ctx), r)
+}
+
+// killServer kills a server, and waits for its exit.
+func (e *Engine) killServer(ctx context.Context, r *process.Run) error {
+	r.Asked.Store(true)
 	if err := r.Send(unix.SIGKILL); err != nil {
 		return err
 	}
-	return e.awaitReaped(context.WithoutCancel(ctx))
+	return e.awaitReaped(ctx)
 }
 
 // quickQueryTimeout bounds a quick query to a server that may hang.

@@ -33,30 +33,38 @@ func (u upstream) tables() binlog.History {
 	return tableHistory(u.history, u.applied, true).With(idle)
 }
 
-// isReplicating reports whether the running server already replicates from this peer, in the wanted role.
-func (f *rejoin) isReplicating(ctx context.Context) (bool, error) {
+// isReceiving reports whether the running server already receives from this peer in the wanted role, and needs nothing
+// but perhaps a start of its applier.
+func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ bool, err error) {
 	quick, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, quickQueryTimeout))
 	defer cancel()
-	now, err := f.adminConn.ReplicaStatus(quick)
+	at, err = f.adminConn.ReplicaStatus(quick)
 	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {
-		return false, nil
+		return at, false, nil
 	}
-	if err != nil || now.Address != f.peer.Address || !now.HasRole(f.peer.Async, f.peer.Delay) {
-		return false, err
+	if err != nil || at.Address != f.peer.Address || !at.HasRole(f.peer.Async, f.peer.Delay) {
+		return at, false, err
 	}
-	found, err := f.adminConn.QueryRow(quick,
-		"select @@global.rpl_semi_sync_master_enabled as held, "+sqlconn.ErrantColumns)
+	found, err := f.adminConn.QueryRow(quick, "select @@global.rpl_semi_sync_master_enabled as held, "+
+		"@@global.gtid_slave_pos as applied, "+sqlconn.ErrantColumns)
 	// Deciding whether a filter was removed requires querying the primary.
 	was := f.inst.ReadMeta()
-	if err != nil || !now.IsReplicating(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" ||
+	if err != nil || !at.IsReceiving(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" ||
 		was.PowerLost || f.rebootedUnsynced(was) {
-		return false, err
+		return at, false, err
+	}
+	if !at.Applying {
+		// The relay log must be replayed from an earlier point or fetched again, which needs a stopped receiver.
+		logged, applied, err := sqlconn.GTIDStateIn(found)
+		if err != nil || binlog.MayBeUnexecuted(applied, logged.End()) || at.ApplyCode == sqlconn.CodeRelayLogRead {
+			return at, false, err
+		}
 	}
 	if !f.peer.Verify {
-		return true, nil
+		return at, true, nil
 	}
-	err = f.queryPrimary(ctx)
-	return err == nil && was.SystemID == f.up.systemID && f.up.history.HasAll(now.Received), err
+	err = f.checkPrimaryAnswers(ctx)
+	return at, err == nil && was.SystemID == f.up.systemID && f.up.history.HasAll(at.Received), err
 }
 
 // queryPrimary reads the primary's system ID and GTID state.
@@ -67,15 +75,22 @@ func (f *rejoin) queryPrimary(ctx context.Context) error {
 	if f.progress != nil {
 		f.progress(step)
 	}
+	err := f.checkPrimaryAnswers(ctx)
+	if err == nil {
+		f.setStep(step.String())
+	}
+	return err
+}
+
+// checkPrimaryAnswers is queryPrimary for a mirror that stays promotable.
+func (f *rejoin) checkPrimaryAnswers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, instance.PartnerTimeout, errors.New("timed out"))
 	defer cancel()
 	err := f.readUpstream(ctx)
 	if errors.Is(err, sqlconn.ErrNotReady) { // A primary that gets another mirror terminates these sessions once.
 		err = f.readUpstream(ctx)
 	}
-	if err == nil {
-		f.setStep(step.String())
-	}
+	f.primaryAnswered = err == nil
 	return err
 }
 

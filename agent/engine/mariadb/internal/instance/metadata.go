@@ -73,6 +73,8 @@ type Meta struct {
 	Serial bool `json:"serial,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
+	// Unchecked is true from the start of replication until the standby has passed its check.
+	Unchecked bool `json:"unchecked,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
 	Events string `json:"events,omitempty"`
 	// Partner is the host that this one last replicated from or had as its mirror.

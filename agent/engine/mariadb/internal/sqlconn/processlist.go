@@ -84,6 +84,12 @@ func (r Row) WaitsForLock() bool {
 // WaitsForBackup reports whether a session waits for a backup's lock, or is a backup that waits to take it.
 func (r Row) WaitsForBackup() bool { return r["state"] == "Waiting for backup lock" }
 
+// WaitsToLockAll reports whether a client waits to lock all tables, as a backup does before it reads the position.
+func (r Row) WaitsToLockAll() bool {
+	statement := strings.ToLower(r["info"])
+	return r.WaitsForLock() && (strings.HasPrefix(statement, "flush") || strings.HasPrefix(statement, "backup"))
+}
+
 // MayCommit reports whether a session could be in the middle of a commit.
 func (r Row) MayCommit() bool {
 	return r["command"] != "Sleep" && r["command"] != "Daemon" && !r.IsBinlogDump() && !r.WaitsForLock() &&

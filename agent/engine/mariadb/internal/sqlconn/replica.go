@@ -23,6 +23,7 @@ type ReplicaStatus struct {
 	Address       string // of the configured primary
 	Replica       bool   // it streams with the account of asynchronous replicas
 	Receiving     bool
+	StreamFailed  bool // the primary had begun to send, and the receiver has stopped on an error
 	Applying      bool
 	ByGTID        bool            // false while the engine replays the relay log; received is then not known
 	Acknowledging bool            // the primary's commits may wait for it
@@ -82,6 +83,8 @@ func (s *Session) PollReplica(ctx context.Context, confirmed *time.Time) (Replic
 		Filters: NonEmpty(found, "replicate_ignore_server_ids", "replicate_do_domain_ids",
 			"replicate_ignore_domain_ids"),
 	}
+	r.StreamFailed = found["slave_io_running"] == "No" && found.number("last_io_errno") != 0 &&
+		found["master_log_file"] != ""
 	r.RelayBytes = found.number("relay_log_space")
 	r.Delay = time.Duration(found.number("sql_delay")) * time.Second
 	r.ApplyCode, r.PendingBytes = int(found.number("last_sql_errno")), r.RelayBytes-found.number("relay_log_pos")
@@ -110,11 +113,15 @@ func (s *Session) AppliedPosition(ctx context.Context) (binlog.Position, error) 
 	return binlog.ParsePosition(found["applied"])
 }
 
-// IsReplicating reports whether the server receives and applies, and acknowledges unless it is a replica. variables has
-// ErrantColumns and held: an applier that holds commits waits forever for a mirror of its own.
+// IsReplicating reports whether the server receives as IsReceiving says, and applies.
 func (r ReplicaStatus) IsReplicating(variables Row) bool {
-	return r.Receiving && r.Applying && r.Acknowledging != r.Replica && variables["held"] == "0" &&
-		!HasErrantTransactions(variables)
+	return r.Applying && r.IsReceiving(variables)
+}
+
+// IsReceiving reports whether the server receives, and acknowledges unless it is a replica. variables has ErrantColumns
+// and held: an applier that holds commits waits forever for a mirror of its own.
+func (r ReplicaStatus) IsReceiving(variables Row) bool {
+	return r.Receiving && r.Acknowledging != r.Replica && variables["held"] == "0" && !HasErrantTransactions(variables)
 }
 
 // HasRole reports whether replication is configured for the mirror or, with async, for a replica with that delay.
@@ -125,18 +132,15 @@ func (r ReplicaStatus) HasRole(async bool, delay time.Duration) bool {
 // DelaySeconds rounds a delay up to the unit of MASTER_DELAY.
 func DelaySeconds(delay time.Duration) int64 { return int64((delay + time.Second - 1) / time.Second) }
 
-// HasDiverged reports whether the applier has stopped on an error that neither a retry nor a setting can fix.
+// HasDiverged reports whether the applier's error proves that this copy's rows or tables are not the primary's. That
+// only saves the retries: any other error leads to a clone too if it lasts.
 func (r ReplicaStatus) HasDiverged() bool {
-	transient := []int{
-		CodeLockTimeout, CodeStatementTimeout, 1213, 1317, 1927, 1964, // deadlock, killed, an earlier commit failed
-		1, 3, 1004, 1021, 1026, 1030, 1114, // a file cannot be created or written
-		1037, 1038, 1041, 1135, // out of memory or threads
-		1153, 1197, 1301, 1705, CodeReadOnly, 1792, // limits and read-only modes
-	}
-	if !r.ByGTID && r.ApplyCode == CodeRelayLogRead {
-		return false // A replay has run into the torn end of the relay log. It verifies its own result.
-	}
-	return !r.Applying && r.ApplyCode != 0 && !slices.Contains(transient, r.ApplyCode)
+	return !r.Applying && slices.Contains([]int{
+		1032, 1062, 1451, 1452, // a row is missing, or in the way
+		1007, 1050, 1060, 1061, 1396, // a database, table, column, key or account exists
+		CodeNoDatabase, CodeNoTable, 1054, 1091, 1677, // one is missing, or has another type
+		CodeOutOfOrder,
+	}, r.ApplyCode)
 }
 
 // ResetReplica stops replication and removes its configuration.

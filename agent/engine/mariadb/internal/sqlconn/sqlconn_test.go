@@ -47,10 +47,3 @@ func TestAllAppliersLocked(t *testing.T) {
 		}
 	}
 }
-
-func TestTornRelayLogIsNoDivergence(t *testing.T) {
-	if (ReplicaStatus{ApplyCode: CodeRelayLogRead}).HasDiverged() ||
-		!(ReplicaStatus{ApplyCode: CodeRelayLogRead, ByGTID: true}).HasDiverged() {
-		t.Error("only a replay may run into the end of the relay log")
-	}
-}

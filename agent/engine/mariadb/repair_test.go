@@ -16,39 +16,143 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/internal/repair"
 )
 
-// TestDamagedFiles checks that a former primary or a mirror whose files are corrupt is cloned, and that a server that
-// fails to start for another reason is not.
+// repair calls Follow as an agent would, with the ladder's time running faster, until the standby has passed its check
+// or the engine asks for an operator.
+func (h *host) repair(primary *host, peer engine.Peer) (clones int, err error) {
+	h.t.Helper()
+	peer.Mirror = h.asPeer().Mirror
+	defer primary.startPolling()()
+	at := h.incident.now()
+	h.incident.now = func() time.Time { return at }
+	for range 10 {
+		at = at.Add(5 * time.Second)
+		err = h.Follow(timeoutContext(h.t, eventTimeout), peer, func(p engine.Progress) {
+			if p.Detail == "preparing the backup" {
+				clones++
+			}
+		})
+		if errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, repair.ErrBlocked) {
+			return clones, err
+		}
+		if err == nil && h.awaitVerdict() == nil {
+			return clones, nil
+		}
+	}
+	h.t.Fatalf("a retry loop after %d clones: %v", clones, err)
+	return clones, err
+}
+
+// awaitVerdict returns the failure of the standby's check, or nil once it has passed.
+func (h *host) awaitVerdict() (failure *copyFault) {
+	h.t.Helper()
+	eventually(h.t, "the check ends", func() error {
+		status, needed := h.startCheck(h.t.Context(), h.lastRun())
+		if failure = status.failure; needed && failure == nil {
+			return fmt.Errorf("%+v", status)
+		}
+		return nil
+	})
+	return failure
+}
+
+// mustRepair is repair that must succeed, and reports whether it took a clone.
+func (h *host) mustRepair(primary *host) (cloned bool) {
+	h.t.Helper()
+	clones, err := h.repair(primary, primary.asPeer())
+	if err != nil || clones > 1 {
+		h.t.Fatalf("after %d clones: %v", clones, err)
+	}
+	return clones == 1
+}
+
+// mustAskOperator is repair that must end without a clone, in an error that names the cause.
+func (h *host) mustAskOperator(primary *host, want error, cause string) {
+	h.t.Helper()
+	clones, err := h.repair(primary, primary.asPeer())
+	if clones > 0 || !errors.Is(err, want) || !strings.Contains(err.Error(), cause) {
+		h.t.Fatalf("got %d clones and %v, want none and %q with %q", clones, err, want, cause)
+	}
+}
+
+// forgetRepairs makes the next fault a new incident.
+func (h *host) forgetRepairs() { check(h.t, os.RemoveAll(h.cfg.DataDir+".clones")) }
+
+func (h *host) overwrite(name string) {
+	info, err := os.Stat(h.inst.Path(name))
+	check(h.t, err)
+	check(h.t, os.WriteFile(h.inst.Path(name), bytes.Repeat([]byte{0x55}, int(info.Size())), 0o600))
+}
+
+// TestDamagedFiles: a former primary or a mirror whose files are corrupt is cloned, once for each incident, and
+// although its server logs nothing.
 func TestDamagedFiles(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	a.mustExec("insert into shop.t values (1, 'before')")
 	a.crash()
 	b.becomePrimary(a)
-	check(t, b.ReleaseCommits(timeoutContext(t, eventTimeout)))
-	for _, name := range []string{"mysql/db.frm", "mysql/db.MAI", "ibdata1", "ib_logfile0", "aria_log_control"} {
-		info, err := os.Stat(a.inst.Path(name))
-		check(t, err)
-		check(t, os.WriteFile(a.inst.Path(name), bytes.Repeat([]byte{0x55}, int(info.Size())), 0o600))
-		if steps := a.becomeMirror(b); !strings.Contains(steps, "clone") {
-			t.Fatalf("%s: rejoined by %q", name, steps)
+	b.mustRelease()
+	a.cfg.LogFile = os.DevNull
+	a.restartAgent()
+	for _, name := range []string{"mysql/db.MAI", "ibdata1"} {
+		a.forgetRepairs()
+		if a.overwrite(name); !a.mustRepair(b) {
+			t.Fatalf("%s: not cloned", name)
 		}
 		awaitSameRows(t, a, b)
 		check(t, a.Stop(timeoutContext(t, eventTimeout))) // Crash recovery would repair some of the files.
 	}
+	a.overwrite("ib_logfile0")
+	a.mustAskOperator(b, engine.ErrNeedsClone, "exited")
+}
 
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", a.cfg.Listen)
+// TestHostAtFault: no clone starts for a cause that it would not remove, and the mirror resumes once that is gone.
+func TestHostAtFault(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustRelease()
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	options, err := os.ReadFile(b.cfg.ConfigFile)
 	check(t, err)
-	defer listener.Close()
-	cloned := false
-	err = a.Follow(timeoutContext(t, eventTimeout), b.asPeer(), func(p engine.Progress) {
-		cloned = cloned || p.Step == "clone"
-	})
-	if err == nil || errors.Is(err, errDamaged) || cloned {
-		t.Errorf("with the port in use: cloned %t, error %v", cloned, err)
+	for option, cause := range map[string]string{
+		"no_such_option = 1":    "no_such_option",
+		"innodb_page_size = 8k": "innodb_page_size must be 16384",
+		"plugin_load_add = file_key_management\nfile_key_management = FORCE\nfile_key_management_filename = /absent": "file_key_management",
+		"innodb_log_group_home_dir = /absent": "mount its disk",
+	} {
+		b.addOption(option)
+		b.incident.reset()
+		b.mustAskOperator(a, repair.ErrBlocked, cause)
+		check(t, os.WriteFile(b.cfg.ConfigFile, options, 0o644))
+	}
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", b.cfg.Listen)
+	check(t, err)
+	b.mustAskOperator(a, repair.ErrBlocked, "address already in use")
+	check(t, listener.Close())
+	if b.mustRepair(a) {
+		t.Error("cloned")
+	}
+}
+
+// TestHungStart: a server that is idle and accepts no session is killed, which counts as a failed attempt.
+func TestHungStart(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustRelease()
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, os.Remove(b.inst.Path("mysql/db.frm")))
+	check(t, unix.Mkfifo(b.inst.Path("mysql/db.frm"), 0o644)) // Opening it waits forever.
+	b.incident.idleStartTimeout = 500 * time.Millisecond
+	err := b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
+	if _, isFault := errors.AsType[*copyFault](err); !isFault || !errors.Is(err, errStartHangs) || b.lastRun().Alive() {
+		t.Errorf("got %v, and the server is alive: %t", err, b.lastRun().Alive())
 	}
 }
 
@@ -71,24 +175,19 @@ func TestDamagedUndoLogs(t *testing.T) {
 	var reports []engine.Divergence
 	peer := b.asPeer()
 	peer.OnDiverged = func(d engine.Divergence) { reports = append(reports, d) }
-	restart := func() {
-		t.Helper()
-		before := a.lastRun()
-		err := a.Follow(timeoutContext(t, eventTimeout), peer, nil) // It may finish before the server aborts.
-		a.awaitGone(a.lastRun())
-		if got := a.startupErrors(); a.lastRun() == before || !strings.Contains(got, "Failing assertion") {
-			t.Fatalf("want a new run that fails an assertion, got %v and the errors %s", err, got)
+	// An attempt may succeed before the server aborts.
+	at, cloned := time.Now(), false
+	a.incident.now = func() time.Time { return at }
+	defer b.startPolling()()
+	for attempt := 0; !cloned; attempt++ {
+		at = at.Add(5 * time.Second)
+		err := a.Follow(timeoutContext(t, eventTimeout), peer, func(p engine.Progress) { cloned = cloned || p.Step == "clone" })
+		if cloned && (err != nil || attempt < 2) || attempt > 4 {
+			t.Fatalf("attempt %d: cloned %t, %v", attempt, cloned, err)
 		}
-	}
-	restart()
-	restart()
-	a.aborts.started = time.Now().Add(-2 * time.Hour) // A server that has run for long is not replaced.
-	restart()
-	a.aborts.cloned = time.Now() // Neither is a fresh clone.
-	restart()
-	a.aborts.cloned = time.Time{}
-	if steps := a.followWith(b, peer); !strings.Contains(steps, "clone") || a.aborts.cloned.IsZero() {
-		t.Fatalf("rejoined by %q, and recorded a clone at %v", steps, a.aborts.cloned)
+		if !cloned {
+			a.awaitGone(a.lastRun())
+		}
 	}
 	awaitSameRows(t, a, b)
 	if len(reports) != 1 || reports[0].Commits != 1 || reports[0].Bytes == 0 || !reports[0].Unacknowledged {
@@ -156,7 +255,7 @@ func TestInterruptedShutdown(t *testing.T) {
 	}
 	awaitSameRows(t, a, b)
 	log, err := os.ReadFile(a.Engine.cfg.LogFile)
-	if n := len(preparedMessage.FindAll(log, -1)); n != 2 {
+	if n := bytes.Count(log, []byte(" prepared transactions! ")); n != 2 {
 		t.Errorf("the server refused %d starts, want 2: %v", n, err)
 	}
 }

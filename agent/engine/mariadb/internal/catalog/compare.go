@@ -1,0 +1,135 @@
+package catalog
+
+import (
+	"maps"
+	"slices"
+)
+
+// Neither server is stopped for a comparison, so two snapshots are never from the same position. The first round
+// therefore only finds suspects, and later rounds read those again: first on the primary, and then on the standby once
+// it has applied the primary's position. The standby's reading then lies between two of the primary's in the order of
+// the binlog, and the other way round. If the stamps on both hosts stay the same, no DDL has touched the object in
+// between, and the readings hold for the same position.
+
+const (
+	// confirmingRounds is how many such rounds in a row must agree. Two would do if every stamp were exact, but that of
+	// a routine counts seconds.
+	confirmingRounds = 3
+	// maxUnsettledRounds is how many rounds in a row an object may be locked or changed before it is passed over.
+	maxUnsettledRounds = 10
+)
+
+// Comparison compares a standby with its primary in rounds, which must be a second apart. It is pure.
+type Comparison struct {
+	// Delayed is true for a replica that is meant to differ. Only its tables must open.
+	Delayed bool
+	// PassedOver lists the objects that stayed locked or kept changing.
+	PassedOver []Name
+
+	suspects map[Name]*suspect // nil before the first round
+}
+
+type suspect struct {
+	own, primary Object // the last readings that were not busy
+	text         string // how they differ; "" if there were none
+	agreeing     int
+	unsettled    int
+}
+
+// Difference is a proved difference.
+type Difference struct {
+	Text string
+	// Encrypted is true of an encrypted table that the standby cannot read, for which a key may be to blame.
+	Encrypted bool
+}
+
+// Suspects returns the objects that the next round must read. Before the first round, none stands for all.
+func (c *Comparison) Suspects() []Name { return slices.SortedFunc(maps.Keys(c.suspects), compareNames) }
+
+// IsEqual reports whether the comparison has ended without a difference.
+func (c *Comparison) IsEqual() bool { return c.suspects != nil && len(c.suspects) == 0 }
+
+// NeedsPosition reports whether the standby must have applied the primary's position before it is read for the next
+// round. Objects that were only locked are not worth that wait.
+func (c *Comparison) NeedsPosition() bool {
+	return !c.Delayed && slices.ContainsFunc(slices.Collect(maps.Values(c.suspects)),
+		func(s *suspect) bool { return s.text != "" })
+}
+
+// Add records a round.
+func (c *Comparison) Add(own, primary Snapshot) {
+	aligned := c.Delayed || c.NeedsPosition()
+	if c.suspects == nil {
+		c.suspects = map[Name]*suspect{}
+		for _, side := range []Snapshot{own, primary} {
+			for name := range side.Objects {
+				c.suspects[name] = &suspect{}
+			}
+		}
+	}
+	for name, s := range c.suspects {
+		here, there := own.get(name), primary.get(name)
+		busy, text := here.Busy || there.Busy, c.describe(here, there, own.Version == primary.Version)
+		switch {
+		case busy && s.agreeing >= confirmingRounds: // A lock takes no proof back.
+		case busy:
+			s.agreeing = 0
+			s.unsettled++
+		case text == "":
+			delete(c.suspects, name)
+		case !aligned:
+			s.text = text
+		case here == s.own && there == s.primary:
+			s.agreeing, s.unsettled = s.agreeing+1, 0
+		default:
+			*s = suspect{own: here, primary: there, text: text, agreeing: 1, unsettled: s.unsettled + 1}
+		}
+		if s.unsettled > maxUnsettledRounds {
+			c.PassedOver = append(c.PassedOver, name)
+			delete(c.suspects, name)
+		}
+	}
+}
+
+// describe returns how a standby's object is worse than the primary's, or "".
+func (c *Comparison) describe(own, primary Object, sameVersion bool) string {
+	switch {
+	case primary.Error != "":
+	case own.Error != "" && primary.Definition != "":
+		return "cannot be read: " + own.Error
+	case c.Delayed, isInternal(own.Database):
+	case own.Definition == "" && primary.Definition != "":
+		return "is missing"
+	case primary.Definition == "" && own.Definition+own.Error != "":
+		return "does not exist on the primary"
+	case own.Columns != primary.Columns, sameVersion && own.Definition != primary.Definition:
+		return "has another definition than on the primary"
+	}
+	return ""
+}
+
+// isInternal reports whether a database belongs to the server or the agent. Upgrades change those on one host at a
+// time, so their tables must only open.
+func isInternal(database string) bool { return database == "mysql" || database == "witness_agent" }
+
+// Differences returns the differences that are proved.
+func (c *Comparison) Differences() (found []Difference) {
+	for _, name := range c.Suspects() {
+		if s := c.suspects[name]; s.agreeing >= confirmingRounds {
+			found = append(found, Difference{
+				Text: name.String() + " " + s.text, Encrypted: s.own.Error != "" && s.primary.Encrypted,
+			})
+		}
+	}
+	return found
+}
+
+// Unreadable describes the objects that cannot be read.
+func (s Snapshot) Unreadable() (texts []string) {
+	for _, name := range slices.SortedFunc(maps.Keys(s.Objects), compareNames) {
+		if o := s.Objects[name]; o.Error != "" {
+			texts = append(texts, name.String()+" cannot be read: "+o.Error)
+		}
+	}
+	return texts
+}

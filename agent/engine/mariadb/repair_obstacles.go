@@ -1,0 +1,119 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+)
+
+// obstacleTimeout bounds findObstacle, whose trial server may have to allocate a large buffer pool.
+const obstacleTimeout = 2 * time.Minute
+
+// findObstacle returns nil only if everything but the copy is seen to work, so that a clone would remove the fault.
+func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
+	if found.mayLackKey {
+		return errors.New("the table is encrypted, so this host may lack the primary's encryption key; if the keys are " +
+			"equal, run witnessctl pair reclone")
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, obstacleTimeout, errors.New("the host's checks have timed out"))
+	defer cancel()
+	l, err := f.inst.ReadLayout(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.inst.CheckCloneTarget(l); err != nil && !errors.Is(err, layout.ErrMountMoves) {
+		return err
+	}
+	for _, dir := range l.Dirs() {
+		if err := f.checkDirectory("the server's files", dir); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(f.checkStorage(), f.checkFreeSpace(resumeFreeSpace)); err != nil {
+		return err
+	}
+	primary, err := f.checkPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := f.findServer()
+	switch {
+	case err != nil:
+		return err
+	case r != nil:
+		return f.checkRunningHost(ctx, primary)
+	}
+	return cmp.Or(f.checkAddresses(ctx, l.Options), f.inst.RunTrial(ctx, l.Options, primary))
+}
+
+// checkPrimary fails unless the primary would serve this host.
+func (f *rejoin) checkPrimary(ctx context.Context) (sqlconn.Requirements, error) {
+	if _, err := f.awaitAdmission(ctx); err != nil {
+		return sqlconn.Requirements{}, err
+	}
+	if err := f.checkPrimaryAnswers(ctx); err != nil {
+		return sqlconn.Requirements{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, instance.PartnerTimeout)
+	defer cancel()
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
+	if err != nil {
+		return sqlconn.Requirements{}, err
+	}
+	defer s.Close()
+	return s.Requirements(ctx)
+}
+
+// checkRunningHost fails unless the running server admits the agent, has the primary's plugins, and would start again.
+func (f *rejoin) checkRunningHost(ctx context.Context, primary sqlconn.Requirements) error {
+	return f.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
+		own, err := s.Requirements(ctx)
+		if err != nil {
+			return err
+		}
+		lacks := slices.DeleteFunc(slices.Sorted(maps.Keys(primary.Plugins)), func(name string) bool {
+			_, active := own.Plugins[name]
+			return active
+		})
+		if len(lacks) > 0 {
+			return fmt.Errorf("this server lacks the plugin %s, which %s has", textlist.JoinFew(lacks), f.peer.Host)
+		}
+		if err := f.checkDirectories(ctx); err != nil {
+			return err
+		}
+		return f.inst.CheckStartable(ctx, s)
+	})
+}
+
+// checkAddresses fails unless a stopped server could listen. A trial server opens no socket.
+func (f *rejoin) checkAddresses(ctx context.Context, options map[string]string) error {
+	if conn, err := dial.Context(ctx, "unix", f.cfg.Socket); err == nil {
+		return errors.Join(fmt.Errorf("another process listens on %s", f.cfg.Socket), conn.Close())
+	}
+	host, port, _ := net.SplitHostPort(f.cfg.Listen) // Validate has checked the address.
+	for _, port := range []string{port, cmp.Or(options["extra_port"], "0")} {
+		for _, host := range append([]string{host}, f.cfg.ListenHosts()...) {
+			listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, port))
+			if err != nil {
+				return err
+			}
+			if err := listener.Close(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -81,6 +81,13 @@ func TestHostsDiffer(t *testing.T) {
 	b.mustExec("set global time_zone = '-05:00'", "set global max_connections = 100")
 	awaitDifferences(a, b, nil, "setting_differs", "event_scheduler is ON on a and OFF on b", "-05:00 (UTC-05:00) on b",
 		"init_connect is not the same", "max_connections is 151 on a and 100 on b")
+	doctor, err := NewExaminer(a.cfg, nil)
+	check(t, err)
+	defer doctor.Close()
+	checks := doctor.Examine(t.Context(), engine.Partner{Self: "a", Host: "b", Description: b.Description()})
+	if got, want := fmt.Sprint(checks), "max_connections is 151 on a and 100 on b"; !strings.Contains(got, want) {
+		t.Errorf("the primary's doctor reports %s, want %q", got, want)
+	}
 	if description := string(a.Description()); strings.Contains(description, "hunter2") ||
 		strings.Contains(strings.ToLower(description), "abababab") {
 		t.Errorf("a secret leaves its host: %s", description)
@@ -96,7 +103,7 @@ func TestHostsDiffer(t *testing.T) {
 	check(t, os.WriteFile(a.cfg.Settings["file_key_management_filename"], []byte("1;"+strings.Repeat("cd", 32)), 0o644))
 	onlyMarker(a, b)
 	check(t, os.WriteFile(a.cfg.Settings["file_key_management_filename"], []byte("1;"+strings.Repeat("ab", 32)), 0o644))
-	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
+	_, err = a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
 	check(t, err)
 	b.becomePrimary(a)
 	a.becomeMirror(b)

@@ -64,6 +64,7 @@ func (x *examiner) Examine(ctx context.Context, partner engine.Partner) []engine
 		x.Good("server", "not running")
 	default:
 		x.checkServer(ctx, running[0])
+		x.checkHosts(ctx, partner)
 	}
 	if partner.Address != "" {
 		x.checkPartner(ctx, partner)

@@ -73,7 +73,7 @@ func TestStoppedApplier(t *testing.T) {
 	check(t, export.ExecAll(t.Context(), "unlock tables", "alter table shop.invoice discard tablespace"))
 	check(t, os.WriteFile(file, pages, 0o600))
 	check(t, os.Chown(file, a.user.UID, a.user.GID))
-	a.mustExec("alter table shop.invoice import tablespace", "set global innodb_log_checkpoint_now = on")
+	a.mustExec("alter table shop.invoice import tablespace")
 	a.mustRelease()
 	awaitStopped()
 	if !b.mustRepair(a) || b.queryValue("select count(*) from shop.invoice") != "500" {

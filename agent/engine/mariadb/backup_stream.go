@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"regexp"
 	"slices"
@@ -59,7 +60,7 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 	defer listener.Close()
 	rate, _ := conf.ParseRate(f.cfg.Rejoin.CloneRate) // Validate has checked the value.
 	wanted := backup.Request{Address: f.cfg.Advertise, Certificate: fingerprint, Secret: rand.Text(), Rate: rate}
-	wanted.Sequences, wanted.Linked = true, f.layout.LinkedDatabases()
+	wanted.Sequences, wanted.Linked, wanted.Checkpoint = true, f.layout.LinkedDatabases(), f.repairing || f.reclone
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
 	conn, header, err := f.awaitStream(ctx, listener, config, wanted)
 	if err != nil {
@@ -212,6 +213,9 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	// The server allows one backup at a time. The receiver has the header, so it waits.
 	e.backups.running.Lock()
 	defer e.backups.running.Unlock()
+	if wanted.Checkpoint {
+		e.makeCheckpoint(ctx)
+	}
 	cmd, err := e.inst.ClientCommand(ctx, instance.BackupProgram,
 		append(e.inst.OptionArgs(), "--backup", "--stream=mbstream",
 			"--datadir="+e.cfg.DataDir, "--socket="+e.cfg.Socket, "--user="+e.cfg.User)...)
@@ -237,6 +241,21 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 			explainLostSession(string(output), e.cfg.User), e.inheritedLimits(ctx))
 	}
 	return e.finishStream(ctx, conn, wanted, err)
+}
+
+// checkpointTimeout bounds the wait for InnoDB to write its dirty pages.
+const checkpointTimeout = 5 * time.Minute
+
+// makeCheckpoint keeps earlier redo records out of a backup. Preparing it would replay a DISCARD TABLESPACE, and delete
+// the file that was imported afterwards. The standby's check notices that, so a failure is only logged.
+func (e *Engine) makeCheckpoint(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, checkpointTimeout)
+	defer cancel()
+	if err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
+		return s.ExecAll(ctx, "set global innodb_log_checkpoint_now = on")
+	}); err != nil {
+		e.log.InfoContext(ctx, "the backup begins without a checkpoint", slog.Any("error", err))
+	}
 }
 
 // finishStream ends the backup's frames, and sends its error or the sequences.

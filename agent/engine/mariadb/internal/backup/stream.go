@@ -31,6 +31,8 @@ type Request struct {
 	Linked []string `json:"linked,omitempty"`
 	// Sequences asks for their state after the backup.
 	Sequences bool `json:"sequences,omitempty"`
+	// Checkpoint asks for an InnoDB checkpoint before the backup. Earlier releases ignore it.
+	Checkpoint bool `json:"checkpoint,omitempty"`
 }
 
 // These begin the comment that holds a message.

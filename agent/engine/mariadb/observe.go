@@ -57,6 +57,7 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	e.observeStamps(ctx, &state)
 	e.lastPosition = state.Position
 	e.observeLossAccepted(r, &state)
+	e.observeRepair(ctx, r, &state)
 	e.observeStorage(ctx, &state)
 	if state.NotPromotable == "" && state.Role != engine.RolePrimary {
 		state.NotPromotable = e.dataLossRisk()

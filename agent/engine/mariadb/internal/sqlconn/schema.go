@@ -33,19 +33,3 @@ func (s *Session) SystemID(ctx context.Context) (string, error) {
 	}
 	return found["system_id"], nil
 }
-
-// DatabaseDefaults returns the collation and comment of each user database that the session can see. It omits
-// the directories that the server lists although it could not have created them, such as lost+found.
-func (s *Session) DatabaseDefaults(ctx context.Context) (map[string]string, error) {
-	rows, err := s.Query(ctx, `select schema_name as name,
-		trim(concat(default_collation_name, ' ', schema_comment)) as value
-		from information_schema.schemata where schema_name not like '#mysql50#%' and schema_name not in `+systemSchemas)
-	if err != nil {
-		return nil, fmt.Errorf("list the databases: %w", err)
-	}
-	defaults := map[string]string{}
-	for _, found := range rows {
-		defaults[found["name"]] = found["value"]
-	}
-	return defaults, nil
-}

@@ -87,9 +87,11 @@ func firstWarning(of interface{ GetWarnings() []*witnessv1.Warning }, matches fu
 	return ""
 }
 
+// needsFix reports whether a warning stops drills and automatic moves. setting_differs does not: it names every
+// difference, however harmless, and one that would fail clients has a code of its own.
 func needsFix(w *witnessv1.Warning) bool {
 	return w.GetSeverity() != witnessv1.Severity_SEVERITY_NOTICE && !concernsRejoin(w) &&
-		!saveddata.IsWarning(w.GetCode())
+		!saveddata.IsWarning(w.GetCode()) && w.GetCode() != "setting_differs"
 }
 
 // concernsRejoin reports whether a warning comes from the dry run of a rewind or a clone. A standby that could not even

@@ -61,6 +61,14 @@ func TestRejoinWarningsAreSeparate(t *testing.T) {
 	}
 }
 
+func TestOnlyHarmfulDifferencesStopDrills(t *testing.T) {
+	for code, want := range map[string]string{"setting_differs": "", "setting_incompatible": "setting_incompatible"} {
+		if e := toEngine(&witnessv1.EngineState{Warnings: []*witnessv1.Warning{{Code: code}}}); e.Warning != want {
+			t.Errorf("%s: got %+v", code, e)
+		}
+	}
+}
+
 func TestRisksAreShownButRefuseNothing(t *testing.T) {
 	const critical = witnessv1.Severity_SEVERITY_CRITICAL
 	for name, c := range map[string]struct {

@@ -14,6 +14,7 @@ import (
 // foreignWords belong to other products, and our source does not mention them.
 var foreignWords = []string{
 	"wait_primary", "failsafe_mode", "synchronous_mode_strict", "server_login_retry", "query_wait_timeout", "archive_timeout",
+	"--chunk-time 0.1",
 }
 
 func TestCitations(t *testing.T) {

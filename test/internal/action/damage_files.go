@@ -65,12 +65,17 @@ func damageFile(c *Call) {
 // plainName matches a name that any message might contain, such as global or 5.
 var plainName = regexp.MustCompile(`^([a-z]+|\d{1,3})$`)
 
+// quoteName returns the ways in which servers and agents quote a name.
+func quoteName(name string) []string {
+	return []string{`"` + name + `"`, "'" + name + "'", "`" + name + "`"}
+}
+
 // nameFile returns the words by which a message names a file or, on MariaDB, its table.
 func nameFile(name string) []string {
 	base := path.Base(name)
 	switch table, _, hasExtension := strings.Cut(name, "."); {
 	case plainName.MatchString(base) && base == name:
-		return []string{"data/" + name, `"` + name + `"`, "'" + name + "'", "`" + name + "`"}
+		return append(quoteName(name), "data/"+name)
 	case plainName.MatchString(base):
 		return []string{name}
 	case hasExtension && base != name:

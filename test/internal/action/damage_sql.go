@@ -137,11 +137,24 @@ func damageBySQL(c *Call, target check.Target) {
 		if target == check.Rows && slices.Contains(changed, "0") {
 			continue // the table is still empty
 		}
-		name, _, _ := strings.Cut(statements[statement], "@")
-		name = strings.Trim(name[strings.LastIndex(name, ".")+1:], "'")
 		c.Must(err)
-		c.recordDamage(check.Damage{Target: target, Text: text, Names: []string{name}, Unlogged: unlogged}, nil)
+		names := nameObject(statements[statement])
+		c.recordDamage(check.Damage{Target: target, Text: text, Names: names, Unlogged: unlogged}, nil)
 		return
 	}
 	c.Must(err, fmt.Errorf("step %s: no statement applies", c.Text))
+}
+
+// nameObject returns the words by which a message names TABLE, SCHEMA.TABLE, ROLE or 'USER'@'HOST'.
+func nameObject(object string) []string {
+	object = strings.ReplaceAll(object, "'", "")
+	name, _, _ := strings.Cut(object, "@")
+	name = name[strings.LastIndex(name, ".")+1:]
+	switch {
+	case !plainName.MatchString(name):
+		return []string{name}
+	case name != object:
+		return append(quoteName(name), object)
+	}
+	return quoteName(name)
 }

@@ -85,7 +85,7 @@ func (e *Engine) ownWarnings(ctx context.Context, r *process.Run, state *engine.
 			}
 			err := e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
 				s.SetQuiet()
-				if err := c.checkPrivileges(ctx, s); err != nil || !primary {
+				if err := e.checkPrivileges(ctx, s); err != nil || !primary {
 					return err
 				}
 				return errors.Join(e.checkOwnTables(ctx, r, s), e.checkOwnAccount(ctx, r, s, doubtMirror))
@@ -126,14 +126,15 @@ func tryPrivileges(ctx context.Context, s *sqlconn.Session) error {
 }
 
 // checkPrivileges tries the privileges whenever the grants have changed. An audit log would record every attempt.
-func (c *ownChecks) checkPrivileges(ctx context.Context, s *sqlconn.Session) error {
+func (e *Engine) checkPrivileges(ctx context.Context, s *sqlconn.Session) error {
+	c := &e.health.own
 	rows, err := s.Query(ctx, "show grants") // Setting up the session takes privileges too.
 	grants := fmt.Sprint(rows)
 	if err == nil && grants == c.grants {
 		return nil
 	}
 	if err == nil {
-		err = tryPrivileges(ctx, s)
+		err = e.inst.WithSession(ctx, tryPrivileges) // s has those of its login, which may precede these grants.
 	}
 	if err != nil && !sqlconn.HasCode(err, sqlconn.CodeNoPrivilege) {
 		return err

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -61,6 +60,8 @@ type checkStatus struct {
 	failure  *copyFault
 	delay    error // why the last round has no result
 	deferred bool  // the tables open, and the primary's agent is too old for the rest
+	// mayLackKey is true if an encrypted table could not be read.
+	mayLackKey bool
 }
 
 var _ engine.CatalogReader = (*Engine)(nil)
@@ -126,6 +127,12 @@ func (c *copyCheck) cancel() {
 	c.job.Cancel()
 }
 
+func (c *copyCheck) mayLackKey() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.status.mayLackKey
+}
+
 func (c *copyCheck) setStatus(subject checkSubject, status checkStatus) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,7 +168,7 @@ func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
 		case errPrimary != nil:
 			status.delay = errPrimary
 		case !comparison.IsEqual():
-			status = checkStatus{failure: describeDifferences(comparison.Differences())}
+			status = checkStatus{failure: describeDifferences(comparison.Differences()), mayLackKey: comparison.MayLackKey()}
 		default:
 			if status = (checkStatus{delay: e.recordChecked(ctx, subject, comparison.PassedOver)}); status.delay == nil {
 				return
@@ -217,18 +224,11 @@ func (e *Engine) awaitPosition(ctx context.Context, wanted binlog.Position) erro
 }
 
 // describeDifferences returns nil if there are none.
-func describeDifferences(found []catalog.Difference) *copyFault {
-	if len(found) == 0 {
+func describeDifferences(texts []string) *copyFault {
+	if len(texts) == 0 {
 		return nil
 	}
-	texts := make([]string, len(found))
-	for i, d := range found {
-		texts[i] = d.Text
-	}
-	return &copyFault{
-		error: fmt.Errorf("on this host, %s", textlist.JoinFew(texts)), needsClone: true,
-		mayLackKey: slices.ContainsFunc(found, func(d catalog.Difference) bool { return d.Encrypted }),
-	}
+	return &copyFault{error: fmt.Errorf("on this host, %s", textlist.JoinFew(texts)), needsClone: true}
 }
 
 // recordChecked ends a check that has passed.

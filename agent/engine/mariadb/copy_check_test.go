@@ -101,10 +101,9 @@ func TestCheckFails(t *testing.T) {
 	b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
 
 	// A healthy copy is ready beside an agent of an earlier release.
+	a.mustExec("drop table shop.discarded", "insert into shop.t values (2, 'last')")
+	awaitSameRows(t, a, b)
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
-	a.mustExec("drop table shop.discarded")
-	b.becomeMirror(a)
-	b.crash()
 	peer.ReadCatalog = nil
 	check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
 	if w := b.awaitWarning("catalog_unchecked", "too old"); w.NotReady {
@@ -127,6 +126,7 @@ func TestOtherKey(t *testing.T) {
 	a.mustRelease()
 	for digit, want := range []error{repair.ErrBlocked, nil} {
 		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+		a.mustExec("update shop.card set n = n + 1") // The applier meets the table before the check has ended.
 		if writeKey(&b.cfg, fmt.Sprint(digit)); want != nil {
 			b.mustAskOperator(a, want, "encryption key")
 		} else if b.mustRepair(a) {

@@ -58,8 +58,8 @@ type rejoin struct {
 	retrying bool
 	// reclone is true if an operator has asked for a clone.
 	reclone bool
-	// primaryAnswered is true once the peer was seen as the primary. An earlier failure says nothing about this host.
-	primaryAnswered bool
+	// primarySilent is true if the last query found no primary, so that a failure says nothing about this host.
+	primarySilent bool
 
 	// These are set during a clone.
 	layout      layout.Layout
@@ -152,16 +152,13 @@ func (f *rejoin) resume(ctx context.Context) error {
 
 // keepReceiver completes a rejoin whose receiver is already as it must be.
 func (f *rejoin) keepReceiver(ctx context.Context, r *process.Run, at sqlconn.ReplicaStatus) error {
-	if status, _ := f.startCheck(ctx, r); status.failure != nil {
-		if err := f.checkPrimaryAnswers(ctx); err != nil {
-			return err
-		}
-		return status.failure
-	}
 	if !at.Applying {
 		if err := f.restartApplier(ctx, r, at); err != nil {
 			return err
 		}
+	}
+	if status, _ := f.startCheck(ctx, r); status.failure != nil {
+		return status.failure
 	}
 	return errors.Join(f.recordPartner(f.peer.Host, ""), f.recordBinlogPath(ctx), f.applyDurability(ctx))
 }

@@ -80,7 +80,7 @@ func (f *rejoin) follow(ctx context.Context) error {
 		return nil
 	case ctx.Err() != nil, f.cloneFailed, errors.Is(err, engine.ErrForeign), errors.Is(err, engine.ErrKeepsCommits):
 		return err
-	case !f.primaryAnswered && !errors.Is(err, sqlconn.ErrRefused):
+	case f.primarySilent:
 		f.incident.replication = repair.Ladder{}
 		return err
 	}
@@ -149,7 +149,7 @@ func (f *rejoin) climb(ctx context.Context, ladder *repair.Ladder, cause error) 
 	found, isFault := errors.AsType[*copyFault](cause)
 	if !isFault {
 		// The server has rejected one of the rejoin's statements, which it does if a system table is damaged.
-		found, isFault = &copyFault{}, f.primaryAnswered && sqlconn.IsLasting(cause) && !isDenied(cause)
+		found, isFault = &copyFault{}, sqlconn.IsLasting(cause) && !isDenied(cause)
 	}
 	if isFault {
 		obstacle := f.findObstacle(ctx, found)
@@ -177,6 +177,10 @@ func isDenied(err error) bool {
 
 // cloneAsRepair replaces a copy that does not work.
 func (f *rejoin) cloneAsRepair(ctx context.Context, cause error) error {
+	r, _ := f.findServer() // The metadata identifies a copy that has been in a pair.
+	if err := f.checkSystemID(ctx, r); err != nil {
+		return err
+	}
 	f.repairing = true
 	err := f.clone(ctx, engine.OneLine(cause.Error()))
 	explained := errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, engine.ErrKeepsCommits)

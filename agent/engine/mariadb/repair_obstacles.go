@@ -7,13 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"slices"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/dial"
-	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -24,9 +23,9 @@ const obstacleTimeout = 2 * time.Minute
 
 // findObstacle returns nil only if everything but the copy is seen to work, so that a clone would remove the fault.
 func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
-	if found.mayLackKey {
-		return errors.New("the table is encrypted, so this host may lack the primary's encryption key; if the keys are " +
-			"equal, run witnessctl pair reclone")
+	if found.mayLackKey || f.copyCheck.mayLackKey() {
+		return errors.New("an encrypted table cannot be read, so this host may lack the primary's encryption key; if " +
+			"the keys are equal, run witnessctl pair reclone")
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, obstacleTimeout, errors.New("the host's checks have timed out"))
 	defer cancel()
@@ -37,7 +36,7 @@ func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 	if err := f.inst.CheckCloneTarget(l); err != nil && !errors.Is(err, layout.ErrMountMoves) {
 		return err
 	}
-	for _, dir := range l.Dirs() {
+	for _, dir := range append(l.Dirs(), f.listOtherDirs(l.Options)...) {
 		if err := f.checkDirectory("the server's files", dir); err != nil {
 			return err
 		}
@@ -57,6 +56,17 @@ func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 		return f.checkRunningHost(ctx, primary)
 	}
 	return cmp.Or(f.checkAddresses(ctx, l.Options), f.inst.RunTrial(ctx, l.Options, primary))
+}
+
+// listOtherDirs returns where a server must create files, apart from its data and logs.
+func (f *rejoin) listOtherDirs(options map[string]string) []string {
+	dirs := []string{filepath.Dir(f.cfg.Socket)}
+	for _, name := range []string{"log_bin_index", "relay_log_index", "master_info_file", "innodb_temp_data_file_path"} {
+		if path, _, _ := strings.Cut(options[name], ":"); filepath.IsAbs(path) {
+			dirs = append(dirs, filepath.Dir(path))
+		}
+	}
+	return dirs
 }
 
 // checkPrimary fails unless the primary would serve this host.
@@ -84,21 +94,14 @@ func (f *rejoin) checkRunningHost(ctx context.Context, primary sqlconn.Requireme
 		if err != nil {
 			return err
 		}
-		lacks := slices.DeleteFunc(slices.Sorted(maps.Keys(primary.Plugins)), func(name string) bool {
-			_, active := own.Plugins[name]
-			return active
-		})
-		if len(lacks) > 0 {
-			return fmt.Errorf("this server lacks the plugin %s, which %s has", textlist.JoinFew(lacks), f.peer.Host)
-		}
-		if err := f.checkDirectories(ctx); err != nil {
+		if err := cmp.Or(own.CheckMeets(primary), f.checkDirectories(ctx)); err != nil {
 			return err
 		}
 		return f.inst.CheckStartable(ctx, s)
 	})
 }
 
-// checkAddresses fails unless a stopped server could listen. A trial server opens no socket.
+// checkAddresses fails unless a stopped server could listen. A trial server uses none of its addresses.
 func (f *rejoin) checkAddresses(ctx context.Context, options map[string]string) error {
 	if conn, err := dial.Context(ctx, "unix", f.cfg.Socket); err == nil {
 		return errors.Join(fmt.Errorf("another process listens on %s", f.cfg.Socket), conn.Close())

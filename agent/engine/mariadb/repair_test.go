@@ -41,7 +41,7 @@ func (h *host) repair(primary *host, peer engine.Peer) (clones int, err error) {
 		if errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, repair.ErrBlocked) {
 			return clones, err
 		}
-		if err == nil && h.awaitVerdict() == nil {
+		if err == nil && h.passesCheck() {
 			return clones, nil
 		}
 	}
@@ -49,17 +49,12 @@ func (h *host) repair(primary *host, peer engine.Peer) (clones int, err error) {
 	return clones, err
 }
 
-// awaitVerdict returns the failure of the standby's check, or nil once it has passed.
-func (h *host) awaitVerdict() (failure *copyFault) {
+// passesCheck waits until the standby has passed its check, or until its agent would call Follow again.
+func (h *host) passesCheck() bool {
 	h.t.Helper()
-	eventually(h.t, "the check ends", func() error {
-		status, needed := h.startCheck(h.t.Context(), h.lastRun())
-		if failure = status.failure; needed && failure == nil {
-			return fmt.Errorf("%+v", status)
-		}
-		return nil
-	})
-	return failure
+	return h.awaitState("the check ends", func(s engine.State) bool {
+		return !s.Following || !slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "catalog_unchecked" })
+	}).Following
 }
 
 // mustRepair is repair that must succeed, and reports whether it took a clone.
@@ -94,7 +89,11 @@ func (h *host) overwrite(name string) {
 // although its server logs nothing.
 func TestDamagedFiles(t *testing.T) {
 	t.Parallel()
-	a, b := newPair(t)
+	// The trial server must cope with plugins, whether an option or the data names them.
+	a, b := newPair(t, func(c *Config) { c.Settings["plugin_load_add"] = "ha_archive" })
+	for _, h := range []*host{a, b} {
+		h.mustExec("set sql_log_bin = 0", "install soname 'ha_blackhole'")
+	}
 	a.mustExec("insert into shop.t values (1, 'before')")
 	a.crash()
 	b.becomePrimary(a)
@@ -122,8 +121,10 @@ func TestHostAtFault(t *testing.T) {
 	options, err := os.ReadFile(b.cfg.ConfigFile)
 	check(t, err)
 	for option, cause := range map[string]string{
-		"no_such_option = 1":    "no_such_option",
-		"innodb_page_size = 8k": "innodb_page_size must be 16384",
+		"ssl_cert = /absent":                  "SSL",
+		"innodb_data_file_path = ibdata1:20M": "innodb_data_file_path",
+		"no_such_option = 1":                  "no_such_option",
+		"innodb_page_size = 8k":               "innodb_page_size must be 16384",
 		"plugin_load_add = file_key_management\nfile_key_management = FORCE\nfile_key_management_filename = /absent": "file_key_management",
 		"innodb_log_group_home_dir = /absent": "mount its disk",
 	} {

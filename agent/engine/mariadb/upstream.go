@@ -90,7 +90,7 @@ func (f *rejoin) checkPrimaryAnswers(ctx context.Context) error {
 	if errors.Is(err, sqlconn.ErrNotReady) { // A primary that gets another mirror terminates these sessions once.
 		err = f.readUpstream(ctx)
 	}
-	f.primaryAnswered = err == nil
+	f.primarySilent = err != nil && !errors.Is(err, sqlconn.ErrRefused)
 	return err
 }
 

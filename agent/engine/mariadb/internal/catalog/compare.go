@@ -32,15 +32,9 @@ type Comparison struct {
 type suspect struct {
 	own, primary Object // the last readings that were not busy
 	text         string // how they differ; "" if there were none
+	undecrypted  bool   // it is encrypted, and the standby cannot read it
 	agreeing     int
 	unsettled    int
-}
-
-// Difference is a proved difference.
-type Difference struct {
-	Text string
-	// Encrypted is true of an encrypted table that the standby cannot read, for which a key may be to blame.
-	Encrypted bool
 }
 
 // Suspects returns the objects that the next round must read. Before the first round, none stands for all.
@@ -84,6 +78,9 @@ func (c *Comparison) Add(own, primary Snapshot) {
 		default:
 			*s = suspect{own: here, primary: there, text: text, agreeing: 1, unsettled: s.unsettled + 1}
 		}
+		if !busy {
+			s.undecrypted = here.Error != "" && there.Encrypted
+		}
 		if s.unsettled > maxUnsettledRounds {
 			c.PassedOver = append(c.PassedOver, name)
 			delete(c.suspects, name)
@@ -112,16 +109,20 @@ func (c *Comparison) describe(own, primary Object, sameVersion bool) string {
 // time, so their tables must only open.
 func isInternal(database string) bool { return database == "mysql" || database == "witness_agent" }
 
-// Differences returns the differences that are proved.
-func (c *Comparison) Differences() (found []Difference) {
+// Differences describes the differences that are proved.
+func (c *Comparison) Differences() (texts []string) {
 	for _, name := range c.Suspects() {
 		if s := c.suspects[name]; s.agreeing >= confirmingRounds {
-			found = append(found, Difference{
-				Text: name.String() + " " + s.text, Encrypted: s.own.Error != "" && s.primary.Encrypted,
-			})
+			texts = append(texts, name.String()+" "+s.text)
 		}
 	}
-	return found
+	return texts
+}
+
+// MayLackKey reports whether the standby could not read an encrypted table. It needs no proof of a difference, which an
+// applier that fails on that table would prevent.
+func (c *Comparison) MayLackKey() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(c.suspects)), func(s *suspect) bool { return s.undecrypted })
 }
 
 // Unreadable describes the objects that cannot be read.

@@ -60,7 +60,7 @@ func TestComparison(t *testing.T) {
 			}
 		}
 		got := comparison.Differences()
-		if c.want == "" && !comparison.IsEqual() || c.want != "" && !slices.Equal(got, []Difference{{Text: name.String() + " " + c.want}}) {
+		if c.want == "" && !comparison.IsEqual() || c.want != "" && !slices.Equal(got, []string{name.String() + " " + c.want}) {
 			t.Errorf("%s: got %v and the suspects %v, want %q", c.name, got, comparison.Suspects(), c.want)
 		}
 	}

@@ -7,24 +7,39 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// trialSuffix names the directory of RunTrial, beside the data directory.
-const trialSuffix = ".trial"
+const (
+	// trialSuffix names the directory of RunTrial, beside the data directory.
+	trialSuffix = ".trial"
+	// defaultSystemFiles is the default of innodb_data_file_path.
+	defaultSystemFiles = "ibdata1:12M:autoextend"
+	// trialPollInterval is the time between two logins at a trial server that is starting.
+	trialPollInterval = 20 * time.Millisecond
+)
 
 // RunTrial fails unless this host's binaries and options can run a server for the primary's data. It starts one on an
-// empty directory, without a socket, which tells a damaged copy from a bad setting or a missing file whatever is
-// logged. options are those of the next start.
+// empty directory, which tells a damaged copy from a bad setting or a missing file whatever is logged. That server has
+// no accounts, so it listens only inside its private directory. options are those of the next start.
 func (in *Instance) RunTrial(ctx context.Context, options map[string]string, primary sqlconn.Requirements) (err error) {
 	if file := options["init_file"]; file != "" { // Its statements need the real data.
 		return fmt.Errorf("init_file (%s) may be what stops the server; if it is not, run witnessctl pair reclone", file)
+	}
+	own := cmp.Or(options["innodb_data_file_path"], defaultSystemFiles) // The trial has its own.
+	sizes := regexp.MustCompile(`:\d+\w*`).FindAllString
+	if !slices.EqualFunc(sizes(own, -1), sizes(primary.SystemFiles, -1), strings.EqualFold) {
+		return fmt.Errorf("innodb_data_file_path is %s, but %s on the primary", own, primary.SystemFiles)
 	}
 	files, err := in.ReadOptions(ctx)
 	if err != nil {
@@ -36,26 +51,60 @@ func (in *Instance) RunTrial(ctx context.Context, options map[string]string, pri
 		return fmt.Errorf("prepare a trial server: %w", err)
 	}
 	args := slices.Concat(in.OptionArgs(), in.ExtraArgs(files), trialArgs(dir))
-	for _, library := range slices.Compact(slices.Sorted(slices.Values(primary.Libraries))) {
+	for _, library := range primary.Libraries {
 		args = append(args, "--plugin_load_add="+library) // A clone brings those that INSTALL PLUGIN has added.
 	}
-	cmd, err := in.Command(ctx, ServerProgram, args...)
+	found, err := in.queryTrial(ctx, dir, args)
 	if err != nil {
-		return err
+		return fmt.Errorf("this host's options cannot run a server on an empty directory either: %w", err)
+	}
+	return found.CheckMeets(primary)
+}
+
+// queryTrial runs a server until it has answered.
+func (in *Instance) queryTrial(ctx context.Context, dir string, args []string) (sqlconn.Requirements, error) {
+	cfg := mysql.NewConfig()
+	cfg.Net, cfg.Addr = "unix", filepath.Join(dir, "s")
+	s, err := sqlconn.Open(cfg)
+	if err != nil {
+		return sqlconn.Requirements{}, err
+	}
+	defer s.Close()
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	cmd, err := in.Command(running, ServerProgram, append(args, "--socket="+cfg.Addr)...)
+	if err != nil {
+		return sqlconn.Requirements{}, err
 	}
 	defer KillWithAgent(cmd)()
-	cmd.Stdin = strings.NewReader(trialScript(primary))
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("this host's options cannot run a server on an empty directory either: %s",
-			cmp.Or(trialErrors(string(output)), err.Error()))
+	var output strings.Builder
+	cmd.Stderr = &output
+	if err := cmd.Start(); err != nil {
+		return sqlconn.Requirements{}, err
 	}
-	return nil
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		defer stop()
+		_ = cmd.Wait() // ProcessState has the result.
+	}()
+	found, err := s.Requirements(running)
+	for errors.Is(err, sqlconn.ErrNotReady) && clock.Sleep(running, trialPollInterval) == nil {
+		found, err = s.Requirements(running)
+	}
+	exited := running.Err() != nil
+	stop()
+	if <-ended; err != nil && exited {
+		err = cmp.Or(context.Cause(ctx), fmt.Errorf("%v: %s", cmd.ProcessState, ErrorLines(output.String())))
+	}
+	return found, err
 }
 
 // trialArgs move every file that a server writes into dir, and keep them small.
 func trialArgs(dir string) []string {
 	args := []string{
-		"--bootstrap", "--skip-log-error", "--innodb_data_file_path=ibdata1:12M:autoextend",
+		"--skip-networking", "--skip-grant-tables", "--skip-log-error",
+		"--innodb_data_file_path=" + defaultSystemFiles,
 		"--innodb_temp_data_file_path=ibtmp1:12M:autoextend", "--innodb_log_file_size=8M",
 		"--innodb_buffer_pool_dump_at_shutdown=OFF", "--innodb_buffer_pool_load_at_startup=OFF",
 		"--log_bin=bin", "--log_bin_index=bin.index", "--relay_log=relay", "--relay_log_index=relay.index",
@@ -70,31 +119,4 @@ func trialArgs(dir string) []string {
 		args = append(args, "--"+name+"="+dir)
 	}
 	return args
-}
-
-// trialScript returns statements that fail unless the server meets the requirements. Each must be on one line.
-func trialScript(primary sqlconn.Requirements) string {
-	require := func(condition, otherwise string) string {
-		return fmt.Sprintf("begin not atomic if not (%s) then signal sqlstate '45000' set message_text = '%s'; end if; end;\n",
-			condition, otherwise)
-	}
-	plain := strings.NewReplacer("'", "", `\`, "", "\n", "")
-	size := plain.Replace(primary.PageSize)
-	script := "set sql_log_bin = 0, sql_mode = '';\n" +
-		require("@@innodb_page_size = '"+size+"'", "innodb_page_size must be "+size+", as on the primary")
-	for _, name := range slices.Sorted(maps.Keys(primary.Plugins)) {
-		name = plain.Replace(name)
-		script += require("exists (select 1 from information_schema.plugins where plugin_status = 'ACTIVE' and "+
-			"plugin_name = '"+name+"')", "the plugin "+name+", which the primary has, cannot be loaded")
-	}
-	return script
-}
-
-// trialErrors returns the failed statement's error, or else those of the start.
-func trialErrors(output string) string {
-	if _, rest, found := strings.Cut(output, "ERROR: "); found {
-		line, _, _ := strings.Cut(rest, "\n")
-		return line
-	}
-	return ErrorLines(output)
 }

@@ -237,6 +237,7 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 	r, err = e.startAndAwait(ctx, truncate)
 	// A shutdown closes the binlog before InnoDB writes its last commit records. After a kill in between, the server finds
 	// prepared transactions and refuses to start. Crash recovery resolves them, and is harmless if the cause is another.
+	// The server's advice, --tc-heuristic-recover, would guess.
 	if errors.Is(err, errStartAborted) && closed && binlog.WasClosed(base) {
 		e.log.WarnContext(ctx, "the server has refused to start; trying with crash recovery", slog.Any("error", err))
 		if failed := e.user.Do(func() error { return binlog.MarkInUse(base) }); failed != nil {

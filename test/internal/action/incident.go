@@ -147,12 +147,27 @@ func (c *Call) awaitService() string {
 		time.Since(began).Round(time.Second), failure, formatReasons(c.Seen()))
 }
 
-// awaitRepair waits until the pair is ready or asks for the operator, who then does what it says.
-func (c *Call) awaitRepair(failedOver bool) (w check.Wait) {
+// awaitRepair waits until the pair is ready or asks for the operator, who then does what it says: once for each damage.
+func (c *Call) awaitRepair(failedOver bool) check.Wait {
 	period := readyPeriod
 	if failedOver {
 		period = time.Second // no claim is put to the test
 	}
+	w, advice := c.awaitAdvice(period, failedOver, "")
+	for n := 0; advice != nil && n < len(c.incident.Damage); n++ {
+		w.Remedy, c.changed = c.followAdvice(*advice), time.Now()
+		c.incident.notes = append(c.incident.notes, fmt.Sprintf("%s: %s; remedy: %s", advice.Code, advice.Text, w.Remedy))
+		var next check.Wait
+		next, advice = c.awaitAdvice(time.Second, failedOver, advice.Code)
+		w.Cured = next.Ready
+	}
+	return w
+}
+
+// awaitAdvice waits until the pair has been ready for a period, or a warning that an operator can act on has lasted. It
+// ignores the code that was just followed, which stays until the agent's next attempt.
+func (c *Call) awaitAdvice(period time.Duration, failedOver bool, followed string) (check.Wait, *check.Warning) {
+	var w check.Wait
 	var advice check.Warning
 	var advised bool
 	since := time.Now()
@@ -160,40 +175,28 @@ func (c *Call) awaitRepair(failedOver bool) (w check.Wait) {
 		c.noteCopies()
 		p, before := c.Seen(), advice.Code
 		w = check.Wait{Ready: c.isReadyFor(period), Warnings: listWarnings(p), Reasons: formatReasons(p)}
+		w.Warnings = slices.DeleteFunc(w.Warnings, func(one check.Warning) bool { return one.Code == followed })
 		advice, advised = c.incident.FindAdvice(w.Warnings, failedOver)
 		hasGivenUp := slices.ContainsFunc(w.Warnings, check.Warning.IsLastRung)
-		if !advised && !hasGivenUp || advice.Code != before || fleet.Armed(p) {
+		if !advised && !hasGivenUp || advice.Code != before || fleet.Armed(p) || p.GetProcedure() != nil {
 			since = time.Now()
 		}
 		mirror, _ := sample{Pair: p}.findHost(p.GetMirror())
-		isFinal := advice.IsLastRung() || advised && mirror.GetReport().GetEngine().GetFollowing()
+		isFinal := advice.IsLastRung() || advised && followed == "" && mirror.GetReport().GetEngine().GetFollowing()
 		return w.Ready || isFinal && time.Since(since) > adviceDelay || time.Since(since) > ladderTime
 	})
 	if c.Logf("ready: %t; %s", w.Ready, w.Reasons); w.Ready || !advised {
-		return w
+		return w, nil
 	}
-	w.Remedy = c.followAdvice(advice)
-	c.incident.notes = append(c.incident.notes, fmt.Sprintf("%s: %s; remedy: %s", advice.Code, advice.Text, w.Remedy))
-	c.changed = time.Now()
-	w.Cured = c.Within(ladderTime+c.Scale(repairTimeout), func() bool {
-		c.noteCopies()
-		return c.isReadyFor(time.Second)
-	})
-	return w
+	return w, &advice
 }
 
-// followAdvice runs a warning's reclone, or else undoes the damage, and returns what it did. It runs no other command
-// of a warning, because those are meant for a whole machine.
+// followAdvice runs a warning's reclone, and returns what it did. The other commands of warnings are meant for a whole
+// machine, so it undoes the damage instead, or replaces the copy if only that can.
 func (c *Call) followAdvice(advice check.Warning) string {
 	command, host := strings.TrimPrefix(advice.Remedy, "witnessctl "), advice.Host
 	if !strings.HasPrefix(command, "pair reclone ") {
-		for _, step := range slices.Backward(c.calls) {
-			if step.cure != nil {
-				c.Logf("undo %s", step.Text)
-				step.cure(c)
-			}
-		}
-		if !c.incident.NeedsClone() {
+		if c.undoDamage() || !c.incident.AffectsCopy() {
 			return "undoing the change"
 		}
 		host = c.Seen().GetMirror()
@@ -204,6 +207,18 @@ func (c *Call) followAdvice(advice check.Warning) string {
 	}
 	c.incident.ordered[host]++
 	return "witnessctl " + command
+}
+
+// undoDamage reports whether there was anything left to undo.
+func (c *Call) undoDamage() (undone bool) {
+	for _, step := range slices.Backward(c.calls) {
+		if step.cure != nil {
+			c.Logf("undo %s", step.Text)
+			step.cure(c)
+			step.cure, undone = nil, true
+		}
+	}
+	return undone
 }
 
 // restartServer stops a running server, which its agent then starts again.

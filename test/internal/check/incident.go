@@ -111,7 +111,7 @@ func (in *Incident) FindAdvice(warnings []Warning, failedOver bool) (advice Warn
 	for _, w := range warnings {
 		isCause := slices.Contains(causes, w)
 		switch {
-		case w.IsLastRung() && ourCommand.MatchString(w.Remedy) && (isCause || failedOver && in.affectsCopy()):
+		case w.IsLastRung() && ourCommand.MatchString(w.Remedy) && (isCause || failedOver && in.AffectsCopy()):
 			return w, true
 		case !w.IsLastRung() && isCause && w.Remedy != "" && !found:
 			advice, found = w, true
@@ -120,16 +120,12 @@ func (in *Incident) FindAdvice(warnings []Warning, failedOver bool) (advice Warn
 	return advice, found
 }
 
-func (in *Incident) affectsCopy() bool { return slices.ContainsFunc(in.Damage, Damage.affectsCopy) }
-
-// NeedsClone reports whether some damage cannot be undone in any other way.
-func (in *Incident) NeedsClone() bool {
-	return slices.ContainsFunc(in.Damage, func(d Damage) bool { return d.affectsCopy() && !d.Reversible })
-}
+// AffectsCopy reports whether any damage is more than a setting.
+func (in *Incident) AffectsCopy() bool { return slices.ContainsFunc(in.Damage, Damage.affectsCopy) }
 
 // isWithinLimit reports whether only a full read can find any of the damage. Other damage must not hide behind it.
 func (in *Incident) isWithinLimit() bool {
-	return in.affectsCopy() && !slices.ContainsFunc(in.Damage, func(d Damage) bool {
+	return in.AffectsCopy() && !slices.ContainsFunc(in.Damage, func(d Damage) bool {
 		return d.Target != LogDestination && !d.needsFullRead()
 	})
 }
@@ -187,7 +183,7 @@ func (j *judge) checkIncident(in *Incident) {
 
 func (j *judge) checkClones(in *Incident) {
 	allowed := 0
-	if in.affectsCopy() {
+	if in.AffectsCopy() {
 		allowed = 1
 	}
 	for _, host := range slices.Sorted(maps.Keys(in.Clones)) {
@@ -206,9 +202,9 @@ func (j *judge) checkWait(in *Incident, w Wait, failedOver bool) {
 	switch {
 	case !found:
 		j.add(Progress, "retry loop: the pair stays not ready, and no warning has both the cause and a remedy: %s", w.Reasons)
-	case failedOver && in.affectsCopy():
+	case failedOver && in.AffectsCopy():
 		// The damaged copy is now the primary, so no remedy is known to help.
-	case advice.Code == repairBlocked && in.NeedsClone():
+	case advice.Code == repairBlocked && !slices.ContainsFunc(in.Damage, func(d Damage) bool { return d.Reversible }):
 		j.add(Progress, "%s says that a clone would not help, but nothing else can: %s", advice.Host, advice.Text)
 	case !w.Cured:
 		j.add(Progress, "the pair is still not ready after %s; it had said: %s", w.Remedy, advice.Text)

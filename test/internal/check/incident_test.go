@@ -63,6 +63,7 @@ func TestIncident(t *testing.T) {
 		{"other host", with(cured(Warning{Host: "a", Code: cloneNeeded, Remedy: reclone.Remedy}), file), clone(0), "retry loop", AskedOperator},
 		{"clone advised for a setting", with(cured(reclone), setting), clone(0), "retry loop", AskedOperator},
 		{"clone not advised for a file", with(cured(blocked), file), clone(0), "nothing else can", AskedOperator},
+		{"blocked by one of two files", with(cured(blocked), file, Damage{Target: File, Reversible: true}), clone(0), "", AskedOperator},
 		{"remedy fails", with(Wait{Warnings: []Warning{reclone}}, file), clone(0), "still not ready", AskedOperator},
 		{"remedy leaves damage", with(cured(reclone), file), change, "has changed", AskedOperator},
 

@@ -242,7 +242,9 @@ func (s *State) handleEngineExited(e EngineExited, now Instant, o *out) {
 		return
 	}
 	s.epoch.proof = syncProof{notUntil: s.epoch.proof.notUntil}
-	replaceable := was.Role == RolePrimary && was.MirrorAttached && !s.trustedSole() && s.partnerCanTakeOver(now)
+	// A restart in place takes longer than a failover, but is better than one to a copy that lacks tables.
+	hasIntactMirror := was.MirrorAttached && s.partnerCanTakeOver(now) && !s.peer.damaged
+	replaceable := was.Role == RolePrimary && hasIntactMirror && !s.trustedSole()
 	switch {
 	case s.epoch.release.begun:
 	case replaceable && s.hasWitnessLease(now):
@@ -329,7 +331,9 @@ func (s *State) handleOpFailure(e EngineDone, now Instant, o *out) {
 		o.note(true, "%s", s.complaint)
 	}
 	switch e.Op {
-	case OpNone, OpFollow, OpHold, OpReleaseCommits, OpStop, OpLetGo, OpTask:
+	case OpNone, OpHold, OpReleaseCommits, OpStop, OpLetGo, OpTask:
+	case OpFollow:
+		s.followedEpoch = 0 // the engine must finish its repair, even if the standby reconnects by itself
 	case OpPromote:
 		s.epoch.failures++
 	case OpHandOver:

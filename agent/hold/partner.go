@@ -102,6 +102,7 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	}
 	s.peer.role, s.peer.promotable, s.peer.epoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
 	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
+	s.peer.damaged = slices.ContainsFunc(msg.Engine.Warnings, func(w Warning) bool { return w.Code == "standby_damaged" })
 	s.peer.plans = plansOf(msg)
 	if msg.Engine.Following {
 		s.peer.followsAt = now

@@ -148,3 +148,35 @@ func TestLagOutlastsTheHold(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedFollowIsRepeated(t *testing.T) {
+	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	b.observeEngine()
+	b.finishOp()
+	waitFor := func(following bool) {
+		for range 30 {
+			b.now = b.now.Add(time.Second)
+			b.observeEngine(func(e *hold.Observation) { e.Following = following })
+		}
+	}
+	waitFor(false)
+	b.finishOp(withFailure)
+	waitFor(true)
+	if b.do.Op != hold.OpFollow {
+		t.Errorf("a standby that has reconnected by itself is left with an unfinished repair: %v", b.dos)
+	}
+}
+
+func TestCrashedPrimaryIsNotLeftToDamagedMirror(t *testing.T) {
+	for code, want := range map[string]hold.Op{"other": hold.OpStop, "standby_damaged": hold.OpPromote} {
+		a := leasedPrimary(t)
+		a.observeEngine(mirrorAttached)
+		a.partnerRequests(func(m *hold.PartnerMessage) {
+			m.AskLease, m.Engine.Promotable, m.Engine.Warnings = false, true, []hold.Warning{{Code: code}}
+		})
+		a.crashEarly(time.Minute)
+		if a.do.Op != want {
+			t.Errorf("with the warning %s, the operation is %v, want %v", code, a.do.Op, want)
+		}
+	}
+}

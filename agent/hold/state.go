@@ -126,6 +126,7 @@ type peerState struct {
 	role         Role // of its database
 	promotable   bool // its database can be promoted
 	notReady     bool // the dry run of its promotion fails
+	damaged      bool // its copy has failed its check
 	lacksWitness bool // WitnessUnreachable; only responses carry it
 	plans        peerPlans
 

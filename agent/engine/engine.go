@@ -251,7 +251,7 @@ var (
 	// ErrForeign means that the data belongs to another database: it has a different system identifier, or is otherwise
 	// unrelated to the primary's. Nothing is overwritten.
 	ErrForeign = errors.New("data of another database")
-	// ErrNeedsClone means that a clone is required but the policy forbids it.
+	// ErrNeedsClone means that a clone is required, but none is allowed or left, or it keeps failing.
 	ErrNeedsClone = errors.New("needs a new clone")
 	// ErrFenced means that Fence interrupted the call.
 	ErrFenced = errors.New("fenced")

@@ -47,8 +47,8 @@ type Attempt struct {
 	// Working is true if the server is still running, and was seen to work on something that Reached does not show, such
 	// as one large transaction.
 	Working bool
-	// CopyAtFault is true if everything else was seen to work: the primary admits this host, the disks are mounted and have
-	// room, the settings can run a server, and no session blocks the replay. Only then can a repair of the copy help.
+	// CopyAtFault is true if everything else was seen to work: the primary admits this host, the disks are mounted and
+	// have room, the settings can run a server, and no session blocks the replay. Only then can a repair help.
 	CopyAtFault bool
 	// Needs is the lowest rung that can help, if that is known. It skips the budgets of the rungs below.
 	Needs Rung

@@ -37,7 +37,7 @@ type cloneHistory struct {
 // the next one too; after that the primary may simply have moved on.
 const FreshPeriod = time.Hour
 
-// isFresh reports whether less than FreshPeriod has passed since t. A time in the future means that the clock was wrong.
+// isFresh reports whether less than FreshPeriod has passed since t. A future time comes from a wrong clock.
 func isFresh(t time.Time) bool {
 	age := clock.Since(t)
 	return age >= 0 && age < FreshPeriod
@@ -126,14 +126,19 @@ func (c Clones) Begin(why string) (ended func(error) error) {
 	}
 }
 
+// recordRepair notes that a complete clone has used up its incident's one attempt.
+func (c Clones) recordRepair() {
+	if n := c.readHistory(); c.IsRepair {
+		n.Primary, n.Repaired = c.Primary, clock.Now()
+		c.writeHistory(n)
+	}
+}
+
 // Installed notes that the clone has taken the data directory's place. Until Forget, May refuses to replace it while it
 // is fresh.
 func (c Clones) Installed() {
 	if n := c.readHistory(); n.Count > 0 {
 		n.Installed = clock.Now()
-		if c.IsRepair {
-			n.Repaired = n.Installed
-		}
 		c.writeHistory(n)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 // TestClones: failed clones back off progressively, and a successful one resets the backoff.
@@ -68,7 +68,7 @@ func newClones(t *testing.T) Clones {
 }
 
 func TestOneClonePerIncident(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := newClones(t)
 		expect := func(want bool, when string) {
 			t.Helper()
@@ -86,6 +86,8 @@ func TestOneClonePerIncident(t *testing.T) {
 
 		c.IsRepair = true
 		check(t, c.Begin("damaged")(nil))
+		c.recordRepair()
+		expect(false, "the agent has died during the swap")
 		c.Installed()
 		c.Forget()
 		expect(false, "the copy fails again soon after a repair")
@@ -96,7 +98,7 @@ func TestOneClonePerIncident(t *testing.T) {
 }
 
 func TestFailingCopyAsksOperator(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c, cause := newClones(t), errors.New("cause")
 		for n, delay := range []time.Duration{0, 0, 2 * time.Second, 4 * time.Second} {
 			err := c.Begin("empty")(cause)

@@ -34,9 +34,6 @@ type Source struct {
 	CheckStopped func() error
 	// SaveOld moves the data directory aside, unless it is empty; see package saved.
 	SaveOld func(context.Context) error
-	// Prune deletes the saved directories that are no longer needed. It is nil if the engine does that
-	// once the clone is proved.
-	Prune func() error
 }
 
 // Replace replaces the data directory with a clone, for the given reason. The caller must have passed the discard gate
@@ -73,16 +70,14 @@ func (c Clones) Replace(ctx context.Context, why string, s Source) error {
 	if err := Rename(dir, whole); err != nil {
 		return err
 	}
+	c.recordRepair()                         // Before the swap, which the next agent process may have to complete.
 	if err := s.CheckStopped(); err != nil { // The stop may be hours old.
 		return err
 	}
 	if err := s.SaveOld(ctx); err != nil {
 		return err
 	}
-	if err := Rename(whole, c.Dir); err != nil || s.Prune == nil {
-		return err
-	}
-	return s.Prune()
+	return Rename(whole, c.Dir)
 }
 
 // StartedError is the refusal to move a data directory from under a server.

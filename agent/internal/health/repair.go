@@ -14,10 +14,10 @@ import (
 func (m *Monitor) NoteResult(err error) { m.lastResult.Store(&err) }
 
 // findRepairWarnings reports the last rung of a standby's repair. Without a primary every attempt fails, and that is
-// not this host's fault.
+// not this host's fault. A standby may also resume by itself before the next attempt.
 func (m *Monitor) findRepairWarnings(s *hold.State, partnerServes bool) []hold.Warning {
 	last := m.lastResult.Load()
-	if last == nil || !partnerServes || s.File.Pair == "" || s.File.Primary == s.Self {
+	if last == nil || !partnerServes || m.lastSeen.Following || s.File.Pair == "" || s.File.Primary == s.Self {
 		return nil
 	}
 	return describeLastRung(*last, s.File.Name, s.Self)
@@ -29,6 +29,10 @@ func describeLastRung(err error, pair, host string) []hold.Warning {
 	case errors.Is(err, engine.ErrNeedsClone):
 		return []hold.Warning{warning.CloneNeeded.With("cannot "+engine.OneLine(err.Error()),
 			fmt.Sprintf("witnessctl pair reclone %s --host %s", pair, host))}
+	case errors.Is(err, engine.ErrKeepsCommits):
+		return []hold.Warning{warning.CloneNeeded.With("cannot "+engine.OneLine(err.Error()),
+			fmt.Sprintf("decide which copy is right; to keep the primary's and save this one beside it, run "+
+				"witnessctl pair reclone %s --host %s", pair, host))}
 	case errors.Is(err, repair.ErrBlocked):
 		return []hold.Warning{warning.RepairBlocked.With("cannot "+engine.OneLine(err.Error()),
 			"fix that cause, and the agent resumes; for details, run witness-agent doctor on "+host)}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/repair"
 )
@@ -21,6 +22,7 @@ func TestLastRungNamesCauseAndCommand(t *testing.T) {
 		command       string
 	}{
 		{"damaged", damaged, "db1", true, "witnessctl pair reclone sales --host db2"},
+		{"it keeps commits", errors.Join(cause, engine.ErrKeepsCommits), "db1", true, "pair reclone sales --host db2"},
 		{"blocked", blocked, "db1", true, "witness-agent doctor on db2"},
 		{"the primary is down", blocked, "db1", false, ""},
 		{"promoted meanwhile", damaged, "db2", true, ""},
@@ -37,5 +39,11 @@ func TestLastRungNamesCauseAndCommand(t *testing.T) {
 			!strings.HasSuffix(got[0].Remedy, step.command) {
 			t.Errorf("%s: got %v, want the command %q", step.name, got, step.command)
 		}
+	}
+
+	m.NoteResult(blocked)
+	m.RecordObservation(hold.Observation{Following: true})
+	if got := m.findRepairWarnings(&hold.State{Self: "db2", File: hold.File{Pair: "id"}}, true); len(got) > 0 {
+		t.Errorf("a standby that replicates again: %v", got)
 	}
 }

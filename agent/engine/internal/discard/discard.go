@@ -47,8 +47,8 @@ func Decide(peer engine.Peer, e Evidence) (Verdict, error) {
 	case e.NoUniqueCommits:
 		return Delete, nil
 	case protected && !e.Requested:
-		return SaveAndWarn, fmt.Errorf("%w, so %s probably runs on an older disk or snapshot", engine.ErrKeepsCommits,
-			peer.Host)
+		return SaveAndWarn, fmt.Errorf("%w, so either %s runs on an older disk or snapshot, or this copy was written to",
+			engine.ErrKeepsCommits, peer.Host)
 	case protected, peer.LossAccepted:
 		return SaveAndWarn, nil
 	case e.Unacknowledged:

@@ -136,9 +136,13 @@ func (d *distance) progress(at, end pgwal.LSN) engine.Progress {
 
 // awaitChanges waits until the WAL receiver streams on the primary's timeline; on an older timeline it would disconnect
 // once more. A restored backup must also receive all WAL that the primary had. Progress extends the timeout.
+//
+// A receiver that the primary refuses is "streaming" for a moment too. It counts once it has received a message, or
+// has lasted beside an idle primary.
 func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select coalesce(received_tli, 0) >= $1::int, coalesce(flushed_lsn, '0/0'),
-		coalesce(latest_end_lsn, '0/0') from pg_stat_wal_receiver where status = 'streaming'`
+		coalesce(latest_end_lsn, '0/0'), ` + isStreamingSQL + ` or last_msg_receipt_time < clock_timestamp() - interval '0.5 s'
+		from pg_stat_wal_receiver where status = 'streaming'`
 	way, reached, timeout := distance{}, pgwal.LSN(0), clock.Now().Add(streamTimeout)
 	reportedAt, before := clock.Now(), f.sampleReplay()
 	for {
@@ -152,7 +156,7 @@ func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 				return err
 			}
 			p := way.progress(at, max(at, end, f.end.At))
-			if rows[0].Bool(0) && (!f.restored || at >= f.end.At) {
+			if rows[0].Bool(0) && rows[0].Bool(3) && (!f.restored || at >= f.end.At) {
 				f.reportProgress(p)
 				return nil
 			}

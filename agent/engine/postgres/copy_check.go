@@ -39,8 +39,9 @@ type copyCheck struct {
 	before atomic.Pointer[copycheck.Inventory]
 
 	// These are used only by the current round.
-	checker *copycheck.Checker
-	isSaved bool
+	checker     *copycheck.Checker
+	isSaved     bool
+	isUnmounted bool
 }
 
 // pollCopyCheck returns the latest result for run r without waiting, and starts the next round if it is due.
@@ -62,6 +63,12 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.cancel.Store(&cancel)
+	if c.isUnmounted {
+		if err := e.checkMounts(); err != nil {
+			return copycheck.Result{Obstacle: err}
+		}
+		c.isUnmounted, c.checker = false, nil // Its result is from the time without the disk.
+	}
 	if c.checker == nil || c.checker.Run != r {
 		passed, _ := os.ReadFile(file)
 		c.checker, c.isSaved = &copycheck.Checker{Inst: e.inst, Run: r}, string(passed) == r.ID
@@ -79,17 +86,22 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 		e.log.InfoContext(ctx, "the standby has passed its check",
 			slog.Duration("took", clock.Since(began).Round(logPrecision)))
 		c.before.CompareAndSwap(before, nil)
-		if c.isSaved = true; file != "" && result.Obstacle == nil {
+		c.isSaved = true
+		if file != "" && result.Obstacle == nil {
 			err = safefile.Replace(file, []byte(r.ID), false)
 		}
 	case result.Damage != nil:
 		if c.isSaved {
 			c.isSaved, err = false, os.RemoveAll(file)
 		}
-		isNewLoss := errors.Is(result.Damage, copycheck.ErrLostFile) && copycheck.RecordedLoss(e.inst) == nil
-		if isNewLoss && e.checkMounts() == nil { // Otherwise the file may come back with its disk.
-			err = errors.Join(err, copycheck.RecordLoss(e.inst, result.Damage))
+		if !errors.Is(result.Damage, copycheck.ErrLostFile) || copycheck.RecordedLoss(e.inst) != nil {
+			break
 		}
+		if unmounted := e.checkMounts(); unmounted != nil { // The file may come back with its disk.
+			c.isUnmounted, result = true, copycheck.Result{Obstacle: unmounted}
+			break
+		}
+		err = errors.Join(err, copycheck.RecordLoss(e.inst, result.Damage))
 	}
 	if err != nil {
 		e.log.WarnContext(ctx, "could not save the result of the standby's check", slog.Any("error", err))
@@ -109,7 +121,10 @@ func (e *Engine) stopCopyCheck() {
 func (e *Engine) takeInventory(ctx context.Context) {
 	c, err := e.inst.ReadControl(ctx, e.cfg.DataDir)
 	isRestored := c.Backup || fsutil.Exists(e.inst.Path("backup_label")) // pg_control does not describe a backup's files.
-	if err == nil && !isRestored && e.copyCheck.before.Load() == nil {
+	switch {
+	case isRestored: // An operator may have replaced the copy that an earlier list describes.
+		e.copyCheck.before.Store(nil)
+	case err == nil && e.copyCheck.before.Load() == nil:
 		e.copyCheck.before.Store(copycheck.TakeInventory(e.inst, c))
 	}
 }
@@ -128,7 +143,7 @@ func (e *Engine) observeCopyCheck(ctx context.Context, r *postmaster.Run, isRepl
 	case result.Obstacle != nil:
 		state.Warnings = append(state.Warnings, warning.CopyUnchecked.If(!result.Passed).With(
 			"this standby's data is not fully checked: "+result.Obstacle.Error(),
-			"let the agent's superuser start a local session in every database"))
+			"remove that cause; the agent's superuser needs a local session in every database"))
 	case !result.Passed:
 		state.Warnings = append(state.Warnings, warning.ChecksPending.With("this standby's data is being checked", ""))
 	}

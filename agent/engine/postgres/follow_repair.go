@@ -253,7 +253,8 @@ func (f *follower) replaceFaulty(ctx context.Context, attempt repair.Attempt, ca
 		return err
 	}
 	defer up.Close(ctx)
-	f.end, f.systemID, f.isRepair = up.End, up.SystemID, true
+	f.end, f.systemID = up.End, up.SystemID
+	f.isRepair = f.lost == nil || !f.lost.Diverged // A refused rewind says nothing against the next clone.
 	if !f.isCopyOfPrimary() {
 		return attempt.AskOperator(fmt.Errorf("%w, and nothing shows that this is a copy of %s", cause, f.peer.Host))
 	}

@@ -67,6 +67,7 @@ func TestDamagedCopyCloned(t *testing.T) {
 		"no session starts":        "echo garbage | dd of=global/pg_filenode.map conv=notrunc",
 		"a catalog is garbled":     "yes | head -c 8192 | dd of=base/$SHOP/2606 conv=notrunc",
 		"replay recreates a table": "rm $TABLE",
+		"an index is garbled":      "yes | head -c 8192 | dd of=base/$SHOP/2675 conv=notrunc",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -148,12 +149,13 @@ func TestIntactCopyNotCloned(t *testing.T) {
 	}
 }
 
-// TestOneCloneForAnIncident removes a file on both hosts. The running standby notices, its clone fails the check too, and
-// the old copy stays. The damaged copy can still be promoted.
+// TestOneCloneForAnIncident removes a file on both hosts, and keeps the standby from asking the primary about it. The
+// running standby notices, its clone fails the check too, and the old copy stays. The damaged copy can still be promoted.
 func TestOneCloneForAnIncident(t *testing.T) {
 	startLongTest(t)
 	a, b := newSilentPair(t)
 	b.editConfig().Rejoin.KeepDiverged = 0
+	a.mustExec("revoke execute on function pg_stat_file(text, boolean) from " + a.cfg.ReplicationUser)
 	file := a.queryValue("select pg_relation_filepath('information_schema.sql_parts')")
 	check(t, errors.Join(os.Remove(a.inst.Path(file)), os.Remove(b.inst.Path(file))))
 	b.awaitNotReady("standby_damaged", "sql_parts")
@@ -172,13 +174,16 @@ func TestOneCloneForAnIncident(t *testing.T) {
 	b.becomePrimary(a)
 }
 
-// TestCheckSparesIntactCopy checks that neither a lock, a refused login nor an invalid database counts as damage.
+// TestCheckSparesIntactCopy checks that neither a lock, a refused login, an invalid database nor a file that the primary
+// lacks too counts as damage.
 func TestCheckSparesIntactCopy(t *testing.T) {
 	startLongTest(t)
 	a, b := newSilentPair(t)
 	a.mustExec("create database half strategy file_copy")
 	a.mustExec("update pg_database set datconnlimit = -2 where datname = 'half'")
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	file := a.queryValue("select pg_relation_filepath('information_schema.sql_parts')")
+	check(t, errors.Join(os.Remove(a.inst.Path(file)), os.Remove(b.inst.Path(file))))
 	b.runShell("sed -i '1i local shop all reject' pg_hba.conf")
 	locker := a.newClient()
 	locker.mustExec("begin; lock pg_seclabel")
@@ -197,6 +202,27 @@ func TestCheckSparesIntactCopy(t *testing.T) {
 	if w := b.awaitWarning("standby_unchecked", "shop"); w.NotReady || !b.observeState().Following {
 		t.Errorf("a refused login: %+v", w)
 	}
+}
+
+// TestReturningDiskSparesCopy checks that a tablespace's files are not taken for lost while their disk is away, or after.
+func TestReturningDiskSparesCopy(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	c := a.newClient()
+	c.mustExec("set allow_in_place_tablespaces = on")
+	c.mustExec("create tablespace space location ''")
+	c.mustExec("create table kept tablespace space as select 1; insert into t values (0)")
+	b.awaitRows("1001")
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	b.runShell("space=$(echo pg_tblspc/*) && mv $space ../disk && ln -s $(realpath ../disk) $space")
+	b.becomeMirror(a)
+	b.awaitCheck()
+	b.runShell("mv ../disk ../away")
+	b.awaitNotReady("standby_unchecked", "")
+	b.runShell("mv ../away ../disk")
+	b.awaitState("passes its check again", func(s engine.State) bool {
+		return s.Following && !strings.Contains(warningText(s), "checked")
+	})
 }
 
 // TestUnreadableWALFetchedAgain checks that a restart, not a clone, repairs WAL that was damaged before its replay.

@@ -135,6 +135,7 @@ func revertPrimary(t *testing.T) (a, b *host, mark lineage.Point) {
 	a.mustExec("insert into t values (1)")
 	mark = a.awaitConfirmed()
 	a.crashServer()
+	a.reopenEngine() // The former one may still be writing to the directory.
 	copyDir(t, snapshot, a.cfg.DataDir)
 	return a, b, mark
 }

@@ -27,8 +27,9 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run) *postmaster.S
 	}
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	cause := postmaster.CauseOf(lines)
-	// The logging collector has taken over, and may still write after the postmaster's exit.
-	hasCollector := fsutil.Exists(e.inst.Path("current_logfiles"))
+	// The logging collector has taken over, and may still write after the postmaster's exit. It may not even have
+	// named its file yet.
+	hasCollector := fsutil.Exists(e.inst.Path("current_logfiles")) || strings.Contains(text, "logging collector")
 	for end := clock.Now().Add(postmaster.LateLogTimeout); cause == "" && hasCollector; {
 		if later, err := e.readCollectorLog(); err == nil {
 			lines = strings.Split(strings.TrimSpace(text+later), "\n")

@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// ErrLostFile means that a relation has lost its file. Only a clone repairs that.
-var ErrLostFile = errors.New("a relation has lost its file")
+// ErrLostFile means that a relation has lost its file, or the head of that. Only a clone repairs that.
+var ErrLostFile = errors.New("a relation's file is missing or garbled")
 
 // lostFileMark records an ErrLostFile, because replay may hide the loss by creating an empty file. Backups skip a file
 // with this prefix, so the record stays with the damaged directory.
@@ -45,13 +45,17 @@ func RecordedLoss(in *instance.Instance) error {
 	return nil
 }
 
-// FindFileDamage returns the damage to those files that PostgreSQL needs before it begins recovery, or nil. It needs no
+// FindFileDamage returns the damage to those files that PostgreSQL needs to start and to recover, or nil. It needs no
 // server, and no binaries of the right version. An empty directory is not damaged.
 func FindFileDamage(in *instance.Instance) error {
 	if empty, err := fsutil.EmptyDir(in.Cfg.DataDir); err != nil || empty {
 		return nil //nolint:nilerr // Damage needs a positive observation.
 	}
-	for _, name := range []string{"PG_VERSION", "global/pg_control", "pg_notify"} {
+	for _, name := range []string{
+		"PG_VERSION", "global/pg_control", "base", "pg_commit_ts", "pg_logical/mappings", "pg_logical/snapshots",
+		"pg_multixact/members", "pg_multixact/offsets", "pg_notify", "pg_replslot", "pg_subtrans", "pg_tblspc",
+		"pg_twophase", "pg_xact",
+	} {
 		if _, err := os.Lstat(in.Path(name)); errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%s is missing", in.Path(name))
 		}

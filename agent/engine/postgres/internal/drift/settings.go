@@ -141,10 +141,10 @@ func compareFacts(serves, follows Description) (all []Difference) {
 		} else {
 			critical = append(critical, d)
 		}
-		if d.Name == "data_checksums" {
-			remedy += "; to change checksums one host at a time, switch over with --accept-warnings, then run pg_checksums " +
-				"on the stopped former primary"
-		}
+	}
+	if slices.ContainsFunc(critical, func(d facts.Difference) bool { return d.Name == "data_checksums" }) {
+		remedy += "; to change checksums one host at a time, switch over with --accept-warnings, then run pg_checksums " +
+			"on the stopped former primary"
 	}
 	add("libraries", warning.LibraryMissing, found.Missing, "install on "+follows.Host+" what "+serves.Host+" has")
 	add("TLS", warning.ClientsLockedOut, tls, "turn TLS on")

@@ -26,7 +26,8 @@ const primaryTimeout = 3 * time.Second
 
 // logicalLevelSQL is true if logical decoding is on. From PostgreSQL 19 on, a logical slot on the primary turns it on,
 // also with wal_level = replica.
-const logicalLevelSQL = `coalesce(current_setting('effective_wal_level', true), current_setting('wal_level')) = 'logical'`
+const logicalLevelSQL = `coalesce(current_setting('effective_wal_level', true),
+	current_setting('wal_level')) = 'logical'`
 
 // standby is the state of a standby's slot synchronization.
 type standby struct {

@@ -1,0 +1,71 @@
+//go:build linux
+
+package copycheck
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+)
+
+// headSize covers the header of a page, and of a B-tree's first page the magic number and the root's block number.
+const headSize = 36
+
+// fileHead is the little that the check reads of a relation's file, whatever its size.
+type fileHead struct {
+	exists bool
+	size   int64
+	bytes  []byte
+}
+
+// readHead fails unless the file could be read, or does not exist.
+func readHead(name string) (fileHead, error) {
+	f, err := os.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fileHead{}, nil
+	} else if err != nil {
+		return fileHead{}, err
+	}
+	defer f.Close()
+	head := make([]byte, headSize)
+	n, err := f.Read(head)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return fileHead{}, err
+	}
+	size, err := f.Seek(0, io.SeekEnd) // Afterwards, so that it includes the root that the head names.
+	return fileHead{exists: true, size: size, bytes: head[:n]}, err
+}
+
+// relation is what the catalog says about a file.
+type relation struct {
+	name     string
+	pageSize int64
+	isBTree  bool // it is a valid one, and so has a first page
+	hadRows  bool // at its last VACUUM or ANALYZE
+	isOld    bool // it had this file before the last checkpoint that precedes the server's start
+}
+
+// fits reports whether a file can be the relation's. A page of zeros is valid, because the server extends a file
+// before it writes the page.
+func (r relation) fits(f fileHead) bool {
+	switch {
+	case !f.exists:
+		return false
+	case f.size < r.pageSize || len(f.bytes) < headSize:
+		return !r.isBTree && (!r.isOld || !r.hadRows)
+	case !slices.ContainsFunc(f.bytes, func(b byte) bool { return b != 0 }):
+		return !r.isBTree || !r.isOld
+	}
+	// The offsets are those of PageHeaderData and BTMetaPageData.
+	const layoutVersion, bTreeMagic, leastSegmentSize = 4, 0x053162, 1 << 30
+	short := func(at int) int64 { return int64(binary.NativeEndian.Uint16(f.bytes[at:])) }
+	lower, upper, special, sizeAndVersion := short(12), short(14), short(16), short(18)
+	if lower > upper || upper > special || special > r.pageSize || sizeAndVersion != r.pageSize|layoutVersion {
+		return false
+	}
+	magic, root := binary.NativeEndian.Uint32(f.bytes[24:]), int64(binary.NativeEndian.Uint32(f.bytes[32:]))
+	return !r.isBTree || magic == bTreeMagic && (root*r.pageSize < f.size || f.size >= leastSegmentSize)
+}

@@ -60,7 +60,7 @@ func (f *rejoin) receiveBackup(ctx context.Context, dir string) error {
 	defer listener.Close()
 	rate, _ := conf.ParseRate(f.cfg.Rejoin.CloneRate) // Validate has checked the value.
 	wanted := backup.Request{Address: f.cfg.Advertise, Certificate: fingerprint, Secret: rand.Text(), Rate: rate}
-	wanted.Sequences, wanted.Linked, wanted.Checkpoint = true, f.layout.LinkedDatabases(), f.repairing || f.reclone
+	wanted.Sequences, wanted.Linked, wanted.Checkpoint = true, f.layout.LinkedDatabases(), f.isRepair || f.reclone
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
 	conn, header, err := f.awaitStream(ctx, listener, config, wanted)
 	if err != nil {

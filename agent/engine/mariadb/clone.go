@@ -32,7 +32,7 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 	if err := f.permitClone(ctx); err != nil {
 		return err
 	}
-	if f.repairing || f.inst.ReadMeta().Unchecked { // Its GTIDs do not show all that it holds, so it is never pruned.
+	if f.isRepair || f.inst.ReadMeta().Unchecked { // Its GTIDs do not show all that it holds, so it is never pruned.
 		f.replaced.accepted = false
 	}
 	err := f.checkClone(ctx, why)
@@ -155,7 +155,7 @@ func (e *Engine) siblingDirs() copies.Place {
 
 // cloneHistory returns the record of clone attempts from this primary.
 func (f *rejoin) cloneHistory() copies.Clones {
-	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log, IsRepair: f.repairing}
+	return copies.Clones{Place: f.siblingDirs(), Primary: f.peer.Host, Log: f.log, IsRepair: f.isRepair}
 }
 
 // prepareBackup makes a backup consistent and records the position from which it will replicate.

@@ -39,8 +39,9 @@ func (e *Engine) cloneWarnings(ctx context.Context, s *sqlconn.Session) []engine
 	if err != nil || began.Before(n.nextCloneCheck) { // startWarnings reports the error.
 		return n.clone
 	}
-	if err = e.inst.CheckCloneSource(ctx, s, l); err != nil && ctx.Err() != nil {
-		return n.clone // A query that has timed out is no finding, and would stay for 100 timeouts.
+	err = e.inst.CheckCloneSource(ctx, s, l)
+	if err != nil && ctx.Err() != nil || errors.Is(err, sqlconn.ErrNotReady) {
+		return n.clone // A timeout or a lost session is no finding, and would stay until the next check.
 	}
 	n.clone = nil
 	if err := cmp.Or(err, l.CheckHiddenDirs()); err != nil {

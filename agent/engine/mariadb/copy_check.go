@@ -35,13 +35,16 @@ const (
 	checkRoundInterval = time.Second
 	// oldPartnerInterval is the time between two requests to an agent that cannot answer them yet.
 	oldPartnerInterval = 10 * time.Second
-	// catchUpPollInterval is the time between two looks at a standby that has more to apply.
+	// catchUpPollInterval is the time between two polls of a standby that has more to apply.
 	catchUpPollInterval = 50 * time.Millisecond
 )
 
 // copyCheck is the check of the server's current run.
 type copyCheck struct {
 	job background.Job
+
+	watchRounds background.Poller[[]string]
+	watch       definitionWatch
 
 	mu      sync.Mutex
 	subject checkSubject // of the running job; zero if there is none
@@ -50,9 +53,9 @@ type copyCheck struct {
 
 // checkSubject is what a result holds for.
 type checkSubject struct {
-	run     *process.Run
-	primary string
-	delayed bool
+	run       *process.Run
+	primary   string
+	mayDiffer bool
 }
 
 // checkStatus describes an unfinished check. The zero value is one that is under way.
@@ -111,12 +114,18 @@ func (e *Engine) startCheck(ctx context.Context, r *process.Run) (status checkSt
 	if !e.inst.ReadMeta().Unchecked {
 		return checkStatus{}, false
 	}
-	subject := checkSubject{run: r, primary: peer.Host, delayed: peer.Delay > 0}
+	subject := checkSubject{run: r, primary: peer.Host, mayDiffer: e.mayDiffer()}
 	if subject != c.subject && peer.Host != "" && !e.promoting.Load() {
 		c.subject, c.status = subject, checkStatus{}
 		c.job.Start(ctx, e.tasks.Until(r.Gone), func(ctx context.Context) { e.runCheck(ctx, subject) })
 	}
 	return c.status, true
+}
+
+// mayDiffer is true for a delayed replica, and with replication filters, which have a warning of their own.
+func (e *Engine) mayDiffer() bool {
+	was := e.inst.ReadMeta()
+	return e.currentPeer().Delay > 0 || was.Filtered != "" || was.SourceFilter != ""
 }
 
 // cancel ends the check without waiting for it.
@@ -143,7 +152,7 @@ func (c *copyCheck) setStatus(subject checkSubject, status checkStatus) {
 
 // runCheck runs rounds until the copy has passed. It goes on after a failure, because an operator may fix the copy.
 func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
-	comparison := catalog.Comparison{Delayed: subject.delayed}
+	comparison := catalog.Comparison{MayDiffer: subject.mayDiffer}
 	var status checkStatus
 	for localErrors := 0; ; {
 		began := clock.Now()
@@ -152,13 +161,15 @@ func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
 		if status.failure != nil || status.delay != nil { // This may go on for days, so it gets 10% of the time.
 			pause = max(pause, min(10*clock.Since(began), time.Minute))
 		}
-		if localErrors++; !sqlconn.IsLasting(errOwn) {
+		localErrors++
+		if !sqlconn.IsLasting(errOwn) || isDenied(errOwn) {
 			localErrors = 0
 		}
 		unreadable := own.Unreadable()
 		switch oldPartner := errors.Is(errPrimary, errors.ErrUnsupported); {
 		case localErrors > 1:
-			status = checkStatus{failure: &copyFault{error: fmt.Errorf("this copy's catalog cannot be read: %w", errOwn)}}
+			cause := fmt.Errorf("this copy's catalog cannot be read: %w", errOwn)
+			status = checkStatus{failure: &copyFault{error: cause, inCatalog: true}}
 		case errOwn != nil:
 			status.delay = errOwn
 		case oldPartner && len(unreadable) > 0: // They may be as unreadable on the primary.
@@ -170,7 +181,8 @@ func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
 		case !comparison.IsEqual():
 			status = checkStatus{failure: describeDifferences(comparison.Differences()), mayLackKey: comparison.MayLackKey()}
 		default:
-			if status = (checkStatus{delay: e.recordChecked(ctx, subject, comparison.PassedOver)}); status.delay == nil {
+			status = checkStatus{delay: e.recordChecked(ctx, subject, comparison.PassedOver)}
+			if status.delay == nil {
 				return
 			}
 		}
@@ -228,7 +240,7 @@ func describeDifferences(texts []string) *copyFault {
 	if len(texts) == 0 {
 		return nil
 	}
-	return &copyFault{error: fmt.Errorf("on this host, %s", textlist.JoinFew(texts)), needsClone: true}
+	return &copyFault{error: fmt.Errorf("on this host, %s", textlist.JoinFew(texts)), needsClone: true, inCatalog: true}
 }
 
 // recordChecked ends a check that has passed.
@@ -263,7 +275,8 @@ func (e *Engine) closeIncident(ctx context.Context) error {
 	}
 	clones := copies.Clones{Place: e.siblingDirs(), Primary: e.currentPeer().Host, Log: e.log}
 	wasCloned := clones.IsInstalled()
-	if clones.Forget(); !wasCloned {
+	clones.Forget()
+	if !wasCloned {
 		return nil
 	}
 	if err := e.savedStore().Prune(); err != nil {
@@ -284,16 +297,18 @@ func (e *Engine) observeCheck(ctx context.Context, r *process.Run, state *engine
 	}
 	const pending = "this copy has not been compared with the primary yet"
 	switch status, needed := e.startCheck(ctx, r); {
+	case !needed && e.mayDiffer():
 	case !needed:
+		state.Warnings = append(state.Warnings, e.definitionWarnings(ctx, r)...)
 	case status.failure != nil:
 		state.Following = false
-		warn(state, warning.CatalogDiffers.With(engine.OneLine(status.failure.Error()), ""))
+		warn(state, warning.CopyDamaged.With(engine.OneLine(status.failure.Error()), ""))
 	case status.deferred:
-		warn(state, warning.CatalogUnchecked.If(true).With(pending+", because the primary's agent is too old",
+		warn(state, warning.CopyUnchecked.With(pending+", because the primary's agent is too old",
 			"upgrade the agent on "+e.currentPeer().Host))
 	case status.delay != nil:
-		warn(state, warning.CatalogUnchecked.With(pending+": "+engine.OneLine(status.delay.Error()), ""))
+		warn(state, warning.CopyUnchecked.If(true).With(pending+": "+engine.OneLine(status.delay.Error()), ""))
 	default:
-		warn(state, warning.CatalogUnchecked.With(pending, ""))
+		warn(state, warning.ChecksPending.With(pending, ""))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/internal/repair"
@@ -60,6 +61,26 @@ func TestCheckPasses(t *testing.T) {
 	}
 }
 
+// TestUnloggedDDL checks that a change on one running host is named until the other has it too, and costs no clone.
+func TestUnloggedDDL(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.mustRepair(a)
+	for n := range 3 { // The watch reads the catalog meanwhile, and sees replicated DDL.
+		a.mustExec(fmt.Sprintf("create table shop.replicated%d (n int)", n))
+		b.mustObserve()
+		time.Sleep(checkRoundInterval / 2)
+	}
+	b.mustExec("set sql_log_bin = 0", "alter table shop.t add key (who)")
+	if w := b.awaitWarning("definitions_differ", "shop.t has another"); strings.Contains(w.Text, "replicated") {
+		t.Errorf("%+v", w)
+	}
+	a.mustExec("set sql_log_bin = 0", "alter table shop.t add key (who)")
+	b.awaitState("has the same definitions", func(s engine.State) bool {
+		return s.Following && !strings.Contains(fmt.Sprint(s.Warnings), "definitions_differ")
+	})
+}
+
 // TestCheckFails: every kind of difference is named, survives an agent restart, and keeps the pair from being ready but
 // not the copy from being promotable. The old copy outlasts the clone.
 func TestCheckFails(t *testing.T) {
@@ -81,7 +102,7 @@ func TestCheckFails(t *testing.T) {
 		b.restartAgent()
 		peer.ReadCatalog = func(context.Context, []byte) ([]byte, error) { return nil, err }
 		check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
-		b.notReady("catalog_unchecked", strings.Replace(err.Error(), "unsupported operation", "shop.line cannot be read", 1))
+		b.notReady("standby_unchecked", strings.Replace(err.Error(), "unsupported operation", "shop.line cannot be read", 1))
 	}
 	b.restartAgent()
 	peer.ReadCatalog = a.asPeer().ReadCatalog
@@ -90,7 +111,7 @@ func TestCheckFails(t *testing.T) {
 		"table shop.copied has another definition", "table shop.item has another definition",
 		"table shop.line cannot be read", "table shop.rates has another definition", "function shop.twice is missing",
 	} {
-		b.notReady("catalog_differs", want)
+		b.notReady("standby_damaged", want)
 	}
 	if got := b.mustObserve(); !got.Promotable || got.Following {
 		t.Errorf("%+v", got)
@@ -106,7 +127,7 @@ func TestCheckFails(t *testing.T) {
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	peer.ReadCatalog = nil
 	check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
-	if w := b.awaitWarning("catalog_unchecked", "too old"); w.NotReady {
+	if w := b.awaitWarning("standby_unchecked", "too old"); w.NotReady {
 		t.Errorf("%+v", w)
 	}
 }

@@ -20,9 +20,10 @@ func TestExamine(t *testing.T) {
 		x, err := NewExaminer(h.cfg, slog.New(slog.DiscardHandler))
 		check(t, err)
 		defer x.Close()
+		partner.awaitState("has described itself", func(engine.State) bool { return partner.Description() != nil })
 		var text strings.Builder
 		for _, c := range x.Examine(timeoutContext(t, eventTimeout),
-			engine.Partner{Address: partner.Address(), Host: partner.name}) {
+			engine.Partner{Address: partner.Address(), Host: partner.name, Description: partner.Description()}) {
 			if c.Grade != engine.Good {
 				text.WriteString(c.Name + ": " + c.Detail + "; " + c.Do + "\n")
 			}

@@ -5,6 +5,7 @@ package mariadb
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,13 +56,11 @@ func TestHostsDiffer(t *testing.T) {
 		text := "1;" + strings.Repeat("ab", 32) + "\n"
 		if filepath.Base(filepath.Dir(c.DataDir)) == "a" {
 			text = "# the same key\n" + strings.ToUpper(text)
-			for name, value := range map[string]string{
+			maps.Copy(c.Settings, map[string]string{
 				"innodb_buffer_pool_size": "160M", "innodb_log_file_size": "16M", "thread_pool_size": "16",
 				"innodb_io_capacity": "4000", "innodb_read_io_threads": "8", "table_open_cache": "700", "key_buffer_size": "8M",
 				"open_files_limit": "3000", "tmp_table_size": "64M", "max_heap_table_size": "64M", "sort_buffer_size": "4M",
-			} {
-				c.Settings[name] = value
-			}
+			})
 		}
 		check(t, os.WriteFile(keys, []byte(text), 0o644))
 		c.Settings["plugin_load_add"], c.Settings["file_key_management_filename"] = "file_key_management", keys
@@ -109,4 +108,18 @@ func TestHostsDiffer(t *testing.T) {
 	a.becomeMirror(b)
 	b.holdFor(a)
 	onlyMarker(b, a)
+}
+
+// TestAccountsDiffer checks that an account is named if it was changed with the binlog off, and not if the mirror lags.
+func TestAccountsDiffer(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("create user one, two, three", "grant select on shop.* to two", "insert into shop.t values (1, 'last')")
+	awaitSameRows(t, a, b)
+	b.mustExec("set sql_log_bin = 0", "drop user one", "revoke select on shop.* from two")
+	awaitDifferences(a, b, nil, "setting_differs", "b has no account one@%; b has another account two@% than a")
+
+	b.mustExec("stop slave sql_thread")
+	a.mustExec("create user four")
+	awaitDifferences(a, b, []string{"one@%", "two@%"}, "")
 }

@@ -66,7 +66,7 @@ type rejoin struct {
 	staged      *layout.Clone
 	aside       string // where the old data directory goes
 	olderSource bool   // the primary runs an older release series
-	repairing   bool   // it replaces a copy that does not work, and not one whose history calls for it
+	isRepair    bool   // it replaces a copy that does not work, and not one whose history calls for it
 	cloneFailed bool   // it was refused, or has failed before it replaced the copy
 }
 
@@ -157,8 +157,8 @@ func (f *rejoin) keepReceiver(ctx context.Context, r *process.Run, at sqlconn.Re
 			return err
 		}
 	}
-	if status, _ := f.startCheck(ctx, r); status.failure != nil {
-		return status.failure
+	if err := f.readCheckFailure(ctx); err != nil {
+		return err
 	}
 	return errors.Join(f.recordPartner(f.peer.Host, ""), f.recordBinlogPath(ctx), f.applyDurability(ctx))
 }
@@ -317,7 +317,18 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 		return err
 	}
 	f.startCheck(ctx, r)
-	return f.awaitCatchUp(ctx, r)
+	if err := f.awaitCatchUp(ctx, r); err != nil {
+		return err
+	}
+	return f.readCheckFailure(ctx)
+}
+
+// readCheckFailure returns the fault that the check of the running server has found, if any. It does not wait.
+func (f *rejoin) readCheckFailure(ctx context.Context) error {
+	if status, _ := f.startCheck(ctx, f.lastRun()); status.failure != nil {
+		return status.failure
+	}
+	return nil
 }
 
 // prepareRole updates the accounts for a later promotion, and keeps a replica asynchronous after a manual start.

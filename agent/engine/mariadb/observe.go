@@ -197,7 +197,7 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 	if state.Async = at.Replica && !at.Acknowledging; at.Replica && sqlconn.HasErrantTransactions(found) {
 		state.Position.Timeline = 0 // The offset counts local transactions, so it must not confirm a site lease.
 	}
-	if at.HasDiverged() && !e.stoppedByErrant(at, found) {
+	if at.IsStuck() && !e.stoppedByErrant(at, found) {
 		state.NotPromotable = "its applier has stopped: " + at.ApplyError
 	}
 	e.observeFilters(append(sqlconn.FiltersIn(found), at.Filters...), state)

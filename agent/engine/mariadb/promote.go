@@ -52,9 +52,10 @@ func (e *Engine) newPromotePlan() *emergency.Plan[*promotion] {
 		emergency.Required("restart_gate", plain(e.inst.CheckGate), plain(e.inst.CloseGate)),
 		emergency.Required("apply_relay_log", e.checkApply, e.applyReceived),
 		emergency.Required("settings", e.checkTermSettings, e.beginTerm),
-		emergency.Required("agent_tables", e.checkTables, e.ensureTables),
 		emergency.Required("record_role", func(context.Context, *promotion) error { return e.inst.CheckMeta() },
 			e.recordRole),
+		// After the role: a retry would take what this step logs on a mirror for a client's write.
+		emergency.Required("agent_tables", e.checkTables, e.ensureTables),
 		emergency.Required("hold_commits", e.checkHold, e.holdOrWarn),
 		emergency.Required("allow_writes", e.checkWrites, e.allowWrites),
 		// The step hold_commits has synced all earlier transactions.

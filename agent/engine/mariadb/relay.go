@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/internal/clock"
 )
@@ -35,7 +34,7 @@ func (e *Engine) readRelay(ctx context.Context) (binlog.Relay, error) {
 	if err != nil {
 		return binlog.Relay{}, err
 	}
-	for len(paths) > 1 && !fsutil.Exists(paths[0]) { // The index still lists the applied files that the agent deletes.
+	for len(paths) > 1 && isEmptied(paths[0]) {
 		paths = paths[1:]
 	}
 	if len(paths) == 0 && e.hasRelayLog() {

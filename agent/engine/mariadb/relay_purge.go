@@ -28,8 +28,8 @@ import (
 // agent removes the files that are proved to be applied. Replicas acknowledge nothing, and purge by themselves.
 //
 // The server has no statement that purges a relay log. If all closed files are applied, the agent turns purging on for
-// one rotation, which removes exactly those. On a mirror that does not catch up, it deletes them itself; the server's
-// index lists them until the next such rotation.
+// one rotation, which removes exactly those. On a mirror that does not catch up, it empties them instead. They
+// must exist while the server's index lists them, or a server that starts without the agent could not apply the rest.
 
 const (
 	// relayPurgeInterval is the time between two searches for applied files.
@@ -38,7 +38,7 @@ const (
 	purgeRotationTimeout = 250 * time.Millisecond
 	// maxPurgeBacklog is how many bytes may be left to apply before that rotation.
 	maxPurgeBacklog = 1 << 20
-	// maxPurgeAttempts is how many searches leave applied files to the server before the agent deletes them.
+	// maxPurgeAttempts is how many searches leave applied files to the server before the agent empties them.
 	maxPurgeAttempts = 4
 	// agentAbsenceTimeout is how long a mirror keeps its relay log for an agent that has exited or hangs.
 	agentAbsenceTimeout = time.Minute
@@ -73,14 +73,21 @@ func (f *rejoin) prepareRelayLog(ctx context.Context, r *process.Run) error {
 	if err != nil {
 		return err
 	}
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Serial = !settings.Parallel }); err != nil || f.peer.Async {
+	// Near relay_log_space_limit the server must purge, which is safe only if no GTID domain can overtake another.
+	mustBeSerial := settings.Parallel && settings.SpaceLimit > 0 && len(f.up.position) > 1 && !f.peer.Async
+	err = f.inst.UpdateMeta(func(n *instance.Meta) { n.Serial = mustBeSerial || !settings.Parallel })
+	if err == nil && mustBeSerial {
+		f.log.WarnContext(ctx, "turning parallel apply off, because of relay_log_space_limit and several GTID domains")
+		err = f.adminConn.ExecAll(ctx, "set global slave_parallel_mode = none")
+	}
+	if err != nil || f.peer.Async {
 		return err
 	}
 	return f.suspendPurging(ctx, r, settings, agentAbsenceTimeout)
 }
 
 // observeRelayLog keeps a standby's relay log synced, and a mirror's purged. It corrects at.PendingBytes, in which the
-// server also counts the files that the agent has deleted.
+// server also counts the files that the agent has emptied.
 func (e *Engine) observeRelayLog(ctx context.Context, r *process.Run, at *sqlconn.ReplicaStatus, state *engine.State) {
 	settings, err := e.pollConn.RelaySettings(ctx)
 	if err != nil {
@@ -142,7 +149,8 @@ func (e *Engine) purgeRelayLog(ctx context.Context, settings sqlconn.RelaySettin
 	var closed []binlog.RelayFile
 	for i, name := range listed {
 		file, err := statRelayFile(name)
-		if result.bytes += file.Size; err == nil && i < len(listed)-1 {
+		result.bytes += file.Size
+		if err == nil && i < len(listed)-1 && file.Size > binlog.EmptySize {
 			closed = append(closed, file)
 		}
 	}
@@ -165,6 +173,12 @@ func statRelayFile(name string) (binlog.RelayFile, error) {
 	return binlog.RelayFile{Name: name, Size: info.Size(), Modified: info.ModTime().UnixNano()}, nil
 }
 
+// isEmptied reports whether a relay log file has no events, as after emptyUnchanged.
+func isEmptied(name string) bool {
+	file, err := statRelayFile(name)
+	return err == nil && file.Size == binlog.EmptySize
+}
+
 // removeApplied removes those of the closed files that are applied. listed is the server's index.
 func (e *Engine) removeApplied(
 	ctx context.Context, s *sqlconn.Session, settings sqlconn.RelaySettings, listed []string,
@@ -181,9 +195,9 @@ func (e *Engine) removeApplied(
 	if len(done) > 0 {
 		k.attempts++
 	}
-	// The server would go on counting deleted files against its limit.
-	canDelete := len(done) > 0 && k.attempts > maxPurgeAttempts && settings.SpaceLimit == 0
-	if !canRotate && !canDelete {
+	// The server would go on counting emptied files against its limit.
+	canEmpty := len(done) > 0 && k.attempts > maxPurgeAttempts && settings.SpaceLimit == 0
+	if !canRotate && !canEmpty {
 		return nil
 	}
 	// With mirror_sync memory, a power loss could otherwise undo what is applied.
@@ -195,10 +209,10 @@ func (e *Engine) removeApplied(
 			return err
 		}
 	}
-	if !canDelete || e.promoting.Load() {
+	if !canEmpty || e.promoting.Load() {
 		return nil
 	}
-	return e.user.Do(func() error { return deleteUnchanged(done) })
+	return e.user.Do(func() error { return emptyUnchanged(done) })
 }
 
 // purgeByRotation has the server purge the closed files, unless its index has changed, and reports whether it did.
@@ -225,14 +239,14 @@ func (e *Engine) purgeByRotation(
 	return false, nil
 }
 
-// deleteUnchanged deletes files in order. It stops at one that a reset of the relay log has replaced.
-func deleteUnchanged(files []binlog.RelayFile) error {
+// emptyUnchanged empties files in order. It stops at one that a reset of the relay log has replaced.
+func emptyUnchanged(files []binlog.RelayFile) error {
 	for _, file := range files {
 		if now, _ := statRelayFile(file.Name); now != file {
 			return nil
 		}
-		if err := os.Remove(file.Name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("delete an applied file: %w", err)
+		if err := os.Truncate(file.Name, binlog.EmptySize); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("empty an applied file: %w", err)
 		}
 	}
 	return nil

@@ -213,7 +213,7 @@ func TestRelayLogIsPurged(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	index, rows := b.queryValue("select @@global.relay_log_index"), 0
-	// awaitPurge commits and polls until the oldest file is gone. It returns the files that the index lists then.
+	// awaitPurge commits and polls until the oldest file is gone or empty. It returns the files that the index lists then.
 	awaitPurge := func(statements ...string) []string {
 		t.Helper()
 		b.mustExec("flush local relay logs", "flush local relay logs")
@@ -223,18 +223,18 @@ func TestRelayLogIsPurged(t *testing.T) {
 			rows++
 			a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'a')", rows))
 			b.mustExec(statements...)
-			return !fsutil.Exists(before[len(before)-2])
+			return !fsutil.Exists(before[len(before)-2]) || isEmptied(before[len(before)-2])
 		})
 		after, err := b.inst.RelayFiles(index)
 		check(t, err)
 		return after
 	}
 	// The newest file is never the same twice, so the server cannot be left to purge.
-	if listed := awaitPurge("flush local relay logs"); fsutil.Exists(listed[0]) {
+	if listed := awaitPurge("flush local relay logs"); !isEmptied(listed[0]) {
 		t.Errorf("the server has purged files that the agent had not proved applied: it lists %v", listed)
 	}
 	eventually(t, "the server's index is purged", func() error {
-		if listed := awaitPurge(); !fsutil.Exists(listed[0]) {
+		if listed := awaitPurge(); isEmptied(listed[0]) {
 			return fmt.Errorf("it lists %v", listed)
 		}
 		return nil
@@ -249,7 +249,7 @@ func TestRelayLogIsPurged(t *testing.T) {
 		t.Error("the watchdog counts as a client, and so as the cause of a blocked applier")
 	}
 
-	// A promotion must find the pending transactions although the index lists deleted files.
+	// A promotion must find the pending transactions although the index lists emptied files.
 	awaitPurge("flush local relay logs")
 	b.mustExec("stop slave sql_thread")
 	a.mustExec("insert into shop.t values (0, 'pending')")
@@ -271,10 +271,13 @@ func TestPurgingWithoutAgent(t *testing.T) {
 		"exits": func() { check(t, b.Engine.Close()); b.openEngine() },
 	} {
 		const findWatchdog = "select is_used_lock('witness_agent.relay_watchdog')"
-		if id := b.queryValue(findWatchdog); id != "" { // It has the full timeout.
-			b.mustExec("kill " + id)
-		}
-		eventually(t, "no watchdog runs", func() error { return atLeast(0, len(b.queryValue(findWatchdog))) })
+		killer := b.openClient("")
+		eventually(t, "no watchdog runs", func() error { // The first has the full timeout, and the second ends by itself.
+			if id := b.queryValue(findWatchdog); id != "" {
+				return errors.Join(errors.New("session "+id+" does"), killer.ExecAll(t.Context(), "kill "+id))
+			}
+			return nil
+		})
 		check(t, b.suspendPurging(t.Context(), b.lastRun(), sqlconn.RelaySettings{}, time.Second))
 		eventually(t, "the watchdog runs", func() error { return atLeast(len(b.queryValue(findWatchdog)), 1) })
 		leave()

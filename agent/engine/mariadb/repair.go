@@ -26,6 +26,7 @@ import (
 type copyFault struct {
 	error
 	needsClone bool // another attempt would only repeat it
+	inCatalog  bool // the check has found it, so applying more transactions is no progress
 	mayLackKey bool // the wrong encryption key has the same effect, and would have it on a clone
 }
 
@@ -153,14 +154,16 @@ func (f *rejoin) climb(ctx context.Context, ladder *repair.Ladder, cause error) 
 	}
 	if isFault {
 		obstacle := f.findObstacle(ctx, found)
-		if a.CopyAtFault = obstacle == nil; obstacle != nil {
+		a.CopyAtFault = obstacle == nil
+		if obstacle != nil {
 			cause = fmt.Errorf("%w; %w", cause, obstacle)
 		}
 	}
 	if found.needsClone {
 		a.Needs = repair.Clone
 	}
-	if ladder == &f.incident.replication { // A server that keeps crashing is of no use, whatever it applies meanwhile.
+	// A server that keeps crashing is of no use, whatever it applies meanwhile.
+	if ladder == &f.incident.replication && !found.inCatalog {
 		quick, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 		defer cancel()
 		applied, _ := f.adminConn.AppliedPosition(quick) // The server may be stopped.
@@ -181,7 +184,7 @@ func (f *rejoin) cloneAsRepair(ctx context.Context, cause error) error {
 	if err := f.checkSystemID(ctx, r); err != nil {
 		return err
 	}
-	f.repairing = true
+	f.isRepair = true
 	err := f.clone(ctx, engine.OneLine(cause.Error()))
 	explained := errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, engine.ErrKeepsCommits)
 	if f.cloneFailed && !explained && ctx.Err() == nil {

@@ -53,7 +53,9 @@ func (h *host) repair(primary *host, peer engine.Peer) (clones int, err error) {
 func (h *host) passesCheck() bool {
 	h.t.Helper()
 	return h.awaitState("the check ends", func(s engine.State) bool {
-		return !s.Following || !slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool { return w.Code == "catalog_unchecked" })
+		return !s.Following || !slices.ContainsFunc(s.Warnings, func(w engine.Warning) bool {
+			return strings.Contains(w.Text, "has not been compared with the primary")
+		})
 	}).Following
 }
 

@@ -77,7 +77,7 @@ func measureWork(r *process.Run) work {
 		ticks, _ := strconv.ParseInt(text, 10, 64) // The kernel writes numbers.
 		w.cpu += time.Duration(ticks) * tick
 	}
-	for _, text := range strings.Fields(string(counters)) {
+	for text := range strings.FieldsSeq(string(counters)) {
 		n, _ := strconv.ParseUint(text, 10, 64) // The names count as 0, and the calls add little to the bytes.
 		w.bytes += n
 	}

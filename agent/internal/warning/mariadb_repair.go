@@ -1,12 +1,9 @@
 package warning
 
-// The repair and the check of a MariaDB standby.
+// The repair of a MariaDB standby.
 var (
-	CatalogUnchecked = mariadb.declare("catalog_unchecked", notice|notReady|noSwitchover,
-		"a standby has rejoined, and its tables are not compared with the primary's yet").
-		vary("while the primary's agent is too old for that", notice)
-	CatalogDiffers = mariadb.declare("catalog_differs", warning|notReady|noSwitchover,
-		"a standby cannot read a table, or has other databases or definitions than the primary")
+	DefinitionsDiffer = mariadb.declare("definitions_differ", warning,
+		"a table, view or routine was changed on a running standby, with the binlog off")
 	ApplierBlocked = mariadb.declare("applier_blocked", warning,
 		"a session's lock keeps a standby from applying")
 	StandbyKeepsCrashing = mariadb.declare("standby_keeps_crashing", warning|notReady|noSwitchover,

@@ -2,6 +2,9 @@ package binlog
 
 import "slices"
 
+// EmptySize is the size, in bytes, of a log file without events.
+const EmptySize = int64(len(magic))
+
 // RelayFile identifies a relay log file and its contents. The name is not enough, because a reset of the relay log
 // starts the numbers over.
 type RelayFile struct {

@@ -126,6 +126,21 @@ func (read Source) ReadAll(ctx context.Context, names []Name, readRows bool) (Sn
 	}
 }
 
+// ChangedSince returns the objects that differ from an earlier snapshot of the same host, and none if that is zero.
+func (s Snapshot) ChangedSince(earlier Snapshot) (names []Name) {
+	if earlier.Objects == nil {
+		return nil
+	}
+	for _, side := range []Snapshot{s, earlier} {
+		for name := range side.Objects {
+			if s.get(name) != earlier.get(name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
 // get returns an object, which need not exist.
 func (s Snapshot) get(n Name) Object {
 	o := s.Objects[n]

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -21,8 +22,8 @@ const (
 
 // Comparison compares a standby with its primary in rounds, which must be a second apart. It is pure.
 type Comparison struct {
-	// Delayed is true for a replica that is meant to differ. Only its tables must open.
-	Delayed bool
+	// MayDiffer is true for a standby that is meant to differ. Only its tables must open.
+	MayDiffer bool
 	// PassedOver lists the objects that stayed locked or kept changing.
 	PassedOver []Name
 
@@ -40,19 +41,30 @@ type suspect struct {
 // Suspects returns the objects that the next round must read. Before the first round, none stands for all.
 func (c *Comparison) Suspects() []Name { return slices.SortedFunc(maps.Keys(c.suspects), compareNames) }
 
+// Suspect adds objects to the next round, which then reads only the suspects. It clears PassedOver.
+func (c *Comparison) Suspect(names []Name) {
+	if c.suspects == nil {
+		c.suspects = map[Name]*suspect{}
+	}
+	for _, name := range names {
+		c.suspects[name] = cmp.Or(c.suspects[name], &suspect{})
+	}
+	c.PassedOver = nil
+}
+
 // IsEqual reports whether the comparison has ended without a difference.
 func (c *Comparison) IsEqual() bool { return c.suspects != nil && len(c.suspects) == 0 }
 
 // NeedsPosition reports whether the standby must have applied the primary's position before it is read for the next
 // round. Objects that were only locked are not worth that wait.
 func (c *Comparison) NeedsPosition() bool {
-	return !c.Delayed && slices.ContainsFunc(slices.Collect(maps.Values(c.suspects)),
+	return !c.MayDiffer && slices.ContainsFunc(slices.Collect(maps.Values(c.suspects)),
 		func(s *suspect) bool { return s.text != "" })
 }
 
 // Add records a round.
 func (c *Comparison) Add(own, primary Snapshot) {
-	aligned := c.Delayed || c.NeedsPosition()
+	aligned := c.MayDiffer || c.NeedsPosition()
 	if c.suspects == nil {
 		c.suspects = map[Name]*suspect{}
 		for _, side := range []Snapshot{own, primary} {
@@ -94,7 +106,7 @@ func (c *Comparison) describe(own, primary Object, sameVersion bool) string {
 	case primary.Error != "":
 	case own.Error != "" && primary.Definition != "":
 		return "cannot be read: " + own.Error
-	case c.Delayed, isInternal(own.Database):
+	case c.MayDiffer, isInternal(own.Database):
 	case own.Definition == "" && primary.Definition != "":
 		return "is missing"
 	case primary.Definition == "" && own.Definition+own.Error != "":

@@ -51,7 +51,7 @@ func TestComparison(t *testing.T) {
 		{name: "broken system table", own: always(broken), primary: always(good), database: "mysql", want: "cannot be read: corrupt"},
 	} {
 		name := Name{Database: c.database, Kind: kindTable, Object: "t"}
-		comparison := Comparison{Delayed: c.delayed}
+		comparison := Comparison{MayDiffer: c.delayed}
 		for round := 0; round < 2*maxUnsettledRounds && !comparison.IsEqual(); round++ {
 			comparison.Add(Snapshot{Objects: map[Name]Object{name: c.own(round)}, Version: "false"},
 				Snapshot{Objects: map[Name]Object{name: c.primary(round)}, Version: fmt.Sprint(c.otherVersion)})

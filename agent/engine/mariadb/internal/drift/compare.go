@@ -23,7 +23,8 @@ type Description struct {
 	// PeakConnections is the most connections that the server has had at once.
 	PeakConnections int `json:"peak_connections"`
 	// Keys is nil if the server has no key file, or if it could not be read.
-	Keys *Keys `json:"keys,omitempty"`
+	Keys     *Keys     `json:"keys,omitempty"`
+	Accounts *Accounts `json:"accounts,omitempty"`
 }
 
 // Keys has the fingerprints of the file of file_key_management, and of each key unless the file is encrypted.
@@ -42,11 +43,17 @@ const (
 // so their difference is not critical.
 func (d Description) asFacts(other Description) facts.Host {
 	h := d.Host
-	if d.Keys == nil || other.Keys == nil || h.Installed == nil {
+	if h.Installed == nil {
 		return h
 	}
 	h.Installed, h.Needs = maps.Clone(h.Installed), map[string]string{}
 	maps.Copy(h.Needs, d.Needs)
+	if d.Accounts.overlaps(other.Accounts) {
+		maps.Copy(h.Installed, d.Accounts.ByName)
+	}
+	if d.Keys == nil || other.Keys == nil {
+		return h
+	}
 	if d.Keys.ByID == nil || other.Keys.ByID == nil {
 		h.Installed[keyFile], h.Needs[keyFile] = facts.Item{Kind: facts.KindFile, Content: d.Keys.File}, "encrypted data"
 		return h
@@ -112,7 +119,7 @@ func newPolicy(primary Description) facts.Policy {
 		facts.Critical("innodb_read_only", facts.PrimaryIs("OFF"), "writes would fail"),
 		facts.Critical("innodb_force_recovery", facts.PrimaryIs("0"), "writes may fail"),
 		facts.Critical("lower_case_table_names", facts.Always, "clients would not find tables"),
-		facts.Critical("innodb_page_size", facts.Always, "a clone would not start"),
+		facts.Critical("innodb_page_size aria_block_size", facts.Always, "a clone would not start"),
 	)
 }
 
@@ -121,6 +128,9 @@ const maxDescriptionSize = 500 << 10
 
 // Encode returns the description in the form that is sent to the partner.
 func (d Description) Encode() ([]byte, error) {
+	if d.Mirror && d.Accounts != nil { // If both descriptions changed in every round, each would trigger the other's next.
+		d.Accounts = &Accounts{ByName: d.Accounts.ByName, Since: d.Accounts.Since}
+	}
 	text, err := json.Marshal(d)
 	if len(text) > maxDescriptionSize {
 		return nil, fmt.Errorf("the server's description has %d bytes, too many to send to the partner", len(text))

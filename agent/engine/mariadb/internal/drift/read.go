@@ -25,6 +25,8 @@ type Reader struct {
 	// The server reads its key file only when it starts, so the file is read once in each run.
 	keysOf string
 	keys   *Keys
+
+	accounts *Accounts // as last read in that run
 }
 
 // reading is one call of Describe.
@@ -56,7 +58,11 @@ func (r *Reader) Describe(
 			d.Settings[name] = facts.Setting{Value: value}
 		}
 	}
-	err := errors.Join(d.readStatus(ctx), d.readScheduler(ctx, d.Mirror || meta.Events != ""), d.readPlugins(ctx),
+	if r.keysOf != run+d.key {
+		r.accounts = nil
+	}
+	err := errors.Join(d.readAccounts(ctx, r.accounts), d.readStatus(ctx),
+		d.readScheduler(ctx, d.Mirror || meta.Events != ""), d.readPlugins(ctx),
 		inst.User().Do(func() error {
 			d.readFiles()
 			if r.keysOf != run+d.key || r.keys == nil {
@@ -64,7 +70,7 @@ func (r *Reader) Describe(
 			}
 			return nil
 		}))
-	d.Keys = r.keys
+	d.Keys, r.accounts = r.keys, d.Accounts
 	if d.key == "" { // Without the ID, a fingerprint could be used for guessing, and would not equal the partner's.
 		maps.DeleteFunc(d.Settings, func(_ string, s facts.Setting) bool { return s.Hidden })
 	}
@@ -89,7 +95,8 @@ func (d *reading) readVariables(ctx context.Context) error {
 	exempt := exemptions()
 	for _, row := range rows {
 		name, value := row["name"], row["value"]
-		switch d.variables[name] = value; {
+		d.variables[name] = value
+		switch {
 		case exempt.Ignores(name):
 		case row["type"] == "VARCHAR" && !isPublic(name):
 			d.Settings[name] = facts.Setting{Value: facts.Fingerprint(d.key, []byte(value)), Hidden: true}

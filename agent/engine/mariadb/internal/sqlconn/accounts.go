@@ -22,7 +22,7 @@ type Login struct {
 	Open       bool // it is not locked, and its password never expires
 }
 
-// monitorPrivileges let an agent poll another host's position and list its databases.
+// monitorPrivileges let an agent poll another host's position. Only agents of earlier releases list its databases.
 const (
 	monitorPrivileges = "replica monitor, binlog monitor, show databases"
 	monitorBits       = uint64(privilegeReplicaMonitor | privilegeBinlogMonitor | privilegeShowDatabases)

@@ -143,6 +143,21 @@ func (r ReplicaStatus) HasDiverged() bool {
 	}, r.ApplyCode)
 }
 
+// IsStuck reports whether the applier has stopped on an error that a promotion would run into too. That is any error
+// but those which a retry or a lifted limit is known to fix.
+func (r ReplicaStatus) IsStuck() bool {
+	transient := []int{
+		CodeLockTimeout, CodeStatementTimeout, 1213, 1317, 1927, 1964, // deadlock, killed, an earlier commit failed
+		1, 3, 1004, 1021, 1026, 1030, 1114, // a file cannot be created or written
+		1037, 1038, 1041, 1135, // out of memory or threads
+		1153, 1197, 1301, 1705, CodeReadOnly, 1792, // limits and read-only modes
+	}
+	if !r.ByGTID && r.ApplyCode == CodeRelayLogRead {
+		return false // A replay has run into the torn end of the relay log. It verifies its own result.
+	}
+	return !r.Applying && r.ApplyCode != 0 && !slices.Contains(transient, r.ApplyCode)
+}
+
 // ResetReplica stops replication and removes its configuration.
 func (s *Session) ResetReplica(ctx context.Context) error {
 	return s.ExecAll(ctx, "stop slave", "reset slave all")

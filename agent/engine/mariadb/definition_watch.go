@@ -1,0 +1,90 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/internal/textlist"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/catalog"
+	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+// DDL with the binlog off leaves no GTID. So once a standby has passed its check, each object that changes there is
+// compared with the primary's again. A difference is only reported: an operator may be changing one host at a time.
+
+const (
+	// watchTimeout bounds a round, which may wait for the applier.
+	watchTimeout = time.Hour
+	// watchPauseFactor times the duration of a reading of the catalog passes before the next.
+	watchPauseFactor = 30
+)
+
+// definitionWatch is the state of that comparison in one run of the server. Only the current round uses it.
+type definitionWatch struct {
+	run         *process.Run
+	stamp       string // of the databases' directories, when known was read
+	known       catalog.Snapshot
+	nextReading time.Time
+	comparison  catalog.Comparison
+}
+
+// definitionWarnings returns the result of the last round, and starts the next if it is due.
+func (e *Engine) definitionWarnings(ctx context.Context, r *process.Run) []engine.Warning {
+	differences, _ := e.copyCheck.watchRounds.Latest(ctx, background.Check[[]string]{
+		Subject: r.ID, Interval: checkRoundInterval, Timeout: watchTimeout, StaleTimeout: watchTimeout,
+		Start: e.tasks.Until(r.Gone), Run: func(ctx context.Context) []string { return e.watchDefinitions(ctx, r) },
+	})
+	if len(differences) == 0 {
+		return nil
+	}
+	return []engine.Warning{warning.DefinitionsDiffer.With("on this host, "+textlist.JoinFew(differences),
+		"make the same change on the primary, or undo it here with witnessctl pair reclone")}
+}
+
+// watchDefinitions is one round. It ignores errors: the next round tries again, and other checks report the server.
+func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) (differences []string) {
+	w := &e.copyCheck.watch
+	if w.run != r {
+		*w = definitionWatch{run: r}
+	}
+	began, stamp := clock.Now(), e.stampDefinitions()
+	if stamp != w.stamp && !began.Before(w.nextReading) {
+		now, err := catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
+		w.nextReading = clock.Now().Add(watchPauseFactor * clock.Since(began))
+		if err == nil {
+			w.comparison.Suspect(now.ChangedSince(w.known))
+			w.stamp, w.known = stamp, now
+		}
+	}
+	if len(w.comparison.Suspects()) > 0 {
+		_, _, _ = e.runRound(ctx, &w.comparison, true)
+	}
+	return w.comparison.Differences()
+}
+
+// stampDefinitions returns a text that changes with every DDL.
+func (e *Engine) stampDefinitions() string {
+	names := []string{"mysql/proc.MAD"}
+	entries, _ := os.ReadDir(e.cfg.DataDir)
+	for _, entry := range entries {
+		if !entry.Type().IsRegular() {
+			names = append(names, entry.Name(), entry.Name()+"/db.opt")
+		}
+	}
+	var stamp strings.Builder
+	for _, name := range names {
+		if info, err := os.Stat(e.inst.Path(name)); err == nil {
+			fmt.Fprintln(&stamp, name, info.ModTime().UnixNano())
+		}
+	}
+	return stamp.String()
+}

@@ -284,15 +284,16 @@ func printEndings(records []report.Record) {
 
 // formatCommand returns the command that runs the seed of a record again.
 func (o options) formatCommand(r report.Record) string {
-	command := fmt.Sprintf("go run ./test/e2e/explore -engine %s -seed %d -slack %d", o.config.Engine, r.Seed, r.Slack)
+	words := []string{fmt.Sprintf("go run ./test/e2e/explore -engine %s -seed %d -slack %d", o.config.Engine, r.Seed,
+		r.Slack)}
 	for _, flag := range [][2]string{
 		{"actions", o.only}, {"with", o.with}, {"programs", o.config.Programs}, {"release", o.config.Release},
 	} {
 		if flag[1] != "" {
-			command += fmt.Sprintf(" -%s '%s'", flag[0], flag[1])
+			words = append(words, fmt.Sprintf("-%s '%s'", flag[0], flag[1]))
 		}
 	}
-	return command
+	return strings.Join(words, " ")
 }
 
 func printSummary(records []report.Record) (report.Verdict, error) {

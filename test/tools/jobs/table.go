@@ -76,8 +76,9 @@ var nightlyJobs = []job{
 	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -random 40 -json "$OUT.jsonl" -logs "$OUT-logs"`},
 	{"sweep", 25 * minute, inTurn, sweep + `-seed $SEED -results "$OUT.jsonl"`},
 	{"layouts", 30 * minute, sideBySide, layouts + "-seeds 30"},
-	{"versions", 30 * minute, postgres,
-		"for v in 16 17 18; do POSTGRES_MAJOR=$v " + e2e + "./agent/engine/postgres; done"},
+	{"versions", 45 * minute, postgres,
+		"for v in 16 17 18 19; do POSTGRES_MAJOR=$v " + e2e + "./agent/engine/postgres; done\n" +
+			"POSTGRES_MAJOR=19 " + explore + "-run short"},
 	{"versions", 20 * minute, mariadb, "MARIADB_VERSION=11.8 " + e2e + "./agent/engine/mariadb"},
 	{"demos", 5 * minute, slices.Concat(inTurn, [][]string{{"sqlserver-mirroring"}, {"sqlserver-ag"}}), "make demo"},
 	{"demo-sites", 5 * minute, [][]string{{"demo"}}, "make demo-sites"},

@@ -47,7 +47,7 @@ var exemptions = map[string]string{
 	"agent/engine/demo.drillClient":                                    "plays a client that the fence must cut off",
 	"agent/engine/postgres/internal/instance.Instance.DialPartnerWith": "its sockets come from its dialFirst",
 	"agent/engine/postgres.dialUnix":                                   "a Unix socket",
-	"agent/engine/postgres/internal/instance.Instance.DialLocalWith":   "a Unix socket",
+	"agent/engine/postgres/internal/instance.Instance.localConfig":     "a Unix socket",
 	"agent/internal/pgbouncer.ParseConsole":                            "is for PgBouncer, which is never fenced",
 	"cmd/witness-agent/internal/agentcmd/cluster.fetchAgentStatus":     "is for the agent's HTTP port, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":                  "its sockets come from its dialOptions",

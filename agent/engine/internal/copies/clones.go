@@ -106,24 +106,28 @@ func (c Clones) May(why string) error {
 	return nil
 }
 
-// Begin records the start of a clone. Call ended with the result of the copy; it returns the error to report.
-func (c Clones) Begin(why string) (ended func(error) error) {
+// Begin records the start of a clone. Call ended with the result of the copy.
+func (c Clones) Begin(why string) (ended func(error)) {
 	began, was := clock.Now(), c.readHistory()
 	n := cloneHistory{
 		Primary: c.Primary, Why: why, Count: was.Count + 1, Began: began, Ended: began, Repaired: was.Repaired,
 	}
 	c.writeHistory(n)
-	return func(err error) error {
+	return func(err error) {
 		n.Ended = clock.Now()
 		if err != nil {
 			n.Trouble = err.Error()
 		}
 		c.writeHistory(n)
-		if err != nil && n.Count > maxQuietFailures {
-			return fmt.Errorf("%w, but the copy keeps failing: %w", engine.ErrNeedsClone, err)
-		}
-		return err
 	}
+}
+
+// describeFailure returns the error of a copy that has failed. After several, it asks for an operator.
+func (c Clones) describeFailure(err error) error {
+	if c.readHistory().Count > maxQuietFailures {
+		return fmt.Errorf("%w, but the copy keeps failing: %w", engine.ErrNeedsClone, err)
+	}
+	return err
 }
 
 // recordRepair notes that a complete clone has used up its incident's one attempt.

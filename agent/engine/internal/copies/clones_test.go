@@ -47,7 +47,7 @@ func TestClones(t *testing.T) {
 	may("a mirror since")
 
 	check(t, os.MkdirAll(filepath.Join(c.Dir, "base"), 0o700))
-	check(t, c.Begin("first")(nil))
+	c.Begin("first")(nil)
 	may("the first clone never took the data directory's place")
 	c.Installed()
 	if err := c.May("why"); !errors.Is(err, engine.ErrNeedsClone) {
@@ -76,7 +76,7 @@ func TestOneClonePerIncident(t *testing.T) {
 				t.Errorf("%s: MayRepair is %v", when, !want)
 			}
 		}
-		check(t, c.Begin("empty")(nil))
+		c.Begin("empty")(nil)
 		expect(true, "the clone was not installed")
 		c.Installed()
 		time.Sleep(2 * FreshPeriod)
@@ -85,7 +85,7 @@ func TestOneClonePerIncident(t *testing.T) {
 		expect(true, "the first clone has worked")
 
 		c.IsRepair = true
-		check(t, c.Begin("damaged")(nil))
+		c.Begin("damaged")(nil)
 		c.recordRepair()
 		expect(false, "the agent has died during the swap")
 		c.Installed()
@@ -101,7 +101,8 @@ func TestFailingCopyAsksOperator(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c, cause := newClones(t), errors.New("cause")
 		for n, delay := range []time.Duration{0, 0, 2 * time.Second, 4 * time.Second} {
-			err := c.Begin("empty")(cause)
+			c.Begin("empty")(cause)
+			err := c.describeFailure(cause)
 			if !errors.Is(err, cause) || errors.Is(err, engine.ErrNeedsClone) != (delay > 0) {
 				t.Errorf("copy %d: %v", n+1, err)
 			}

@@ -61,8 +61,10 @@ func (c Clones) Replace(ctx context.Context, why string, s Source) error {
 		return err
 	}
 	ended := c.Begin(why)
-	if err := ended(s.Copy(ctx, dir)); err != nil {
-		return err
+	err := s.Copy(ctx, dir)
+	ended(err)
+	if err != nil {
+		return c.describeFailure(err)
 	}
 	if err := s.Prepare(ctx, dir); err != nil {
 		return fmt.Errorf("clone %s: %w", c.Primary, err)

@@ -32,8 +32,8 @@ func (a *Accounts) overlaps(other *Accounts) bool {
 
 // accountsSQL returns each account with its login, its global privileges and a checksum of its other grants. The limit
 // keeps the description within its size.
-const accountsSQL = `select user, host, cast(json_remove(priv, '$.version_id', '$.password_last_changed') as char) as login,
-		sum(crc32(granted)) as grants
+const accountsSQL = `select user, host, sum(crc32(granted)) as grants,
+		cast(json_remove(priv, '$.version_id', '$.password_last_changed') as char) as login
 	from mysql.global_priv left join (
 		select user, host, concat(db, select_priv, insert_priv, update_priv, delete_priv, create_priv, drop_priv,
 			alter_priv, index_priv, execute_priv) as granted from mysql.db

@@ -302,7 +302,8 @@ func (e *Engine) observeCheck(ctx context.Context, r *process.Run, state *engine
 		state.Warnings = append(state.Warnings, e.definitionWarnings(ctx, r)...)
 	case status.failure != nil:
 		state.Following = false
-		warn(state, warning.CopyDamaged.With(engine.OneLine(status.failure.Error()), ""))
+		warn(state, warning.CopyDamaged.With(engine.OneLine(status.failure.Error()),
+			"wait for the agent to clone this copy, or to say why it does not"))
 	case status.deferred:
 		warn(state, warning.CopyUnchecked.With(pending+", because the primary's agent is too old",
 			"upgrade the agent on "+e.currentPeer().Host))

@@ -47,7 +47,7 @@ func (e *Engine) definitionWarnings(ctx context.Context, r *process.Run) []engin
 		return nil
 	}
 	return []engine.Warning{warning.DefinitionsDiffer.With("on this host, "+textlist.JoinFew(differences),
-		"make the same change on the primary, or undo it here with witnessctl pair reclone")}
+		"undo the change, or make it on the primary too with sql_log_bin = 0; otherwise this host's next rejoin clones it")}
 }
 
 // watchDefinitions is one round. It ignores errors: the next round tries again, and other checks report the server.

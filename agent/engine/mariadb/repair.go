@@ -159,6 +159,9 @@ func (f *rejoin) climb(ctx context.Context, ladder *repair.Ladder, cause error) 
 			cause = fmt.Errorf("%w; %w", cause, obstacle)
 		}
 	}
+	if a.CopyAtFault && !a.MayClone {
+		cause = repair.ExplainNoClone(cause, f.cfg.Rejoin.AllowClone)
+	}
 	if found.needsClone {
 		a.Needs = repair.Clone
 	}

@@ -82,7 +82,10 @@ func (f *follower) followOrRepair(ctx context.Context) error {
 	case repair.Clone:
 		return f.replaceFaulty(ctx, attempt, err)
 	case repair.Operator:
-		return attempt.AskOperator(f.explainNoClone(attempt, err))
+		if _, hasTried := errors.AsType[cloneFailure](err); attempt.CopyAtFault && !hasTried {
+			err = repair.ExplainNoClone(err, f.cfg.Rejoin.AllowClone)
+		}
+		return attempt.AskOperator(err)
 	}
 	return err
 }
@@ -273,16 +276,4 @@ func (f *follower) replaceFaulty(ctx context.Context, attempt repair.Attempt, ca
 		return attempt.AskOperator(fmt.Errorf("%w; %w", cause, err))
 	}
 	return err
-}
-
-// explainNoClone adds to a fault of the copy why the agent does not replace it.
-func (f *follower) explainNoClone(attempt repair.Attempt, cause error) error {
-	_, hasTried := errors.AsType[cloneFailure](cause)
-	switch {
-	case !attempt.CopyAtFault, hasTried:
-		return cause
-	case !f.cfg.Rejoin.AllowClone:
-		return fmt.Errorf("%w; rejoin.allow_clone is false", cause)
-	}
-	return fmt.Errorf("%w; this copy is a recent clone, so check both hosts' disks and the primary's data", cause)
 }

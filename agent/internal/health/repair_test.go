@@ -8,6 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 )
 
 func TestLastRungNamesCauseAndCommand(t *testing.T) {
@@ -39,6 +40,12 @@ func TestLastRungNamesCauseAndCommand(t *testing.T) {
 			!strings.HasSuffix(got[0].Remedy, step.command) {
 			t.Errorf("%s: got %v, want the command %q", step.name, got, step.command)
 		}
+	}
+
+	m.warnings.repair = describeLastRung(damaged, "sales", "db2")
+	seen := hold.Observation{Warnings: []hold.Warning{warning.CopyDamaged.With("a file is lost", "wait")}}
+	if got := m.WithWarnings(seen).Warnings[0].Remedy; !strings.Contains(got, "reclone") {
+		t.Errorf("on the last rung, the remedy for the damage is %q", got)
 	}
 
 	m.NoteResult(blocked)

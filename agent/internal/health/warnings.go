@@ -90,6 +90,11 @@ func (h *hostWarnings) healthWarnings(ctx context.Context, checkAge time.Duratio
 // that earlier releases read in their place.
 func (h *hostWarnings) withWarnings(e hold.Observation) hold.Observation {
 	e.Warnings = slices.Concat(e.Warnings, h.list)
+	for i, w := range e.Warnings { // It comes first, so its remedy is the next step that the witness shows.
+		if w.Code == warning.CopyDamaged.Code && len(h.repair) > 0 {
+			e.Warnings[i].Remedy = h.repair[0].Remedy
+		}
+	}
 	sortBySeverity(e.Warnings)
 	e.Warning = hold.JoinWarnings(e.Warnings)
 	e.OnlyKept = len(e.Warnings) > 0 && e.Warnings[0].Severity == hold.SeverityNotice

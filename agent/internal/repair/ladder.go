@@ -104,3 +104,11 @@ func (a Attempt) AskOperator(cause error) error {
 	}
 	return fmt.Errorf("%w; %w", cause, ErrBlocked)
 }
+
+// ExplainNoClone adds to a fault of the copy why [Attempt.MayClone] is false.
+func ExplainNoClone(cause error, allowClone bool) error {
+	if !allowClone {
+		return fmt.Errorf("%w; rejoin.allow_clone is false", cause)
+	}
+	return fmt.Errorf("%w; this copy is a recent clone, so check both hosts' disks and the primary's data", cause)
+}

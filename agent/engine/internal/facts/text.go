@@ -7,7 +7,8 @@ import (
 )
 
 // AcceptRemedy tells the operator how to end a warning about [Result].Other.
-const AcceptRemedy = "make the hosts equal, or list the names under accepted_differences in witness-agent.yaml"
+const AcceptRemedy = "make the hosts equal, or list the names under accepted_differences in witness-agent.yaml " +
+	"and restart the agent"
 
 const (
 	// maxValueLength is how many characters of a value are shown.

@@ -115,7 +115,8 @@ func (r reader) readObject(ctx context.Context, name Name) (o Object, err error)
 	case sqlconn.HasCode(err, sqlconn.CodeNoTable, sqlconn.CodeNoDatabase) && o.Stamp == "":
 		return Object{Name: name}, nil
 	case sqlconn.IsLasting(err) && !sqlconn.HasCode(err, sqlconn.CodeTableDenied, sqlconn.CodeDatabaseDenied):
-		o.Error = err.Error()
+		// The server may advise dropping the table, which an operator would do on the primary.
+		o.Error, _, _ = strings.Cut(err.Error(), " Please drop")
 		return o, nil
 	}
 	return o, err

@@ -143,8 +143,8 @@ func compareFacts(serves, follows Description) (all []Difference) {
 		}
 	}
 	if slices.ContainsFunc(critical, func(d facts.Difference) bool { return d.Name == "data_checksums" }) {
-		remedy += "; to change checksums one host at a time, switch over with --accept-warnings, then run pg_checksums " +
-			"on the stopped former primary"
+		remedy += ": stop the agent and the server of the host that lacks checksums, and run pg_checksums --enable " +
+			"there; if that host is the primary, first switch over with --accept-warnings"
 	}
 	add("libraries", warning.LibraryMissing, found.Missing, "install on "+follows.Host+" what "+serves.Host+" has")
 	add("TLS", warning.ClientsLockedOut, tls, "turn TLS on")

@@ -43,7 +43,8 @@ func TestLastRungNamesCauseAndCommand(t *testing.T) {
 	}
 
 	m.warnings.repair = describeLastRung(damaged, "sales", "db2")
-	seen := hold.Observation{Warnings: []hold.Warning{warning.CopyDamaged.With("a file is lost", "wait")}}
+	var seen hold.Observation
+	seen.Warnings = []hold.Warning{warning.CopyDamaged.With("a file is lost", "wait")}
 	if got := m.WithWarnings(seen).Warnings[0].Remedy; !strings.Contains(got, "reclone") {
 		t.Errorf("on the last rung, the remedy for the damage is %q", got)
 	}

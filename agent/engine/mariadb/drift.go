@@ -86,7 +86,8 @@ func (e *Engine) compareHosts(ctx context.Context, r *process.Run, primary bool)
 	if !primary {
 		found = drift.Warnings(c.own, c.currentPartner())
 	}
-	if c.failures++; err == nil || errors.Is(err, sqlconn.ErrRefused) { // Observe reports a refused login.
+	c.failures++
+	if err == nil || errors.Is(err, sqlconn.ErrRefused) { // Observe reports a refused login.
 		c.failures = 0
 	}
 	if c.failures > maxCompareFailures {

@@ -6,9 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -51,7 +48,7 @@ func (f *rejoin) startStandby(ctx context.Context, truncate bool) (*process.Run,
 type work struct {
 	run   *process.Run
 	cpu   time.Duration
-	bytes uint64 // read and written
+	bytes int64 // read and written
 }
 
 // isIdleSince allows for the server's timers, and for the agent's attempts to connect.
@@ -62,24 +59,12 @@ func (w work) isIdleSince(before work, passed time.Duration) bool {
 }
 
 func measureWork(r *process.Run) work {
-	const tick, userTimeField = 10 * time.Millisecond, 11 // The fields count from the one behind the program's name.
 	if r == nil || !r.Alive() {
 		return work{}
 	}
-	stat, errStat := os.ReadFile(fmt.Sprintf("/proc/%d/stat", r.PID))
-	counters, errCounters := os.ReadFile(fmt.Sprintf("/proc/%d/io", r.PID))
-	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-	if errStat != nil || errCounters != nil || len(fields) < userTimeField+2 {
+	used, err := process.ReadUsage(r.PID)
+	if err != nil {
 		return work{}
 	}
-	w := work{run: r}
-	for _, text := range fields[userTimeField : userTimeField+2] {
-		ticks, _ := strconv.ParseInt(text, 10, 64) // The kernel writes numbers.
-		w.cpu += time.Duration(ticks) * tick
-	}
-	for text := range strings.FieldsSeq(string(counters)) {
-		n, _ := strconv.ParseUint(text, 10, 64) // The names count as 0, and the calls add little to the bytes.
-		w.bytes += n
-	}
-	return w
+	return work{run: r, cpu: used.CPU, bytes: used.Read + used.Written}
 }

@@ -36,17 +36,26 @@ func IsExiting(pid int) bool {
 // Suspended is true for a process that was suspended by a signal or a debugger.
 func (p Process) Suspended() bool { return p.State == 'T' || p.State == 't' }
 
-// Read parses /proc/PID/stat.
-func Read(pid int) (Process, error) {
+// readStat returns the fields of /proc/PID/stat behind the program's name.
+func readStat(pid int) ([]string, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
-		return Process{}, err
+		return nil, err
 	}
 	// The parenthesized name may itself contain spaces and parentheses.
 	_, rest, ok := bytes.Cut(text[max(bytes.LastIndexByte(text, ')'), 0):], []byte(") "))
 	fields := strings.Fields(string(rest))
 	if !ok || len(fields) < 20 {
-		return Process{}, fmt.Errorf("process %d: cannot read its status %q", pid, text)
+		return nil, fmt.Errorf("process %d: cannot read its status %q", pid, text)
+	}
+	return fields, nil
+}
+
+// Read parses /proc/PID/stat.
+func Read(pid int) (Process, error) {
+	fields, err := readStat(pid)
+	if err != nil {
+		return Process{}, err
 	}
 	parent, errParent := strconv.Atoi(fields[1])
 	started, errStarted := strconv.ParseUint(fields[19], 10, 64)

@@ -216,7 +216,8 @@ func (s *logScanner) scanEvents(index int, name string, in *bufio.Reader) error 
 
 // endTransaction reports the open transaction, which ends in the named file.
 func (s *logScanner) endTransaction(name string) {
-	if s.open.afterHole = s.hole; s.hole {
+	s.open.afterHole = s.hole
+	if s.hole {
 		s.damaged = cmp.Or(s.damaged, name)
 	}
 	s.each(*s.open)

@@ -49,7 +49,8 @@ func Read(ctx context.Context, s *sqlconn.Session, dataDir string, wanted Reques
 	version, _, _ := strings.Cut(server["version"], "-")
 	page, began := Page{Version: format + "/" + version}, clock.Now()
 	for i, name := range names {
-		if page.More = i == maxPageObjects || i > 0 && clock.Since(began) > maxPageTime; page.More {
+		page.More = i == maxPageObjects || i > 0 && clock.Since(began) > maxPageTime
+		if page.More {
 			break
 		}
 		o, err := r.readObject(ctx, name)
@@ -101,7 +102,8 @@ func (r reader) list(ctx context.Context, after Name) (names []Name, err error) 
 
 // readObject fails only if the session does. An error about the object is part of its state.
 func (r reader) readObject(ctx context.Context, name Name) (o Object, err error) {
-	switch o.Name = name; name.Kind {
+	o.Name = name
+	switch name.Kind {
 	case kindDatabase:
 		err = r.readDatabase(ctx, &o)
 	case kindTable:

@@ -35,7 +35,8 @@ func (s *Session) Requirements(ctx context.Context) (Requirements, error) {
 	r := Requirements{Format: format, SystemFiles: format["files"]}
 	delete(format, "files")
 	for _, found := range plugins {
-		if r.Libraries = append(r.Libraries, found["library"]); found["needed"] == "1" {
+		r.Libraries = append(r.Libraries, found["library"])
+		if found["needed"] == "1" {
 			r.Plugins = append(r.Plugins, found["name"])
 		}
 	}

@@ -128,7 +128,8 @@ func compareFacts(serves, follows Description) (all []Difference) {
 			remedy: remedy,
 		}
 		var restart bool
-		if d.command, restart = fixCommand(list, serves, follows); restart {
+		d.command, restart = fixCommand(list, serves, follows)
+		if restart {
 			d.remedy += "; to make them equal, " + follows.thenRestart()
 		}
 		all = append(all, d)

@@ -3,11 +3,12 @@
 package postmaster
 
 import (
-	"bytes"
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
@@ -25,24 +26,24 @@ func ProcessTitle(pid int) string {
 
 // Replaying is a sample of WAL replay, taken from /proc.
 type Replaying struct {
-	Recovers    bool      // a startup process is running
-	Busy        bool      // it is on a CPU or waits for a disk
-	Receives    bool      // a WAL receiver is running
-	Received    pgwal.LSN // 0 just after the receiver's start
-	Segment     string
-	Waits       bool  // the segment is not available yet
-	ticks, read int64 // CPU time and bytes read by the startup process
+	Recovers bool      // a startup process is running
+	Busy     bool      // it is on a CPU or waits for a disk
+	Receives bool      // a WAL receiver is running
+	Received pgwal.LSN // 0 just after the receiver's start
+	Segment  string
+	Waits    bool          // the segment is not available yet
+	used     process.Usage // by the startup process
 }
 
 // MovedSince reports whether replay has progressed since an earlier sample. Polling for missing WAL also uses some CPU
 // and I/O, hence the thresholds.
 func (r Replaying) MovedSince(before Replaying) bool {
 	const (
-		muchTime = 50 // clock ticks of 10 ms
+		muchTime = 500 * time.Millisecond
 		muchRead = 4 << 20
 	)
 	return r.Place() > before.Place() || r.Received > before.Received ||
-		r.ticks-before.ticks > muchTime || r.read-before.read > muchRead
+		r.used.CPU-before.used.CPU > muchTime || r.used.Read-before.used.Read > muchRead
 }
 
 // Place returns the segment name without its timeline, because a missing segment is searched for on each timeline in
@@ -50,20 +51,7 @@ func (r Replaying) MovedSince(before Replaying) bool {
 func (r Replaying) Place() string { return r.Segment[min(8, len(r.Segment)):] }
 
 // Measure reads the startup process's resource usage, as far as permissions allow.
-func (r *Replaying) Measure(pid int) {
-	proc := "/proc/" + strconv.Itoa(pid)
-	if text, err := os.ReadFile(proc + "/stat"); err == nil {
-		const user, system = 11, 12 // after the name
-		if fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])); len(fields) > system {
-			u, _ := strconv.ParseInt(fields[user], 10, 64)
-			s, _ := strconv.ParseInt(fields[system], 10, 64)
-			r.ticks = u + s
-		}
-	}
-	if text, err := os.ReadFile(proc + "/io"); err == nil {
-		r.read, _ = strconv.ParseInt(pgwal.LeadingDigits(pgwal.TextAfter(string(text), "rchar: ")), 10, 64)
-	}
-}
+func (r *Replaying) Measure(pid int) { r.used, _ = process.ReadUsage(pid) }
 
 // String describes the replay's state.
 func (r Replaying) String() string {

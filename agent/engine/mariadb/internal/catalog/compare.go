@@ -106,9 +106,10 @@ func (c *Comparison) describe(own, primary Object, sameVersion bool) string {
 	case primary.Error != "":
 	case own.Error != "" && primary.Definition != "":
 		return "cannot be read: " + own.Error
-	case c.MayDiffer, isInternal(own.Database):
+	case c.MayDiffer, own.Database == "mysql": // An upgrade changes it on one host at a time.
 	case own.Definition == "" && primary.Definition != "":
 		return "is missing"
+	case own.Database == "witness_agent": // A promotion restores the definitions, but not always a lost file.
 	case primary.Definition == "" && own.Definition+own.Error != "":
 		return "does not exist on the primary"
 	case own.Columns != primary.Columns, sameVersion && own.Definition != primary.Definition:
@@ -116,10 +117,6 @@ func (c *Comparison) describe(own, primary Object, sameVersion bool) string {
 	}
 	return ""
 }
-
-// isInternal reports whether a database belongs to the server or the agent. Upgrades change those on one host at a
-// time, so their tables must only open.
-func isInternal(database string) bool { return database == "mysql" || database == "witness_agent" }
 
 // Differences describes the differences that are proved.
 func (c *Comparison) Differences() (texts []string) {

@@ -48,6 +48,7 @@ func TestComparison(t *testing.T) {
 		{name: "delayed", own: always(absent), primary: always(good), delayed: true},
 		{name: "delayed and broken", own: always(broken), primary: always(good), delayed: true, want: "cannot be read: corrupt"},
 		{name: "system table", own: always(narrower), primary: always(good), database: "mysql"},
+		{name: "the agent's table is missing", own: always(absent), primary: always(good), database: "witness_agent", want: "is missing"},
 		{name: "broken system table", own: always(broken), primary: always(good), database: "mysql", want: "cannot be read: corrupt"},
 	} {
 		name := Name{Database: c.database, Kind: kindTable, Object: "t"}

@@ -65,6 +65,7 @@ type checkStatus struct {
 	deferred bool  // the tables open, and the primary's agent is too old for the rest
 	// mayLackKey is true if an encrypted table could not be read.
 	mayLackKey bool
+	hasRound   bool // the first round has ended
 }
 
 var _ engine.CatalogReader = (*Engine)(nil)
@@ -136,6 +137,21 @@ func (c *copyCheck) cancel() {
 	c.job.Cancel()
 }
 
+// awaitFirstRound waits until a running check has read every table once.
+func (c *copyCheck) awaitFirstRound(ctx context.Context) error {
+	for {
+		c.mu.Lock()
+		r, hasRound := c.subject.run, c.status.hasRound
+		c.mu.Unlock()
+		if r == nil || !r.Alive() || hasRound {
+			return nil
+		}
+		if err := clock.Sleep(ctx, catchUpPollInterval); err != nil {
+			return fmt.Errorf("wait for the check of this copy's tables: %w", err)
+		}
+	}
+}
+
 func (c *copyCheck) mayLackKey() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,6 +163,7 @@ func (c *copyCheck) setStatus(subject checkSubject, status checkStatus) {
 	defer c.mu.Unlock()
 	if c.subject == subject {
 		c.status = status
+		c.status.hasRound = true
 	}
 }
 

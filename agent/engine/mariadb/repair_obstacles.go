@@ -23,12 +23,15 @@ const obstacleTimeout = 2 * time.Minute
 
 // findObstacle returns nil only if everything but the copy is seen to work, so that a clone would remove the fault.
 func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, obstacleTimeout, errors.New("the host's checks have timed out"))
+	defer cancel()
+	if err := f.copyCheck.awaitFirstRound(ctx); err != nil { // Only the check tells a wrong key from a corrupt table.
+		return err
+	}
 	if found.mayLackKey || f.copyCheck.mayLackKey() {
 		return errors.New("an encrypted table cannot be read, so this host may lack the primary's encryption key; if " +
 			"the keys are equal, run witnessctl pair reclone")
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, obstacleTimeout, errors.New("the host's checks have timed out"))
-	defer cancel()
 	l, err := f.inst.ReadLayout(ctx)
 	if err != nil {
 		return err

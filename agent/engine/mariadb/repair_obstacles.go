@@ -25,8 +25,10 @@ const obstacleTimeout = 2 * time.Minute
 func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, obstacleTimeout, errors.New("the host's checks have timed out"))
 	defer cancel()
-	if err := f.copyCheck.awaitFirstRound(ctx); err != nil { // Only the check tells a wrong key from a corrupt table.
-		return err
+	if !found.needsClone { // Only the check tells a wrong key from a corrupt table.
+		if err := f.copyCheck.awaitFirstRound(ctx); err != nil {
+			return err
+		}
 	}
 	if found.mayLackKey || f.copyCheck.mayLackKey() {
 		return errors.New("an encrypted table cannot be read, so this host may lack the primary's encryption key; if " +

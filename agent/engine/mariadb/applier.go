@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,10 +101,12 @@ func (f *rejoin) describeStoppedApplier(ctx context.Context, r *process.Run, at 
 	case sqlconn.CodeLockTimeout:
 		return fmt.Errorf("%w; it waits for %s", err, f.describeLockHolders(ctx, f.adminConn, r))
 	}
-	return &copyFault{
-		error: err, needsClone: at.HasDiverged(), mayLackKey: strings.Contains(strings.ToLower(at.ApplyError), "crypt"),
-	}
+	diverged := at.HasDiverged() // Such an error quotes a name or a row, which may contain any word.
+	return &copyFault{error: err, needsClone: diverged, mayLackKey: !diverged && encryptionWord.MatchString(at.ApplyError)}
 }
+
+// encryptionWord marks an error that a wrong key may have caused after the check had passed.
+var encryptionWord = regexp.MustCompile(`(?i)\b(en|de)crypt`)
 
 // describeLockHolders names the sessions that may block the applier. The server does not tell which has a table's
 // lock, so those in a transaction or a statement come first, and then the oldest.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/repair"
 )
@@ -78,5 +79,22 @@ func TestStoppedApplier(t *testing.T) {
 	awaitStopped()
 	if !b.mustRepair(a) || b.queryValue("select count(*) from shop.invoice") != "500" {
 		t.Error("the mirror has not got the table by a clone")
+	}
+}
+
+// TestApplierFailsWhileBehind: the ladder does not wait for a check that itself waits for the standby to catch up.
+func TestApplierFailsWhileBehind(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustExec("insert into shop.t values (1, 'last')")
+	awaitSameRows(t, a, b)
+	a.mustRelease()
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Behind, n.Fresh = true, true }))
+	// The applier fails on an account that it lacks: the catalogs are equal, and no list has its error.
+	a.mustExec("set sql_log_bin = 0", "create user only_here", "set sql_log_bin = 1",
+		"set password for only_here = password('secret')")
+	if !b.mustRepair(a) {
+		t.Error("not cloned")
 	}
 }

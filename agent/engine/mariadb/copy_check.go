@@ -49,6 +49,13 @@ type copyCheck struct {
 	mu      sync.Mutex
 	subject checkSubject // of the running job; zero if there is none
 	status  checkStatus
+	keys    keyFinding
+}
+
+// keyFinding is all that the ladder needs of a check. The first round provides it, and waits for no replication.
+type keyFinding struct {
+	isKnown bool
+	mayLack bool // an encrypted table could not be read
 }
 
 // checkSubject is what a result holds for.
@@ -63,9 +70,6 @@ type checkStatus struct {
 	failure  *copyFault
 	delay    error // why the last round has no result
 	deferred bool  // the tables open, and the primary's agent is too old for the rest
-	// mayLackKey is true if an encrypted table could not be read.
-	mayLackKey bool
-	hasRound   bool // the first round has ended
 }
 
 var _ engine.CatalogReader = (*Engine)(nil)
@@ -117,7 +121,7 @@ func (e *Engine) startCheck(ctx context.Context, r *process.Run) (status checkSt
 	}
 	subject := checkSubject{run: r, primary: peer.Host, mayDiffer: e.mayDiffer()}
 	if subject != c.subject && peer.Host != "" && !e.promoting.Load() {
-		c.subject, c.status = subject, checkStatus{}
+		c.resetLocked(subject)
 		c.job.Start(ctx, e.tasks.Until(r.Gone), func(ctx context.Context) { e.runCheck(ctx, subject) })
 	}
 	return c.status, true
@@ -133,47 +137,47 @@ func (e *Engine) mayDiffer() bool {
 func (c *copyCheck) cancel() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.subject, c.status = checkSubject{}, checkStatus{}
+	c.resetLocked(checkSubject{})
 	c.job.Cancel()
 }
 
-// awaitFirstRound waits until a running check has read every table once.
-func (c *copyCheck) awaitFirstRound(ctx context.Context) error {
+func (c *copyCheck) resetLocked(subject checkSubject) {
+	c.subject, c.status, c.keys = subject, checkStatus{}, keyFinding{}
+}
+
+// awaitKeys waits until a running check has read every table once, and reports whether an encrypted one was unreadable.
+func (c *copyCheck) awaitKeys(ctx context.Context) (mayLack bool, err error) {
 	for {
 		c.mu.Lock()
-		r, hasRound := c.subject.run, c.status.hasRound
+		r, keys := c.subject.run, c.keys
 		c.mu.Unlock()
-		if r == nil || !r.Alive() || hasRound {
-			return nil
+		if r == nil || !r.Alive() || keys.isKnown {
+			return keys.mayLack, nil
 		}
 		if err := clock.Sleep(ctx, catchUpPollInterval); err != nil {
-			return fmt.Errorf("wait for the check of this copy's tables: %w", err)
+			return false, fmt.Errorf("wait for the check of this copy's tables: %w", err)
 		}
 	}
 }
 
-func (c *copyCheck) mayLackKey() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.status.mayLackKey
-}
-
-func (c *copyCheck) setStatus(subject checkSubject, status checkStatus) {
+// update makes a change, unless the check of subject has been canceled.
+func (c *copyCheck) update(subject checkSubject, change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.subject == subject {
-		c.status = status
-		c.status.hasRound = true
+		change()
 	}
 }
 
 // runCheck runs rounds until the copy has passed. It goes on after a failure, because an operator may fix the copy.
 func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
-	comparison := catalog.Comparison{MayDiffer: subject.mayDiffer}
+	c, comparison := &e.copyCheck, catalog.Comparison{MayDiffer: subject.mayDiffer}
 	var status checkStatus
 	for localErrors := 0; ; {
 		began := clock.Now()
 		own, errOwn, errPrimary := e.runRound(ctx, &comparison, status.deferred)
+		// Before the status, which may wait for the standby to catch up.
+		c.update(subject, func() { c.keys = keyFinding{isKnown: true, mayLack: comparison.MayLackKey()} })
 		pause := checkRoundInterval
 		if status.failure != nil || status.delay != nil { // This may go on for days, so it gets 10% of the time.
 			pause = max(pause, min(10*clock.Since(began), time.Minute))
@@ -196,14 +200,14 @@ func (e *Engine) runCheck(ctx context.Context, subject checkSubject) {
 		case errPrimary != nil:
 			status.delay = errPrimary
 		case !comparison.IsEqual():
-			status = checkStatus{failure: describeDifferences(comparison.Differences()), mayLackKey: comparison.MayLackKey()}
+			status = checkStatus{failure: describeDifferences(comparison.Differences())}
 		default:
 			status = checkStatus{delay: e.recordChecked(ctx, subject, comparison.PassedOver)}
 			if status.delay == nil {
 				return
 			}
 		}
-		e.copyCheck.setStatus(subject, status)
+		c.update(subject, func() { c.status = status })
 		if clock.Sleep(ctx, pause) != nil {
 			return
 		}
@@ -274,7 +278,7 @@ func (e *Engine) recordChecked(ctx context.Context, subject checkSubject, passed
 	if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.Unchecked = false }); err != nil {
 		return err
 	}
-	c.subject, c.status = checkSubject{}, checkStatus{}
+	c.resetLocked(checkSubject{})
 	e.log.InfoContext(ctx, "this copy has passed its check", slog.Any("locked_or_changing", passedOver))
 	return nil
 }

@@ -25,12 +25,11 @@ const obstacleTimeout = 2 * time.Minute
 func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, obstacleTimeout, errors.New("the host's checks have timed out"))
 	defer cancel()
-	if !found.needsClone { // Only the check tells a wrong key from a corrupt table.
-		if err := f.copyCheck.awaitFirstRound(ctx); err != nil {
-			return err
-		}
+	mayLackKey, err := f.copyCheck.awaitKeys(ctx) // Only the check tells a wrong key from a corrupt table.
+	if err != nil {
+		return err
 	}
-	if found.mayLackKey || f.copyCheck.mayLackKey() {
+	if mayLackKey || found.mayLackKey {
 		return errors.New("an encrypted table cannot be read, so this host may lack the primary's encryption key; if " +
 			"the keys are equal, run witnessctl pair reclone")
 	}

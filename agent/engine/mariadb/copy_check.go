@@ -127,6 +127,14 @@ func (e *Engine) startCheck(ctx context.Context, r *process.Run) (status checkSt
 	return c.status, true
 }
 
+// readCheckFailure returns the fault that the check of the running server has found, if any. It does not wait.
+func (f *rejoin) readCheckFailure(ctx context.Context) error {
+	if status, _ := f.startCheck(ctx, f.lastRun()); status.failure != nil {
+		return status.failure
+	}
+	return nil
+}
+
 // mayDiffer is true for a delayed replica, and with replication filters, which have a warning of their own.
 func (e *Engine) mayDiffer() bool {
 	was := e.inst.ReadMeta()

@@ -235,7 +235,9 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 	if err := f.permitTruncation(ctx); err != nil {
 		return nil, err
 	}
-	f.copyBinlogEnd(ctx) // Truncation may also remove acknowledged commits, which the peer has.
+	if err := f.copyBinlogEnd(); err != nil {
+		return nil, fmt.Errorf("copy the end of the binlog before its rollback: %w", err)
+	}
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Behind, n.Tail = true, cmp.Or(n.Tail, f.tail.Directory)
 	}); err != nil {
@@ -321,14 +323,6 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 		return err
 	}
 	return f.readCheckFailure(ctx)
-}
-
-// readCheckFailure returns the fault that the check of the running server has found, if any. It does not wait.
-func (f *rejoin) readCheckFailure(ctx context.Context) error {
-	if status, _ := f.startCheck(ctx, f.lastRun()); status.failure != nil {
-		return status.failure
-	}
-	return nil
 }
 
 // prepareRole updates the accounts for a later promotion, and keeps a replica asynchronous after a manual start.

@@ -5,6 +5,7 @@ package mariadb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -30,46 +31,33 @@ const (
 	maxTruncated = 10_000
 )
 
-// copyBinlogEnd writes truncatedFile. A failure does not stop the rejoin, which is what restores the second copy.
-func (f *rejoin) copyBinlogEnd(ctx context.Context) {
+// copyBinlogEnd writes truncatedFile. The binlog must not be truncated if it fails.
+func (f *rejoin) copyBinlogEnd() error {
 	name := f.inst.Path(truncatedFile)
 	if fsutil.Exists(name) {
-		return // An earlier attempt may have truncated the binlog already.
+		return nil // An earlier attempt may have truncated the binlog already.
 	}
 	files, errList := binlog.Files(f.inst.ReadMeta().Binlog)
 	last, err := binlog.FindLast(files, maxTruncated, f.up.tables())
-	if errors.Is(err, binlog.ErrEncrypted) {
-		return // permitTruncation has saved the whole files.
+	switch err = errors.Join(errList, err); {
+	case err != nil && f.tail.Incomplete != "":
+		return nil // permitTruncation could not read the files either, and has saved them whole.
+	case err != nil:
+		return &copyFault{error: err} // A clone keeps the binlog.
+	case len(last.Transactions) == 0:
+		return nil
 	}
 	partial := name + ".partial"
-	if err = errors.Join(errList, err, os.RemoveAll(partial)); err == nil {
-		last.Transactions, err = fitOnDisk(f.cfg.DataDir, last.Transactions)
+	if err := os.RemoveAll(partial); err != nil {
+		return err
 	}
-	if err == nil && len(last.Transactions) == 0 {
-		return
+	if err := owner.CheckFreeSpace(f.cfg.DataDir, resumeFreeSpace+last.Measure(sqlconn.Schema).Bytes); err != nil {
+		return fmt.Errorf("%w; free some space", err)
 	}
-	if err == nil {
-		err = f.writeSaved(partial, func(out *os.File) error { return binlog.Extract(out, last) })
+	if err := f.writeSaved(partial, func(out *os.File) error { return binlog.Extract(out, last) }); err != nil {
+		return errors.Join(err, os.RemoveAll(partial))
 	}
-	if err == nil {
-		err = copies.Rename(partial, name)
-	}
-	if err != nil {
-		f.log.WarnContext(ctx, "could not copy the end of the binlog; until this host has caught up, only the primary "+
-			"may have the last commits", slog.Any("error", errors.Join(err, os.RemoveAll(partial))))
-	}
-}
-
-// fitOnDisk returns the newest transactions whose copy leaves the server room to start and to receive them again. It
-// fails if there is no room for any.
-func fitOnDisk(dir string, last []binlog.Transaction) (_ []binlog.Transaction, err error) {
-	for ; len(last) > 0; last = last[(len(last)+1)/2:] {
-		size := binlog.Missing{Transactions: last}.Measure(sqlconn.Schema).Bytes
-		if err = owner.CheckFreeSpace(dir, resumeFreeSpace+3*size); err == nil { // The copy, the relay log and the binlog.
-			break
-		}
-	}
-	return last, err
+	return copies.Rename(partial, name)
 }
 
 // addTruncated extends the transactions of a relay log by those in dir's truncatedFile that known lacks.

@@ -6,12 +6,15 @@ import (
 	"context"
 	"errors"
 	"os"
+	"sync"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/internal/repair"
 )
 
 // TestTruncatedCommits checks that a commit which both hosts had is not erased by the former primary's rejoin.
@@ -98,13 +101,24 @@ func TestTruncatedCommits(t *testing.T) {
 	})
 }
 
-func TestTruncatedCopyLeavesRoom(t *testing.T) {
+// TestNoTruncationWithoutCopy: a former primary that cannot write the copy keeps its binlog, and says why.
+func TestNoTruncationWithoutCopy(t *testing.T) {
 	t.Parallel()
-	huge, small := binlog.Transaction{Size: 1 << 60}, binlog.Transaction{Size: 1}
-	if got, err := fitOnDisk(t.TempDir(), []binlog.Transaction{huge, small}); err != nil || len(got) != 1 || got[0].Size != 1 {
-		t.Errorf("would copy %+v: %v", got, err)
+	a, b := newPair(t)
+	a.mustExec("insert into shop.t values (1, 'acknowledged')")
+	a.crash()
+	b.becomePrimary(a)
+	b.mustRelease()
+	obstacle := a.inst.Path(truncatedFile + ".partial")
+	check(t, os.Mkdir(obstacle, 0o700))
+	check(t, unix.Mount("tmpfs", obstacle, "tmpfs", 0, "size=4k")) // Not even root can remove a mount point.
+	unmount := sync.OnceFunc(func() { check(t, unix.Unmount(obstacle, 0)) })
+	defer unmount()
+	a.mustAskOperator(b, repair.ErrBlocked, "copy the end of the binlog")
+	if a.lastRun().Alive() || a.inst.ReadMeta().Behind {
+		t.Error("the rollback has begun")
 	}
-	if got, err := fitOnDisk(t.TempDir(), []binlog.Transaction{small, huge}); err == nil || len(got) > 0 {
-		t.Errorf("would copy %+v: %v", got, err)
+	if unmount(); a.mustRepair(b) {
+		t.Error("cloned")
 	}
 }

@@ -34,9 +34,6 @@ func (e *Engine) readRelay(ctx context.Context) (binlog.Relay, error) {
 	if err != nil {
 		return binlog.Relay{}, err
 	}
-	for len(paths) > 1 && isEmptied(paths[0]) {
-		paths = paths[1:]
-	}
 	if len(paths) == 0 && e.hasRelayLog() {
 		return binlog.Relay{}, fmt.Errorf("%s is empty; stop the server, and the agent will rebuild it", found["name"])
 	}

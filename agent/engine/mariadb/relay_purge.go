@@ -173,12 +173,6 @@ func statRelayFile(name string) (binlog.RelayFile, error) {
 	return binlog.RelayFile{Name: name, Size: info.Size(), Modified: info.ModTime().UnixNano()}, nil
 }
 
-// isEmptied reports whether a relay log file has no events, as after emptyUnchanged.
-func isEmptied(name string) bool {
-	file, err := statRelayFile(name)
-	return err == nil && file.Size == binlog.EmptySize
-}
-
 // removeApplied removes those of the closed files that are applied. listed is the server's index.
 func (e *Engine) removeApplied(
 	ctx context.Context, s *sqlconn.Session, settings sqlconn.RelaySettings, listed []string,

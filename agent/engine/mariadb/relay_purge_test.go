@@ -223,18 +223,18 @@ func TestRelayLogIsPurged(t *testing.T) {
 			rows++
 			a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'a')", rows))
 			b.mustExec(statements...)
-			return !fsutil.Exists(before[len(before)-2]) || isEmptied(before[len(before)-2])
+			return !fsutil.Exists(before[len(before)-2]) || binlog.IsEmptied(before[len(before)-2])
 		})
 		after, err := b.inst.RelayFiles(index)
 		check(t, err)
 		return after
 	}
 	// The newest file is never the same twice, so the server cannot be left to purge.
-	if listed := awaitPurge("flush local relay logs"); !isEmptied(listed[0]) {
+	if listed := awaitPurge("flush local relay logs"); !binlog.IsEmptied(listed[0]) {
 		t.Errorf("the server has purged files that the agent had not proved applied: it lists %v", listed)
 	}
 	eventually(t, "the server's index is purged", func() error {
-		if listed := awaitPurge(); isEmptied(listed[0]) {
+		if listed := awaitPurge(); binlog.IsEmptied(listed[0]) {
 			return fmt.Errorf("it lists %v", listed)
 		}
 		return nil
@@ -255,6 +255,12 @@ func TestRelayLogIsPurged(t *testing.T) {
 	a.mustExec("insert into shop.t values (0, 'pending')")
 	want := a.checksum("shop.t")
 	a.crash()
+	b.crash()
+	files, err := binlog.Files(b.inst.ReadMeta().Relay)
+	check(t, err)
+	if _, err := binlog.FindReceived(files, nil); err != nil { // A rejoin would report commits that may be lost.
+		t.Errorf("emptied files count as damage: %v", err)
+	}
 	b.becomePrimary(a)
 	if got := b.checksum("shop.t"); got != want {
 		t.Errorf("the promoted mirror has %s, the primary had %s", got, want)

@@ -1,9 +1,18 @@
 package binlog
 
-import "slices"
+import (
+	"os"
+	"slices"
+)
 
 // EmptySize is the size, in bytes, of a log file without events.
 const EmptySize = int64(len(magic))
+
+// IsEmptied reports whether a relay log file has no events, like one that the agent has emptied.
+func IsEmptied(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Size() == EmptySize
+}
 
 // RelayFile identifies a relay log file and its contents. The name is not enough, because a reset of the relay log
 // starts the numbers over.

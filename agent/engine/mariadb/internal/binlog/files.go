@@ -41,12 +41,12 @@ func Files(base string) ([]string, error) {
 }
 
 // isNextFile reports whether two files of a log have consecutive numbers.
-func isNextFile(earlier, name string) bool {
-	number := func(name string) uint64 {
-		n, _ := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(name), "."), 10, 64) // The server numbers every file.
-		return n
-	}
-	return number(name) == number(earlier)+1
+func isNextFile(earlier, name string) bool { return FileNumber(name) == FileNumber(earlier)+1 }
+
+// FileNumber returns the number of a log's file. The first has 1.
+func FileNumber(name string) uint64 {
+	n, _ := strconv.ParseUint(strings.TrimPrefix(filepath.Ext(name), "."), 10, 64) // The server numbers every file.
+	return n
 }
 
 // Missing is the part of a binlog that another server lacks.

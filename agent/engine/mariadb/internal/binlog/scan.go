@@ -111,8 +111,13 @@ func scanTransactions(files []string, begin func(History), each func(Transaction
 }
 
 func (s *logScanner) scanFiles(files []string) error {
-	for i, name := range files {
-		if i > 0 && (!s.closed || !isNextFile(files[i-1], name)) {
+	first := 0
+	for first < len(files) && IsEmptied(files[first]) { // They are applied, and so no hole.
+		first++
+	}
+	for i := first; i < len(files); i++ {
+		name := files[i]
+		if i > first && (!s.closed || !isNextFile(files[i-1], name)) {
 			s.open, s.fragment, s.hole = nil, true, true
 		}
 		s.closed = false

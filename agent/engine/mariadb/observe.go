@@ -88,6 +88,9 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) {
 	if state.Running || e.promoting.Load() || was.Begin != "" {
 		return // The logs are changing, or belong to the data that a clone has replaced.
 	}
+	if !was.Serial && hasPurgedUnproved(was) {
+		state.NotPromotable = errPurgedUnproved.Error() + e.acceptLossAdvice()
+	}
 	logs := e.logs.read(ctx, e, was, nil)
 	if logs.history != nil {
 		state.Position = logs.history.End().ToEngine()

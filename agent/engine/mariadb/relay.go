@@ -116,14 +116,14 @@ func (e *Engine) rewindUnexecuted(ctx context.Context, relay binlog.Relay) (bool
 }
 
 // provesExecuted reports whether the applier has run its last statement although the binlog ends just before it. An
-// unreadable relay log proves nothing. But only a serial applier records a GTID early, and a filter shortens the binlog
-// too.
+// unreadable or purged relay log proves nothing. But only a serial applier records a GTID early, and a filter shortens
+// the binlog too.
 func (e *Engine) provesExecuted(ctx context.Context, applied, logged binlog.Position) bool {
 	relay, errRelay := e.readRelay(ctx)
 	if !relay.Executed(applied, logged).Covers(applied) {
 		return false
 	}
-	if errRelay == nil || e.inst.ReadMeta().Filtered != "" {
+	if was := e.inst.ReadMeta(); errRelay == nil && !hasPurgedUnproved(was) || was.Filtered != "" {
 		return true
 	}
 	settings, err := e.adminConn.RelaySettings(ctx)

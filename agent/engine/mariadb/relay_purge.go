@@ -30,6 +30,7 @@ import (
 // The server has no statement that purges a relay log. If all closed files are applied, the agent turns purging on for
 // one rotation, which removes exactly those. On a mirror that does not catch up, it empties them instead. They
 // must exist while the server's index lists them, or a server that starts without the agent could not apply the rest.
+// relay_proof.go covers the times when the server purges by itself.
 
 const (
 	// relayPurgeInterval is the time between two searches for applied files.
@@ -53,6 +54,7 @@ type relayKeeper struct {
 
 	// Only the current round uses these.
 	applied  binlog.AppliedFiles
+	purged   binlog.AppliedFiles // see provePurged
 	attempts int
 }
 
@@ -73,13 +75,11 @@ func (f *rejoin) prepareRelayLog(ctx context.Context, r *process.Run) error {
 	if err != nil {
 		return err
 	}
-	// Near relay_log_space_limit the server must purge, which is safe only if no GTID domain can overtake another.
-	mustBeSerial := settings.Parallel && settings.SpaceLimit > 0 && len(f.up.position) > 1 && !f.peer.Async
-	err = f.inst.UpdateMeta(func(n *instance.Meta) { n.Serial = mustBeSerial || !settings.Parallel })
-	if err == nil && mustBeSerial {
-		f.log.WarnContext(ctx, "turning parallel apply off, because of relay_log_space_limit and several GTID domains")
-		err = f.adminConn.ExecAll(ctx, "set global slave_parallel_mode = none")
-	}
+	err = f.inst.UpdateMeta(func(n *instance.Meta) {
+		if n.Serial, n.RelayKept = !settings.Parallel, 1; f.peer.Async {
+			n.RelayKept = 0
+		}
+	})
 	if err != nil || f.peer.Async {
 		return err
 	}
@@ -154,12 +154,18 @@ func (e *Engine) purgeRelayLog(ctx context.Context, settings sqlconn.RelaySettin
 			closed = append(closed, file)
 		}
 	}
-	if len(listed) <= 2 { // The purge's own rotation leaves two files.
+	isProved, hasClosed := binlog.FileNumber(listed[0]) <= e.inst.ReadMeta().RelayKept, len(listed) > 2
+	if !hasClosed { // The purge's own rotation leaves two files.
 		e.relay.attempts = 0
+	}
+	if isProved && !hasClosed {
 		return result
 	}
 	result.err = e.inst.WithSession(ctx, func(ctx context.Context, s *sqlconn.Session) error {
 		s.SetQuiet()
+		if !isProved {
+			return e.provePurged(ctx, s, listed[0])
+		}
 		return e.removeApplied(ctx, s, settings, listed, closed)
 	})
 	return result
@@ -197,6 +203,11 @@ func (e *Engine) removeApplied(
 	// With mirror_sync memory, a power loss could otherwise undo what is applied.
 	if err := s.ExecAll(ctx, "flush local engine logs"); err != nil {
 		return err
+	}
+	if len(done) > 0 {
+		if err := e.recordRelayKept(binlog.FileNumber(done[len(done)-1].Name) + 1); err != nil {
+			return err
+		}
 	}
 	if canRotate {
 		if purged, err := e.purgeByRotation(ctx, s, settings.Index, listed); purged || err != nil {

@@ -61,6 +61,53 @@ func TestOvertakenTransaction(t *testing.T) {
 	}
 }
 
+// TestPurgedByServer: a mirror whose server has purged by itself is not promoted after a crash, unless its agent has
+// since seen that everything was applied.
+func TestPurgedByServer(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.mustExec(useSmallFiles, "set global relay_log_purge = on")
+	blockOtherDomain(a, b)
+	b.crash()
+	if got := b.mustObserve(); got.Promotable || !strings.Contains(got.NotPromotable, errPurgedUnproved.Error()) {
+		t.Errorf("%+v", got)
+	}
+	if err := b.Promote(timeoutContext(t, eventTimeout), a.asPeer()); !errors.Is(err, errPurgedUnproved) {
+		t.Fatalf("promotion: %v", err)
+	}
+	a.mustRelease()
+	if b.mustRepair(a) {
+		t.Error("cloned")
+	}
+	a.holdFor(b)
+
+	b.mustExec("set global relay_log_purge = on", "flush local relay logs", "flush local relay logs")
+	b.awaitPurgedByServer()
+	rows := 1
+	b.awaitState("proves the purged files applied", func(engine.State) bool {
+		rows++
+		a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'later')", rows))
+		return !hasPurgedUnproved(b.inst.ReadMeta())
+	})
+	want := a.checksum("shop.item, shop.t")
+	a.crash()
+	b.crash()
+	b.becomePrimary(a)
+	if got := b.checksum("shop.item, shop.t"); got != want {
+		t.Errorf("the promoted mirror has %s, the primary had %s", got, want)
+	}
+}
+
+func (h *host) awaitPurgedByServer() {
+	h.t.Helper()
+	eventually(h.t, "the server purges", func() error {
+		if !hasPurgedUnproved(h.inst.ReadMeta()) {
+			return errors.New("no unproved file is gone")
+		}
+		return nil
+	})
+}
+
 // TestSplitDDL checks that DDL survives an interruption although its GTID event ends a relay log file, which makes a
 // serial applier record the GTID first.
 func TestSplitDDL(t *testing.T) {
@@ -91,6 +138,20 @@ func TestSplitDDL(t *testing.T) {
 		"the relay log is gone": func(a, b *host) {
 			killApplier(b)
 			b.mustExec("stop slave", "reset slave all")
+			a.mustRelease()
+			b.becomeMirror(a)
+		},
+		"its GTID event is purged": func(a, b *host) {
+			killApplier(b)
+			b.mustExec("stop slave")
+			files, err := binlog.Files(b.inst.ReadMeta().Relay)
+			check(b.t, err)
+			for _, name := range files[:len(files)-1] {
+				check(b.t, os.Remove(name))
+			}
+			if err := b.finishReplication(timeoutContext(b.t, eventTimeout)); !errors.Is(err, errPurgedUnproved) {
+				b.t.Fatalf("the statement counts as executed: %v", err)
+			}
 			a.mustRelease()
 			b.becomeMirror(a)
 		},
@@ -240,6 +301,9 @@ func TestRelayLogIsPurged(t *testing.T) {
 		return nil
 	})
 	b.awaitPurging("0")
+	if hasPurgedUnproved(b.inst.ReadMeta()) {
+		t.Error("the agent's own purge counts as unproved")
+	}
 	if got := b.queryValue(`select time < 2 from information_schema.processlist
 		where id = is_used_lock('witness_agent.relay_watchdog')`); got != "1" {
 		t.Errorf("the watchdog is missing, or looks like a long query: %q", got)

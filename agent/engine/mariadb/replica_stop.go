@@ -50,6 +50,9 @@ func (e *Engine) finishReplication(ctx context.Context) error {
 	if was, err = e.adminConn.ReplicaStatus(ctx); err != nil {
 		return err
 	}
+	if err := e.checkPurged(ctx, was.KnowsRelayEnd()); err != nil {
+		return err
+	}
 	if err := e.applyRelay(ctx); errors.Is(err, binlog.ErrOutOfOrder) {
 		return fmt.Errorf("%w, so this copy needs a clone%s", err, e.acceptLossAdvice())
 	} else if err != nil {

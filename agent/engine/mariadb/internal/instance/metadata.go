@@ -71,6 +71,8 @@ type Meta struct {
 	LimitsRun string `json:"limits_run,omitempty"`
 	// Serial is true if the applier last ran without parallel workers, which a restart may not show.
 	Serial bool `json:"serial,omitempty"`
+	// RelayKept is the number of a mirror's oldest relay log file that is not proved to be applied; 0 if unknown.
+	RelayKept uint64 `json:"relay_kept,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
 	// Unchecked is true from the start of replication until the standby has passed its check.

@@ -125,7 +125,7 @@ func (e *Engine) takeInventory(ctx context.Context) {
 	case isRestored: // An operator may have replaced the copy that an earlier list describes.
 		e.copyCheck.before.Store(nil)
 	case err == nil && e.copyCheck.before.Load() == nil:
-		e.copyCheck.before.Store(copycheck.TakeInventory(e.inst, c))
+		e.copyCheck.before.Store(copycheck.TakeInventory(ctx, e.inst, c))
 	}
 }
 

@@ -67,13 +67,18 @@ func TestDamagedCopyCloned(t *testing.T) {
 		"no session starts":        "echo garbage | dd of=global/pg_filenode.map conv=notrunc",
 		"a catalog is garbled":     "yes | head -c 8192 | dd of=base/$SHOP/2606 conv=notrunc",
 		"replay recreates a table": "rm $TABLE",
+		"a first page is zeroed":   "dd if=/dev/zero of=$COLD bs=8k count=1 conv=notrunc",
+		"replay extends a table":   "truncate -s 8k $TABLE",
+		"a table is shortened":     "truncate -s 16k $COLD",
+		"pg_xact is zeroed":        "dd if=/dev/zero of=pg_xact/0000 bs=8k count=1 conv=notrunc",
+		"pg_multixact is emptied":  "rm pg_multixact/offsets/*",
 		"an index is garbled":      "yes | head -c 8192 | dd of=base/$SHOP/2675 conv=notrunc",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newSilentPair(t)
-			vars := a.queryValue(`select format('SHOP=%s TABLE=%s; ', oid, pg_relation_filepath('t'))
-				from pg_database where datname = 'shop'`)
+			vars := a.queryValue(`select format('SHOP=%s TABLE=%s COLD=%s; ', oid, pg_relation_filepath('t'),
+				pg_relation_filepath('information_schema.sql_features')) from pg_database where datname = 'shop'`)
 			a.mustExec("insert into t values (0)") // The next start replays it again.
 			b.awaitRows("1001")
 			check(t, b.Stop(timeoutContext(t, eventTimeout)))
@@ -201,6 +206,48 @@ func TestCheckSparesIntactCopy(t *testing.T) {
 	locker.mustExec("commit")
 	if w := b.awaitWarning("standby_unchecked", "shop"); w.NotReady || !b.observeState().Following {
 		t.Errorf("a refused login: %+v", w)
+	}
+}
+
+// TestShortFilesSpareCopy checks that a standby passes although its files are shorter than the primary's: one table was
+// truncated before its stop, others have grown since, and one ends in pages that the primary has never logged.
+func TestShortFilesSpareCopy(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	a.mustExec("create table emptied as select generate_series(1, 5000) n; create table padded as select 1")
+	a.mustExec("analyze emptied")
+	a.mustExec("checkpoint")
+	a.mustExec("delete from emptied")
+	a.mustExec("vacuum emptied")
+	a.mustExec("update pg_class set reltuples = 5000 where relname = 'emptied'") // as after an interrupted VACUUM
+	a.mustExec("checkpoint")
+	a.mustExec("insert into t values (0)")
+	b.awaitRows("1001")
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.runShell("truncate -s +64k " + a.queryValue("select pg_relation_filepath('padded')"))
+	a.mustExec("insert into emptied select generate_series(1, 5000); insert into t select generate_series(1, 5000)")
+	a.mustExec("checkpoint")
+	if clones, err := b.climbLadder(a); clones != 0 || err != nil {
+		t.Fatalf("%d clones, and then %v", clones, err)
+	}
+	if text := warningText(b.observeState()); strings.Contains(text, "check") {
+		t.Errorf("warnings: %s", text)
+	}
+}
+
+// TestSharedDamageSparesCopy checks that a catalog which is garbled on the primary too is reported, and not cloned.
+func TestSharedDamageSparesCopy(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	garble := "yes | head -c 8192 >" + a.queryValue("select pg_relation_filepath('pg_seclabel')")
+	a.runShell(garble)
+	b.runShell(garble)
+	if clones, err := b.climbLadder(a); clones != 0 || err != nil {
+		t.Fatalf("%d clones, and then %v", clones, err)
+	}
+	if w := b.awaitWarning("standby_unchecked", "the primary fails in the same way"); w.NotReady {
+		t.Errorf("%+v", w)
 	}
 }
 

@@ -33,7 +33,8 @@ type Result struct {
 	// Passed is true if every database that admits the agent was read in this run of the server, and none is damaged.
 	Passed bool
 	Damage error
-	// Obstacle is why a database was not read. With Passed, it is a refusal that waiting would not end.
+	// Obstacle is why a database was not read. With Passed, it is a refusal that waiting would not end, or damage
+	// that the primary has too.
 	Obstacle error
 }
 
@@ -47,6 +48,9 @@ type Checker struct {
 	stamp string          // of the directories, when the last check began
 	ended time.Time
 	took  time.Duration
+
+	primary       string // its address; "" while the standby is not connected
+	isStatusSound bool   // the status of transactions, which all databases share, was compared with the primary's
 }
 
 // AssumePassed takes over the result that an earlier agent process had for this run.
@@ -102,7 +106,7 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 			c.read[name] = true
 		case isDamage:
 			return Result{Damage: err}
-		case isRefusal(err):
+		case isRefusal(err), errors.Is(err, errSameOnPrimary):
 			result.Obstacle = cmp.Or(result.Obstacle, err)
 		default:
 			result = Result{Obstacle: err}
@@ -124,7 +128,10 @@ func (c *Checker) checkDatabase(ctx context.Context, name string, before *Invent
 			if !slices.Contains(names, name) {
 				return false, errList
 			}
-			isDamage = true
+			isDamage = errors.Is(err, ErrLostFile) || !c.failsOnPrimary(ctx, name, err)
+			if !isDamage {
+				err = fmt.Errorf("%w; %w", err, errSameOnPrimary)
+			}
 		}
 	}
 	if err != nil && !errors.Is(err, ErrLostFile) {

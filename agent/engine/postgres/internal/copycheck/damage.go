@@ -20,8 +20,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// ErrLostFile means that a relation has lost its file, or the head of that. Only a clone repairs that.
-var ErrLostFile = errors.New("a relation's file is missing or garbled")
+// ErrLostFile means that the copy has lost a file with data, or part of one. Only a clone repairs that.
+var ErrLostFile = errors.New("a data file is missing or damaged")
 
 // lostFileMark records an ErrLostFile, because replay may hide the loss by creating an empty file. Backups skip a file
 // with this prefix, so the record stays with the damaged directory.

@@ -5,12 +5,10 @@ package copycheck
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
-	"slices"
 	"strconv"
 	"time"
 
@@ -24,20 +22,22 @@ import (
 const loginTimeout = 10 * time.Second
 
 // databasesSQL lists the databases that allow connections; a limit of -2 marks an interrupted DROP DATABASE. It also
-// reads pg_control, as every health check does.
-const databasesSQL = `select datname from pg_database, pg_control_system()
+// reads pg_control, as every health check does, and the primary's address.
+const databasesSQL = `select datname, sender_host, sender_port
+	from pg_database cross join pg_control_system() left join pg_stat_wal_receiver on sender_port > 0
 	where datallowconn and datconnlimit <> -2 and pg_is_in_recovery() order by oid`
 
 // catalogsSQL returns a statement that reads the system catalogs, except for those that grow with large objects.
 const catalogsSQL = `select string_agg(format('select count(*) from pg_catalog.%I', relname), ' union all ')
 	from pg_class where relnamespace = 'pg_catalog'::regnamespace and relkind = 'r'
-		and relname !~ '^pg_(largeobject|shdepend)'`
+		and relname !~ '^pg_(largeobject|shdepend)' and has_table_privilege(oid, 'select')`
 
 // relationsSQL lists the relations that must have a file on a standby, with the fields of [relation]. $1 is the
-// transaction before which one is old. An extension's table access method may keep its data elsewhere.
+// transaction before which one is settled. An extension's table access method may keep its data elsewhere.
 const relationsSQL = `select pg_relation_filepath(c.oid), c.relname, current_setting('block_size'),
-		a.amname = 'btree' and i.indisvalid, c.reltuples > 0,
-		c.relfilenode <> 0 and least(age(c.xmin), age(d.xmin)) > age($1::xid)
+		(select setting from pg_settings where name = 'segment_size'),
+		a.amname = 'btree' and i.indisvalid, c.relfilenode = 0, least(age(c.xmin), age(d.xmin), age(i.xmin)) > age($1::xid),
+		c.oid in (select relation from pg_locks where mode = 'AccessExclusiveLock')
 	from pg_class c left join pg_am a on a.oid = c.relam left join pg_index i on i.indexrelid = c.oid, pg_database d
 	where d.datname = current_database() and c.relpersistence = 'p' and c.relam < 16384
 		and not exists (select from pg_am where amtype = 't' and oid >= 16384)`
@@ -49,7 +49,7 @@ func (c *Checker) sessionSettings() map[string]string {
 	return settings
 }
 
-// listDatabases returns the databases to check. A server that is no longer a standby has none.
+// listDatabases returns the databases to check, and notes the primary. A server that is no longer a standby has none.
 func (c *Checker) listDatabases(ctx context.Context) (names []string, err error) {
 	dialing, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
@@ -60,7 +60,10 @@ func (c *Checker) listDatabases(ctx context.Context) (names []string, err error)
 	defer sqlconn.CloseConn(ctx, conn)
 	rows, err := sqlconn.Query(ctx, conn, databasesSQL)
 	for _, row := range rows {
-		names = append(names, row.Text(0))
+		names, c.primary = append(names, row.Text(0)), ""
+		if row.Text(1) != "" {
+			c.primary = net.JoinHostPort(row.Text(1), row.Text(2))
+		}
 	}
 	return names, err
 }
@@ -74,13 +77,29 @@ func (c *Checker) readDatabase(ctx context.Context, name string, before *Invento
 		return err
 	}
 	defer sqlconn.CloseConn(ctx, conn)
+	if err := readCatalogs(ctx, conn); err != nil {
+		return err
+	}
+	err = c.checkRelations(ctx, conn, before)
+	if err == nil && before != nil {
+		err = c.compareWithPrimary(ctx, conn, before)
+	}
+	if errors.Is(err, ErrLostFile) {
+		return fmt.Errorf("%w, seen in database %s", err, name)
+	}
+	return err
+}
+
+func readCatalogs(ctx context.Context, conn *pgconn.PgConn) error {
 	rows, err := sqlconn.Query(ctx, conn, catalogsSQL)
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = sqlconn.Query(ctx, conn, rows[0].Text(0))
 	}
-	if _, err := sqlconn.Query(ctx, conn, rows[0].Text(0)); err != nil {
-		return err
-	}
+	return err
+}
+
+// checkRelations returns an ErrLostFile if only this copy has lost a relation's file, or the head of that.
+func (c *Checker) checkRelations(ctx context.Context, conn *pgconn.PgConn, before *Inventory) error {
 	suspects, err := c.findLostFiles(ctx, conn, before)
 	if err != nil || len(suspects) == 0 {
 		return err
@@ -91,49 +110,11 @@ func (c *Checker) readDatabase(ctx context.Context, name string, before *Invento
 	if err != nil || len(again) == 0 {
 		return err
 	}
-	path, err := c.findOwnLoss(ctx, conn, again)
-	switch {
-	case err != nil: // Not wrapped: the primary's error says nothing about this copy.
-		return errors.New("ask the primary about damaged files: " + err.Error())
-	case path != "":
-		return fmt.Errorf("%w: %s of %s in database %s", ErrLostFile, path, again[path].name, name)
+	path, err := c.findOwnLoss(ctx, again)
+	if path == "" {
+		return err
 	}
-	return nil
-}
-
-// findOwnLoss returns the first of the lost files that is intact on the primary, or "". A clone would not repair the
-// others. A primary that refuses the question excuses nothing.
-func (c *Checker) findOwnLoss(ctx context.Context, local *pgconn.PgConn, lost map[string]relation) (string, error) {
-	paths := slices.Sorted(maps.Keys(lost))
-	rows, err := sqlconn.Query(ctx, local, `select sender_host, sender_port from pg_stat_wal_receiver
-		where sender_port > 0`)
-	if err != nil || len(rows) == 0 {
-		return "", cmp.Or(err, errors.New("this standby is not connected to it"))
-	}
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
-	defer cancel()
-	conn, err := c.Inst.DialPartner(ctx, net.JoinHostPort(rows[0].Text(0), rows[0].Text(1)), c.Inst.Cfg.Database, false)
-	if err != nil && sqlconn.LoginRefused(err) && !sqlconn.HasCode(err, sqlconn.CodeTooMany) {
-		return paths[0], nil
-	} else if err != nil {
-		return "", err
-	}
-	defer sqlconn.CloseConn(ctx, conn)
-	for _, path := range paths {
-		rows, err := sqlconn.Query(ctx, conn, `select encode(pg_read_binary_file($1, 0, $2, true), 'hex'),
-			(pg_stat_file($1, true)).size`, path, strconv.Itoa(headSize))
-		if sqlconn.HasCode(err, sqlconn.CodeForbidden) {
-			return path, nil
-		} else if err != nil {
-			return "", err
-		}
-		size, err := strconv.ParseInt(rows[0].Text(1), 10, 64) // It is null for a missing file.
-		head, _ := hex.DecodeString(rows[0].Text(0))
-		if lost[path].fits(fileHead{exists: err == nil, size: size, bytes: head}) {
-			return path, nil
-		}
-	}
-	return "", nil
+	return fmt.Errorf("%w: %s of %s", ErrLostFile, path, again[path].name)
 }
 
 // findLostFiles returns the relations whose files are missing, garbled or were recreated by replay, by path.
@@ -144,21 +125,67 @@ func (c *Checker) findLostFiles(
 		before = &Inventory{}
 	}
 	lost := map[string]relation{}
-	settled := sqlconn.TextParameters([]string{strconv.FormatUint(uint64(before.settledXID), 10)})
-	rows := conn.ExecParams(ctx, relationsSQL, settled, nil, nil, nil) // Row by row, because there may be millions.
-	for rows.NextRow() {
-		row := sqlconn.Row(rows.Values())
-		path := row.Text(0)
-		if path == "" {
-			continue
-		}
-		r := relation{name: row.Text(1), isBTree: row.Bool(3), hadRows: row.Bool(4), isOld: row.Bool(5)}
-		r.pageSize, _ = strconv.ParseInt(row.Text(2), 10, 64) // It is always a number.
+	return lost, visitRelations(ctx, conn, before.settledXID, func(path string, r relation) error {
 		head, err := readHead(c.Inst.Path(path))
-		if err == nil && !r.fits(head) || r.isOld && before.lacks(path) {
+		if err == nil && !r.fits(head) || r.hasOldFile() && before.lacks(path) {
 			lost[path] = r
 		}
+		return nil
+	})
+}
+
+// compareWithPrimary looks for losses that leave valid files behind. A primary that has no session for the replication
+// role gives no evidence, and must not keep the pair from becoming ready.
+func (c *Checker) compareWithPrimary(ctx context.Context, conn *pgconn.PgConn, before *Inventory) error {
+	primary, err := c.dialPrimary(ctx, c.Inst.Cfg.Database)
+	if errors.Is(err, errRefused) || sqlconn.HasCode(err, sqlconn.CodeTooMany) {
+		return nil
+	} else if err != nil {
+		return newPrimaryError(err)
 	}
-	_, err := rows.Close()
-	return lost, err
+	defer sqlconn.CloseConn(ctx, primary)
+	if !c.isStatusSound {
+		if err := checkCommits(ctx, conn, primary, before.settledXID); err != nil {
+			return err
+		}
+		if err := checkMultixacts(ctx, conn, primary); err != nil {
+			return err
+		}
+		c.isStatusSound = true
+	}
+	var gaps []gap
+	err = visitRelations(ctx, conn, before.settledXID, func(path string, r relation) error {
+		head, _ := readHead(c.Inst.Path(path)) // An unreadable head is not zeroed.
+		if gaps = append(gaps, r.findGaps(path, head, before)...); len(gaps) < gapsPerQuery {
+			return nil
+		}
+		batch := gaps
+		gaps = nil
+		return checkGaps(ctx, primary, batch, before.redo)
+	})
+	if err != nil {
+		return err
+	}
+	return checkGaps(ctx, primary, gaps, before.redo)
+}
+
+// visitRelations calls visit for each relation that has a file. It keeps no list, because there may be millions.
+func visitRelations(
+	ctx context.Context, conn *pgconn.PgConn, settledXID uint32, visit func(path string, r relation) error,
+) (err error) {
+	settled := sqlconn.TextParameters([]string{strconv.FormatUint(uint64(settledXID), 10)})
+	rows := conn.ExecParams(ctx, relationsSQL, settled, nil, nil, nil)
+	for err == nil && rows.NextRow() {
+		row := sqlconn.Row(rows.Values())
+		r := relation{
+			name: row.Text(1), isBTree: row.Bool(4), isMapped: row.Bool(5), isSettled: row.Bool(6), isLocked: row.Bool(7),
+		}
+		r.pageSize, _ = strconv.ParseInt(row.Text(2), 10, 64) // Both are always numbers.
+		r.segmentPages, _ = strconv.ParseInt(row.Text(3), 10, 64)
+		if path := row.Text(0); path != "" {
+			err = visit(path, r)
+		}
+	}
+	_, errRows := rows.Close()
+	return cmp.Or(err, errRows)
 }

@@ -3,5 +3,6 @@
 // cost grows with the number of relations, not with their size.
 //
 // Damage is reported only if it is seen twice. A lock, a recovery conflict, a refused login and a database that is
-// being dropped are never damage. The check does not read the pages of users' tables and indexes; pg_amcheck does.
+// being dropped are never damage. Of a table or index, the check reads only the length and the first page's header;
+// pg_amcheck reads the rest.
 package copycheck

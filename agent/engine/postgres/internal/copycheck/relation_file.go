@@ -39,14 +39,23 @@ func readHead(name string) (fileHead, error) {
 	return fileHead{exists: true, size: size, bytes: head[:n]}, err
 }
 
+func (f fileHead) isZeroed() bool {
+	return len(f.bytes) > 0 && !slices.ContainsFunc(f.bytes, func(b byte) bool { return b != 0 })
+}
+
 // relation is what the catalog says about a file.
 type relation struct {
-	name     string
-	pageSize int64
-	isBTree  bool // it is a valid one, and so has a first page
-	hadRows  bool // at its last VACUUM or ANALYZE
-	isOld    bool // it had this file before the last checkpoint that precedes the server's start
+	name         string
+	pageSize     int64
+	segmentPages int64 // a larger relation continues in another file
+	isBTree      bool  // it is a valid one, and so has a first page
+	isMapped     bool  // it is a catalog that can get a new file without a change of its catalog entry
+	isSettled    bool  // its catalog entries are from before the last checkpoint that precedes the server's start
+	isLocked     bool  // exclusively, by a transaction of the primary
 }
+
+// hasOldFile reports whether the relation had its file at that checkpoint.
+func (r relation) hasOldFile() bool { return r.isSettled && !r.isMapped }
 
 // fits reports whether a file can be the relation's. A page of zeros is valid, because the server extends a file
 // before it writes the page.
@@ -55,9 +64,9 @@ func (r relation) fits(f fileHead) bool {
 	case !f.exists:
 		return false
 	case f.size < r.pageSize || len(f.bytes) < headSize:
-		return !r.isBTree && (!r.isOld || !r.hadRows)
-	case !slices.ContainsFunc(f.bytes, func(b byte) bool { return b != 0 }):
-		return !r.isBTree || !r.isOld
+		return !r.isBTree
+	case f.isZeroed():
+		return !r.isBTree || !r.hasOldFile()
 	}
 	// The offsets are those of PageHeaderData and BTMetaPageData.
 	const layoutVersion, bTreeMagic, leastSegmentSize = 4, 0x053162, 1 << 30

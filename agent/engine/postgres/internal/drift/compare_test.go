@@ -108,7 +108,7 @@ func TestCompare(t *testing.T) {
 			set(s, "statement_timeout", SettingValue{Now: "0", Unit: "ms"})
 			set(f, "statement_timeout", SettingValue{Now: "5000", Unit: "ms", File: "/etc/conf.d/x.conf"})
 		}, "statement_timeout is 0 on db1 and 5000ms on db2 | " + facts.AcceptRemedy +
-			": pg_conftool /etc/conf.d/x.conf set " +
+			"; this command gives db2 the values of db1: pg_conftool /etc/conf.d/x.conf set " +
 			"statement_timeout 0 && pg_ctlcluster 15 main reload"},
 		{"a setting that one version does not have", func(s, _ *Description) {
 			set(s, "transaction_timeout", SettingValue{Now: "0"})

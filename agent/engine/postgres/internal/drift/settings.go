@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/facts"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/shell"
@@ -131,6 +132,8 @@ func compareFacts(serves, follows Description) (all []Difference) {
 		d.command, restart = fixCommand(list, serves, follows)
 		if restart {
 			d.remedy += "; to make them equal, " + follows.thenRestart()
+		} else if d.command != "" && kind == warning.SettingDiffers {
+			d.remedy += "; this command gives " + follows.Host + " the values of " + serves.Host
 		}
 		all = append(all, d)
 	}
@@ -158,6 +161,7 @@ func compareFacts(serves, follows Description) (all []Difference) {
 // and whether a restart must follow it.
 func fixCommand(list []facts.Difference, serves, follows Description) (command string, restart bool) {
 	var files, steps []string
+	var changes []instance.Change
 	for _, d := range list {
 		want, isSetting := serves.Settings[d.Name]
 		have := follows.Settings[d.Name]
@@ -166,15 +170,15 @@ func fixCommand(list []facts.Difference, serves, follows Description) (command s
 			files = append(files, d.Name)
 		case want.Digest, have.Digest, want.ReadOnly, have.ReadOnly:
 		default:
-			steps = append(steps, follows.Place.Set(d.Name, have.File, want.Now+want.suffix()))
+			changes = append(changes, instance.Change{Name: d.Name, File: have.File, Value: want.Now + want.suffix()})
 			restart = restart || want.Restart || have.Restart
 			if strings.HasSuffix(d.Name, "_preload_libraries") {
 				files = append(files, librariesIn(want.Now)...)
 			}
 		}
 	}
-	if len(steps) > 0 {
-		steps = append(steps, follows.Place.Reload())
+	if len(changes) > 0 {
+		steps = append(steps, follows.Place.SetAll(changes...), follows.Place.Reload())
 	}
 	var packages []string
 	for _, need := range serves.Needs {

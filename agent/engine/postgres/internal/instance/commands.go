@@ -53,12 +53,27 @@ func (p Location) PsqlIn(database string, statements ...string) string {
 	return strings.Join(words, " ")
 }
 
+// Change is a new value of a setting, and the file that has the current one.
+type Change struct{ Name, File, Value string }
+
 // Set returns the command that changes a setting in the file that takes precedence.
-func (p Location) Set(name, file, value string) string {
-	if p.Cluster == "" || strings.HasSuffix(file, "/"+pgconf.AutoConf) {
-		return p.Psql("alter system set " + name + " = " + sqlconn.QuoteSQL(value))
+func (p Location) Set(name, file, value string) string { return p.SetAll(Change{name, file, value}) }
+
+// SetAll is Set for several settings, which share one call of psql.
+func (p Location) SetAll(changes ...Change) string {
+	var commands, statements []string
+	for _, c := range changes {
+		if p.Cluster == "" || strings.HasSuffix(c.File, "/"+pgconf.AutoConf) {
+			statements = append(statements, "alter system set "+c.Name+" = "+sqlconn.QuoteSQL(c.Value))
+			continue
+		}
+		commands = append(commands,
+			"pg_conftool "+shell.Quote(cmp.Or(c.File, p.Config))+" set "+shell.Quote(c.Name)+" "+shell.Quote(c.Value))
 	}
-	return "pg_conftool " + shell.Quote(cmp.Or(file, p.Config)) + " set " + shell.Quote(name) + " " + shell.Quote(value)
+	if len(statements) > 0 {
+		commands = append(commands, p.Psql(statements...))
+	}
+	return strings.Join(commands, " && ")
 }
 
 // MakeLocale returns the shell command that generates a locale.

@@ -40,9 +40,16 @@ func (e *Engine) exitCause(ctx context.Context, r *postmaster.Run) *postmaster.S
 		}
 	}
 	if cause == "" { // The log may be in another language.
-		cause = fmt.Sprintf("see %s, which ends with: %s", e.cfg.LogFile, strings.Join(lines[max(0, len(lines)-6):], "; "))
+		cause = fmt.Sprintf("see %s, which ends with: %s", e.cfg.LogFile, joinLastLines(strings.Join(lines, "\n")))
 	}
 	return &postmaster.StartFailed{Cause: cause}
+}
+
+// joinLastLines returns as much of a log's end as fits into an error.
+func joinLastLines(log string) string {
+	const maxBytes, maxLines = 1500, 6
+	lines := strings.Split(strings.TrimSpace(log[max(0, len(log)-maxBytes):]), "\n")
+	return strings.Join(lines[max(0, len(lines)-maxLines):], "; ")
 }
 
 // readCollectorLog returns the logging collector's output since the last start.

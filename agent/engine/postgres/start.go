@@ -200,19 +200,11 @@ func (e *Engine) serverArgs(more []pgconf.Setting) []string {
 
 // lastLog returns the end of the server's log, for the error of a start that failed.
 func (e *Engine) lastLog() string {
-	f, err := os.Open(e.cfg.LogFile)
+	text, err := postmaster.ReadFrom(e.cfg.LogFile, 0)
 	if err != nil {
 		return "no log: " + err.Error()
 	}
-	defer f.Close()
-	tail := make([]byte, 1500)
-	info, err := f.Stat()
-	if err != nil {
-		return "no log: " + err.Error()
-	}
-	n, _ := f.ReadAt(tail, max(0, info.Size()-int64(len(tail))))
-	lines := strings.Split(strings.TrimSpace(string(tail[:n])), "\n")
-	return strings.Join(lines[max(0, len(lines)-6):], "; ")
+	return joinLastLines(text)
 }
 
 // awaitReady waits until the server accepts connections: for a standby, until it is consistent.

@@ -174,7 +174,8 @@ func (r *partnerProbe) probeOnce(ctx context.Context) int {
 		r.mu.Unlock()
 		return 0
 	}
-	unchanged := err == nil && r.proven && r.failures == 0 && finding == r.finding
+	isSameFinding := finding == r.finding || finding != nil && r.finding != nil && *finding == *r.finding
+	unchanged := err == nil && r.proven && r.failures == 0 && isSameFinding
 	if r.err = err; err == nil {
 		r.proven, r.failures, r.finding = true, 0, finding
 	} else {

@@ -21,7 +21,7 @@ func TestReclone(t *testing.T) {
 			steps: []stepAt{{0, witnessv1.ProcedureStep_PROCEDURE_STEP_CLONE}}, end: 2 * procedureWatchTimeout,
 		})
 		for _, line := range []string{"pair reclone sales db2", "pair reclone db2"} {
-			c.expect(line, exitDone, "done: db2 was cloned", "DATA_DIR.diverged-TIME")
+			c.expect(line, exitDone, "done: db2 was cloned", "old data is saved")
 			c.expectRequest("Reclone",
 				&witnessv1.RecloneRequest{Pair: salesID, Host: "db2", ExpectedRevision: p.GetRevision(), By: "ann@desk"})
 		}

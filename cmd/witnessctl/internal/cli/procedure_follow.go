@@ -137,8 +137,8 @@ func (w *procedureWatcher) printResult(ctx context.Context) error {
 		p = w.run.pollPair(ctx, p, arrivalTimeout, hasPendingChecks)
 	}
 	if q.GetKind() == witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE && w.outcome.GetDone() {
-		if err := w.run.printInfo("old data is moved to DATA_DIR.diverged-TIME on that host; rejoin.keep_diverged limits " +
-			"those that are proved expendable\n"); err != nil {
+		if err := w.run.printInfo("old data is saved beside that host's data directory, with \".diverged-\" in its name; " +
+			"rejoin.keep_diverged limits those that are proved expendable\n"); err != nil {
 			return err
 		}
 	}

@@ -49,8 +49,9 @@ type Checker struct {
 	ended time.Time
 	took  time.Duration
 
-	primary       string // its address; "" while the standby is not connected
-	isStatusSound bool   // the status of transactions, which all databases share, was compared with the primary's
+	primary       string         // its address; "" while the standby is not connected
+	session       *pgconn.PgConn // on the primary; nil between checks
+	isStatusSound bool           // the status of transactions, which all databases share, was compared with the primary's
 }
 
 // AssumePassed takes over the result that an earlier agent process had for this run.
@@ -86,6 +87,7 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 
 // readAll reads the databases that are not read yet.
 func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
+	defer c.closePrimary(ctx)
 	names, err := c.listDatabases(ctx)
 	if SuggestsDamage(err) && clock.Sleep(ctx, confirmDelay) == nil {
 		if names, err = c.listDatabases(ctx); SuggestsDamage(err) {

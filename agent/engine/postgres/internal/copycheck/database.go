@@ -137,13 +137,12 @@ func (c *Checker) findLostFiles(
 // compareWithPrimary looks for losses that leave valid files behind. A primary that has no session for the replication
 // role gives no evidence, and must not keep the pair from becoming ready.
 func (c *Checker) compareWithPrimary(ctx context.Context, conn *pgconn.PgConn, before *Inventory) error {
-	primary, err := c.dialPrimary(ctx, c.Inst.Cfg.Database)
+	primary, err := c.sharePrimary(ctx)
 	if errors.Is(err, errRefused) || sqlconn.HasCode(err, sqlconn.CodeTooMany) {
 		return nil
 	} else if err != nil {
 		return newPrimaryError(err)
 	}
-	defer sqlconn.CloseConn(ctx, primary)
 	if !c.isStatusSound {
 		if err := checkCommits(ctx, conn, primary, before.settledXID); err != nil {
 			return err

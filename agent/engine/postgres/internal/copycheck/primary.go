@@ -40,6 +40,21 @@ func (c *Checker) dialPrimary(ctx context.Context, database string) (*pgconn.PgC
 	return conn, err
 }
 
+// sharePrimary returns the session on the primary that serves all databases, until closePrimary.
+func (c *Checker) sharePrimary(ctx context.Context) (_ *pgconn.PgConn, err error) {
+	if c.session == nil || c.session.IsClosed() {
+		c.session, err = c.dialPrimary(ctx, c.Inst.Cfg.Database)
+	}
+	return c.session, err
+}
+
+func (c *Checker) closePrimary(ctx context.Context) {
+	if c.session != nil {
+		sqlconn.CloseConn(ctx, c.session)
+		c.session = nil
+	}
+}
+
 // newPrimaryError does not wrap err, because the primary's error says nothing about this copy.
 func newPrimaryError(err error) error {
 	return errors.New("compare with the primary: " + err.Error())
@@ -79,13 +94,12 @@ func (c *Checker) findOwnLoss(ctx context.Context, lost map[string]relation) (st
 	paths := slices.Sorted(maps.Keys(lost))
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	conn, err := c.dialPrimary(ctx, c.Inst.Cfg.Database)
+	conn, err := c.sharePrimary(ctx)
 	if errors.Is(err, errRefused) {
 		return paths[0], nil
 	} else if err != nil {
 		return "", newPrimaryError(err)
 	}
-	defer sqlconn.CloseConn(ctx, conn)
 	for _, path := range paths {
 		rows, err := sqlconn.Query(ctx, conn, `select encode(pg_read_binary_file($1, 0, $2, true), 'hex'),
 			(pg_stat_file($1, true)).size`, path, strconv.Itoa(headSize))

@@ -11,6 +11,7 @@ func TestAdd(t *testing.T) {
 		{"commits_not_synchronous", true, Findings{Unconfirmed: "text"}},
 		{"canceled_waits", false, Findings{Unconfirmed: "text"}},
 		{"replication_filter", false, Findings{Unreplicated: "text"}},
+		{"definitions_unchecked", false, Findings{Unreplicated: "text"}},
 		{"promoted_with_filter", true, Findings{Unreplicated: "text"}},
 		{"from_a_later_release", true, Findings{Unreplicated: "text"}},
 		{"from_a_later_release", false, Findings{}},

@@ -325,6 +325,8 @@ func (e *Engine) observeCheck(ctx context.Context, r *process.Run, state *engine
 		return
 	}
 	const pending = "this copy has not been compared with the primary yet"
+	// A power loss can remove a database that the copy's position includes, and only the check finds that.
+	mayLack := warning.DefinitionsUnchecked.With("this copy may lack a database or table of the primary", "")
 	switch status, needed := e.startCheck(ctx, r); {
 	case !needed && e.mayDiffer():
 	case !needed:
@@ -338,7 +340,9 @@ func (e *Engine) observeCheck(ctx context.Context, r *process.Run, state *engine
 			"upgrade the agent on "+e.currentPeer().Host))
 	case status.delay != nil:
 		warn(state, warning.CopyUnchecked.If(true).With(pending+": "+engine.OneLine(status.delay.Error()), ""))
+		warn(state, mayLack)
 	default:
 		warn(state, warning.ChecksPending.With(pending, ""))
+		warn(state, mayLack)
 	}
 }

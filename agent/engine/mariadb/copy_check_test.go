@@ -103,6 +103,7 @@ func TestCheckFails(t *testing.T) {
 		peer.ReadCatalog = func(context.Context, []byte) ([]byte, error) { return nil, err }
 		check(t, b.Follow(timeoutContext(t, eventTimeout), peer, nil))
 		b.notReady("standby_unchecked", strings.Replace(err.Error(), "unsupported operation", "shop.line cannot be read", 1))
+		b.awaitWarning("definitions_unchecked", "may lack")
 	}
 	b.restartAgent()
 	peer.ReadCatalog = a.asPeer().ReadCatalog

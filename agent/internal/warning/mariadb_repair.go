@@ -4,6 +4,8 @@ package warning
 var (
 	DefinitionsDiffer = mariadb.declare("definitions_differ", warning,
 		"a table, view or routine was changed on a running standby, with the binlog off")
+	DefinitionsUnchecked = mariadb.declare("definitions_unchecked", notice,
+		"until a restarted standby has passed its check, a failover reports an unknown loss")
 	ApplierBlocked = mariadb.declare("applier_blocked", warning,
 		"a session's lock keeps a standby from applying")
 	StandbyKeepsCrashing = mariadb.declare("standby_keeps_crashing", warning|notReady|noSwitchover,

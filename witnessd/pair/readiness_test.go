@@ -74,6 +74,20 @@ func TestSwitchoverAndWarnings(t *testing.T) {
 	}
 }
 
+// TestRestartThatStrandsTheMirror is refused, unless the operator accepts that.
+func TestRestartThatStrandsTheMirror(t *testing.T) {
+	l := armedLeader(t)
+	l.sendReports("a", "b")
+	l.sendReport("a", func(r *pair.Report) { r.Engine.Run = "1" })
+	l.sendReport("b", func(r *pair.Report) { r.Engine.Following, r.Engine.ReconnectBlocked = true, "no rule" })
+	if bad := l.submitRequest(pair.RestartRequest{Interrupt: true}); bad == nil || bad.Reason != pair.ReasonCheckFailed {
+		t.Errorf("refusal %+v", bad)
+	}
+	if bad := l.submitRequest(pair.RestartRequest{Interrupt: true, AcceptWarnings: true}); bad != nil {
+		t.Errorf("with accepted warnings: refusal %+v", bad)
+	}
+}
+
 // TestRestartOfServerThatWouldNotStart is refused, even with a request to interrupt service.
 func TestRestartOfServerThatWouldNotStart(t *testing.T) {
 	for host, req := range map[pair.HostID]pair.RestartRequest{"a": {Interrupt: true}, "b": {AcceptWarnings: true}} {

@@ -66,6 +66,7 @@ type Engine struct {
 	NotReady          string // a failed readiness check
 	SwitchoverBlocked string // a failed check of what a switchover needs
 	RestartBlocked    string // why the database would not start again
+	ReconnectBlocked  string // why the partner would refuse a new replication connection
 	RejoinBlocked     string // why a rewind or a clone could fail; not counted in Warning
 	Critical          string // a critical warning
 	// Risk is a critical warning that a guarantee lacks something, such as a fence. It is not counted in the fields

@@ -38,6 +38,13 @@ func (req RestartRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) 
 			"%s: %s", target,
 			s.Report.Engine.RestartBlocked)
 	}
+	// The restart ends the mirror's connection. An operator may insist, because the fix itself can need a restart.
+	mirror := &w.lastKnown(r, r.Mirror).Report.Engine
+	strandsMirror := target == r.Primary && mirror.Following && mirror.ReconnectBlocked != ""
+	if strandsMirror && !req.AcceptWarnings {
+		return nil, refuse(ReasonCheckFailed, "fix that first, or pass --accept-warnings",
+			"%s could not replicate after the restart: %s", r.Mirror, mirror.ReconnectBlocked)
+	}
 	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil && target == r.Mirror {
 		if w.lastKnown(r, r.Primary).Report.Engine.RestartBlocked == "" {
 			bad.Do += "; --interrupt restarts the primary's database in place, with write downtime"

@@ -108,6 +108,7 @@ var ignoredFields = map[string]bool{
 	// No check fails here.
 	"Engine.NotReady": true, "Engine.SwitchoverBlocked": true, "Engine.RestartBlocked": true, "Engine.Critical": true,
 	"Engine.RejoinBlocked": true, "Engine.Durability": true, lastReportType + ".durability": true,
+	"Engine.ReconnectBlocked": true,
 	// No lag is measured, no rejoin examined and no server restarted on request here.
 	"Engine.Lacks": true, "Engine.LacksMore": true, "Report.Examination": true, "Engine.Run": true,
 	"Record.Shared": true, "Record.Former": true, "Report.Shared": true, // shared configuration

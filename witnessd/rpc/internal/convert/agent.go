@@ -238,6 +238,7 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		NotReady:          firstWarning(m, (*witnessv1.Warning).GetNotReady),
 		SwitchoverBlocked: firstWarning(m, (*witnessv1.Warning).GetBlocksSwitchover),
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
+		ReconnectBlocked:  firstWarning(m, blocksReconnect),
 		RejoinBlocked:     firstWarning(m, concernsRejoin),
 		Critical:          firstWarning(m, isCritical),
 		Durability:        judgeDurability(m),

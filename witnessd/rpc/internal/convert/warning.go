@@ -87,6 +87,8 @@ func firstWarning(of interface{ GetWarnings() []*witnessv1.Warning }, matches fu
 	return ""
 }
 
+func blocksReconnect(w *witnessv1.Warning) bool { return w.GetCode() == "replication_login_refused" }
+
 // needsFix reports whether a warning stops drills and automatic moves. setting_differs does not: it names every
 // difference, however harmless, and one that would fail clients has a code of its own.
 func needsFix(w *witnessv1.Warning) bool {

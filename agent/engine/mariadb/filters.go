@@ -101,7 +101,7 @@ func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
 	}
 	return []engine.Warning{warning.PromotedWithFilter.With(
 		"this host was promoted after it had run with "+filters+", and may lack acknowledged rows",
-		"copy the missing rows from the former primary, or from its DATA_DIR.diverged-TIME if it was cloned; "+
+		"copy the missing rows from the former primary, or from its saved directory if it was cloned; "+
 			"then delete "+name)}, err
 }
 

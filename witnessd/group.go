@@ -41,6 +41,7 @@ func (g group) Status() rpc.Status {
 		LastCommitted: g.store.LastCommitted, Answering: g.store.Answering,
 		Describe: func(self *witnessv1.NodeStatus) {
 			describeNode(self, g.backups, g.identity)
+			self.Problems = describeProblems(g.problems.list())
 			if names := g.machineNames.Load(); names != nil {
 				self.MachineNames = *names
 			}

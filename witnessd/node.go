@@ -102,6 +102,7 @@ type Node struct {
 	registry *prometheus.Registry
 	backups  *backups
 	probe    nodeProbe
+	problems problemSources
 
 	api  net.Listener
 	http net.Listener // nil: not served

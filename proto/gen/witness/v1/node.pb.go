@@ -398,7 +398,9 @@ type NodeStatus struct {
 	// Its periodic backups; absent: its release writes none.
 	Backup *BackupStatus `protobuf:"bytes,31,opt,name=backup,proto3" json:"backup,omitempty"`
 	// The host names and IP addresses of its machine, which show whether it runs on a database host.
-	MachineNames  []string `protobuf:"bytes,32,rep,name=machine_names,json=machineNames,proto3" json:"machine_names,omitempty"`
+	MachineNames []string `protobuf:"bytes,32,rep,name=machine_names,json=machineNames,proto3" json:"machine_names,omitempty"`
+	// What it has found wrong with itself or its surroundings.
+	Problems      []*NodeProblem `protobuf:"bytes,33,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -601,6 +603,95 @@ func (x *NodeStatus) GetMachineNames() []string {
 	return nil
 }
 
+func (x *NodeStatus) GetProblems() []*NodeProblem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+// NodeProblem is a finding of a node about itself or its surroundings.
+type NodeProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of problem; stable, for programs and alerts.
+	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	// What is wrong, as the rest of a sentence that begins with the node's name.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// What the operator should do.
+	Remedy string `protobuf:"bytes,3,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// Acknowledged changes or failovers are already affected.
+	Critical bool `protobuf:"varint,4,opt,name=critical,proto3" json:"critical,omitempty"`
+	// The node may be of no use in the next election, so it does not count toward the nodes that may fail.
+	Unreliable    bool `protobuf:"varint,5,opt,name=unreliable,proto3" json:"unreliable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeProblem) Reset() {
+	*x = NodeProblem{}
+	mi := &file_witness_v1_node_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeProblem) ProtoMessage() {}
+
+func (x *NodeProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_node_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeProblem.ProtoReflect.Descriptor instead.
+func (*NodeProblem) Descriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NodeProblem) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *NodeProblem) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *NodeProblem) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *NodeProblem) GetCritical() bool {
+	if x != nil {
+		return x.Critical
+	}
+	return false
+}
+
+func (x *NodeProblem) GetUnreliable() bool {
+	if x != nil {
+		return x.Unreliable
+	}
+	return false
+}
+
 // CAExpiry is when a root or intermediate CA certificate expires.
 type CAExpiry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -620,7 +711,7 @@ type CAExpiry struct {
 
 func (x *CAExpiry) Reset() {
 	*x = CAExpiry{}
-	mi := &file_witness_v1_node_proto_msgTypes[4]
+	mi := &file_witness_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +723,7 @@ func (x *CAExpiry) String() string {
 func (*CAExpiry) ProtoMessage() {}
 
 func (x *CAExpiry) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[4]
+	mi := &file_witness_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +736,7 @@ func (x *CAExpiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CAExpiry.ProtoReflect.Descriptor instead.
 func (*CAExpiry) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CAExpiry) GetSubject() string {
@@ -700,7 +791,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_witness_v1_node_proto_msgTypes[5]
+	mi := &file_witness_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +803,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[5]
+	mi := &file_witness_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +816,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BackupStatus) GetLast() *timestamppb.Timestamp {
@@ -771,7 +862,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[6]
+	mi := &file_witness_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +874,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[6]
+	mi := &file_witness_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +887,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AddNodeRequest) GetId() string {
@@ -829,7 +920,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[7]
+	mi := &file_witness_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +932,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[7]
+	mi := &file_witness_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +945,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 // RemoveNodeRequest names a node.
@@ -868,7 +959,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[8]
+	mi := &file_witness_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +971,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[8]
+	mi := &file_witness_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +984,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -912,7 +1003,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[9]
+	mi := &file_witness_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1015,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[9]
+	mi := &file_witness_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1028,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 // TransferLeadershipRequest requests another leader.
@@ -951,7 +1042,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[10]
+	mi := &file_witness_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1054,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[10]
+	mi := &file_witness_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1067,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -997,7 +1088,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[11]
+	mi := &file_witness_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1100,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[11]
+	mi := &file_witness_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1113,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -1041,7 +1132,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[12]
+	mi := &file_witness_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1144,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[12]
+	mi := &file_witness_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1157,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 // SnapshotResponse is a part of the file.
@@ -1080,7 +1171,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[13]
+	mi := &file_witness_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1183,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[13]
+	mi := &file_witness_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1196,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotResponse) GetChunk() []byte {
@@ -1143,7 +1234,7 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"\t_clusters\"9\n" +
 	"\vSharedPlace\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x14\n" +
-	"\x05nodes\x18\x02 \x03(\tR\x05nodes\"\xf0\a\n" +
+	"\x05nodes\x18\x02 \x03(\tR\x05nodes\"\xa5\b\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -1173,7 +1264,16 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	"witness_id\x18\x15 \x01(\tR\twitnessId\x121\n" +
 	"\tca_expiry\x18\x1e \x01(\v2\x14.witness.v1.CAExpiryR\bcaExpiry\x120\n" +
 	"\x06backup\x18\x1f \x01(\v2\x18.witness.v1.BackupStatusR\x06backup\x12#\n" +
-	"\rmachine_names\x18  \x03(\tR\fmachineNames\"\xb9\x01\n" +
+	"\rmachine_names\x18  \x03(\tR\fmachineNames\x123\n" +
+	"\bproblems\x18! \x03(\v2\x17.witness.v1.NodeProblemR\bproblems\"\x89\x01\n" +
+	"\vNodeProblem\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
+	"\x06remedy\x18\x03 \x01(\tR\x06remedy\x12\x1a\n" +
+	"\bcritical\x18\x04 \x01(\bR\bcritical\x12\x1e\n" +
+	"\n" +
+	"unreliable\x18\x05 \x01(\bR\n" +
+	"unreliable\"\xb9\x01\n" +
 	"\bCAExpiry\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\bR\x04root\x12\x12\n" +
@@ -1232,57 +1332,59 @@ func file_witness_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_witness_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_witness_v1_node_proto_goTypes = []any{
 	(Participation)(0),                 // 0: witness.v1.Participation
 	(*GetStatusRequest)(nil),           // 1: witness.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 2: witness.v1.GetStatusResponse
 	(*SharedPlace)(nil),                // 3: witness.v1.SharedPlace
 	(*NodeStatus)(nil),                 // 4: witness.v1.NodeStatus
-	(*CAExpiry)(nil),                   // 5: witness.v1.CAExpiry
-	(*BackupStatus)(nil),               // 6: witness.v1.BackupStatus
-	(*AddNodeRequest)(nil),             // 7: witness.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 8: witness.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 9: witness.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 10: witness.v1.RemoveNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 11: witness.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 12: witness.v1.TransferLeadershipResponse
-	(*SnapshotRequest)(nil),            // 13: witness.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),           // 14: witness.v1.SnapshotResponse
-	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 16: google.protobuf.Duration
+	(*NodeProblem)(nil),                // 5: witness.v1.NodeProblem
+	(*CAExpiry)(nil),                   // 6: witness.v1.CAExpiry
+	(*BackupStatus)(nil),               // 7: witness.v1.BackupStatus
+	(*AddNodeRequest)(nil),             // 8: witness.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),            // 9: witness.v1.AddNodeResponse
+	(*RemoveNodeRequest)(nil),          // 10: witness.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 11: witness.v1.RemoveNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 12: witness.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 13: witness.v1.TransferLeadershipResponse
+	(*SnapshotRequest)(nil),            // 14: witness.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),           // 15: witness.v1.SnapshotResponse
+	(*timestamppb.Timestamp)(nil),      // 16: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 17: google.protobuf.Duration
 }
 var file_witness_v1_node_proto_depIdxs = []int32{
 	4,  // 0: witness.v1.GetStatusResponse.nodes:type_name -> witness.v1.NodeStatus
-	15, // 1: witness.v1.GetStatusResponse.at:type_name -> google.protobuf.Timestamp
+	16, // 1: witness.v1.GetStatusResponse.at:type_name -> google.protobuf.Timestamp
 	3,  // 2: witness.v1.GetStatusResponse.shared_places:type_name -> witness.v1.SharedPlace
-	16, // 3: witness.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	16, // 4: witness.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	15, // 5: witness.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	15, // 6: witness.v1.NodeStatus.certificate_renew_by:type_name -> google.protobuf.Timestamp
-	16, // 7: witness.v1.NodeStatus.commit_time:type_name -> google.protobuf.Duration
+	17, // 3: witness.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	17, // 4: witness.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	16, // 5: witness.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	16, // 6: witness.v1.NodeStatus.certificate_renew_by:type_name -> google.protobuf.Timestamp
+	17, // 7: witness.v1.NodeStatus.commit_time:type_name -> google.protobuf.Duration
 	0,  // 8: witness.v1.NodeStatus.participation:type_name -> witness.v1.Participation
-	5,  // 9: witness.v1.NodeStatus.ca_expiry:type_name -> witness.v1.CAExpiry
-	6,  // 10: witness.v1.NodeStatus.backup:type_name -> witness.v1.BackupStatus
-	15, // 11: witness.v1.CAExpiry.expires:type_name -> google.protobuf.Timestamp
-	15, // 12: witness.v1.CAExpiry.renew_by:type_name -> google.protobuf.Timestamp
-	15, // 13: witness.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
-	16, // 14: witness.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
-	1,  // 15: witness.v1.WitnessService.GetStatus:input_type -> witness.v1.GetStatusRequest
-	7,  // 16: witness.v1.WitnessService.AddNode:input_type -> witness.v1.AddNodeRequest
-	9,  // 17: witness.v1.WitnessService.RemoveNode:input_type -> witness.v1.RemoveNodeRequest
-	11, // 18: witness.v1.WitnessService.TransferLeadership:input_type -> witness.v1.TransferLeadershipRequest
-	13, // 19: witness.v1.WitnessService.Snapshot:input_type -> witness.v1.SnapshotRequest
-	2,  // 20: witness.v1.WitnessService.GetStatus:output_type -> witness.v1.GetStatusResponse
-	8,  // 21: witness.v1.WitnessService.AddNode:output_type -> witness.v1.AddNodeResponse
-	10, // 22: witness.v1.WitnessService.RemoveNode:output_type -> witness.v1.RemoveNodeResponse
-	12, // 23: witness.v1.WitnessService.TransferLeadership:output_type -> witness.v1.TransferLeadershipResponse
-	14, // 24: witness.v1.WitnessService.Snapshot:output_type -> witness.v1.SnapshotResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	6,  // 9: witness.v1.NodeStatus.ca_expiry:type_name -> witness.v1.CAExpiry
+	7,  // 10: witness.v1.NodeStatus.backup:type_name -> witness.v1.BackupStatus
+	5,  // 11: witness.v1.NodeStatus.problems:type_name -> witness.v1.NodeProblem
+	16, // 12: witness.v1.CAExpiry.expires:type_name -> google.protobuf.Timestamp
+	16, // 13: witness.v1.CAExpiry.renew_by:type_name -> google.protobuf.Timestamp
+	16, // 14: witness.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
+	17, // 15: witness.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
+	1,  // 16: witness.v1.WitnessService.GetStatus:input_type -> witness.v1.GetStatusRequest
+	8,  // 17: witness.v1.WitnessService.AddNode:input_type -> witness.v1.AddNodeRequest
+	10, // 18: witness.v1.WitnessService.RemoveNode:input_type -> witness.v1.RemoveNodeRequest
+	12, // 19: witness.v1.WitnessService.TransferLeadership:input_type -> witness.v1.TransferLeadershipRequest
+	14, // 20: witness.v1.WitnessService.Snapshot:input_type -> witness.v1.SnapshotRequest
+	2,  // 21: witness.v1.WitnessService.GetStatus:output_type -> witness.v1.GetStatusResponse
+	9,  // 22: witness.v1.WitnessService.AddNode:output_type -> witness.v1.AddNodeResponse
+	11, // 23: witness.v1.WitnessService.RemoveNode:output_type -> witness.v1.RemoveNodeResponse
+	13, // 24: witness.v1.WitnessService.TransferLeadership:output_type -> witness.v1.TransferLeadershipResponse
+	15, // 25: witness.v1.WitnessService.Snapshot:output_type -> witness.v1.SnapshotResponse
+	21, // [21:26] is the sub-list for method output_type
+	16, // [16:21] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_node_proto_init() }
@@ -1297,7 +1399,7 @@ func file_witness_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_node_proto_rawDesc), len(file_witness_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

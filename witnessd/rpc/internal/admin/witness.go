@@ -179,6 +179,7 @@ func (s *Service) queryNode(ctx context.Context, n *witnessv1.NodeStatus) {
 			n.DiskFree, n.CommitTime = own.GetDiskFree(), own.GetCommitTime()
 			n.CaExpiry, n.Backup, n.MachineNames = own.GetCaExpiry(), own.GetBackup(), own.GetMachineNames()
 			n.WitnessId, n.Participation = own.GetWitnessId(), own.GetParticipation()
+			n.Problems = own.GetProblems()
 		}
 	}
 }

@@ -1,0 +1,32 @@
+package witnessd
+
+import (
+	"strings"
+
+	"github.com/witnessd/witnessd/internal/nodeproblem"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/witnessd/internal/limits"
+)
+
+// problemSources are the parts of a node that report problems. They are added before the node runs. A source returns
+// what it already knows, and waits for no disk or network.
+type problemSources []func() []nodeproblem.Problem
+
+func (s *problemSources) add(source func() []nodeproblem.Problem) { *s = append(*s, source) }
+
+func (s *problemSources) list() (all []nodeproblem.Problem) {
+	for _, source := range *s {
+		all = append(all, source()...)
+	}
+	return all
+}
+
+func describeProblems(problems []nodeproblem.Problem) (all []*witnessv1.NodeProblem) {
+	text := func(s string) string { return limits.TruncateText(strings.ToValidUTF8(s, "?")) }
+	for _, p := range problems {
+		all = append(all, &witnessv1.NodeProblem{
+			Code: p.Code, Text: text(p.Text), Remedy: text(p.Remedy), Critical: p.Critical, Unreliable: p.Unreliable,
+		})
+	}
+	return all
+}

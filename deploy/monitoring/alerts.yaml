@@ -105,3 +105,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs but does not count towards the quorum"
           do: "It may be empty, belong to another witness, or be cut off from the others: see witnessctl status and docs/guides/nodes.md."
+      - alert: WitnessNodeCritical
+        expr: witnessd_node_problem_info{severity="critical"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a problem that already affects failovers or acknowledged changes: {{ $labels.code }}"
+          do: "witnessctl status names the cause and the remedy."
+      - alert: WitnessNodeProblem
+        expr: witnessd_node_problem_info{severity="warning"} == 1
+        for: 2m # outlasts the restart of another node, and the replacement of certificate files
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a problem that may stop a later failover: {{ $labels.code }}"
+          do: "witnessctl status names the cause and the remedy. Stop no other node until it is fixed."

@@ -24,3 +24,27 @@ tests:
               summary: "db4 has saved commits that the primary lacks, and that clients may have seen succeed"
               do: *do
       - {alertname: WitnessCommitsMayBeLost, eval_time: 17m, exp_alerts: []}
+  - name: a critical problem of a node alerts at once, and another one only if it lasts
+    interval: 1m
+    input_series:
+      - {series: 'witnessd_node_problem_info{job="w", instance="n1", code="log_lost", severity="critical"}', values: "1x4 stale"}
+      - {series: 'witnessd_node_problem_info{job="w", instance="n2", code="clock", severity="warning"}', values: "1x4 stale"}
+      - {series: 'witnessd_node_problem_info{job="w", instance="n3", code="link", severity="warning"}', values: "_x2 1 stale"}
+    alert_rule_test:
+      - alertname: WitnessNodeCritical
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: w, instance: n1, code: log_lost}
+            exp_annotations:
+              summary: "n1 has a problem that already affects failovers or acknowledged changes: log_lost"
+              do: "witnessctl status names the cause and the remedy."
+      - {alertname: WitnessNodeProblem, eval_time: 1m, exp_alerts: []}
+      - alertname: WitnessNodeProblem
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: w, instance: n2, code: clock}
+            exp_annotations:
+              summary: "n2 has a problem that may stop a later failover: clock"
+              do: "witnessctl status names the cause and the remedy. Stop no other node until it is fixed."
+      - {alertname: WitnessNodeCritical, eval_time: 6m, exp_alerts: []}
+      - {alertname: WitnessNodeProblem, eval_time: 6m, exp_alerts: []}

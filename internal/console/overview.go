@@ -161,6 +161,7 @@ func headlineCell(p *snapshot, d overviewData) table.Cell {
 	if p.hasClusters() {
 		subjects = "pairs and clusters"
 	}
+	problemStyle, hasProblem := view.ProblemStyle(p.status.GetNodes()...)
 	switch {
 	case p.lacksLeader():
 		return table.Cell{Text: "The witness has no leader: the state of the " + subjects + " is unknown", Style: table.Bad}
@@ -172,8 +173,10 @@ func headlineCell(p *snapshot, d overviewData) table.Cell {
 		c = table.Cell{Text: "The state of the clusters is unknown", Style: table.Bad}
 	case !p.hasQuorum():
 		c = table.Cell{Text: "The witness is not known to have a quorum", Style: table.Bad}
-	case voters.Active < voters.Total:
+	case voters.Active < voters.Total && problemStyle != table.Bad:
 		c = table.Cell{Text: "No outage, a witness node is down", Style: table.Warn}
+	case hasProblem:
+		c = table.Cell{Text: "No outage, a witness node has a problem", Style: problemStyle}
 	case d.All == 0 && d.Clusters.All == 0:
 		c.Text = "There are no pairs"
 	case d.Silent != "":

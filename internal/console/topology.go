@@ -124,5 +124,8 @@ func drawNode(seen *snapshot, n *witnessv1.NodeStatus) nodeChip {
 	default:
 		chip.State = "up, inactive"
 	}
+	if style, found := view.ProblemStyle(n); found && chip.Style == table.Plain {
+		chip.State, chip.Style = chip.State+", has a problem", style
+	}
 	return chip
 }

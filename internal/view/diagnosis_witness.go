@@ -23,9 +23,14 @@ func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
 	if !Voters(s).HasQuorum() {
 		return diagnoseQuorum(s, "each database host")
 	}
-	d := Diagnosis{Level: Attention, Clients: "not affected by this: the witness has its quorum", Steps: nodeSteps(s)}
+	d := Diagnosis{Level: Attention, Clients: "not affected by this: the witness has its quorum", Why: nodeFaults(s),
+		Steps: nodeSteps(s)}
+	if style, _ := ProblemStyle(s.GetNodes()...); style == table.Bad {
+		d.Level, d.Clients = Problem, "may be affected by this, although the witness has its quorum"
+	}
+	d.addProblems(s)
 	if len(d.Steps) > 0 {
-		d.Why = joinClauses(nodeFaults(s), Quorum(s).Text)
+		d.Why = joinClauses(d.Why, Quorum(s).Text)
 		return d
 	}
 	for _, w := range slices.Concat(caWarnings(s), certificateWarnings(s)) {
@@ -54,6 +59,7 @@ func diagnoseQuorum(s *witnessv1.GetStatusResponse, hosts string) Diagnosis {
 	default:
 		d.Clients, d.Why = "unknown from here: failovers may not be possible", joinClauses(Quorum(s).Text, nodeFaults(s))
 	}
+	d.addProblems(s)
 	if len(d.Steps) == 0 {
 		d.Steps = []NextStep{{Command: nodeLogCommand, Host: s.GetNode(),
 			Text: "if this lasts more than a few seconds, check the network between the nodes, and their logs"}}

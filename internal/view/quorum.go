@@ -2,6 +2,7 @@ package view
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/view/table"
@@ -13,6 +14,8 @@ type VoterCount struct {
 	Total  int
 	Active int // zero unless the status is the leader's: no other node observes the voters
 	Needed int // a majority of Total
+	// Unreliable names the active voters that may be of no use in the next election.
+	Unreliable []string
 
 	ready bool // the leader is ready to make decisions
 }
@@ -27,6 +30,9 @@ func Voters(s *witnessv1.GetStatusResponse) VoterCount {
 		c.Total++
 		if TakesPart(s, n) {
 			c.Active++
+			if IsUnreliable(n) {
+				c.Unreliable = append(c.Unreliable, n.GetId())
+			}
 		}
 	}
 	c.Needed = c.Total/2 + 1
@@ -41,7 +47,7 @@ func (c VoterCount) MayFail() int {
 	if !c.HasQuorum() {
 		return 0
 	}
-	return c.Active - c.Needed
+	return max(0, c.Active-len(c.Unreliable)-c.Needed)
 }
 
 // contactTimeout is the maximum age of a node's last contact if the leader runs an older release, which does not
@@ -85,6 +91,12 @@ func Quorum(s *witnessv1.GetStatusResponse) table.Cell {
 		return table.Cell{Text: text + "the leader is not ready", Style: table.Warn}
 	case c.Total == 1:
 		return table.Cell{Text: text + "a single node has no redundancy", Style: table.Warn}
+	case len(c.Unreliable) > 0:
+		without := "without " + table.Clean(strings.Join(c.Unreliable, " and ")) + " (unreliable), "
+		if c.MayFail() == 0 {
+			return table.Cell{Text: text + without + "one more failure can lose quorum", Style: table.Warn}
+		}
+		return table.Cell{Text: text + without + fmt.Sprintf("%d may fail", c.MayFail()), Style: table.Warn}
 	case c.MayFail() == 0:
 		return table.Cell{Text: text + "one more failure loses quorum", Style: table.Warn}
 	default:

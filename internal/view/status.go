@@ -131,8 +131,8 @@ func (v View) renderLines(list []table.Cell) string {
 
 // NodeWarnings returns all warnings about the witness.
 func NodeWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
-	return slices.Concat(participationWarnings(s), caWarnings(s), certificateWarnings(s), backupFailures(s),
-		sharedPlaces(s))
+	return slices.Concat(participationWarnings(s), problemWarnings(s), caWarnings(s), certificateWarnings(s),
+		backupFailures(s), sharedPlaces(s))
 }
 
 // certificateWarnings returns the warnings about TLS and the certificates of nodes and hosts.
@@ -263,6 +263,9 @@ func Nodes(s *witnessv1.GetStatusResponse, alone bool) table.Table {
 				row[2].Text = "down, no vote"
 			}
 			row[3].Style = table.Bad
+		}
+		if style, found := ProblemStyle(n); found && row[0].Style != table.Bad {
+			row[0] = table.Cell{Text: "!", Style: style}
 		}
 		t.Rows = append(t.Rows, row)
 	}

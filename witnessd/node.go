@@ -211,6 +211,7 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 		return errors.Join(err, n.store.Close())
 	}
 	n.web = n.httpServer(recorder)
+	n.registry.MustRegister(metrics.Problems(n.problems.list))
 	return recorder.Register(n.registry, n.metricSources())
 }
 

@@ -17,6 +17,8 @@ type Node struct {
 	MachineNames []string
 	// PlaceUnknown is set until the node has answered a query.
 	PlaceUnknown bool
+	// Unreliable is set if the node may be of no use in the next election.
+	Unreliable bool
 }
 
 // RunsOn reports whether the node is known to run on a member's machine: they have a name or an address in common.
@@ -61,10 +63,11 @@ type NodeLoss struct {
 // QuorumLost reports whether the remaining voters are no majority.
 func (l NodeLoss) QuorumLost() bool { return l.Left < l.Needed }
 
-// LoseNodes returns what remains of the witness without the named nodes and those that run on the given hosts.
+// LoseNodes returns what remains of the witness without the named nodes and those that run on the given hosts. An
+// unreliable voter counts only if no running node is lost, so that the quorum of today stays as it is.
 func LoseNodes(nodes []Node, named []string, hosts []Member) NodeLoss {
 	var l NodeLoss
-	voters := 0
+	voters, unreliable, losesRunning := 0, 0, false
 	for _, n := range nodes {
 		lost := slices.Contains(named, n.ID) || slices.ContainsFunc(hosts, n.RunsOn)
 		if lost {
@@ -73,9 +76,18 @@ func LoseNodes(nodes []Node, named []string, hosts []Member) NodeLoss {
 		if n.Voter {
 			voters++
 		}
-		if n.Voter && n.Up && !lost {
+		switch {
+		case !n.Voter || !n.Up:
+		case lost:
+			losesRunning = true
+		case n.Unreliable:
+			unreliable++
+		default:
 			l.Left++
 		}
+	}
+	if !losesRunning {
+		l.Left += unreliable
 	}
 	if voters > 0 {
 		l.Needed = voters/2 + 1

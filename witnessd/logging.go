@@ -3,17 +3,12 @@ package witnessd
 import (
 	"io"
 	"log/slog"
+
+	"github.com/witnessd/witnessd/internal/logqueue"
 )
 
-// NewLogger returns a logger with the configured level and format.
+// NewLogger returns a logger with the configured level and format. It writes synchronously, so a node that uses it
+// stops deciding while w blocks.
 func NewLogger(w io.Writer, c Log) *slog.Logger {
-	options := &slog.HandlerOptions{}
-	var level slog.Level
-	if level.UnmarshalText([]byte(c.Level)) == nil {
-		options.Level = level
-	}
-	if c.Format == "json" {
-		return slog.New(slog.NewJSONHandler(w, options))
-	}
-	return slog.New(slog.NewTextHandler(w, options))
+	return slog.New(logqueue.NewHandler(w, c.Level, c.Format))
 }

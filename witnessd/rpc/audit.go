@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/logqueue"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/witnessd/internal/apierr"
@@ -97,6 +98,7 @@ func (s *Server) finishAudit(ctx context.Context, a *auditedCall, answer any, er
 	if err != nil { // a refused request can have any length
 		record.Asked.Request = limits.TruncateText(record.Asked.Request)
 	}
+	ctx = logqueue.Audit(ctx) // these lines are the only record if the Raft log gets none
 	s.node.Log.InfoContext(ctx, "change requested", "call", record.Asked.Call, "pair", record.PairName, "by", record.By,
 		"from", record.Asked.From, "outcome", outcome)
 	// A node of an older release would stop at the entry, and a former leader cannot write it.

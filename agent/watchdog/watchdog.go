@@ -11,11 +11,10 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"os"
 	"sync/atomic"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/witnessd/witnessd/internal/sdnotify"
 )
 
 // DefaultDeviceTimeout is the time after which an unfed device reboots the host.
@@ -39,8 +38,8 @@ type Options struct {
 // Watchdog feeds the available watchdogs. Only Failures is safe for concurrent use. The zero value feeds nothing.
 type Watchdog struct {
 	log          *slog.Logger
-	systemd      *notifier // nil: not started by systemd, or not on Linux
-	lastStatus   string    // last status
+	systemd      *sdnotify.Notifier // nil: not started by systemd, or not on Linux
+	lastStatus   string             // last status
 	lastStatusAt time.Duration
 	targets      []*target
 	failures     atomic.Uint64
@@ -73,25 +72,14 @@ func Open(options Options) (*Watchdog, error) {
 }
 
 func (w *Watchdog) openSystemd() error {
-	// The library's SdNotify reads the environment and dials on every call.
-	socket := os.Getenv("NOTIFY_SOCKET")
-	if err := os.Unsetenv("NOTIFY_SOCKET"); err != nil {
-		return fmt.Errorf("unset NOTIFY_SOCKET: %w", err)
+	var err error
+	if w.systemd, err = sdnotify.Open(); w.systemd == nil {
+		return err
 	}
-	limit, err := daemon.SdWatchdogEnabled(true)
-	if err != nil {
-		return fmt.Errorf("systemd's watchdog is not fed: %w", err)
-	}
-	if socket == "" {
-		return nil
-	}
-	if w.systemd, err = openNotifier(socket); err != nil {
-		return fmt.Errorf("cannot send readiness and watchdog notifications to systemd: %w", err)
-	}
-	if limit > 0 {
+	if limit := w.systemd.WatchdogTimeout; limit > 0 {
 		w.targets = append(w.targets, &target{
 			name: "systemd", limit: limit, interval: limit / feedsPerTimeout, stop: func() error { return nil },
-			feed: func() error { return w.systemd.send(daemon.SdNotifyWatchdog) },
+			feed: func() error { return w.systemd.Send(sdnotify.Watchdog) },
 		})
 	}
 	return nil
@@ -156,7 +144,7 @@ func (w *Watchdog) Turn(ctx context.Context, now time.Duration, status func() st
 	if text := status(); text != w.lastStatus {
 		w.lastStatus = text
 		// A lost status update is not worth logging.
-		_ = w.systemd.send("STATUS=" + text)
+		_ = w.systemd.Send("STATUS=" + text)
 	}
 }
 
@@ -186,7 +174,7 @@ func (w *Watchdog) Ready(ctx context.Context) {
 	if w.systemd == nil {
 		return
 	}
-	if err := w.systemd.send(daemon.SdNotifyReady); err != nil {
+	if err := w.systemd.Send(sdnotify.Ready); err != nil {
 		w.failures.Add(1)
 		w.log.ErrorContext(ctx, "cannot notify systemd that the agent is ready", "error", err)
 	}
@@ -204,7 +192,7 @@ func (w *Watchdog) ExtendStop() {
 	extend := fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds())
 	w.targets = append(w.targets, &target{
 		name: "systemd's stop timeout", interval: stopExtension / feedsPerTimeout, stop: func() error { return nil },
-		feed: func() error { return w.systemd.send(extend) },
+		feed: func() error { return w.systemd.Send(extend) },
 	})
 }
 
@@ -212,7 +200,7 @@ func (w *Watchdog) ExtendStop() {
 // stays armed and reboots the host unless the next run feeds it in time.
 func (w *Watchdog) Stop(ctx context.Context) {
 	if w.systemd != nil {
-		_ = w.systemd.send(daemon.SdNotifyStopping)
+		_ = w.systemd.Send(sdnotify.Stopping)
 	}
 	for _, m := range w.targets {
 		if err := m.stop(); err != nil {

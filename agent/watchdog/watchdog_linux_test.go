@@ -214,7 +214,7 @@ func TestNotifyFailure(t *testing.T) {
 	tests := map[string]func(s *supervisor, w *Watchdog){
 		"gone": func(s *supervisor, _ *Watchdog) { _ = s.conn.Close() },
 		"full": func(_ *supervisor, w *Watchdog) {
-			for w.systemd.send("STATUS=x") == nil {
+			for w.systemd.Send("STATUS=x") == nil {
 				continue
 			}
 		},

@@ -9,13 +9,6 @@ import (
 
 var errNone = errors.New("not supported on this system")
 
-// notifier is supported only on Linux.
-type notifier struct{}
-
-func openNotifier(string) (*notifier, error) { return nil, errNone }
-
-func (*notifier) send(string) error { return errNone }
-
 // device is supported only on Linux.
 type device struct{}
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,5 +39,21 @@ func TestFencingCommand(t *testing.T) {
 	}
 	if f := (Fencing{}).newRunner(nil); f != nil {
 		t.Error("a fencing command where none is configured")
+	}
+}
+
+// TestFencingCommandOnHungFileSystem: a FIFO stands in for a program that cannot be opened.
+func TestFencingCommandOnHungFileSystem(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "fence")
+	if err := syscall.Mkfifo(program, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	f := Fencing{Command: []string{program}, Timeout: 10 * time.Millisecond}
+	err := f.newRunner(slog.New(slog.DiscardHandler))(t.Context(), "db1", pair.Procedure{})
+	if err == nil || !strings.Contains(err.Error(), "timed out") {
+		t.Errorf("got %v, want a timeout", err)
+	}
+	if release, err := os.OpenFile(program, os.O_RDWR, 0); err == nil {
+		_ = release.Close()
 	}
 }

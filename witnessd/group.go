@@ -35,7 +35,7 @@ func (g group) Status() rpc.Status {
 	st := g.store.Status()
 	s := rpc.Status{
 		Term: st.Term, Committed: st.Committed, Applied: st.Applied,
-		DiskFree:   func() uint64 { return diskFree(g.config.DataDir) },
+		DiskFree:   g.freeSpace.Load,
 		CommitTime: time.Duration(g.commitLatency.Load()),
 		WitnessID:  st.Group, Empty: st.Empty, CatchingUp: st.CatchingUp,
 		LastCommitted: g.store.LastCommitted, Answering: g.store.Answering,

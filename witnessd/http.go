@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/witnessd/internal/metrics"
 )
 
@@ -14,6 +15,10 @@ func (n *Node) httpServer(m *metrics.Recorder) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics.Handler(n.registry, n.rpc))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		if stall := n.health.stall.Load(); stall != nil {
+			http.Error(w, "this node makes no progress: "+(*stall).Error(), http.StatusServiceUnavailable)
+			return
+		}
 		if !n.rpc.Ready() {
 			http.Error(w, "no leader is known", http.StatusServiceUnavailable)
 			return
@@ -30,8 +35,9 @@ func (n *Node) httpServer(m *metrics.Recorder) *http.Server {
 func (n *Node) metricSources() metrics.Sources {
 	return metrics.Sources{
 		NodeID: n.config.Node, Ledger: n.ledger, Store: n.store, Server: n.rpc, Identity: n.identity,
-		DiskFree:       func() uint64 { return diskFree(n.config.DataDir) },
-		LastBackup:     func() time.Time { return n.backups.state.Load().last },
-		BackupInterval: n.backups.config.Interval,
+		DiskFree:        n.freeSpace.Load,
+		DroppedLogLines: logqueue.Of(n.log).Dropped,
+		LastBackup:      func() time.Time { return n.backups.state.Load().last },
+		BackupInterval:  n.backups.config.Interval,
 	}
 }

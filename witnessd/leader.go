@@ -2,6 +2,7 @@ package witnessd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,8 +15,10 @@ import (
 	"github.com/witnessd/witnessd/witnessd/rpc"
 )
 
-// runLeader runs the leader's tasks for one term, and returns when all of them have stopped.
+// runLeader runs the leader's tasks for one term, and returns when all but the webhooks have stopped.
 func (n *Node) runLeader(ctx context.Context, term uint64) {
+	n.health.inTerm.Store(true)
+	defer n.health.inTerm.Store(false)
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	background, stop := context.WithCancel(ctx)
@@ -26,18 +29,28 @@ func (n *Node) runLeader(ctx context.Context, term uint64) {
 		n.registerNodes(background)
 		n.raiseFormatLevel(background)
 	})
-	parts.Go(func() { n.webhooks.Run(background) })
+	// The next term must not wait for a webhook, which reads its secret from a disk that may hang.
+	n.deliveries.Go(func() { n.webhooks.Run(background) })
 	err := n.arbiter.Serve(ctx, pair.Term(term))
 	if err == nil || ctx.Err() != nil {
 		return
 	}
 	// This node still leads, but its arbiter has failed. Only another node can make decisions now.
 	n.log.ErrorContext(ctx, "arbiter failed; transferring leadership", "term", term, "error", err)
+	if err := n.stepDown(ctx, err); err != nil {
+		n.onFault(err)
+	}
+}
+
+// stepDown transfers the leadership of a node that cannot decide. It returns an error if the node still leads.
+func (n *Node) stepDown(ctx context.Context, cause error) error {
 	transfer, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if failed := n.store.TransferLeadership(transfer, ""); failed != nil && ctx.Err() == nil {
-		n.onFault(fmt.Errorf("the leader can neither make decisions (%w) nor transfer the leadership: %w", err, failed))
+	err := n.store.TransferLeadership(transfer, "")
+	if err == nil || errors.Is(err, raftstore.ErrNotLeader) || ctx.Err() != nil {
+		return nil
 	}
+	return fmt.Errorf("the leader can neither make decisions (%w) nor transfer the leadership: %w", cause, err)
 }
 
 // logEvents logs events while this node leads. If it falls behind, log lines are skipped; the history is still

@@ -30,9 +30,13 @@ import (
 type Options struct {
 	Log     *slog.Logger
 	Version string
-	// OnFault is called if this node cannot continue: its disk hangs or fails, or it can neither decide nor
-	// transfer the leadership. It should exit immediately, without waiting for the disk. The default panics.
+	// OnFault is called if this node cannot continue: its disk hangs or fails, it stays stuck, or it can neither
+	// decide nor transfer the leadership. It should exit immediately, without waiting for the disk. The default
+	// panics.
 	OnFault func(error)
+	// OnProgress is called from one goroutine, about once a second or more often, while the running node is not stuck.
+	// It suits a supervisor's watchdog, and must not block.
+	OnProgress func()
 
 	// The network: listeners that replace those of the configuration, and how to reach another node's API.
 	Stream  raftstore.StreamLayer
@@ -60,6 +64,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.OnFault == nil {
 		o.OnFault = func(err error) { panic(err) }
+	}
+	if o.OnProgress == nil {
+		o.OnProgress = func() {}
 	}
 	if o.Clock == nil {
 		o.Clock = clock.Boot[pair.Instant]
@@ -104,6 +111,10 @@ type Node struct {
 	probe    nodeProbe
 	problems problemSources
 
+	health     health
+	freeSpace  freeSpace
+	deliveries sync.WaitGroup // of webhooks; they may outlast their term
+
 	api  net.Listener
 	http net.Listener // nil: not served
 	web  *http.Server // metrics and health checks
@@ -118,6 +129,8 @@ func New(c Config, o Options) (*Node, error) {
 		config: c, log: o.Log, onFault: o.OnFault, ledger: ledger.New(), registry: prometheus.NewRegistry(),
 		api: o.API, http: o.HTTP, wall: o.Wall, lookupNames: o.MachineNames, levelLock: make(chan struct{}, 1),
 	}
+	n.health.onProgress = o.OnProgress
+	n.problems.add(n.healthProblems)
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err
 	}
@@ -283,6 +296,8 @@ func (n *Node) Run(ctx context.Context) error {
 		})
 	}
 	parts.Go(func() { n.store.Supervise(work) })
+	parts.Go(func() { n.watchProgress(work) })
+	parts.Go(func() { n.freeSpace.track(work, n.config.DataDir) })
 	parts.Go(func() { n.keepSamples(work) })
 	parts.Go(func() { n.backups.run(work) })
 	parts.Go(func() { n.stopIfDuplicate(work, n.probe) })
@@ -310,6 +325,7 @@ func (n *Node) Run(ctx context.Context) error {
 	stop()
 	err = errors.Join(err, n.store.Close())
 	parts.Wait()
+	n.deliveries.Wait()
 	if n.console != nil {
 		err = errors.Join(err, n.console.api.Close())
 	}

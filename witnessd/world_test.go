@@ -62,7 +62,7 @@ func newWorldWith(t *testing.T, hooks []witnessd.Webhook, receivers http.RoundTr
 func (w *world) startNodes(ids ...string) *world {
 	t := w.t
 	*w = world{
-		pki: w.pki, logs: w.logs, hooks: w.hooks, receivers: w.receivers,
+		pki: w.pki, logs: w.logs, onFault: w.onFault, hooks: w.hooks, receivers: w.receivers,
 		t: t, net: raftstoretest.NewNetwork(), ids: ids, start: time.Now(),
 		disks: make(map[string]*raftstoretest.Disk), nodes: make(map[string]*running),
 		conns: make(map[string]*grpc.ClientConn),

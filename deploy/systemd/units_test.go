@@ -42,6 +42,13 @@ func TestWitnessd(t *testing.T) {
 	u.assertValues(t, "UMask", "0077")
 	u.assertValues(t, "StateDirectoryMode", "0700")
 	u.assertValues(t, "LimitCORE", "0")
+	u.assertValues(t, "NotifyAccess", "main")
+	u.assertValues(t, "Environment", "WITNESSD_WATCHDOG=30s", "GOGC=200")
+	for _, key := range []string{"Type", "WatchdogSec"} {
+		if _, is := u[key]; is {
+			t.Errorf("with %s, systemd would kill an earlier release, which sends no notifications", key)
+		}
+	}
 	u.assertValues(t, "CapabilityBoundingSet", "")
 	u.assertValues(t, "AmbientCapabilities", "")
 	u.assertValues(t, "ProtectSystem", "strict")

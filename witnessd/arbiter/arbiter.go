@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/witnessd/ledger"
@@ -82,6 +83,7 @@ type Options struct {
 // Arbiter decides for at most one term at a time.
 type Arbiter struct {
 	options Options
+	steps   atomic.Uint64
 
 	mu      sync.Mutex
 	term    *Term         // nil while this node does not lead
@@ -107,6 +109,7 @@ func (a *Arbiter) Serve(ctx context.Context, number pair.Term) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	t := newTerm(ctx, a.options, number)
+	t.steps = &a.steps
 	a.setTerm(t)
 	a.options.Logger.InfoContext(ctx, "leader term started", "term", uint64(number), "pairs", len(t.pairs))
 	err := t.run()
@@ -131,6 +134,10 @@ func (a *Arbiter) Term() (*Term, <-chan struct{}) {
 	defer a.mu.Unlock()
 	return a.term, a.changed
 }
+
+// Steps counts the work of the loops of all terms. While a term runs, it rises at least once a second, however busy or
+// idle the loop is, unless the loop is stuck.
+func (a *Arbiter) Steps() uint64 { return a.steps.Load() }
 
 // nopObserver is the default Observer.
 type nopObserver struct{}

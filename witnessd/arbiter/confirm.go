@@ -105,6 +105,7 @@ func (t *Term) answerConfirmed() bool {
 	for _, q := range ready {
 		if q.admin != nil {
 			t.adminCalls--
+			t.steps.Add(1) // thousands of calls can make one iteration long
 			if q.admin.tryClaim() {
 				q.admin.handle(q.admin)
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -47,6 +48,7 @@ type Term struct {
 	outcomes    chan proposalOutcome
 	ledgerWatch *ledger.Watch
 	work        sync.WaitGroup // proposals and fencing commands
+	steps       *atomic.Uint64 // see Arbiter.Steps
 
 	// The loop owns all fields below.
 
@@ -147,6 +149,7 @@ func (t *Term) run() error {
 	close(ready)
 	var wakes pair.Instant // when the timer is due; zero: it is not set
 	for {
+		t.steps.Add(1)
 		// Get the channel before calling Confirmed, so that no confirmation is missed.
 		confirmed := t.confirmChanged()
 		if !t.answerConfirmed() {
@@ -211,6 +214,7 @@ func doBatch[T any](first T, more <-chan T, do func(T)) {
 }
 
 func (t *Term) runCall(f func()) {
+	t.steps.Add(1)
 	t.updateNow()
 	f()
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -62,6 +63,9 @@ type Server struct {
 	rights  map[string]right // by method
 	calls   limits.Counter   // in progress, by user certificate
 
+	stalled      atomic.Bool
+	stallChanged chan struct{} // wakes watchHealth
+
 	once   sync.Once
 	mu     sync.Mutex         // orders the starts of Serve and Stop: a node may be stopped before it serves
 	cancel context.CancelFunc // stops the background goroutines
@@ -70,6 +74,7 @@ type Server struct {
 // New returns a server that is not listening yet.
 func New(o Options) *Server {
 	s := &Server{rights: rightsTable(), health: health.NewServer(), cancel: func() {}}
+	s.stallChanged = make(chan struct{}, 1)
 	s.node = backend.New(backend.Config{
 		NodeID: o.Node, Version: o.Version, Place: o.Place, Leading: o.Leading, Group: o.Group, Ledger: o.Ledger,
 		ConfiguredNodes: o.Known, Dial: o.Dial, Identity: o.Identity, CountRejection: o.TurnedAway,
@@ -182,8 +187,19 @@ func stopGracefully(g *grpc.Server) {
 	g.GracefulStop()
 }
 
-// Ready reports whether this node can serve agents and clients, which requires a route to the leader.
-func (s *Server) Ready() bool { return s.agents.HasRoute() && s.node.Group.Leader() != "" }
+// Ready reports whether this node can serve agents and clients, which requires progress and a route to the leader.
+func (s *Server) Ready() bool {
+	return !s.stalled.Load() && s.agents.HasRoute() && s.node.Group.Leader() != ""
+}
+
+// SetStalled sets whether this node has stopped making progress. It does not block.
+func (s *Server) SetStalled(stalled bool) {
+	s.stalled.Store(stalled)
+	select {
+	case s.stallChanged <- struct{}{}:
+	default:
+	}
+}
 
 // untilStop returns a context that is also canceled when this node stops.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -227,6 +243,7 @@ func (s *Server) watchHealth(ctx context.Context) {
 			return
 		case <-leader:
 		case <-moved:
+		case <-s.stallChanged:
 		}
 	}
 }

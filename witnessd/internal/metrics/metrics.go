@@ -34,6 +34,8 @@ type Sources struct {
 	DiskFree       func() uint64    // bytes
 	LastBackup     func() time.Time
 	BackupInterval time.Duration
+
+	DroppedLogLines func() uint64
 }
 
 // Recorder holds the counters and histograms that the arbiter and the listeners update. Gauges are read at scrape
@@ -153,6 +155,9 @@ func (m *Recorder) Register(registry prometheus.Registerer, n Sources) error {
 			func() float64 { return float64(max(0, n.LastBackup().Unix())) }),
 		gauge("witnessd_backup_interval_seconds", "Interval between this node's backups; 0 if they are disabled.",
 			func() float64 { return n.BackupInterval.Seconds() }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "witnessd_log_lines_dropped_total", Help: "Log lines that were lost because the log was blocked or failed.",
+		}, func() float64 { return float64(n.DroppedLogLines()) }),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	) {

@@ -16,7 +16,8 @@ import (
 const (
 	exitFailed = 1
 	exitConfig = 2
-	// exitDisk means that the disk hangs or fails. A supervisor may restart the node immediately.
+	// exitDisk means that the disk hangs or fails, or that the node has stalled. A supervisor may restart the
+	// node immediately.
 	exitDisk = 75
 )
 
@@ -52,7 +53,7 @@ Exit codes:
   0   success, or stopped by a signal
   1   failure
   2   invalid usage or configuration
-  75  the node's disk hangs or fails: restart the node and check the disk`,
+  75  the node's disk hangs or fails, or the node made no progress: restart it and read its log`,
 		Version:       version.Line("witnessd"),
 		SilenceUsage:  true,
 		SilenceErrors: true,

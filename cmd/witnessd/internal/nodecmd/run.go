@@ -1,19 +1,29 @@
 package nodecmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/internal/version"
 	"github.com/witnessd/witnessd/witnessd"
 )
 
 // defaultConfig is where packages install the configuration.
 const defaultConfig = "/etc/witnessd/witnessd.yaml"
+
+const (
+	// flushTimeout is how long an exit waits for the log.
+	flushTimeout = 2 * time.Second
+	// faultFlushTimeout is shorter, because a faulty leader keeps its leadership until it has exited.
+	faultFlushTimeout = 250 * time.Millisecond
+)
 
 // configError marks an error in the command line or the configuration.
 type configError struct{ err error }
@@ -45,22 +55,10 @@ to TLS, see docs/guides/certificates.md.`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hangup.Ignore()
-			c, err := loadConfig(path)
-			if err != nil {
-				return err
-			}
-			c.Insecure = insecure
-			if err := errors.Join(c.CheckPermissions(), c.CheckRecovery()); err != nil {
-				return &configError{err}
-			}
-			n, err := witnessd.New(c, witnessd.Options{
-				Log: witnessd.NewLogger(cmd.ErrOrStderr(), c.Log), Version: version.Current().String(), OnFault: exitOnFault,
-				MachineNames: witnessd.LookupMachineNames,
-			})
-			if err != nil {
-				return err
-			}
-			return n.Run(cmd.Context())
+			logs := logqueue.New(cmd.ErrOrStderr())
+			defer logs.Flush(flushTimeout)
+			cmd.Root().SetErr(logs.Flushing(flushTimeout)) // for the error that this command returns
+			return runNode(cmd.Context(), path, insecure, logs)
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
@@ -69,8 +67,33 @@ to TLS, see docs/guides/certificates.md.`,
 	return cmd
 }
 
-// exitOnFault exits without closing anything, because closing would wait for the hung disk.
-func exitOnFault(err error) {
-	fmt.Fprintln(os.Stderr, "witnessd: this node cannot continue:", err)
+// runNode runs the node of a configuration until ctx ends.
+func runNode(ctx context.Context, path string, insecure bool, logs *logqueue.Queue) error {
+	c, err := loadConfig(path)
+	if err != nil {
+		return err
+	}
+	c.Insecure = insecure
+	if err := errors.Join(c.CheckPermissions(), c.CheckRecovery()); err != nil {
+		return &configError{err}
+	}
+	log := logs.Logger(c.Log.Level, c.Log.Format)
+	feedWatchdog, err := openWatchdog(log)
+	if err != nil {
+		log.ErrorContext(ctx, "watchdog is not active", "error", err)
+	}
+	n, err := witnessd.New(c, witnessd.Options{
+		Log: log, Version: version.Current().String(), MachineNames: witnessd.LookupMachineNames,
+		OnFault: func(err error) { exitOnFault(logs, err) }, OnProgress: feedWatchdog,
+	})
+	if err != nil {
+		return err
+	}
+	return n.Run(ctx)
+}
+
+// exitOnFault exits without closing anything, because closing would wait for whatever hangs.
+func exitOnFault(logs *logqueue.Queue, err error) {
+	_, _ = fmt.Fprintln(logs.Flushing(faultFlushTimeout), "witnessd: this node cannot continue:", err)
 	os.Exit(exitDisk) //nolint:forbidigo // an orderly shutdown could hang on the failed disk
 }

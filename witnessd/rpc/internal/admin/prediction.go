@@ -121,7 +121,5 @@ func isParticipating(n *witnessv1.NodeStatus) bool {
 
 // Nodes returns the nodes as the leader knows them from Raft. It makes no calls, so the arbiter may wait for it.
 func (s *Service) Nodes() []pair.Node {
-	status := s.Group.Status()
-	status.DiskFree = nil // a stalled disk must not block the caller
-	return s.toNodes(s.listMembers(status))
+	return s.toNodes(s.listMembers(s.Group.Status()))
 }

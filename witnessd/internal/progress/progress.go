@@ -1,0 +1,127 @@
+// Package progress notices that a node has stopped working although its process runs. Raft does not: a leader sends
+// heartbeats, and so keeps its leadership, whatever becomes of its arbiter and its ledger.
+//
+// It judges by outcome. A node makes progress if its arbiter's loop turns while it should, and its ledger applies the
+// entries that are committed. So a node is not stalled while it is busy, replays a long log, or waits for a quorum or a
+// slow disk. Time in which the whole process was paused or starved of CPU does not count.
+package progress
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+)
+
+const (
+	// StallTimeout is how long a node may make no progress. An idle arbiter's loop turns once a second.
+	StallTimeout = 5 * time.Second
+	// FaultTimeout is how long a node may make no progress before only a restart is left.
+	FaultTimeout = 2 * StallTimeout
+
+	checkInterval = 250 * time.Millisecond
+)
+
+// The parts that can stall.
+var (
+	ErrArbiter = errors.New("its arbiter makes no decisions")
+	ErrLedger  = errors.New("its ledger does not apply committed entries")
+	ErrSample  = errors.New("its Raft state cannot be read")
+)
+
+// Sample is a node's work so far, and what it owes.
+type Sample struct {
+	Steps      uint64 // of the arbiter's loop
+	MustDecide bool   // the loop should be running
+	Applied    uint64 // index of the last entry in the ledger
+	MustApply  bool   // a later entry is committed
+}
+
+// stalledSince returns the part that owes work and has done none since an earlier sample, or nil.
+func (s Sample) stalledSince(earlier Sample) error {
+	switch {
+	case s.MustApply && s.Applied == earlier.Applied:
+		return ErrLedger
+	case s.MustDecide && s.Steps == earlier.Steps:
+		return ErrArbiter
+	}
+	return nil
+}
+
+// Monitor watches one node.
+type Monitor struct {
+	// Sample may block, which counts as a stall.
+	Sample func() Sample
+	// OnProgress is called whenever the node is seen to work, at most four times a second.
+	OnProgress func()
+	// OnChange is called with the cause after StallTimeout, and with nil if the node recovers. It must not block.
+	OnChange func(stall error)
+	// OnFault is called after FaultTimeout, and ends the monitor.
+	OnFault func(stall error)
+
+	now func() time.Time // nil: clock.Now
+}
+
+// Run watches until ctx ends.
+func (m Monitor) Run(ctx context.Context) {
+	if m.now == nil {
+		m.now = clock.Now
+	}
+	var sampling sync.WaitGroup
+	defer sampling.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var latest atomic.Pointer[Sample]
+	sampling.Go(func() {
+		for ctx.Err() == nil {
+			latest.Store(new(m.Sample()))
+			_ = clock.Sleep(ctx, checkInterval)
+		}
+	})
+	m.judge(ctx, latest.Load)
+}
+
+// judge shares no lock with the node, so that it runs whatever else is blocked.
+func (m Monitor) judge(ctx context.Context, latest func() *Sample) {
+	working := new(Sample) // the last sample that showed progress
+	var judged *Sample
+	var stalledFor time.Duration
+	for {
+		began := m.now()
+		if clock.Sleep(ctx, checkInterval) != nil {
+			return
+		}
+		late := m.now().Sub(began) > 2*checkInterval
+		sample := latest()
+		var stall error
+		if sample != nil {
+			stall = sample.stalledSince(*working)
+		}
+		if stall == nil && sample == judged {
+			stall = ErrSample
+		}
+		judged = sample
+		switch {
+		case stall == nil:
+			if stalledFor >= StallTimeout {
+				m.OnChange(nil)
+			}
+			working, stalledFor = sample, 0
+			m.OnProgress()
+			continue
+		case late: // the other goroutines had no chance to run either
+			continue
+		}
+		stalledFor += checkInterval
+		switch stalledFor {
+		case StallTimeout:
+			m.OnChange(stall)
+		case FaultTimeout:
+			m.OnFault(stall)
+			return
+		}
+	}
+}

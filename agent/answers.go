@@ -97,6 +97,7 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	}
 	i.answered = max(i.answered, sent)
 	i.upkeep.SetSettings(p.Pair, p.Shared)
+	i.upkeep.SetSettingsCheck(p.SettingsCheck)
 	i.operations.ApplyDrill(ctx, p, sent, a.clock())
 	a.programs.ApplyOrder(p.Run)
 	says := p.Says

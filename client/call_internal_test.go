@@ -11,8 +11,8 @@ import (
 // TestIsReadOnly lists the methods that are resent freely. A method that changes something must not be named like them.
 func TestIsReadOnly(t *testing.T) {
 	readOnly := map[protoreflect.Name]bool{
-		"ListOwnPairs": true,
-		"GetPair":      true, "ListPairs": true, "ExplainPair": true, "ListPredictions": true, "GetProcedure": true,
+		"ListOwnPairs": true, "ExplainConfigure": true,
+		"GetPair": true, "ListPairs": true, "ExplainPair": true, "ListPredictions": true, "GetProcedure": true,
 		"ExplainCampaign": true, "ListCampaigns": true, "ExplainDrill": true, "ListEvents": true, "GetStatus": true,
 		"ListTokens": true, "ExplainPromotion": true, "GetCluster": true, "ListClusters": true, "ListSamples": true,
 	}

@@ -62,6 +62,8 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Complaint:                 wire.LimitText(p.Complaint),
 		Engine:                    wire.EngineState(p.Engine),
 		Shared:                    sharedState(p.Shared),
+		ChecksSettings:            true,
+		SettingsCheck:             encodeSettingsCheck(p.SettingsCheck),
 		Addresses:                 virtualAddresses(p.Addresses),
 		Drill:                     drillState(p.Drill),
 		Program:                   programState(p.Program),
@@ -224,7 +226,7 @@ func pairAnswer(m *witnessv1.PairAnswer, term uint64) (PairAnswer, error) {
 	}
 	says.Term, says.Name, says.Refused = a.Says.Term, a.Says.Name, a.Says.Refused
 	a.Mute, a.Says, a.Shared = false, says, sharedOf(m.GetPair(), m.GetShared())
-	a.Drill = drillOf(m.GetDrill())
+	a.Drill, a.SettingsCheck = drillOf(m.GetDrill()), decodeSettingsCheck(m.GetSettingsCheck())
 	a.Run = ProgramOrder{
 		Campaign: wire.LimitText(m.GetRun().GetCampaign()), Program: wire.LimitText(m.GetRun().GetProgram()),
 	}

@@ -3,6 +3,7 @@ package link
 import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -25,6 +26,28 @@ func sharedState(r engine.SharedState) *witnessv1.SharedState {
 		Revision: r.Revision, Refused: limitTexts(r.Refused), WithoutEffect: limitTexts(r.WithoutEffect),
 		RestartPending: limitTexts(r.RestartPending),
 	}
+}
+
+func decodeSettingsCheck(m *witnessv1.SettingsCheck) *settingscheck.Order {
+	if m == nil {
+		return nil
+	}
+	order := &settingscheck.Order{ID: m.GetId(), Rules: m.GetRules()}
+	for _, one := range m.GetSettings() {
+		order.Settings = append(order.Settings, settingscheck.Setting{Name: one.GetName(), Value: one.GetValue()})
+	}
+	return order
+}
+
+// maxCheckMessages keeps a dry run from inflating the heartbeats, which also carry the requests for leases.
+const maxCheckMessages = 16
+
+func encodeSettingsCheck(r *settingscheck.Result) *witnessv1.SettingsCheckResult {
+	if r == nil {
+		return nil
+	}
+	limit := func(list []string) []string { return limitTexts(list[:min(len(list), maxCheckMessages)]) }
+	return &witnessv1.SettingsCheckResult{Id: r.ID, Refused: limit(r.Refused), Unchecked: limit(r.Unchecked)}
 }
 
 func limitTexts(list []string) []string {

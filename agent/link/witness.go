@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -82,6 +83,8 @@ type PairReport struct {
 	Starting    bool           // the agent has yet to find out what the database is doing
 	Risks       []hold.Warning // what a guarantee needs and the host lacks; no operation is refused for them
 	Examination lineage.Examination
+
+	SettingsCheck *settingscheck.Result // of the dry run that the witness asks for, or nil
 }
 
 // SessionsCut counts the client sessions that the handover of an epoch has ended. It is zero if that is unknown.
@@ -143,6 +146,8 @@ type PairAnswer struct {
 	Drill  drill.Order // this host's task in the running drill
 	// Run is the program to run now, or zero.
 	Run ProgramOrder
+	// SettingsCheck is the dry run that the witness asks for, or nil.
+	SettingsCheck *settingscheck.Order
 }
 
 // Answer answers one heartbeat. The same heartbeat may be answered over several nodes.

@@ -169,6 +169,7 @@ func (t *Term) handleHeartbeat(h *host, b *receivedHeartbeat) {
 		report := reportForPair(b, i, ps.record.ID)
 		before := ps.proposal
 		t.applyReport(ps, report, r, b.receipt)
+		ps.recordSettingsCheck(report.Host, r.SettingsCheck)
 		if report.Request == pair.RequestExpose && ps.proposal != before {
 			q.changing, q.proposal = ps, ps.proposal
 		}

@@ -44,6 +44,8 @@ type pairState struct {
 	// changeQuotas limit the changes that each host may request; see minChangeInterval.
 	changeQuotas map[pair.HostID]*rate.Limiter
 	loggedMarks  lineage.Marks // as of the last batch
+
+	checks []*settingsCheck // dry runs in progress, oldest first
 }
 
 const (

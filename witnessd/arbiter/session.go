@@ -10,6 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/reporting"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -34,6 +35,8 @@ type Report struct {
 	Hooks []pair.Hook // of that pair; none without one
 	// Program is the one that the host ran last for a campaign, the same in all its reports.
 	Program campaign.Program
+	// SettingsCheck is the result of a dry run, or nil.
+	SettingsCheck *settingscheck.Result
 }
 
 // Heartbeat holds an agent's reports on all its instances at one moment.
@@ -86,6 +89,8 @@ type PairAnswer struct {
 	Task               task.Order
 	// Marks is as in [pair.Answer].
 	Marks lineage.Marks
+	// SettingsCheck is the dry run that the host is to do, or nil.
+	SettingsCheck *settingscheck.Order
 }
 
 // Answer answers one heartbeat.

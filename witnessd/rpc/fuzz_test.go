@@ -143,6 +143,11 @@ func replicaSeeds() map[string][]proto.Message {
 			&witnessv1.RemoveReplicaRequest{Pair: "copies", Host: "c"}, &witnessv1.RemoveReplicaRequest{Pair: "sales", Host: "a"},
 			&witnessv1.RemoveReplicaRequest{Pair: "copies", Host: long},
 		},
+		"AdminService.ExplainConfigure": {
+			&witnessv1.ExplainConfigureRequest{Pair: "copies", Set: []*witnessv1.Setting{{Name: "work_mem", Value: "1MB"}}},
+			&witnessv1.ExplainConfigureRequest{Pair: "sales", Unset: []string{long}, Allow: []string{long}},
+			&witnessv1.ExplainConfigureRequest{Pair: "id-gone"},
+		},
 		"AdminService.ExplainPromotion": {
 			&witnessv1.ExplainPromotionRequest{Pair: "copies", Target: "c"},
 			&witnessv1.ExplainPromotionRequest{Pair: "id-gone", Target: long},

@@ -77,6 +77,7 @@ func rightsTable() map[string]right {
 		witnessv1.WitnessService_GetStatus_FullMethodName:      viewerRight(scopeNone),
 		witnessv1.AdminService_ExplainDrill_FullMethodName:     viewerRight(scopePair),
 		witnessv1.AdminService_ExplainPromotion_FullMethodName: viewerRight(scopePair),
+		witnessv1.AdminService_ExplainConfigure_FullMethodName: viewerRight(scopePair),
 
 		// A campaign needs access to everything that it touches; see fleet.Access.
 		witnessv1.AdminService_ExplainCampaign_FullMethodName: withOptIn(viewerRight(scopeAnswer)),

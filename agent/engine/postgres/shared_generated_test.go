@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 )
 
 // valueGenerator draws settings and rules, of which some are invalid.
@@ -40,6 +41,7 @@ func (g valueGenerator) drawSetting() engine.Setting {
 		{Name: "DateStyle", Value: g.join(`ISO|sql|"YMD"|dmy`, ",|, ")},
 		{Name: "timezone", Value: g.pick("europe/berlin|-7|UTC+3|<+03>-3|local")},
 		{Name: "work_mem", Value: g.pick("100|0x100|0200|1.5|1e3|-1") + g.pick("|MB| kB|mb")},
+		{Name: "checkpoint_timeout", Value: g.pick("5min|1|2d|soon")},
 		{Name: "random_page_cost", Value: g.pick("1|.5|1e1|1,5")},
 		{Name: "jit", Value: g.pick("OFF|of|0|n|o|default")},
 		{Name: "default_transaction_isolation", Value: g.pick("Repeatable Read|serializable|read")},
@@ -58,7 +60,7 @@ func (g valueGenerator) drawRule() string {
 }
 
 // TestSharedLikeOwnFile: a shared value is refused if the server rejects it in its own file, and otherwise has the same
-// effect. SEED selects other values.
+// effect. A dry run predicts which. SEED selects other values.
 func TestSharedLikeOwnFile(t *testing.T) {
 	t.Parallel()
 	a, _ := serveAlone(t)
@@ -68,6 +70,7 @@ func TestSharedLikeOwnFile(t *testing.T) {
 	s := a.Sharing()
 	defer s.Close()
 	var revision uint64
+	unchecked := 0
 	apply := func(want engine.Shared) (refused bool) {
 		revision++ // A new revision reloads the server.
 		want.Revision = revision
@@ -89,6 +92,11 @@ func TestSharedLikeOwnFile(t *testing.T) {
 		want := readEffect(a.queryValue("select count(error) from "+errorView) != "0")
 		check(t, os.WriteFile(a.inst.Path(file), original, 0o600))
 		apply(engine.Shared{})
+		predicted := a.checkShared(s, shared)
+		if len(predicted.Unchecked) == 0 && predicted.Accepted() == (want == "refused") {
+			t.Errorf("%q: the dry run says %+v, but got %q from %s", line, predicted, want, file)
+		}
+		unchecked += len(predicted.Unchecked)
 		if got := readEffect(apply(shared)); got != want {
 			t.Errorf("%q: got %q, but %q from %s", line, got, want, file)
 		}
@@ -112,5 +120,62 @@ func TestSharedLikeOwnFile(t *testing.T) {
 		rule := g.drawRule()
 		compare(engine.Shared{Logins: []string{rule}}, "pg_hba.conf", rule+"\n", "pg_hba_file_rules",
 			"select r from pg_hba_file_rules r order by line_number desc limit 1")
+	}
+	if unchecked > 20 {
+		t.Errorf("the dry run left %d values unchecked", unchecked)
+	}
+}
+
+// checkShared runs a dry run, and fails the test if that has touched a file or reloaded the server.
+func (h *host) checkShared(s engine.Sharing, want engine.Shared) settingscheck.Result {
+	h.t.Helper()
+	readState := func() string {
+		state := h.queryValue("select pg_conf_load_time()")
+		for _, name := range []string{pgconf.AutoConf, "pg_hba.conf", "postmaster.pid"} {
+			info, err := os.Stat(h.inst.Path(name))
+			check(h.t, err)
+			state += " " + info.ModTime().String()
+		}
+		return state
+	}
+	order, before := settingscheck.Order{Rules: want.Logins}, readState()
+	for _, one := range want.Settings {
+		order.Settings = append(order.Settings, settingscheck.Setting(one))
+	}
+	result, err := s.(settingscheck.Checker).Check(timeoutContext(h.t, eventTimeout), order)
+	check(h.t, err)
+	if after := readState(); after != before {
+		h.t.Errorf("a dry run of %+v has changed %s to %s", want, before, after)
+	}
+	result.ID = 1
+	return result
+}
+
+// TestSharedDryRun compares the dry run with the real change where PostgreSQL offers no common check.
+func TestSharedDryRun(t *testing.T) {
+	t.Parallel()
+	a, _ := serveAlone(t)
+	s := a.Sharing()
+	defer s.Close()
+	var all []engine.Shared
+	for text := range strings.SplitSeq("work_mme=1|fsync=off|shared_buffers=1|shared_buffers=64MB|wal_compression=zip|"+
+		"autovacuum=maybe|huge_pages=try|wal_segment_size=1|transaction_read_only=on|temp_tablespaces=none|"+
+		"default_tablespace=none|default_text_search_config=none|default_text_search_config=german|statement_timeout=1h|"+
+		"client_encoding=none|client_encoding=LATIN1|log_timezone=Mars|pg_trgm.any=1|lc_time=none", "|") {
+		name, value, _ := strings.Cut(text, "=")
+		all = append(all, engine.Shared{Settings: []engine.Setting{{Name: name, Value: value}}})
+	}
+	for rule := range strings.SplitSeq("hostssl a a all md5|host a a all cert|host a a all md5 clientcert=verify-ca|"+
+		"host a a 10.0.0.0/33 md5|host a a 10.0.0.0/08 md5|host a a ::/128 md5|host a a ::1 255.0.0.0 md5|"+
+		"host a a .example.org md5|host a a example.org/8 md5|host a a 10.0.0.0/8,::/0 md5|hostnogssenc a a all md5|"+
+		"host a a all trust", "|") {
+		all = append(all, engine.Shared{Logins: []string{rule}})
+	}
+	for _, want := range all {
+		predicted := a.checkShared(s, want)
+		if got := a.applyShared(s, want).Refused; len(predicted.Unchecked) > 0 || predicted.Accepted() != (len(got) == 0) {
+			t.Errorf("%+v: the dry run says %+v, the change %q", want, predicted, got)
+		}
+		a.applyShared(s, engine.Shared{})
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/settings"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 )
 
 // sharing applies the configuration that an operator set for both hosts.
@@ -85,6 +86,23 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 		state.RestartPending = append(state.RestartPending, "updated binaries")
 	}
 	return state, nil
+}
+
+// Check implements [settingscheck.Checker].
+func (s *sharing) Check(ctx context.Context, order settingscheck.Order) (settingscheck.Result, error) {
+	r, err := s.engine.currentRun()
+	if err == nil && r == nil {
+		err = errors.New("the server is not running")
+	}
+	if err != nil {
+		return settingscheck.Result{}, err
+	}
+	want := engine.Shared{Logins: order.Rules}
+	for _, one := range order.Settings {
+		want.Settings = append(want.Settings, engine.Setting(one))
+	}
+	ask := func(sql string, args ...string) ([]sqlconn.Row, error) { return s.session.Query(ctx, r, sql, args...) }
+	return s.applier.Check(ctx, ask, want)
 }
 
 // revertSettings updates or removes shared settings in a stopped server's files, because they may be why it does

@@ -8,6 +8,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 )
 
 // Options are what the upkeep of one database depends on.
@@ -79,3 +80,9 @@ func (u *Instance) SetSettings(pair string, want *engine.Shared) { u.settings.se
 
 // Settings returns how far the shared settings are applied.
 func (u *Instance) Settings() engine.SharedState { return u.settings.currentState() }
+
+// SetSettingsCheck must follow each SetSettings for a pair. order is nil unless the witness asks for a dry run.
+func (u *Instance) SetSettingsCheck(order *settingscheck.Order) { u.settings.setCheck(order) }
+
+// SettingsCheck returns the result of the dry run that the witness asks for, or nil.
+func (u *Instance) SettingsCheck() *settingscheck.Result { return u.settings.checkResult() }

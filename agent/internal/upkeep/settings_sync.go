@@ -9,6 +9,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 )
 
 const (
@@ -33,6 +34,9 @@ type settingsSync struct {
 	want  *engine.Shared
 	state engine.SharedState
 	runID string // of the database process that was seen last
+
+	check   *settingscheck.Order  // the dry run that the witness asks for, or nil
+	checked *settingscheck.Result // its result, or nil
 }
 
 func newSettingsSync(eng engine.Engine, log *slog.Logger, changed func()) *settingsSync {
@@ -48,19 +52,26 @@ func (s *settingsSync) setDesired(pair string, want *engine.Shared) {
 	defer s.mu.Unlock()
 	if pair != s.pair {
 		s.pair, s.want, s.state = pair, nil, engine.SharedState{}
+		s.check, s.checked = nil, nil
 	}
 	if want == nil || s.want != nil && s.want.Revision == want.Revision {
 		return
 	}
 	s.want = want
 	if s.engine == nil {
-		s.state = engine.SharedState{Revision: want.Revision}
-		if len(want.Settings)+len(want.Logins) > 0 {
-			s.state.Refused = []string{"everything: its engine " + s.kind + " does not support shared settings"}
-		}
+		refused := s.refuseUnsupported(len(want.Settings) + len(want.Logins))
+		s.state = engine.SharedState{Revision: want.Revision, Refused: refused}
 		return
 	}
 	s.applySoon()
+}
+
+// refuseUnsupported returns what an engine without shared settings says to a number of settings and rules.
+func (s *settingsSync) refuseUnsupported(items int) []string {
+	if items == 0 {
+		return nil
+	}
+	return []string{"everything: its engine " + s.kind + " does not support shared settings"}
 }
 
 // observe drops the pending restarts of a process that has exited, so that none is reported after "pair restart".
@@ -91,8 +102,13 @@ func (s *settingsSync) currentState() engine.SharedState {
 }
 
 func (s *settingsSync) run(ctx context.Context) {
-	if s.engine == nil {
-		return
+	for s.engine == nil { // Only dry runs need a response.
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.wake:
+			s.runCheck(ctx, nil)
+		}
 	}
 	var instance engine.Sharing // nil while there is no pair: an open session would block a smart shutdown
 	disconnect := func() {
@@ -115,6 +131,7 @@ func (s *settingsSync) run(ctx context.Context) {
 				instance = s.engine.Sharing()
 			}
 			s.applySettings(ctx, instance, pair, want)
+			s.runCheck(ctx, instance)
 		}
 		select {
 		case <-ctx.Done():

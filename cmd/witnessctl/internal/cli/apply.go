@@ -28,6 +28,9 @@ All files are checked before the first change. The command stops at the first ch
 refuses, and is safe to repeat. Without --wait, it waits up to 30 s for a change that is not possible yet, such as
 the settings of a new pair.
 
+A dry run asks the hosts whether they accept new settings and rules, and exits with 3 if a primary or a mirror would
+refuse one. If a host cannot be asked, the output calls them unchecked.
+
 The exit code is 2 for an invalid file, 3 for a refusal before any change, and 5 if the work is incomplete. With
 --dry-run --exit-code, it is 3 if anything differs.`
 
@@ -86,6 +89,8 @@ type pairResult struct {
 	Applied  []manifest.Change `json:"applied"`
 	Pending  []manifest.Change `json:"pending"`
 	Notes    []string          `json:"notes"`
+	// Unchecked says why a dry run does not know whether the hosts accept the settings and rules.
+	Unchecked []string `json:"unchecked,omitempty"`
 
 	plan     manifest.Plan
 	waitsFor string
@@ -121,6 +126,10 @@ func (a *applier) apply(ctx context.Context, files []manifest.File) error {
 	}
 	if !a.options.DryRun {
 		err = a.converge(ctx)
+	} else if refused := a.checkSettings(ctx); ctx.Err() != nil {
+		return &client.CanceledError{}
+	} else if len(refused) > 0 {
+		err = &client.RefusalError{Detail: a.reportProblems(refused), Remedy: "correct the files; nothing was changed"}
 	}
 	if printErr := a.run.printValue(a.result, a.result.format); err == nil {
 		err = printErr
@@ -149,7 +158,7 @@ func (r *applyResult) format(v view.View) string {
 	if r.DryRun {
 		suffix = ""
 	}
-	changed, pending := 0, 0
+	changed, pending, unchecked := 0, 0, 0
 	for _, p := range r.Pairs {
 		if len(p.Pending) > 0 {
 			pending++
@@ -168,10 +177,17 @@ func (r *applyResult) format(v view.View) string {
 		for _, note := range p.Notes {
 			add("note: "+note, table.Plain)
 		}
+		for _, why := range p.Unchecked {
+			add("settings unchecked: "+why, table.Warn)
+		}
+		unchecked += min(1, len(p.Unchecked))
 	}
 	switch {
 	case r.DryRun:
 		fmt.Fprintf(&b, "dry run: %d to change", pending)
+		if unchecked > 0 {
+			fmt.Fprintf(&b, " (%d with unchecked settings)", unchecked)
+		}
 	case pending > 0:
 		fmt.Fprintf(&b, "pairs: %d changed, %d incomplete", changed, pending)
 	default:

@@ -99,6 +99,41 @@ func TestApplyRolledBackSettings(t *testing.T) {
 	})
 }
 
+// The fake witness has no handler for Configure, so no dry run makes the change.
+func TestDryRunAsksHosts(t *testing.T) {
+	type result = witnessv1.HostSettingsCheck
+	accepts, refusal := &result{Host: "db1", Accepted: true}, []string{"jit: no"}
+	for _, tt := range []struct {
+		other            *result
+		apply, configure int
+		text             string
+	}{
+		{&result{Host: "db2", Accepted: true}, exitDone, exitDone, "dry run: "},
+		{&result{Host: "db2", Refused: refusal}, exitRefused, exitRefused, "db2 would refuse jit: no"},
+		{&result{Host: "db3", Replica: true, Refused: refusal}, exitDone, exitDone, "replica db3 would refuse jit: no"},
+		{&result{Host: "db2", Unchecked: []string{"down"}}, exitDone, exitNotDone, "unchecked: db2: down"},
+		{&result{Host: "db2"}, exitDone, exitNotDone, "unchecked: db2"},
+	} {
+		withHarness(t, func(c *harness) {
+			c.setPair(nodetest.Pair("sales"))
+			c.Say("ExplainConfigure", &witnessv1.ExplainConfigureResponse{Hosts: []*result{accepts, tt.other}})
+			c.expectApply("settings: {jit: x}", "--dry-run", tt.apply, tt.text)
+			c.expect("pair configure sales --set jit=x --dry-run", tt.configure, tt.text)
+		})
+	}
+}
+
+func TestDryRunWithoutHosts(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales")) // on nodes of an earlier release
+		c.expectApply("settings: {jit: x}", "--dry-run", exitDone, "settings unchecked: ", "(1 with unchecked settings)")
+		c.expectApply("settings: {jit: x}", "--dry-run -o json", exitDone, `"unchecked": [`)
+		c.expect("pair configure sales --set jit=x --dry-run", exitFailed)
+		c.expectApply("\n- {name: hr, hosts: [a, b], initial_primary: a, pg_hba: [x]}", "--dry-run", exitDone,
+			"settings unchecked: its hosts can be asked only after the pair has formed")
+	})
+}
+
 func TestExportAndApplyDirectory(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		dir := t.TempDir()

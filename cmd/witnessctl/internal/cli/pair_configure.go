@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -20,7 +21,7 @@ func (r *runner) pairConfigure() *cobra.Command {
 	q := &witnessv1.ConfigureRequest{}
 	var e expectedState
 	var set []string
-	var noWait bool
+	var noWait, dryRun bool
 	cmd := &cobra.Command{
 		Use: "configure NAME", Short: "change settings and pg_hba.conf rules on every host",
 		Long: `Change database settings and pg_hba.conf rules on every host. Changes that need only a reload are in
@@ -35,7 +36,10 @@ set them on each host. There are two exceptions: shared_preload_libraries, if ev
 allowed_libraries on both hosts, and archive_mode, if both have an archive_command.
 
 Values and rules appear in clear text in "pair show", events and logs, and stay in the events after --unset.
-Put passwords and keys in each host's own configuration instead.`,
+Put passwords and keys in each host's own configuration instead.
+
+With --dry-run, the hosts only check the change. The exit code is 3 if the primary or the mirror would reject it,
+and 5 if one of them could not check it.`,
 		Example: `  witnessctl pair configure sales --set work_mem=64MB --set max_connections=300
   witnessctl pair configure sales --allow 'host app app 10.0.0.0/8 scram-sha-256'
   witnessctl pair configure sales --unset work_mem`,
@@ -54,6 +58,10 @@ Put passwords and keys in each host's own configuration instead.`,
 				Remedy: "see witnessctl pair show " + args[0] + " --verbose for the current settings, or " +
 					"witnessctl pair reload " + args[0]}
 		}
+		if dryRun {
+			q.Pair, q.ExpectedRevision = args[0], uint64(e.revision)
+			return r.dryRunConfigure(ctx, toExplainRequest(q))
+		}
 		return r.configurePair(ctx, args[0], q, e, noWait)
 	})
 	flags := cmd.Flags()
@@ -61,6 +69,7 @@ Put passwords and keys in each host's own configuration instead.`,
 	flags.StringArrayVar(&q.Unset, "unset", nil, "reset this `setting` (repeatable)")
 	flags.StringArrayVar(&q.Allow, "allow", nil, "add this pg_hba.conf `rule` on every host (repeatable)")
 	flags.StringArrayVar(&q.Disallow, "disallow", nil, "remove a `rule` that --allow added (repeatable)")
+	flags.BoolVar(&dryRun, "dry-run", false, "ask the hosts whether they accept the change, and change nothing")
 	waitFlag(flags, &noWait)
 	flags.Var(&e.revision, "expect-revision", "refuse if the pair's `revision` has changed")
 	return cmd
@@ -77,6 +86,39 @@ restart are listed.`,
 		return r.configurePair(ctx, args[0], &witnessv1.ConfigureRequest{}, expectedState{}, false)
 	})
 	return cmd
+}
+
+// dryRunConfigure prints what each host would do with a change. As in a real change, replicas are only reported.
+func (r *runner) dryRunConfigure(ctx context.Context, q *witnessv1.ExplainConfigureRequest) error {
+	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainConfigure, q)
+	if err != nil {
+		return err
+	}
+	var lines, unchecked []string
+	refused := false
+	for _, h := range a.GetHosts() {
+		line := table.Clean(describeHostCheck(h))
+		switch {
+		case h.GetAccepted():
+		case len(h.GetRefused()) > 0:
+			refused = refused || !h.GetReplica()
+		default:
+			if line = "unchecked: " + line; !h.GetReplica() {
+				unchecked = append(unchecked, h.GetHost())
+			}
+		}
+		lines = append(lines, line+"\n")
+	}
+	err = r.printResponse(a, func(view.View) string { return strings.Join(lines, "") + "dry run: nothing was changed\n" })
+	switch {
+	case err != nil:
+		return err
+	case refused:
+		return notReadyError{}
+	case len(unchecked) > 0:
+		return incompleteError("", strings.Join(unchecked, " and ")+" could not check the whole change")
+	}
+	return nil
 }
 
 // configurePollInterval is how often the pair is read while its hosts apply a change.

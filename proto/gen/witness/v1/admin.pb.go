@@ -7123,7 +7123,7 @@ var File_witness_v1_admin_proto protoreflect.FileDescriptor
 const file_witness_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/admin.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x1awitness/v1/condition.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\x1a\x18witness/v1/samples.proto\"\xcb\x01\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16witness/v1/agent.proto\x1a\x19witness/v1/campaign.proto\x1a\x18witness/v1/cluster.proto\x1a\x1awitness/v1/condition.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/node.proto\x1a\x15witness/v1/pair.proto\x1a\x18witness/v1/samples.proto\x1a\x1fwitness/v1/settings_check.proto\"\xcb\x01\n" +
 	"\x04AsOf\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -7652,7 +7652,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\fFATE_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
 	"FATE_MOVES\x10\x03\x12\x0f\n" +
-	"\vFATE_SERVES\x10\x042\xd3\x1b\n" +
+	"\vFATE_SERVES\x10\x042\xb2\x1c\n" +
 	"\fAdminService\x12K\n" +
 	"\n" +
 	"CreatePair\x12\x1d.witness.v1.CreatePairRequest\x1a\x1e.witness.v1.CreatePairResponse\x12B\n" +
@@ -7669,7 +7669,8 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05Pause\x12\x18.witness.v1.PauseRequest\x1a\x19.witness.v1.PauseResponse\x12?\n" +
 	"\x06Resume\x12\x19.witness.v1.ResumeRequest\x1a\x1a.witness.v1.ResumeResponse\x12H\n" +
 	"\tSetPolicy\x12\x1c.witness.v1.SetPolicyRequest\x1a\x1d.witness.v1.SetPolicyResponse\x12H\n" +
-	"\tConfigure\x12\x1c.witness.v1.ConfigureRequest\x1a\x1d.witness.v1.ConfigureResponse\x12B\n" +
+	"\tConfigure\x12\x1c.witness.v1.ConfigureRequest\x1a\x1d.witness.v1.ConfigureResponse\x12]\n" +
+	"\x10ExplainConfigure\x12#.witness.v1.ExplainConfigureRequest\x1a$.witness.v1.ExplainConfigureResponse\x12B\n" +
 	"\aRestart\x12\x1a.witness.v1.RestartRequest\x1a\x1b.witness.v1.RestartResponse\x12B\n" +
 	"\aReclone\x12\x1a.witness.v1.RecloneRequest\x1a\x1b.witness.v1.RecloneResponse\x12B\n" +
 	"\aUpgrade\x12\x1a.witness.v1.UpgradeRequest\x1a\x1b.witness.v1.UpgradeResponse\x12T\n" +
@@ -7847,16 +7848,18 @@ var file_witness_v1_admin_proto_goTypes = []any{
 	(*Cluster)(nil),                  // 117: witness.v1.Cluster
 	(Handover)(0),                    // 118: witness.v1.Handover
 	(*SampleRound)(nil),              // 119: witness.v1.SampleRound
-	(*ExplainCampaignRequest)(nil),   // 120: witness.v1.ExplainCampaignRequest
-	(*StartCampaignRequest)(nil),     // 121: witness.v1.StartCampaignRequest
-	(*StopCampaignRequest)(nil),      // 122: witness.v1.StopCampaignRequest
-	(*ListCampaignsRequest)(nil),     // 123: witness.v1.ListCampaignsRequest
-	(*WatchCampaignRequest)(nil),     // 124: witness.v1.WatchCampaignRequest
-	(*ExplainCampaignResponse)(nil),  // 125: witness.v1.ExplainCampaignResponse
-	(*StartCampaignResponse)(nil),    // 126: witness.v1.StartCampaignResponse
-	(*StopCampaignResponse)(nil),     // 127: witness.v1.StopCampaignResponse
-	(*ListCampaignsResponse)(nil),    // 128: witness.v1.ListCampaignsResponse
-	(*WatchCampaignResponse)(nil),    // 129: witness.v1.WatchCampaignResponse
+	(*ExplainConfigureRequest)(nil),  // 120: witness.v1.ExplainConfigureRequest
+	(*ExplainCampaignRequest)(nil),   // 121: witness.v1.ExplainCampaignRequest
+	(*StartCampaignRequest)(nil),     // 122: witness.v1.StartCampaignRequest
+	(*StopCampaignRequest)(nil),      // 123: witness.v1.StopCampaignRequest
+	(*ListCampaignsRequest)(nil),     // 124: witness.v1.ListCampaignsRequest
+	(*WatchCampaignRequest)(nil),     // 125: witness.v1.WatchCampaignRequest
+	(*ExplainConfigureResponse)(nil), // 126: witness.v1.ExplainConfigureResponse
+	(*ExplainCampaignResponse)(nil),  // 127: witness.v1.ExplainCampaignResponse
+	(*StartCampaignResponse)(nil),    // 128: witness.v1.StartCampaignResponse
+	(*StopCampaignResponse)(nil),     // 129: witness.v1.StopCampaignResponse
+	(*ListCampaignsResponse)(nil),    // 130: witness.v1.ListCampaignsResponse
+	(*WatchCampaignResponse)(nil),    // 131: witness.v1.WatchCampaignResponse
 }
 var file_witness_v1_admin_proto_depIdxs = []int32{
 	95,  // 0: witness.v1.AsOf.age:type_name -> google.protobuf.Duration
@@ -8000,83 +8003,85 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	33,  // 138: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
 	35,  // 139: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
 	37,  // 140: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	39,  // 141: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	85,  // 142: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
-	87,  // 143: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
-	89,  // 144: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
-	91,  // 145: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
-	41,  // 146: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	64,  // 147: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	66,  // 148: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	68,  // 149: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	70,  // 150: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	43,  // 151: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	6,   // 152: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	45,  // 153: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	53,  // 154: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	55,  // 155: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	120, // 156: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	121, // 157: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	122, // 158: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	123, // 159: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	124, // 160: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	47,  // 161: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	49,  // 162: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	51,  // 163: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	72,  // 164: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	74,  // 165: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	77,  // 166: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	79,  // 167: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	81,  // 168: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	83,  // 169: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	59,  // 170: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	61,  // 171: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	13,  // 172: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	15,  // 173: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	17,  // 174: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	19,  // 175: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	21,  // 176: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	25,  // 177: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	94,  // 178: witness.v1.AdminService.ListSamples:output_type -> witness.v1.ListSamplesResponse
-	28,  // 179: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	30,  // 180: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	32,  // 181: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	34,  // 182: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	36,  // 183: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	38,  // 184: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	40,  // 185: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	86,  // 186: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
-	88,  // 187: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
-	90,  // 188: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
-	92,  // 189: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
-	42,  // 190: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	65,  // 191: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	67,  // 192: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	69,  // 193: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	71,  // 194: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	44,  // 195: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	7,   // 196: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	46,  // 197: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	54,  // 198: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	56,  // 199: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	125, // 200: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	126, // 201: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	127, // 202: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	128, // 203: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	129, // 204: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	48,  // 205: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	50,  // 206: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	52,  // 207: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	73,  // 208: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	75,  // 209: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	78,  // 210: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	80,  // 211: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	82,  // 212: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	84,  // 213: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	60,  // 214: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	62,  // 215: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	172, // [172:216] is the sub-list for method output_type
-	128, // [128:172] is the sub-list for method input_type
+	120, // 141: witness.v1.AdminService.ExplainConfigure:input_type -> witness.v1.ExplainConfigureRequest
+	39,  // 142: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	85,  // 143: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	87,  // 144: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	89,  // 145: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	91,  // 146: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
+	41,  // 147: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	64,  // 148: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	66,  // 149: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	68,  // 150: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	70,  // 151: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	43,  // 152: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	6,   // 153: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	45,  // 154: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	53,  // 155: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	55,  // 156: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	121, // 157: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	122, // 158: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	123, // 159: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	124, // 160: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	125, // 161: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	47,  // 162: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	49,  // 163: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	51,  // 164: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	72,  // 165: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	74,  // 166: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	77,  // 167: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	79,  // 168: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	81,  // 169: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	83,  // 170: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	59,  // 171: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	61,  // 172: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	13,  // 173: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	15,  // 174: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	17,  // 175: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	19,  // 176: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	21,  // 177: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	25,  // 178: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	94,  // 179: witness.v1.AdminService.ListSamples:output_type -> witness.v1.ListSamplesResponse
+	28,  // 180: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	30,  // 181: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	32,  // 182: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	34,  // 183: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	36,  // 184: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	38,  // 185: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	126, // 186: witness.v1.AdminService.ExplainConfigure:output_type -> witness.v1.ExplainConfigureResponse
+	40,  // 187: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	86,  // 188: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	88,  // 189: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	90,  // 190: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	92,  // 191: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
+	42,  // 192: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	65,  // 193: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	67,  // 194: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	69,  // 195: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	71,  // 196: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	44,  // 197: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	7,   // 198: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	46,  // 199: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	54,  // 200: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	56,  // 201: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	127, // 202: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	128, // 203: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	129, // 204: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	130, // 205: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	131, // 206: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	48,  // 207: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	50,  // 208: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	52,  // 209: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	73,  // 210: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	75,  // 211: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	78,  // 212: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	80,  // 213: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	82,  // 214: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	84,  // 215: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	60,  // 216: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	62,  // 217: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	173, // [173:218] is the sub-list for method output_type
+	128, // [128:173] is the sub-list for method input_type
 	128, // [128:128] is the sub-list for extension type_name
 	128, // [128:128] is the sub-list for extension extendee
 	0,   // [0:128] is the sub-list for field type_name
@@ -8095,6 +8100,7 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_node_proto_init()
 	file_witness_v1_pair_proto_init()
 	file_witness_v1_samples_proto_init()
+	file_witness_v1_settings_check_proto_init()
 	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}

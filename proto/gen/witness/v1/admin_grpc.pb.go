@@ -32,6 +32,7 @@ const (
 	AdminService_Resume_FullMethodName           = "/witness.v1.AdminService/Resume"
 	AdminService_SetPolicy_FullMethodName        = "/witness.v1.AdminService/SetPolicy"
 	AdminService_Configure_FullMethodName        = "/witness.v1.AdminService/Configure"
+	AdminService_ExplainConfigure_FullMethodName = "/witness.v1.AdminService/ExplainConfigure"
 	AdminService_Restart_FullMethodName          = "/witness.v1.AdminService/Restart"
 	AdminService_Reclone_FullMethodName          = "/witness.v1.AdminService/Reclone"
 	AdminService_Upgrade_FullMethodName          = "/witness.v1.AdminService/Upgrade"
@@ -109,6 +110,8 @@ type AdminServiceClient interface {
 	// Configure changes settings and client authentication rules on both hosts and reloads their configuration. Wait for
 	// the pair's shared.trial to clear to learn whether the change was accepted.
 	Configure(ctx context.Context, in *ConfigureRequest, opts ...grpc.CallOption) (*ConfigureResponse, error)
+	// ExplainConfigure asks the hosts whether they would accept a Configure. Nothing is changed.
+	ExplainConfigure(ctx context.Context, in *ExplainConfigureRequest, opts ...grpc.CallOption) (*ExplainConfigureResponse, error)
 	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
 	// Reclone replaces the data of the mirror or a replica with a new clone.
@@ -317,6 +320,16 @@ func (c *adminServiceClient) Configure(ctx context.Context, in *ConfigureRequest
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConfigureResponse)
 	err := c.cc.Invoke(ctx, AdminService_Configure_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ExplainConfigure(ctx context.Context, in *ExplainConfigureRequest, opts ...grpc.CallOption) (*ExplainConfigureResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainConfigureResponse)
+	err := c.cc.Invoke(ctx, AdminService_ExplainConfigure_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -704,6 +717,8 @@ type AdminServiceServer interface {
 	// Configure changes settings and client authentication rules on both hosts and reloads their configuration. Wait for
 	// the pair's shared.trial to clear to learn whether the change was accepted.
 	Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error)
+	// ExplainConfigure asks the hosts whether they would accept a Configure. Nothing is changed.
+	ExplainConfigure(context.Context, *ExplainConfigureRequest) (*ExplainConfigureResponse, error)
 	// Restart performs a rolling restart of both databases: the mirror first, with a switchover in between.
 	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
 	// Reclone replaces the data of the mirror or a replica with a new clone.
@@ -817,6 +832,9 @@ func (UnimplementedAdminServiceServer) SetPolicy(context.Context, *SetPolicyRequ
 }
 func (UnimplementedAdminServiceServer) Configure(context.Context, *ConfigureRequest) (*ConfigureResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Configure not implemented")
+}
+func (UnimplementedAdminServiceServer) ExplainConfigure(context.Context, *ExplainConfigureRequest) (*ExplainConfigureResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainConfigure not implemented")
 }
 func (UnimplementedAdminServiceServer) Restart(context.Context, *RestartRequest) (*RestartResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Restart not implemented")
@@ -1155,6 +1173,24 @@ func _AdminService_Configure_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).Configure(ctx, req.(*ConfigureRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ExplainConfigure_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainConfigureRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ExplainConfigure(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ExplainConfigure_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ExplainConfigure(ctx, req.(*ExplainConfigureRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1750,6 +1786,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Configure",
 			Handler:    _AdminService_Configure_Handler,
+		},
+		{
+			MethodName: "ExplainConfigure",
+			Handler:    _AdminService_ExplainConfigure_Handler,
 		},
 		{
 			MethodName: "Restart",

@@ -1031,7 +1031,11 @@ type PairReport struct {
 	Risks *Risks `protobuf:"bytes,83,opt,name=risks,proto3" json:"risks,omitempty"`
 	// Standby: what its rejoin has found; absent: it has not compared data of its own with the primary's, or it has found
 	// commits that may have been acknowledged.
-	Examination   *Examination `protobuf:"bytes,84,opt,name=examination,proto3,oneof" json:"examination,omitempty"`
+	Examination *Examination `protobuf:"bytes,84,opt,name=examination,proto3,oneof" json:"examination,omitempty"`
+	// The agent responds to PairAnswer.settings_check. Agents of earlier releases do not.
+	ChecksSettings bool `protobuf:"varint,85,opt,name=checks_settings,json=checksSettings,proto3" json:"checks_settings,omitempty"`
+	// The result of that check, for as long as the answers ask for it.
+	SettingsCheck *SettingsCheckResult `protobuf:"bytes,86,opt,name=settings_check,json=settingsCheck,proto3,oneof" json:"settings_check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1545,6 +1549,20 @@ func (x *PairReport) GetRisks() *Risks {
 func (x *PairReport) GetExamination() *Examination {
 	if x != nil {
 		return x.Examination
+	}
+	return nil
+}
+
+func (x *PairReport) GetChecksSettings() bool {
+	if x != nil {
+		return x.ChecksSettings
+	}
+	return false
+}
+
+func (x *PairReport) GetSettingsCheck() *SettingsCheckResult {
+	if x != nil {
+		return x.SettingsCheck
 	}
 	return nil
 }
@@ -2297,7 +2315,9 @@ type PairAnswer struct {
 	// This host's part in a reclone or an upgrade. It is repeated for as long as it applies.
 	Task *TaskOrder `protobuf:"bytes,46,opt,name=task,proto3" json:"task,omitempty"`
 	// The latest marks that the witness knows; absent until all its nodes support them.
-	Marks         *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
+	Marks *DataMarks `protobuf:"bytes,70,opt,name=marks,proto3" json:"marks,omitempty"`
+	// A dry run to which the host has yet to respond; absent: none.
+	SettingsCheck *SettingsCheck `protobuf:"bytes,71,opt,name=settings_check,json=settingsCheck,proto3" json:"settings_check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2556,6 +2576,13 @@ func (x *PairAnswer) GetMarks() *DataMarks {
 	return nil
 }
 
+func (x *PairAnswer) GetSettingsCheck() *SettingsCheck {
+	if x != nil {
+		return x.SettingsCheck
+	}
+	return nil
+}
+
 // ReplicaLag holds ages at the time of a replica's report, on its own clock. An absent age is unknown.
 type ReplicaLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2744,7 +2771,7 @@ var File_witness_v1_agent_proto protoreflect.FileDescriptor
 const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"\x16witness/v1/agent.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x18witness/v1/cluster.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/pair.proto\"}\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x18witness/v1/cluster.proto\x1a\x16witness/v1/drill.proto\x1a\x15witness/v1/pair.proto\x1a\x1fwitness/v1/settings_check.proto\"}\n" +
 	"\x0eSessionRequest\x12)\n" +
 	"\x05hello\x18\x01 \x01(\v2\x11.witness.v1.HelloH\x00R\x05hello\x125\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x15.witness.v1.HeartbeatH\x00R\theartbeatB\t\n" +
@@ -2796,7 +2823,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x87\x16\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x90\x17\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2877,9 +2904,12 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\fsessions_cut\x18Q \x01(\v2\x17.witness.v1.SessionsCutH\x00R\vsessionsCut\x88\x01\x01\x12\x1a\n" +
 	"\bstarting\x18R \x01(\bR\bstarting\x12'\n" +
 	"\x05risks\x18S \x01(\v2\x11.witness.v1.RisksR\x05risks\x12>\n" +
-	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x01R\vexamination\x88\x01\x01B\x0f\n" +
+	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x01R\vexamination\x88\x01\x01\x12'\n" +
+	"\x0fchecks_settings\x18U \x01(\bR\x0echecksSettings\x12K\n" +
+	"\x0esettings_check\x18V \x01(\v2\x1f.witness.v1.SettingsCheckResultH\x02R\rsettingsCheck\x88\x01\x01B\x0f\n" +
 	"\r_sessions_cutB\x0e\n" +
-	"\f_examination\"8\n" +
+	"\f_examinationB\x11\n" +
+	"\x0f_settings_check\"8\n" +
 	"\x05Risks\x12/\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x13.witness.v1.WarningR\bwarnings\"h\n" +
 	"\vExamination\x12\x14\n" +
@@ -2933,7 +2963,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	" \x01(\x04R\x0fhighestSequence\x12\x1e\n" +
 	"\n" +
 	"superseded\x18\v \x03(\tR\n" +
-	"superseded\"\xb8\t\n" +
+	"superseded\"\xfa\t\n" +
 	"\n" +
 	"PairAnswer\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x12\n" +
@@ -2969,7 +2999,8 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"site_armed\x18- \x01(\bR\tsiteArmed\x12)\n" +
 	"\x04task\x18. \x01(\v2\x15.witness.v1.TaskOrderR\x04task\x12+\n" +
-	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\"\xad\x01\n" +
+	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12@\n" +
+	"\x0esettings_check\x18G \x01(\v2\x19.witness.v1.SettingsCheckR\rsettingsCheck\"\xad\x01\n" +
 	"\n" +
 	"ReplicaLag\x125\n" +
 	"\breplayed\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\breplayed\x123\n" +
@@ -3057,15 +3088,17 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*DrillState)(nil),          // 30: witness.v1.DrillState
 	(*Replica)(nil),             // 31: witness.v1.Replica
 	(*DataMarks)(nil),           // 32: witness.v1.DataMarks
-	(*Warning)(nil),             // 33: witness.v1.Warning
-	(*ClusterAnswer)(nil),       // 34: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 35: witness.v1.Stage
-	(Right)(0),                  // 36: witness.v1.Right
-	(Mode)(0),                   // 37: witness.v1.Mode
-	(*Policy)(nil),              // 38: witness.v1.Policy
-	(*Procedure)(nil),           // 39: witness.v1.Procedure
-	(*Shared)(nil),              // 40: witness.v1.Shared
-	(*DrillOrder)(nil),          // 41: witness.v1.DrillOrder
+	(*SettingsCheckResult)(nil), // 33: witness.v1.SettingsCheckResult
+	(*Warning)(nil),             // 34: witness.v1.Warning
+	(*ClusterAnswer)(nil),       // 35: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 36: witness.v1.Stage
+	(Right)(0),                  // 37: witness.v1.Right
+	(Mode)(0),                   // 38: witness.v1.Mode
+	(*Policy)(nil),              // 39: witness.v1.Policy
+	(*Procedure)(nil),           // 40: witness.v1.Procedure
+	(*Shared)(nil),              // 41: witness.v1.Shared
+	(*DrillOrder)(nil),          // 42: witness.v1.DrillOrder
+	(*SettingsCheck)(nil),       // 43: witness.v1.SettingsCheck
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
@@ -3101,39 +3134,41 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	14, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
 	12, // 31: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
 	13, // 32: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
-	33, // 33: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
-	16, // 34: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	25, // 35: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	21, // 36: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	25, // 37: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	34, // 38: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	35, // 39: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	36, // 40: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	37, // 41: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	38, // 42: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	25, // 43: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	39, // 44: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	27, // 45: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	25, // 46: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	40, // 47: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	41, // 48: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	16, // 49: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	25, // 50: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	31, // 51: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	23, // 52: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	32, // 53: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
-	25, // 54: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	25, // 55: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	25, // 56: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 57: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	23, // 58: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 59: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 60: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	60, // [60:61] is the sub-list for method output_type
-	59, // [59:60] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	33, // 33: witness.v1.PairReport.settings_check:type_name -> witness.v1.SettingsCheckResult
+	34, // 34: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
+	16, // 35: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	25, // 36: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	21, // 37: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	25, // 38: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	35, // 39: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	36, // 40: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	37, // 41: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	38, // 42: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	39, // 43: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	25, // 44: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	40, // 45: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	27, // 46: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	25, // 47: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	41, // 48: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	42, // 49: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	16, // 50: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	25, // 51: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	31, // 52: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	23, // 53: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	32, // 54: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	43, // 55: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
+	25, // 56: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	25, // 57: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	25, // 58: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 59: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	23, // 60: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 61: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 62: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	62, // [62:63] is the sub-list for method output_type
+	61, // [61:62] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -3144,6 +3179,7 @@ func file_witness_v1_agent_proto_init() {
 	file_witness_v1_cluster_proto_init()
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_pair_proto_init()
+	file_witness_v1_settings_check_proto_init()
 	file_witness_v1_agent_proto_msgTypes[0].OneofWrappers = []any{
 		(*SessionRequest_Hello)(nil),
 		(*SessionRequest_Heartbeat)(nil),

@@ -12,15 +12,11 @@ import (
 func (s *Service) Configure(
 	ctx context.Context, req *witnessv1.ConfigureRequest,
 ) (*witnessv1.ConfigureResponse, error) {
-	if bad := apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "shared settings and pg_hba.conf rules"); bad != nil {
+	if bad := s.requireSharedConfig(); bad != nil {
 		return nil, s.Refuse(bad, req.GetPair())
 	}
-	var set []pair.Setting
-	for _, setting := range req.GetSet() {
-		set = append(set, pair.Setting{Name: setting.GetName(), Value: setting.GetValue()})
-	}
 	m, err := s.updateRecord(ctx, req, func(r pair.Record) (pair.Body, *pair.Refusal) {
-		body, bad := r.Shared.With(set, req.GetUnset(), req.GetAllow(), req.GetDisallow())
+		body, bad := buildShare(r, req)
 		body.By = req.GetBy()
 		return body, bad
 	})
@@ -28,6 +24,26 @@ func (s *Service) Configure(
 		return nil, err
 	}
 	return &witnessv1.ConfigureResponse{Pair: m}, nil
+}
+
+func (s *Service) requireSharedConfig() *pair.Refusal {
+	return apierr.RequireSupport(s.Ledger.SupportsSharedConfig(), "shared settings and pg_hba.conf rules")
+}
+
+// sharedChange is a request for Configure or for its dry run.
+type sharedChange interface {
+	GetSet() []*witnessv1.Setting
+	GetUnset() []string
+	GetAllow() []string
+	GetDisallow() []string
+}
+
+func buildShare(r pair.Record, req sharedChange) (pair.Share, *pair.Refusal) {
+	var set []pair.Setting
+	for _, setting := range req.GetSet() {
+		set = append(set, pair.Setting{Name: setting.GetName(), Value: setting.GetValue()})
+	}
+	return r.Shared.With(set, req.GetUnset(), req.GetAllow(), req.GetDisallow())
 }
 
 // Restart restarts both databases of a pair, or one of its replicas.

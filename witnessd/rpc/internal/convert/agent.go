@@ -68,6 +68,7 @@ func ToHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 		if bad != nil {
 			return hb, bad
 		}
+		r.SettingsCheck = toSettingsCheckResult(p.GetSettingsCheck())
 		hb.Reports = append(hb.Reports, r)
 		hb.NeedsLease = hb.NeedsLease || needsLease(p)
 	}
@@ -88,12 +89,14 @@ func needsLease(r *witnessv1.PairReport) bool {
 // witness without code changes. State that belongs to another pair is left out.
 func DisplayReport(id pair.ID, r pair.Report) *witnessv1.PairReport {
 	report, _ := r.Shown.(*witnessv1.PairReport)
-	needsEditing := len(report.GetHooks()) > 0 || len(report.GetRisks().GetWarnings()) > 0
+	needsEditing := len(report.GetHooks()) > 0 || len(report.GetRisks().GetWarnings()) > 0 ||
+		report.GetSettingsCheck() != nil
 	switch {
 	case report == nil || report.GetPair() == string(id) && !needsEditing:
 		return report
 	case report.GetPair() == string(id) || report.GetPair() == "":
 		report = proto.CloneOf(report)
+		report.SettingsCheck = nil // only its caller may see what a dry run has tried
 	default:
 		report = &witnessv1.PairReport{OtherRight: true, Complaint: report.GetComplaint(), FenceLevel: report.GetFenceLevel(),
 			FenceNote: report.GetFenceNote(), Watchdog: report.GetWatchdog(), Member: report.GetMember(),
@@ -329,7 +332,7 @@ func fromPairAnswer(host pair.HostID, p arbiter.PairAnswer) *witnessv1.PairAnswe
 		m.Task = &witnessv1.TaskOrder{Kind: witnessv1.TaskKind(t.Kind), Procedure: t.Procedure, Version: t.Version}
 	}
 	m.Restart = r.RestartOf(host)
-	m.Drill = fromDrillTask(r, host)
+	m.Drill, m.SettingsCheck = fromDrillTask(r, host), fromSettingsCheck(p.SettingsCheck)
 	if r.Shared != nil && r.Shared.Revision != p.Shared {
 		m.Shared = fromShared(r)
 	}

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"github.com/witnessd/witnessd/internal/settingscheck"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -28,6 +29,27 @@ func toSharedState(m *witnessv1.SharedState) pair.SharedState {
 		Revision: pair.Revision(m.GetRevision()), Refused: truncateLines(m.GetRefused(), maxMessages),
 		WithoutEffect:  truncateLines(m.GetWithoutEffect(), maxMessages),
 		RestartPending: truncateLines(m.GetRestartPending(), maxPending),
+	}
+}
+
+func fromSettingsCheck(order *settingscheck.Order) *witnessv1.SettingsCheck {
+	if order == nil {
+		return nil
+	}
+	m := &witnessv1.SettingsCheck{Id: order.ID, Rules: order.Rules}
+	for _, s := range order.Settings {
+		m.Settings = append(m.Settings, &witnessv1.Setting{Name: s.Name, Value: s.Value})
+	}
+	return m
+}
+
+func toSettingsCheckResult(m *witnessv1.SettingsCheckResult) *settingscheck.Result {
+	if m == nil {
+		return nil
+	}
+	return &settingscheck.Result{
+		ID: m.GetId(), Refused: truncateLines(m.GetRefused(), maxMessages),
+		Unchecked: truncateLines(m.GetUnchecked(), maxMessages),
 	}
 }
 

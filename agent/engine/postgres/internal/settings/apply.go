@@ -40,16 +40,8 @@ type Applier struct {
 func (s *Applier) Apply(
 	ctx context.Context, ask sqlconn.BoundQueryFunc, want engine.Shared,
 ) (refused []string, err error) {
-	if refused, err = s.refusedSettings(ask, want.Settings); err != nil || len(refused) > 0 {
+	if refused, err = s.screen(ask, want); err != nil || len(refused) > 0 {
 		return refused, err
-	}
-	for _, rule := range want.Logins {
-		if why := refusedRule(rule); why != "" {
-			refused = append(refused, fmt.Sprintf("pg_hba.conf rule %q: %s", rule, why))
-		}
-	}
-	if len(refused) > 0 {
-		return refused, nil
 	}
 	if err := s.leaveFormer(ask, want.Pair); err != nil {
 		return nil, err
@@ -76,6 +68,19 @@ func (s *Applier) Apply(
 		s.last = want.Revision
 	}
 	return nil, nil
+}
+
+// screen returns a reason for each setting and rule that the agent refuses before PostgreSQL sees it.
+func (s *Applier) screen(ask sqlconn.BoundQueryFunc, want engine.Shared) (refused []string, err error) {
+	if refused, err = s.refusedSettings(ask, want.Settings); err != nil {
+		return nil, err
+	}
+	for _, rule := range want.Logins {
+		if why := refusedRule(rule); why != "" {
+			refused = append(refused, fmt.Sprintf("pg_hba.conf rule %q: %s", rule, why))
+		}
+	}
+	return refused, nil
 }
 
 // applySettings runs ALTER SYSTEM for each change. It returns an undo function, and the reason if the server rejects a

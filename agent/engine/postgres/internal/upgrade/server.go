@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/internal/settingscheck"
 )
 
 // Server is the engine for one major version. Its paths, and what it caches about its database, never change.
@@ -120,12 +121,25 @@ type sharing struct {
 	server Server
 }
 
-func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (engine.SharedState, error) {
+// current returns the handle of the version that the instance has now.
+func (s *sharing) current() engine.Sharing {
 	if current := s.engine.server(); current != s.server {
 		s.Close()
 		s.server, s.Sharing = current, current.Sharing()
 	}
-	return s.Sharing.Apply(ctx, want)
+	return s.Sharing
+}
+
+func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (engine.SharedState, error) {
+	return s.current().Apply(ctx, want)
+}
+
+func (s *sharing) Check(ctx context.Context, order settingscheck.Order) (settingscheck.Result, error) {
+	checker, ok := s.current().(settingscheck.Checker)
+	if !ok {
+		return settingscheck.Result{}, errors.ErrUnsupported
+	}
+	return checker.Check(ctx, order)
 }
 
 // Kind implements [engine.Engine].

@@ -1,0 +1,67 @@
+package upkeep
+
+import (
+	"context"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/settingscheck"
+)
+
+// checkTimeout bounds a dry run. A real change waits meanwhile, and the witness gives that 10 s.
+const checkTimeout = 4 * time.Second
+
+// setCheck is called with each answer about the pair. order is nil once the witness has the result, or has given up.
+func (s *settingsSync) setCheck(order *settingscheck.Order) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if order != nil && s.check != nil && s.check.ID == order.ID {
+		return
+	}
+	if s.check, s.checked = order, nil; order != nil {
+		s.applySoon()
+	}
+}
+
+func (s *settingsSync) checkResult() *settingscheck.Result {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.checked
+}
+
+// runCheck runs the pending dry run, if there is one. instance is nil if the engine has no shared settings.
+func (s *settingsSync) runCheck(ctx context.Context, instance engine.Sharing) {
+	s.mu.Lock()
+	order, done := s.check, s.checked != nil
+	s.mu.Unlock()
+	if order == nil || done {
+		return
+	}
+	result := s.askEngine(ctx, instance, *order)
+	result.ID = order.ID
+	s.mu.Lock()
+	if s.check == order {
+		s.checked = &result
+	}
+	s.mu.Unlock()
+	s.changed()
+}
+
+func (s *settingsSync) askEngine(
+	ctx context.Context, instance engine.Sharing, order settingscheck.Order,
+) settingscheck.Result {
+	if s.engine == nil {
+		return settingscheck.Result{Refused: s.refuseUnsupported(len(order.Settings) + len(order.Rules))}
+	}
+	checker, ok := instance.(settingscheck.Checker)
+	if !ok {
+		return settingscheck.Result{Unchecked: []string{"its engine " + s.kind + " has no dry run"}}
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	result, err := checker.Check(ctx, order)
+	if err != nil {
+		return settingscheck.Result{Unchecked: []string{engine.OneLine(err.Error())}}
+	}
+	return result
+}

@@ -106,8 +106,8 @@ func (s *Server) newServer(options ...grpc.ServerOption) *grpc.Server {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: limits.KeepaliveInterval / 4,
 			PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true), // the handlers' resources are closed after Stop
-		grpc.ChainUnaryInterceptor(s.authorizeUnary, s.forwardUnary),
-		grpc.ChainStreamInterceptor(s.authorizeStream, s.forwardStream),
+		grpc.ChainUnaryInterceptor(addTrailersUnary, s.authorizeUnary, s.forwardUnary),
+		grpc.ChainStreamInterceptor(addTrailersStream, s.authorizeStream, s.forwardStream),
 	)...)
 	witnessv1.RegisterAgentServiceServer(g, s.agents)
 	witnessv1.RegisterAdminServiceServer(g, s.admin)

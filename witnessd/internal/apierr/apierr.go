@@ -96,13 +96,16 @@ func GRPCCode(reason pair.Reason) codes.Code {
 }
 
 // ReasonOf returns the reason in a gRPC error from the witness, or "".
-func ReasonOf(err error) pair.Reason {
+func ReasonOf(err error) pair.Reason { return pair.Reason(InfoOf(err).GetReason()) }
+
+// InfoOf returns the details of a refusal in a gRPC error from the witness, or nil.
+func InfoOf(err error) *errdetails.ErrorInfo {
 	for _, detail := range status.Convert(err).Details() {
 		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetDomain() == Domain {
-			return pair.Reason(info.GetReason())
+			return info
 		}
 	}
-	return ""
+	return nil
 }
 
 // NeverReachedLeader reports whether a failed call never reached a leader, and therefore changed nothing.

@@ -1670,7 +1670,12 @@ func (x *GetPairResponse) GetWitness() *GetStatusResponse {
 type ListPairsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Respond immediately from this node's local state.
-	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	Stale bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	// Return at most this many pairs, and fewer if they would exceed gRPC's default limit of 4 MiB. Zero: all, whatever
+	// their size. Nodes before 0.5.0 always return all.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous page, from any node; empty: start with the first pair.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1712,13 +1717,29 @@ func (x *ListPairsRequest) GetStale() bool {
 	return false
 }
 
+func (x *ListPairsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListPairsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 // ListPairsResponse returns the pairs.
 type ListPairsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by name.
 	Pairs []*Pair `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	// Source and freshness of the response.
-	AsOf          *AsOf `protobuf:"bytes,2,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	AsOf *AsOf `protobuf:"bytes,2,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	// Pass it as page_token to get the next page; absent on the last page.
+	NextPageToken *string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1765,6 +1786,13 @@ func (x *ListPairsResponse) GetAsOf() *AsOf {
 		return x.AsOf
 	}
 	return nil
+}
+
+func (x *ListPairsResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 // WatchPairsRequest requests all pairs and their changes.
@@ -5960,7 +5988,11 @@ func (x *ClusterLoss) GetPrediction() *Prediction {
 type ListClustersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Respond immediately from this node's local state.
-	Stale         bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	Stale bool `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	// As in ListPairsRequest.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// As in ListPairsRequest.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6002,13 +6034,29 @@ func (x *ListClustersRequest) GetStale() bool {
 	return false
 }
 
+func (x *ListClustersRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListClustersRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 // ListClustersResponse is the response of ListClusters.
 type ListClustersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by name.
 	Clusters []*Cluster `protobuf:"bytes,1,rep,name=clusters,proto3" json:"clusters,omitempty"`
 	// Source and freshness of the response.
-	AsOf          *AsOf `protobuf:"bytes,2,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	AsOf *AsOf `protobuf:"bytes,2,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	// Pass it as page_token to get the next page; absent on the last page.
+	NextPageToken *string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6055,6 +6103,13 @@ func (x *ListClustersResponse) GetAsOf() *AsOf {
 		return x.AsOf
 	}
 	return nil
+}
+
+func (x *ListClustersResponse) GetNextPageToken() string {
+	if x != nil && x.NextPageToken != nil {
+		return *x.NextPageToken
+	}
+	return ""
 }
 
 // SetClusterRequest is the request of SetCluster.
@@ -7269,12 +7324,17 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\awitness\x18\x03 \x01(\bR\awitness\"p\n" +
 	"\x0fGetPairResponse\x12$\n" +
 	"\x04pair\x18\x01 \x01(\v2\x10.witness.v1.PairR\x04pair\x127\n" +
-	"\awitness\x18\x02 \x01(\v2\x1d.witness.v1.GetStatusResponseR\awitness\"(\n" +
+	"\awitness\x18\x02 \x01(\v2\x1d.witness.v1.GetStatusResponseR\awitness\"d\n" +
 	"\x10ListPairsRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\"b\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\xa3\x01\n" +
 	"\x11ListPairsResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.witness.v1.PairR\x05pairs\x12%\n" +
-	"\x05as_of\x18\x02 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"'\n" +
+	"\x05as_of\x18\x02 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\x12+\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"'\n" +
 	"\x11WatchPairsRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\"\xaf\x01\n" +
 	"\x12WatchPairsResponse\x12\x14\n" +
@@ -7570,12 +7630,17 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x126\n" +
 	"\n" +
 	"prediction\x18\x02 \x01(\v2\x16.witness.v1.PredictionR\n" +
-	"prediction\"+\n" +
+	"prediction\"g\n" +
 	"\x13ListClustersRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\"n\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\xaf\x01\n" +
 	"\x14ListClustersResponse\x12/\n" +
 	"\bclusters\x18\x01 \x03(\v2\x13.witness.v1.ClusterR\bclusters\x12%\n" +
-	"\x05as_of\x18\x02 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"\xbe\x01\n" +
+	"\x05as_of\x18\x02 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\x12+\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x10_next_page_token\"\xbe\x01\n" +
 	"\x11SetClusterRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x120\n" +
 	"\bhandover\x18\x02 \x01(\x0e2\x14.witness.v1.HandoverR\bhandover\x12\x1d\n" +
@@ -8103,11 +8168,13 @@ func file_witness_v1_admin_proto_init() {
 	file_witness_v1_settings_check_proto_init()
 	file_witness_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[16].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[58].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[60].OneofWrappers = []any{}
 	file_witness_v1_admin_proto_msgTypes[62].OneofWrappers = []any{}
+	file_witness_v1_admin_proto_msgTypes[77].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -75,7 +75,8 @@ const (
 // A `pair` field takes a pair's name or id. `by` and `reason` are recorded in the history verbatim. `expected_revision`
 // and `expected_epoch` make a call conditional on the state that the caller read; zero skips the check. A rejected call
 // returns a status with google.rpc.ErrorInfo: `reason` is a stable, machine-readable code, and `metadata` holds `pair`,
-// `leader` and `do` (the suggested remedy).
+// `leader` and `do` (the suggested remedy). The trailers `witness-reason` and `witness-do` repeat the code and the
+// remedy, percent-encoded, for clients without google.rpc.
 //
 // The leader confirms each read with a quorum, so a response includes every change accepted before the call. With
 // `stale`, the contacted node responds from its local state and reports how old that state may be.
@@ -84,7 +85,7 @@ type AdminServiceClient interface {
 	CreatePair(ctx context.Context, in *CreatePairRequest, opts ...grpc.CallOption) (*CreatePairResponse, error)
 	// GetPair returns one pair. A removed pair can be looked up only by id.
 	GetPair(ctx context.Context, in *GetPairRequest, opts ...grpc.CallOption) (*GetPairResponse, error)
-	// ListPairs returns all pairs that are not removed, sorted by name.
+	// ListPairs returns the pairs that are not removed, sorted by name: all at once, or by pages.
 	ListPairs(ctx context.Context, in *ListPairsRequest, opts ...grpc.CallOption) (*ListPairsResponse, error)
 	// WatchPairs streams all pairs, then every change, and the agents' reports at least once a second. With 3,000 agents
 	// or more, changes are sent once a second and reports at an interval of one second per 1,000 agents. Both intervals
@@ -97,7 +98,7 @@ type AdminServiceClient interface {
 	// ListSamples returns the state and lag of pairs over the last hour. The contacted node responds from its own memory,
 	// also without a leader.
 	ListSamples(ctx context.Context, in *ListSamplesRequest, opts ...grpc.CallOption) (*ListSamplesResponse, error)
-	// Switchover starts a planned change of primary, without loss.
+	// Switchover starts a planned change of primary, without loss. WatchProcedure tells whether it succeeds.
 	Switchover(ctx context.Context, in *SwitchoverRequest, opts ...grpc.CallOption) (*SwitchoverResponse, error)
 	// ForceFailover starts a failover at the operator's own risk.
 	ForceFailover(ctx context.Context, in *ForceFailoverRequest, opts ...grpc.CallOption) (*ForceFailoverResponse, error)
@@ -165,7 +166,7 @@ type AdminServiceClient interface {
 	AddClusterNode(ctx context.Context, in *AddClusterNodeRequest, opts ...grpc.CallOption) (*AddClusterNodeResponse, error)
 	// GetCluster returns one cluster, and what the loss of a node or of the witness would do to it.
 	GetCluster(ctx context.Context, in *GetClusterRequest, opts ...grpc.CallOption) (*GetClusterResponse, error)
-	// ListClusters returns all clusters, sorted by name.
+	// ListClusters returns the clusters, sorted by name: all at once, or by pages.
 	ListClusters(ctx context.Context, in *ListClustersRequest, opts ...grpc.CallOption) (*ListClustersResponse, error)
 	// SetCluster changes a cluster's handover policy or labels.
 	SetCluster(ctx context.Context, in *SetClusterRequest, opts ...grpc.CallOption) (*SetClusterResponse, error)
@@ -682,7 +683,8 @@ type AdminService_WatchEventsClient = grpc.ServerStreamingClient[WatchEventsResp
 // A `pair` field takes a pair's name or id. `by` and `reason` are recorded in the history verbatim. `expected_revision`
 // and `expected_epoch` make a call conditional on the state that the caller read; zero skips the check. A rejected call
 // returns a status with google.rpc.ErrorInfo: `reason` is a stable, machine-readable code, and `metadata` holds `pair`,
-// `leader` and `do` (the suggested remedy).
+// `leader` and `do` (the suggested remedy). The trailers `witness-reason` and `witness-do` repeat the code and the
+// remedy, percent-encoded, for clients without google.rpc.
 //
 // The leader confirms each read with a quorum, so a response includes every change accepted before the call. With
 // `stale`, the contacted node responds from its local state and reports how old that state may be.
@@ -691,7 +693,7 @@ type AdminServiceServer interface {
 	CreatePair(context.Context, *CreatePairRequest) (*CreatePairResponse, error)
 	// GetPair returns one pair. A removed pair can be looked up only by id.
 	GetPair(context.Context, *GetPairRequest) (*GetPairResponse, error)
-	// ListPairs returns all pairs that are not removed, sorted by name.
+	// ListPairs returns the pairs that are not removed, sorted by name: all at once, or by pages.
 	ListPairs(context.Context, *ListPairsRequest) (*ListPairsResponse, error)
 	// WatchPairs streams all pairs, then every change, and the agents' reports at least once a second. With 3,000 agents
 	// or more, changes are sent once a second and reports at an interval of one second per 1,000 agents. Both intervals
@@ -704,7 +706,7 @@ type AdminServiceServer interface {
 	// ListSamples returns the state and lag of pairs over the last hour. The contacted node responds from its own memory,
 	// also without a leader.
 	ListSamples(context.Context, *ListSamplesRequest) (*ListSamplesResponse, error)
-	// Switchover starts a planned change of primary, without loss.
+	// Switchover starts a planned change of primary, without loss. WatchProcedure tells whether it succeeds.
 	Switchover(context.Context, *SwitchoverRequest) (*SwitchoverResponse, error)
 	// ForceFailover starts a failover at the operator's own risk.
 	ForceFailover(context.Context, *ForceFailoverRequest) (*ForceFailoverResponse, error)
@@ -772,7 +774,7 @@ type AdminServiceServer interface {
 	AddClusterNode(context.Context, *AddClusterNodeRequest) (*AddClusterNodeResponse, error)
 	// GetCluster returns one cluster, and what the loss of a node or of the witness would do to it.
 	GetCluster(context.Context, *GetClusterRequest) (*GetClusterResponse, error)
-	// ListClusters returns all clusters, sorted by name.
+	// ListClusters returns the clusters, sorted by name: all at once, or by pages.
 	ListClusters(context.Context, *ListClustersRequest) (*ListClustersResponse, error)
 	// SetCluster changes a cluster's handover policy or labels.
 	SetCluster(context.Context, *SetClusterRequest) (*SetClusterResponse, error)

@@ -76,31 +76,6 @@ func (s *Service) GetCluster(
 	}, nil
 }
 
-// ListClusters returns all clusters.
-func (s *Service) ListClusters(
-	ctx context.Context, req *witnessv1.ListClustersRequest,
-) (*witnessv1.ListClustersResponse, error) {
-	m := &witnessv1.ListClustersResponse{}
-	if req.GetStale() {
-		m.AsOf = s.asOf(true)
-		for _, r := range s.visibleClusterRecords(ctx) {
-			m.Clusters = append(m.Clusters, convert.FromClusterRecord(r))
-		}
-		return m, nil
-	}
-	all, err := s.readClusters(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-	done, err := s.acquireListSlot(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	m.Clusters, m.AsOf = s.clusterMessages(all), s.asOf(false)
-	return m, nil
-}
-
 // Clusters returns all clusters as ListClusters shows them. Only the leader returns any.
 func (s *Service) Clusters(ctx context.Context) ([]*witnessv1.Cluster, error) {
 	all, err := s.readAnyClusters(ctx)

@@ -128,7 +128,7 @@ func (s *Service) WatchEvents(
 			}
 			filter.After, missed = m.Through, false
 			if len(m.GetEvents()) > 0 || refreshed || first {
-				if err := stream.Send(m); err != nil {
+				if err := sendEvents(stream, m); err != nil {
 					return true, err
 				}
 			}
@@ -137,4 +137,24 @@ func (s *Service) WatchEvents(
 			}
 		}
 	})
+}
+
+// sendEvents sends a batch in messages of bounded size, after each of which a client can resume.
+func sendEvents(
+	stream grpc.ServerStreamingServer[witnessv1.WatchEventsResponse], batch *witnessv1.WatchEventsResponse,
+) error {
+	for {
+		events := batch.GetEvents()
+		n := countFitting(events)
+		if n == len(events) {
+			return stream.Send(batch)
+		}
+		part := &witnessv1.WatchEventsResponse{
+			Events: events[:n], Missed: batch.GetMissed(), Through: events[n-1].GetSequence(),
+		}
+		if err := stream.Send(part); err != nil {
+			return err
+		}
+		batch = &witnessv1.WatchEventsResponse{Events: events[n:], Through: batch.GetThrough()}
+	}
 }

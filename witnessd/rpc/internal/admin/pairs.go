@@ -175,37 +175,6 @@ func (s *Service) readPair(ctx context.Context, nameOrID string) (arbiter.PairSn
 	return all[0], nil
 }
 
-// ListPairs returns all pairs.
-func (s *Service) ListPairs(
-	ctx context.Context, req *witnessv1.ListPairsRequest,
-) (*witnessv1.ListPairsResponse, error) {
-	m := &witnessv1.ListPairsResponse{}
-	if req.GetStale() {
-		m.AsOf = s.asOf(true)
-		for r := range s.Ledger.All() {
-			if !s.CanAccess(backend.CallerOf(ctx), r.ID) {
-				continue
-			}
-			m.Pairs = append(m.Pairs, s.stalePairMessage(r))
-		}
-		return m, nil
-	}
-	all, err := s.readPairs(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-	done, err := s.acquireListSlot(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	m.AsOf = s.asOf(false)
-	for _, l := range s.visiblePairs(ctx, all) {
-		m.Pairs = append(m.Pairs, s.pairMessage(l, nil))
-	}
-	return m, nil
-}
-
 // Pairs returns all pairs as ListPairs shows them, converted lazily. It fails if this node is not the leader.
 func (s *Service) Pairs(ctx context.Context) (iter.Seq[*witnessv1.Pair], error) {
 	all, err := s.readPairs(ctx, "")

@@ -144,7 +144,7 @@ func sendView(
 	stream grpc.ServerStreamingServer[witnessv1.WatchPairsResponse], view *witnessv1.WatchPairsResponse,
 ) error {
 	for rest := view.Pairs; ; {
-		n := min(len(rest), limits.PairsPerMessage)
+		n := countFitting(rest[:min(len(rest), limits.PairsPerMessage)])
 		view.Pairs, rest = rest[:n], rest[n:]
 		view.Complete = len(rest) == 0
 		if err := stream.Send(view); err != nil || view.Complete {

@@ -40,7 +40,8 @@ func (p *playground) configure() error {
 		return err
 	}
 	for _, n := range p.nodes {
-		err = cmp.Or(err, writeIdentity(ca, n.dir, identity.Identity{Kind: identity.Node, Name: n.name}),
+		node := identity.Identity{Kind: identity.Node, Name: n.name}
+		err = cmp.Or(err, writeIdentity(ca, n.dir, node, n.service.Addr().String(), "localhost"),
 			writeConfig(n.dir, p.nodeConfig(n)))
 	}
 	for _, h := range p.hosts {
@@ -107,13 +108,14 @@ func tlsConfig(m *machine) object {
 	return object{"cert": m.path("tls.crt"), "key": m.path("tls.key"), "ca": m.path("ca.crt")}
 }
 
-func writeIdentity(ca *authority.Authority, dir string, who identity.Identity) error {
+// writeIdentity issues a certificate. Standard TLS clients accept a node only at one of its addresses.
+func writeIdentity(ca *authority.Authority, dir string, who identity.Identity, addresses ...string) error {
 	who.Witness = witnessName
 	key, err := authority.NewKey()
 	if err != nil {
 		return err
 	}
-	cert, err := ca.Sign(key.Public(), who, clock.Now(), certificateLifetime)
+	cert, err := ca.SignWithAddresses(key.Public(), who, addresses, clock.Now(), certificateLifetime)
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/shell"
 )
 
 // Timeouts, before --slack.
@@ -278,6 +279,8 @@ func (p *playground) printWelcome(took time.Duration) {
 func (p *playground) printAccess() {
 	p.out.printf("\nConsole:          %s\nIn another shell: %s pair list\n                  %s status\n",
 		p.consoleURL, p.path(ctlProgram), p.hosts[0].path("witness-agent"))
+	p.out.printf("For API clients:  export WITNESS_TLS=%s WITNESS_ENDPOINTS=%s\n",
+		shell.Quote(p.path("admin")), strings.Join(p.endpoints(), ","))
 	if !p.Tour {
 		p.out.printf("\nRemedies are worded for real machines; %s.\n", systemctlHint)
 	}

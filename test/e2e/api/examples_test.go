@@ -20,11 +20,11 @@ type workspace struct {
 	page          manual.Page
 }
 
-// TestFirstCall runs the page's examples, changing only the node's address, against a node whose certificate witnessctl
-// has issued. The standard clients must also reject an address that is not in the certificate: that proves that they
-// verify it.
+// TestFirstCall runs the page's examples against a node whose certificate witnessctl has issued. The
+// standard clients must also reject an address that is not in the certificate: that proves that they verify it.
 func TestFirstCall(t *testing.T) {
 	w := newWorkspace(t)
+	w.configureNode(t)
 	module, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
@@ -36,20 +36,13 @@ func TestFirstCall(t *testing.T) {
 
 	_, port, _ := strings.Cut(w.api, ":")
 	byName, byIP := "localhost:"+port, w.api
-	at := func(example, address string) string {
-		return strings.NewReplacer("witness1:7401", address, "witness2:7401", address, "witness3:7401", address).Replace(example)
-	}
-	clients := map[string]func(address string) (string, error){
-		"grpcurl": func(address string) (string, error) { return w.run(t, at(w.block(t, "grpcurl", "sh"), address)) },
-		"Python": func(address string) (string, error) {
-			w.write(t, "first.py", at(w.block(t, "Python", "python"), address))
-			return w.run(t, "/usr/bin/python3 first.py")
-		},
-	}
+	w.write(t, "first.py", w.block(t, "Python", "python"))
+	clients := map[string]string{"grpcurl": w.block(t, "grpcurl", "sh"), "Python": "/usr/bin/python3 first.py"}
 	expect := func(address string, accepted bool) {
 		t.Helper()
-		for name, call := range clients {
-			out, err := call(address)
+		t.Setenv("WITNESS_ENDPOINTS", address)
+		for name, script := range clients {
+			out, err := w.run(t, script)
 			rejected := strings.Contains(out, "x509: certificate is") || strings.Contains(out, "is not in peer certificate")
 			if accepted && (err != nil || !strings.Contains(out, "sales")) || !accepted && (err == nil || !rejected) {
 				t.Errorf("%s at %s: got %v, want accepted = %v\n%s", name, address, err, accepted, out)
@@ -63,7 +56,8 @@ func TestFirstCall(t *testing.T) {
 	expect(byName, false)
 
 	// Package client verifies the node's identity, so it also works at an address that the certificate lacks.
-	w.write(t, "first.go", at(w.block(t, "Go", "go"), byName))
+	w.write(t, "first.go", w.block(t, "Go", "go"))
+	t.Setenv("WITNESS_ENDPOINTS", byName)
 	if out := w.mustRun(t, "go run -C '"+module+"' \"$PWD/first.go\""); !strings.HasPrefix(out, "sales ") {
 		t.Errorf("Go printed %q, want the pair sales", out)
 	}
@@ -90,6 +84,10 @@ func newWorkspace(t *testing.T) *workspace {
 	if err := os.Symlink(grpcurl, filepath.Join(w.bin, "grpcurl")); err != nil {
 		t.Fatal(err)
 	}
+	return w
+}
+
+func (w *workspace) configureNode(t *testing.T) {
 	free, err := ports.Several(3)
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +102,6 @@ http: {listen: %[4]q}
 nodes: [{id: n1, api: %[2]q, raft: %[3]q}]
 `, w.dir, free[0], free[1], free[2]))
 	w.mustRun(t, "witnessctl certs init --witness house; witnessctl certs user admin --role admin")
-	return w
 }
 
 // startNode issues the node's certificate with a command, starts the node, and waits until it serves.

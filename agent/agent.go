@@ -25,7 +25,6 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/internal/operations"
 	"github.com/witnessd/witnessd/agent/internal/quorum"
-	"github.com/witnessd/witnessd/agent/internal/resolver"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
 	"github.com/witnessd/witnessd/agent/internal/tickle"
 	"github.com/witnessd/witnessd/agent/internal/upkeep"
@@ -34,6 +33,7 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/timing"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -73,9 +73,10 @@ type Agent struct {
 	started     hold.Instant
 	isCopy      bool     // see markCopy; owned by the loop
 	place       []string // the host's topology labels
+	prefetches  bool     // reviewNames has a resolver that knows the hosts' names
 
 	fences   *fencing.Host
-	names    *resolver.Cache
+	names    *resolver.Resolver
 	sockets  *systemd.Sockets
 	hooks    *hook.Runner
 	programs *operations.Programs
@@ -94,8 +95,9 @@ type Agent struct {
 	clusterChanged chan struct{}                 // its report has changed
 
 	// Owned by the loop.
-	shutdownBy hold.Instant              // deadline of the host's shutdown; 0 if none has begun
-	stalls     timing.Peak[hold.Instant] // how long an iteration was late or blocked
+	shutdownBy     hold.Instant              // deadline of the host's shutdown; 0 if none has begun
+	stalls         timing.Peak[hold.Instant] // how long an iteration was late or blocked
+	nextNameReview hold.Instant
 
 	heartbeat heartbeatState // owned by the loop
 	peers     map[string]*partnerRequests
@@ -120,9 +122,6 @@ func New(c config.Config, opts Options) (*Agent, error) {
 	}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
-	}
-	if opts.Listen == nil {
-		a.opts.Listen = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
 	}
 	if opts.Kernel == nil {
 		a.opts.Kernel = func(ctx context.Context, o fence.KernelOptions) (kernelFence, error) {
@@ -151,7 +150,6 @@ func New(c config.Config, opts Options) (*Agent, error) {
 			"error", err)
 	}
 	a.started, a.isCopy = a.clock(), a.store.IsCopyOf(c.Host)
-	a.names = resolver.New(filepath.Join(c.RunDir, "addresses.json"), opts.Lookup, func() { a.post(namesChanged{}) })
 	return a, nil
 }
 
@@ -172,6 +170,8 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer lock.Close()
+	ctx = a.openResolver(ctx)
+	defer a.names.Close()
 	store := systemd.OpenStore() // before openWatchdog and any child process
 	a.openSockets(store)
 	defer func() { a.sockets.Close(err == nil) }()
@@ -215,7 +215,6 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	if err := a.serveHTTP(ctx); err != nil {
 		return err
 	}
-	a.background.Go(func() { a.exitOnError(ctx, "DNS lookups", a.names.Run(ctx)) })
 	a.fences.StartGuard(ctx)
 	if a.opts.Control {
 		control := controlServer{runDir: a.config.RunDir, log: a.log, post: a.post, spawn: a.background.Go}

@@ -16,6 +16,8 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/operations"
 	"github.com/witnessd/witnessd/agent/internal/routing"
 	"github.com/witnessd/witnessd/agent/internal/upkeep"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/agent/state"
 )
 
@@ -30,6 +32,9 @@ type instance struct {
 	managed  bool         // a pair is known for this instance
 	answered hold.Instant // when the latest heartbeat was sent whose answer had the record of its pair
 	others   []string     // further pair ids that name this instance (R16)
+
+	poolers    []string          // host:port of PgBouncer's consoles
+	unresolved []warning.Finding // see reviewNames
 
 	file     state.EpochFile
 	writer   epochWriter // of file
@@ -53,6 +58,9 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	i := &instance{
 		name: c.Name, config: c, engine: eng, log: a.log.With("instance", c.Name),
 		file: a.store.Epoch(c.Name), mark: a.store.Mark(c.Name),
+	}
+	for _, console := range c.PgBouncer.Consoles {
+		i.poolers = append(i.poolers, pooler.ConsoleAddress(console))
 	}
 	file, known, err := i.file.Load()
 	if err != nil {

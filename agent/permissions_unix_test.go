@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // TestAgentFilesAreClosed: the files that an agent creates pass the permission check, whatever the umask.
@@ -31,15 +32,17 @@ func TestAgentFilesAreClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lock.Close()
-	a.names.Addresses("db2")
-	a.names.ResolveAtStartup(t.Context())
+	if _, err := resolver.FromContext(a.openResolver(t.Context())).Lookup(t.Context(), "db2"); err != nil {
+		t.Fatal(err)
+	}
+	a.names.Close()
 	if err := a.store.Epoch("main").Save(hold.File{Pair: "p", Name: "payroll", Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if open, err := c.RestrictPermissions(); err != nil || len(open) > 0 {
 		t.Errorf("%q, %v", open, err)
 	}
-	if entries, err := os.ReadDir(c.StateDir); err != nil || len(entries) < 3 {
-		t.Errorf("%v, %v: want an id, a lock and an epoch file", entries, err)
+	if entries, err := os.ReadDir(c.StateDir); err != nil || len(entries) < 4 {
+		t.Errorf("%v, %v: want an id, a lock, the addresses and an epoch file", entries, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,7 +71,11 @@ func (w *world) startCopy(name string) copyHost {
 	h.customize = func(_ *config.Config, o *Options) {
 		o.Engines["main"] = eng
 		o.Lookup = func(_ context.Context, host string) ([]netip.Addr, error) {
-			return []netip.Addr{netip.MustParseAddr("192.0.2." + host[2:])}, nil
+			ip, err := netip.ParseAddr("192.0.2." + strings.TrimPrefix(host, "db"))
+			if err != nil {
+				ip = netip.MustParseAddr("192.0.2.200") // a node, or the fake database's own name
+			}
+			return []netip.Addr{ip}, nil
 		}
 	}
 	h.start()

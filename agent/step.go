@@ -129,6 +129,7 @@ func (a *Agent) applyAction(ctx context.Context, i *instance, action hold.Action
 
 // propagateState passes the state to the parts of each instance after an event.
 func (a *Agent) propagateState(ctx context.Context, now hold.Instant) {
+	a.reviewNames(now)
 	if a.fences.RetryKernel(ctx, a.allFences, now) {
 		a.heartbeat.sendNow = true
 	}
@@ -169,7 +170,7 @@ func (a *Agent) collectHealthInput(i *instance, st hold.Status, now hold.Instant
 	}
 	if st.Managed && !i.operations.IsSilent(now) {
 		in.Findings = slices.Concat(i.fences.FindRisks(s, st), health.CheckLinks(s, st, a.findContact, now),
-			i.routes.FindRisks(s, st))
+			i.routes.FindRisks(s, st), i.unresolved)
 	}
 	return in
 }

@@ -7,13 +7,16 @@ package dial
 import (
 	"context"
 	"net"
+
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // Mark is the mark (SO_MARK) of the agent's own connections.
 const Mark = 0x77_69_74_6e
 
-// Context connects as [net.Dialer.DialContext] does.
+// Context connects as [net.Dialer.DialContext] does. If ctx carries a resolver, as all contexts of a running
+// agent do, a host name is dialed at its last known addresses.
 func Context(ctx context.Context, network, address string) (net.Conn, error) {
 	d := net.Dialer{Control: mark}
-	return d.DialContext(ctx, network, address)
+	return resolver.FromContext(ctx).Dial(ctx, d.DialContext, network, address)
 }

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // pendingClient is a client that has no connection to a database yet.
@@ -164,8 +166,7 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 
 // dialTCP is the default dialer.
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", address)
+	return resolver.FromContext(ctx).Dial(ctx, new(net.Dialer).DialContext, "tcp", address)
 }
 
 // A dead peer is detected after a minute, on either side.

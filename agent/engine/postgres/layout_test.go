@@ -116,7 +116,6 @@ func TestSetupReverted(t *testing.T) {
 			wantGrade(t, a.runDoctor(""), "pg_hba.conf", engine.Weak)
 			done := x.Mend(ctx, partner, false)
 			wantGrade(t, a.runDoctor(""), "pg_hba.conf", engine.Good)
-			a.inst.RememberAddresses("partner", nil) // As the checks that follow would.
 			return done, nil
 		},
 		"mirror, before its stop": func(ctx context.Context) ([]engine.Fix, error) {

@@ -14,17 +14,17 @@ import (
 	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/resolver"
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // Options are what the fences of one host depend on.
 type Options struct {
 	Config     config.Config
 	Store      state.Store
-	Names      *resolver.Cache
+	Names      *resolver.Resolver
 	Watchdog   *watchdog.Watchdog
 	Clock      func() hold.Instant
 	NewAlarm   func() clock.Alarm[hold.Instant]
@@ -72,11 +72,6 @@ func (h *Host) OpenKernel(ctx context.Context) error {
 	for _, c := range h.o.Config.Instances {
 		h.users[c.Name] = c.UserID()
 	}
-	// The first call registers the names to resolve. Most are cached from the previous agent process.
-	if _, err := h.loadServices(); err != nil {
-		return err
-	}
-	h.o.Names.ResolveAtStartup(ctx)
 	services, err := h.loadServices()
 	if err != nil {
 		return err
@@ -154,14 +149,21 @@ func (h *Host) kernelService(c config.Instance, barred *barredHosts) fence.Servi
 	host, port := resolver.SplitHostPort(c.Listen())
 	s.Port = port
 	s.Addresses = parseListenHosts(append(c.Spec().ListenHosts, host))
-	s.Partners, s.PartnerPort = h.o.Names.ResolvePeer(barred.file.Peer)
+	s.Partners, s.PartnerPort = h.resolvePeer(barred.file.Peer)
 	for _, p := range barred.listPeers() {
-		addresses, port := h.o.Names.ResolvePeer(p)
+		addresses, port := h.resolvePeer(p)
 		for _, ip := range addresses {
 			s.Barred = append(s.Barred, netip.AddrPortFrom(ip, port))
 		}
 	}
 	return s
+}
+
+// resolvePeer returns the known addresses of another host, and its database's port.
+func (h *Host) resolvePeer(p hold.Peer) ([]netip.Addr, uint16) {
+	link, _ := resolver.SplitHostPort(p.LinkAddress)
+	service, port := resolver.SplitHostPort(p.ServiceAddress)
+	return h.o.Names.Addresses(link, service), port
 }
 
 // StartGuard keeps the watchdog process running until ctx is canceled, if the host needs one.

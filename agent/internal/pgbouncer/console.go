@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // consoleDatabase is the name of PgBouncer's admin database.
@@ -51,7 +53,10 @@ func Exec(ctx context.Context, console, command string) ([]*pgconn.Result, error
 	if err != nil {
 		return nil, err
 	}
-	config.DialFunc = abortableDialer(ctx, config.DialFunc)
+	config.LookupFunc = resolver.SkipLookup
+	config.DialFunc = abortableDialer(ctx, func(ctx context.Context, network, address string) (net.Conn, error) {
+		return resolver.FromContext(ctx).Dial(ctx, new(net.Dialer).DialContext, network, address)
+	})
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, fmt.Errorf("connect to PgBouncer's console: %w", err)

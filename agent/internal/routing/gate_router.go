@@ -12,13 +12,13 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/gate"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/resolver"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // gateRouter points one instance's gate at the host that accepts writes. It does nothing if no gate was opened. The
 // loop owns it, except that the fence's goroutines call clearRoute.
 type gateRouter struct {
-	dns     *resolver.Cache
+	dns     *resolver.Resolver
 	proxy   *gate.Gate // nil if none
 	address string     // where the partner's gate connects; empty if none
 	partner string     // the gate to which clients were last routed; empty if none

@@ -13,8 +13,8 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/resolver"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 func listenLoopback(t *testing.T) net.Listener {

@@ -9,10 +9,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
-	"github.com/witnessd/witnessd/agent/internal/resolver"
 	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // Options are what the routes of one database depend on.
@@ -20,7 +20,7 @@ type Options struct {
 	Host     string
 	Config   config.Instance
 	Engine   engine.Engine
-	Names    *resolver.Cache
+	Names    *resolver.Resolver
 	Clock    func() hold.Instant
 	NewAlarm func() clock.Alarm[hold.Instant]
 	Log      *slog.Logger

@@ -9,10 +9,10 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/agent/internal/resolver"
 	"github.com/witnessd/witnessd/agent/internal/tickle"
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // virtualIPs owns one instance's virtual IP addresses. After openAddresses it is safe for concurrent use.

@@ -21,6 +21,8 @@ var (
 		"a virtual IP could not be added, announced or removed for 8 s")
 	PoolerNotResumed = risk.declare("pooler_not_resumed", warning,
 		"a PgBouncer has not accepted `RESUME` for 8 s")
+	NameUnresolved = risk.declare("name_unresolved", warning,
+		"the agent has no address for a node, a host of the pair or a PgBouncer, or lookups have failed for 5 minutes")
 )
 
 // The agent and several engines.

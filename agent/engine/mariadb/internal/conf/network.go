@@ -6,12 +6,18 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
+
+// lookupTimeout bounds the wait for names that have no known address.
+const lookupTimeout = time.Second
 
 // Port returns the port of the listen address.
 func Port(c Config) string {
@@ -37,12 +43,15 @@ func ListensOn(ctx context.Context, c Config, bound string) bool {
 	if slices.Contains(hosts, "*") || slices.Contains(hosts, wanted) || slices.ContainsFunc(hosts, engine.IsWildcardHost) {
 		return true
 	}
-	addresses, err := net.DefaultResolver.LookupHost(ctx, wanted)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	names := resolver.FromContext(ctx)
+	addresses, err := names.Lookup(ctx, wanted)
 	for _, host := range hosts {
-		own, errOwn := net.DefaultResolver.LookupHost(ctx, host)
+		own, errOwn := names.Lookup(ctx, host)
 		// A name that does not resolve just now is no reason to restart a server.
 		if err != nil || errOwn != nil ||
-			slices.ContainsFunc(own, func(a string) bool { return slices.Contains(addresses, a) }) {
+			slices.ContainsFunc(own, func(a netip.Addr) bool { return slices.Contains(addresses, a) }) {
 			return true
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // lookupTimeout bounds the name lookups for one bind_address.
@@ -28,12 +29,9 @@ func (in *Instance) BindAddress(ctx context.Context, options map[string]string) 
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resolve := func(host string) []netip.Addr {
-		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // An unknown name has no addresses.
-		for i := range found {
-			found[i] = found[i].Unmap()
-		}
+		found, _ := resolver.FromContext(ctx).Lookup(ctx, host) // An unknown name has no addresses.
 		slices.SortFunc(found, netip.Addr.Compare)
-		return slices.Compact(found)
+		return found
 	}
 	listen, _, _ := net.SplitHostPort(in.cfg.Listen) // Validate has checked both addresses.
 	advertised, _, _ := net.SplitHostPort(in.cfg.Advertise)

@@ -59,9 +59,6 @@ func (x *examiner) Mend(ctx context.Context, partner string, dry bool) []engine.
 		return nil // The files are the other manager's. Examine reports it.
 	}
 	m := &fixer{examiner: x, dry: dry}
-	if !dry {
-		recordMissing(ctx, x.AddressFile()) // The checks of the partner write it.
-	}
 	m.fixDirectories(ctx)
 	m.fixAutostart(ctx)
 	if err := x.connectServer(ctx); err != nil {

@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // PartnerParams returns the connection parameters for the partner's instance.
@@ -53,12 +54,9 @@ func (in *Instance) ToolConninfo(ctx context.Context, address, name string) (map
 	if net.ParseIP(host) != nil {
 		return params, nil
 	}
-	all, err := in.AddressesOf(ctx, host)
+	all, err := sqlconn.Lookup(ctx, host) // libpq tries them in order, and the one that last answered is first
 	if err != nil {
-		return nil, err
-	}
-	if !slices.Equal(all, in.knownAddresses(host)) {
-		in.RememberAddresses(host, all)
+		return nil, fmt.Errorf("look up the partner's address: %w", err)
 	}
 	// Repeat the name for each address: certificates and password files are matched against it.
 	params["host"] = strings.Repeat(host+",", len(all)-1) + host
@@ -100,16 +98,7 @@ func (in *Instance) DialPartnerWith(
 	if err != nil {
 		return nil, fmt.Errorf("connect to the partner's instance: %w", err)
 	}
-	host := params["host"]
-	all, err := in.AddressesOf(ctx, host)
-	if err != nil {
-		return nil, err
-	}
-	// Give pgconn one address, because it shares one timeout among all addresses.
-	cfg.LookupFunc = func(context.Context, string) ([]string, error) { return all[:1], nil }
-	cfg.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return DialFirst(ctx, network, all, params["port"])
-	}
+	cfg.LookupFunc, cfg.DialFunc = resolver.SkipLookup, dial.Context
 	cfg.RuntimeParams = sqlconn.PortableSessionSettings()
 	cfg.RuntimeParams["application_name"] = sqlconn.AgentName
 	if replication {
@@ -122,7 +111,6 @@ func (in *Instance) DialPartnerWith(
 		return nil, fmt.Errorf("connect to the partner's instance at %s as %s: %w",
 			address, in.Cfg.ReplicationUser, err)
 	}
-	in.PreferAddress(host, conn.Conn().RemoteAddr())
 	return conn, nil
 }
 

@@ -7,14 +7,22 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
-// Lookup resolves a host name. An IP address is returned as it is.
-func Lookup(ctx context.Context, host string) ([]string, error) {
-	if net.ParseIP(host) != nil {
-		return []string{host}, nil
+// lookupTimeout bounds the wait for a name that has no known address. In an agent, the lookup itself continues.
+const lookupTimeout = 3 * time.Second
+
+// Lookup returns the last known addresses of a host name. An IP address is returned as it is.
+func Lookup(ctx context.Context, host string) (all []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	found, err := resolver.FromContext(ctx).Lookup(ctx, host)
+	for _, ip := range found {
+		all = append(all, ip.String())
 	}
-	return net.DefaultResolver.LookupHost(ctx, host)
+	return all, err
 }
 
 // AddressesOf returns the addresses of a host:port.
@@ -23,8 +31,6 @@ func AddressesOf(ctx context.Context, address string) ([]net.IP, error) {
 	if err != nil {
 		return nil, fmt.Errorf("address %q must be host:port: %w", address, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
 	found, err := Lookup(ctx, host)
 	if err != nil {
 		return nil, err

@@ -7,12 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"slices"
 	"strconv"
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // awaitApplied waits until a running mirror has applied everything that it has received.
@@ -44,6 +47,31 @@ var (
 	errNotReceiving = errors.New("the mirror cannot replicate from the primary")
 )
 
+// chooseMasterHost returns the address of the primary that last answered. Given a name, the I/O thread would ask the
+// name server at every reconnect, and STOP SLAVE waits for that. TLS needs the name to verify the certificate.
+func (e *Engine) chooseMasterHost(ctx context.Context, host string) string {
+	names := resolver.FromContext(ctx)
+	if names == nil || e.cfg.ReplicationTLS.CA != "" { // without a resolver, which address answered is unknown
+		return host
+	}
+	if known, err := names.Lookup(ctx, host); err == nil {
+		return known[0].String()
+	}
+	return host
+}
+
+// isAddressOf reports whether the configured primary (host:port) is the peer, by its name or by a known address.
+func isAddressOf(ctx context.Context, configured string, peer engine.Peer) bool {
+	at, err := netip.ParseAddrPort(configured)
+	names := resolver.FromContext(ctx)
+	if err != nil || names == nil {
+		return configured == peer.Address
+	}
+	host, port := resolver.SplitHostPort(peer.Address)
+	known, _ := names.Lookup(ctx, host) // an unknown name has no addresses
+	return at.Port() == port && slices.Contains(known, at.Addr().Unmap())
+}
+
 // changeMaster configures replication from peer, with the account user.
 func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string) error {
 	host, port, err := net.SplitHostPort(peer.Address)
@@ -60,7 +88,7 @@ func (e *Engine) changeMaster(ctx context.Context, peer engine.Peer, user string
 	}
 	text := "change master to master_host = ?, master_port = ?, master_user = ?, master_password = ?, " +
 		"master_connect_retry = 1, master_heartbeat_period = 1, master_use_gtid = slave_pos, master_delay = ?"
-	values := []any{host, number, user, password, sqlconn.DelaySeconds(peer.Delay)}
+	values := []any{e.chooseMasterHost(ctx, host), number, user, password, sqlconn.DelaySeconds(peer.Delay)}
 	if t := e.cfg.ReplicationTLS; t.CA != "" {
 		text += ", master_ssl = 1, master_ssl_verify_server_cert = 1, master_ssl_ca = ?, master_ssl_cert = ?, " +
 			"master_ssl_key = ?"

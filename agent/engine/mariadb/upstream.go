@@ -42,7 +42,7 @@ func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ b
 	if errors.Is(err, sqlconn.ErrNotReady) || errors.Is(err, context.DeadlineExceeded) {
 		return at, false, nil
 	}
-	if err != nil || at.Address != f.peer.Address || !at.HasRole(f.peer.Async, f.peer.Delay) {
+	if err != nil || !isAddressOf(quick, at.Address, f.peer) || !at.HasRole(f.peer.Async, f.peer.Delay) {
 		return at, false, err
 	}
 	found, err := f.adminConn.QueryRow(quick, "select @@global.rpl_semi_sync_master_enabled as held, "+

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 // DefaultTimeout is used when [Config.Timeout] is zero.
@@ -30,7 +32,8 @@ type Config struct {
 	// Timeout limits a call whose context has no deadline, retries included. It is also how long WatchPairs,
 	// WatchEvents and WaitProcedure go without a response before they report an error. Zero means DefaultTimeout.
 	Timeout time.Duration
-	// Dial opens a connection to an endpoint. Nil means TCP, without any proxy that the environment names.
+	// Dial opens a connection to an endpoint. Nil means TCP, without any proxy that the environment names. Host names
+	// are then resolved in the background, and a reconnect uses their last known addresses.
 	Dial func(ctx context.Context, endpoint string) (net.Conn, error)
 	// UserAgent names the program in its requests. It is optional.
 	UserAgent string
@@ -43,6 +46,7 @@ type Config struct {
 // node. A node runs 32 calls and streams of a connection at once; further ones wait.
 type Client struct {
 	config Config
+	names  *resolver.Resolver // nil if config.Dial was set
 
 	mu      sync.Mutex
 	nodes   []*node                  // in the order in which they are tried
@@ -80,9 +84,8 @@ func New(config Config) (*Client, error) {
 		}
 	}
 	if config.Dial == nil {
-		config.Dial = func(ctx context.Context, endpoint string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", endpoint)
-		}
+		c.names = resolver.New(resolver.Options{})
+		config.Dial = c.names.DialTCP
 	}
 	if config.OnRetry == nil {
 		config.OnRetry = func(Attempt) {}
@@ -129,6 +132,7 @@ func (c *Client) Close() error {
 	conns := c.conns
 	c.conns, c.closed = nil, true
 	c.mu.Unlock()
+	c.names.Close()
 	var errs []error
 	for conn := range conns {
 		errs = append(errs, conn.Close())

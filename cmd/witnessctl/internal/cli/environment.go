@@ -23,11 +23,11 @@ type environment struct {
 	inTerminal, outTerminal, errTerminal bool
 	size                                 func() (width, height int) // of the terminal
 	getenv                               func(string) string
-	home                                 string         // home directory; may be empty
-	by                                   string         // default of --by
-	zone                                 *time.Location // in which times are printed
-	dial                                 func(ctx context.Context, address string) (net.Conn, error)
-	ignoreBrokenPipe                     func() (stop func()) // see hangup.Unread
+	home                                 string                                                      // home directory; may be empty
+	by                                   string                                                      // default of --by
+	zone                                 *time.Location                                              // in which times are printed
+	dial                                 func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
+	ignoreBrokenPipe                     func() (stop func())                                        // see hangup.Unread
 	runProgram                           func(ctx context.Context, w io.Writer, command ...string) error
 
 	credentials credentials.TransportCredentials // if nil, they are loaded from the certificate directory
@@ -40,15 +40,11 @@ func systemEnvironment() environment {
 	}
 	enableEscapes(os.Stdout)
 	enableEscapes(os.Stderr)
-	var dialer net.Dialer
 	return environment{
 		in: os.Stdin, out: os.Stdout, err: os.Stderr,
 		inTerminal: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout), errTerminal: isTerminal(os.Stderr),
 		size:   func() (int, int) { return terminalSize(os.Stdout) },
 		getenv: os.Getenv, home: home, by: currentUser(), zone: time.Local,
-		dial: func(ctx context.Context, address string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", address)
-		},
 		ignoreBrokenPipe: hangup.IgnoreBrokenPipe, runProgram: bundle.RunProgram,
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -68,7 +69,7 @@ func mustBeEmpty(dir string) error {
 		return fmt.Errorf("list the data directory: %w", err)
 	}
 	for _, e := range entries {
-		if name := e.Name(); name != "lost+found" && name != formatFile+".tmp" {
+		if name := e.Name(); name != "lost+found" && name != formatFile+".tmp" && !resolver.IsOwnFile(name) {
 			return fmt.Errorf("%s is not empty (%s) and has no file %q: it is not a data directory, "+
 				"or a restore into it was not finished", dir, name, formatFile)
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -45,7 +46,8 @@ func (r Replacement) Contents() ([]string, error) {
 	var names []string
 	for _, e := range entries {
 		stays := []string{"lost+found", formatFile + ".tmp", BackupDir, stagingDir, leavingDir}
-		if name := e.Name(); !slices.Contains(stays, name) && !strings.HasPrefix(name, ReplacedPrefix) {
+		name := e.Name()
+		if !slices.Contains(stays, name) && !strings.HasPrefix(name, ReplacedPrefix) && !resolver.IsOwnFile(name) {
 			names = append(names, name)
 		}
 	}

@@ -1,15 +1,18 @@
 package witnessd
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
-	"github.com/witnessd/witnessd/witnessd/pair"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/resolver"
 )
 
 const (
@@ -17,7 +20,11 @@ const (
 	machineCheckInterval = time.Second
 	// machineRefreshInterval is how soon a changed name or address is noticed.
 	machineRefreshInterval = 15 * time.Second
-	machineLookupTimeout   = time.Second
+	// machineStartupDelay is how long a node that has come up is queried at every check. Its reverse lookups may still
+	// be running.
+	machineStartupDelay = 6 * time.Second
+	// slowLookupTimeout is more than a healthy name server takes.
+	slowLookupTimeout = time.Second
 	// maxMachineNames bounds the work per pair on a machine with many interfaces.
 	maxMachineNames = 32
 )
@@ -28,31 +35,53 @@ func (n *Node) hasMachineNames() bool {
 	return n.lookupNames != nil && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
-// trackMachines keeps the names of each node's machine current, because a node is lost with the database host that it
-// runs on. Followers do this too, so that a new leader need not wait for it.
-func (n *Node) trackMachines(ctx context.Context) {
-	isUnknown := func(node pair.Node) bool { return node.Up && node.PlaceUnknown }
-	for age := time.Duration(0); ; age = (age + machineCheckInterval) % machineRefreshInterval {
-		if age == machineRefreshInterval-machineCheckInterval {
+// startMachineTracking keeps the names of each node's machine current, because a node is lost with the database host
+// that it runs on. It waits for no name server.
+func (n *Node) startMachineTracking(ctx context.Context, parts *sync.WaitGroup) {
+	if !n.hasMachineNames() {
+		return
+	}
+	expired, cancel := context.WithCancel(ctx)
+	cancel()
+	n.updateMachineNames(expired) // the host name, the addresses and the hosts file
+	parts.Go(func() {
+		for ctx.Err() == nil {
 			n.updateMachineNames(ctx)
+			_ = clock.Sleep(ctx, machineRefreshInterval) // the loop checks ctx
 		}
-		if age == 0 || slices.ContainsFunc(n.rpc.Nodes(), isUnknown) {
+	})
+	parts.Go(func() { n.trackMachines(ctx) })
+}
+
+// trackMachines queries the nodes for their machines. Followers do this too, so that a new leader need not wait for it.
+func (n *Node) trackMachines(ctx context.Context) {
+	var queried time.Time
+	upSince := map[string]time.Time{}
+	for ctx.Err() == nil {
+		isDue := clock.Since(queried) >= machineRefreshInterval
+		for _, node := range n.rpc.Nodes() {
+			if !node.Up {
+				delete(upSince, node.ID)
+				continue
+			}
+			upSince[node.ID] = cmp.Or(upSince[node.ID], clock.Now())
+			isDue = isDue || node.PlaceUnknown || clock.Since(upSince[node.ID]) < machineStartupDelay
+		}
+		if isDue {
+			queried = clock.Now()
 			n.rpc.RefreshNodes(ctx)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(machineCheckInterval):
-		}
+		_ = clock.Sleep(ctx, machineCheckInterval) // the loop checks ctx
 	}
 }
 
-// updateMachineNames keeps the earlier names if a name server does not answer in time.
+// updateMachineNames also keeps the earlier names if the lookups were slow, because some may then have timed out.
 func (n *Node) updateMachineNames(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, machineLookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, resolver.LookupTimeout)
 	defer cancel()
+	began := clock.Now()
 	names := n.lookupNames(ctx)
-	if earlier := n.machineNames.Load(); earlier != nil && ctx.Err() != nil {
+	if earlier := n.machineNames.Load(); earlier != nil && clock.Since(began) >= slowLookupTimeout {
 		isFound := func(name string) bool { return slices.Contains(names, name) }
 		names = append(names, slices.DeleteFunc(slices.Clone(*earlier), isFound)...)
 	}
@@ -60,7 +89,7 @@ func (n *Node) updateMachineNames(ctx context.Context) {
 }
 
 // LookupMachineNames returns this machine's host name, its IP addresses, and the names that the hosts file or reverse
-// DNS has for them. It omits what it cannot find out.
+// DNS has for them. It omits what it cannot find out before ctx ends.
 func LookupMachineNames(ctx context.Context) []string {
 	hostname, _ := os.Hostname()
 	addresses, _ := net.InterfaceAddrs()

@@ -74,11 +74,6 @@ func (o *Options) setDefaults() {
 	if o.Wall == nil {
 		o.Wall = func() int64 { return clock.Now().UnixMilli() }
 	}
-	if o.DialAPI == nil {
-		o.DialAPI = func(ctx context.Context, address string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", address)
-		}
-	}
 }
 
 // Node is one running node of the witness.
@@ -109,6 +104,7 @@ type Node struct {
 	registry *prometheus.Registry
 	backups  *backups
 	probe    nodeProbe
+	names    peerNames
 	problems problemSources
 
 	health     health
@@ -134,6 +130,7 @@ func New(c Config, o Options) (*Node, error) {
 	if err := n.openIdentity(&o); err != nil {
 		return nil, err
 	}
+	n.openResolver(&o)
 	recorder := metrics.New()
 	if err := n.openListeners(&o, recorder); err != nil {
 		return nil, errors.Join(err, n.closeListeners())
@@ -146,18 +143,18 @@ func New(c Config, o Options) (*Node, error) {
 
 func (n *Node) openListeners(o *Options, m *metrics.Recorder) (err error) {
 	if n.api == nil {
-		if n.api, err = net.Listen("tcp", n.config.API.Listen); err != nil {
+		if n.api, err = n.names.listen(n.config.API.Listen); err != nil {
 			return fmt.Errorf("listen for agents and clients: %w", err)
 		}
 	}
 	// Open no real port if the caller supplies the network.
 	if n.http == nil && o.API == nil && n.config.HTTP.Listen != "" {
-		if n.http, err = net.Listen("tcp", n.config.HTTP.Listen); err != nil {
+		if n.http, err = n.names.listen(n.config.HTTP.Listen); err != nil {
 			return fmt.Errorf("listen for metrics: %w", err)
 		}
 	}
 	if o.Stream == nil {
-		if o.Stream, err = raftstore.ListenTCP(n.config.Raft.Listen, n.config.Raft.Advertise); err != nil {
+		if o.Stream, err = n.names.listenRaft(n.config.Raft.Listen, n.config.Raft.Advertise); err != nil {
 			return err
 		}
 	}
@@ -168,6 +165,7 @@ func (n *Node) openListeners(o *Options, m *metrics.Recorder) (err error) {
 }
 
 func (n *Node) closeListeners() error {
+	n.names.Close()
 	var err error
 	for _, l := range []net.Listener{n.api, n.http} {
 		if l != nil {
@@ -276,10 +274,9 @@ func (n *Node) Run(ctx context.Context) error {
 			}
 		})
 	}
-	if n.hasMachineNames() {
-		n.updateMachineNames(ctx) // before the first query, because the leader would cache an answer without names
-		parts.Go(func() { n.trackMachines(work) })
-	}
+	defer n.names.Close()
+	parts.Go(func() { n.trackNames(work) })
+	n.startMachineTracking(work, &parts)
 	run("lead", func() error {
 		if err := n.store.Lead(work, n.runLeader); !errors.Is(err, raftstore.ErrClosed) && work.Err() == nil {
 			return err

@@ -185,9 +185,12 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 				"witnessctl node add --moved for each. If the other nodes are permanently lost, use --alone", n.ID)
 		}
 	}
-	defaults := Options{DialAPI: r.options.DialAPI}
-	defaults.setDefaults()
-	probe := nodeProbe{dial: defaults.DialAPI}
+	probe, nodes := nodeProbe{dial: r.options.DialAPI}, slices.Concat(r.state.Nodes(), c.configuredNodes())
+	if probe.dial == nil {
+		names := resolveNodes(ctx, c.DataDir, nodes)
+		defer names.Close()
+		probe.dial = names.DialTCP
+	}
 	if !c.Insecure {
 		if probe.identity, err = identity.Open(c.TLS, identity.Node, r.options.Log); err == nil {
 			err = probe.identity.OutOfDate()
@@ -196,7 +199,7 @@ func (r *recovery) checkOthersAreGone(ctx context.Context) (err error) {
 			return fmt.Errorf("cannot contact the other nodes, so nothing was changed: %w", err)
 		}
 	}
-	answers, unclear := probe.queryNodes(ctx, c.Node, slices.Concat(r.state.Nodes(), c.configuredNodes()))
+	answers, unclear := probe.queryNodes(ctx, c.Node, nodes)
 	if err := r.checkAnswers(answers); err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/place"
 	statusview "github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -140,9 +141,9 @@ func (w *world) open(id string, c witnessd.Config) (*witnessd.Node, error) {
 	}
 	o.OnFault = w.onFault
 	if _, machine, ok := strings.Cut(id, "-on-"); ok {
-		o.MachineNames = func(context.Context) []string {
-			if id != w.ids[0] {
-				time.Sleep(900 * time.Millisecond) // a slow name server
+		o.MachineNames = func(ctx context.Context) []string {
+			if id != w.ids[0] && clock.Sleep(ctx, 5*time.Second) != nil { // the first name server is down
+				return nil
 			}
 			return []string{machine}
 		}

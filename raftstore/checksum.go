@@ -77,22 +77,31 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 }
 
 // checkedStable stores the term and the vote, each followed by its checksum.
-type checkedStable struct{ raft.StableStore }
+type checkedStable struct{ values keyValueStore }
+
+type keyValueStore interface {
+	Get(key []byte) ([]byte, error)
+	Set(key, value []byte) error
+}
 
 func valueSum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, crcTable()), crcTable(), value)
 }
 
+func withValueSum(key, value []byte) []byte {
+	return appendChecksum(bytes.Clone(value), valueSum(key, value))
+}
+
 func (s checkedStable) Set(key, value []byte) error {
-	return s.StableStore.Set(key, appendChecksum(bytes.Clone(value), valueSum(key, value)))
+	return s.values.Set(key, withValueSum(key, value))
 }
 
 func (s checkedStable) SetUint64(key []byte, value uint64) error {
-	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
+	return s.Set(key, encodeNumber(value))
 }
 
 func (s checkedStable) Get(key []byte) ([]byte, error) {
-	value, err := s.StableStore.Get(key)
+	value, err := s.values.Get(key)
 	if err != nil {
 		return nil, err
 	}

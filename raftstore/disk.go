@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"sync"
@@ -38,16 +37,10 @@ type disk struct {
 	failing   *time.Timer // runs from the first failed write until one succeeds
 	truncated bool        // the tail was truncated, and nothing written since
 	closed    bool
-
-	// raising holds the highest term written; receiving from it grants the right to write. It is not a mutex,
-	// because it is held during disk I/O.
-	raising chan uint64
 }
 
 func newDisk(limit time.Duration, fault func(error)) *disk {
-	d := &disk{limit: limit, fault: fault, now: clock.Now, raising: make(chan uint64, 1)}
-	d.raising <- 0
-	return d
+	return &disk{limit: limit, fault: fault, now: clock.Now}
 }
 
 // steps is the number of intervals in which the limit is measured.
@@ -201,77 +194,4 @@ func (l watchedLog) DeleteRange(first, last uint64) error {
 		l.mu.Unlock()
 	}
 	return err
-}
-
-// The keys under which raft v1.8.0 keeps its term and its vote.
-const (
-	keyTerm          = "CurrentTerm"
-	keyVoteTerm      = "LastVoteTerm"
-	keyVoteCandidate = "LastVoteCand"
-)
-
-// watchedStable is a store for the term and the vote whose calls are monitored for disk faults.
-//
-// Raft writes a vote as two keys, the term first. After a crash in between, the node would find the new term with
-// the candidate of an older term. It would grant that candidate's request as a repeated vote, without comparing
-// logs, and could elect a leader that lacks committed entries. This store writes the candidate first. A crash
-// then leaves the new candidate with an older term, in which no more votes are requested.
-type watchedStable struct {
-	stable raft.StableStore
-	*disk
-	voteTerm *uint64 // not written yet. Only raft's main goroutine votes
-}
-
-func newWatchedStable(s raft.StableStore, d *disk) watchedStable {
-	return watchedStable{stable: s, disk: d, voteTerm: new(uint64)}
-}
-
-func (s watchedStable) Set(key, value []byte) error {
-	if err := s.mustSucceed("write "+string(key), func() error { return s.stable.Set(key, value) }); err != nil {
-		return err
-	}
-	if !bytes.Equal(key, []byte(keyVoteCandidate)) || *s.voteTerm == 0 {
-		return nil
-	}
-	term := *s.voteTerm
-	*s.voteTerm = 0
-	return s.mustSucceed("write "+keyVoteTerm, func() error { return s.stable.SetUint64([]byte(keyVoteTerm), term) })
-}
-
-func (s watchedStable) SetUint64(key []byte, value uint64) error {
-	switch string(key) {
-	case keyVoteTerm:
-		*s.voteTerm = value
-		return nil
-	case keyTerm:
-		return s.raiseTerm(value)
-	}
-	return s.mustSucceed("write "+string(key), func() error { return s.stable.SetUint64(key, value) })
-}
-
-// raiseTerm writes the term and refuses to lower it. Raft's main goroutine and the heartbeat goroutines may call
-// it concurrently. Calls are serialized, so that writes happen in the same order as comparisons.
-func (s watchedStable) raiseTerm(term uint64) error {
-	return s.mustSucceed("write "+keyTerm, func() error {
-		highest := <-s.raising
-		defer func() { s.raising <- highest }()
-		if term < highest {
-			return fmt.Errorf("the term would go back from %d to %d", highest, term)
-		}
-		if err := s.stable.SetUint64([]byte(keyTerm), term); err != nil {
-			return err
-		}
-		highest = term
-		return nil
-	})
-}
-
-func (s watchedStable) Get(key []byte) (value []byte, err error) {
-	err = s.read("read "+string(key), func() error { value, err = s.stable.Get(key); return err })
-	return value, err
-}
-
-func (s watchedStable) GetUint64(key []byte) (value uint64, err error) {
-	err = s.read("read "+string(key), func() error { value, err = s.stable.GetUint64(key); return err })
-	return value, err
 }

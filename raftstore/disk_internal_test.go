@@ -47,13 +47,13 @@ func (r *recordingStore) StoreLogs(entries []*raft.Log) error {
 	return errors.Join(r.recordWrite([]byte("log")), r.InmemStore.StoreLogs(entries))
 }
 
-func watchedStores(r *recordingStore) (watchedStable, watchedLog, *[]string) {
+func watchedStores(r *recordingStore) (*watchedStable, watchedLog, *[]string) {
 	var faults []string
 	d := newDisk(time.Second, func(err error) { faults = append(faults, err.Error()) })
 	return newWatchedStable(r, d), watchedLog{log: r, disk: d}, &faults
 }
 
-// The order matters if the machine crashes between the writes: see watchedStable.
+// The order matters if the machine crashes between the writes: see writeVoteInStepsLocked.
 func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	r := newRecord()
 	stable, _, _ := watchedStores(r)
@@ -62,7 +62,7 @@ func TestVoteIsWrittenCandidateFirst(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{keyVoteCandidate, keyVoteTerm}; !slices.Equal(r.writes, want) {
+	if want := []string{keyTerm, keyVoteCandidate, keyVoteTerm}; !slices.Equal(r.writes, want) {
 		t.Errorf("wrote %v, want %v", r.writes, want)
 	}
 	if term, err := stable.GetUint64([]byte(keyVoteTerm)); term != 7 || err != nil {
@@ -116,38 +116,38 @@ func TestFaults(t *testing.T) {
 	}
 	tests := map[string]struct {
 		fail map[string]error
-		do   func(watchedStable, watchedLog)
+		do   func(*watchedStable, watchedLog)
 		want string // expected in the fault; empty: no fault
 	}{
 		"a vote that cannot be written": {
 			map[string]error{keyVoteTerm: broken},
-			func(s watchedStable, _ watchedLog) {
+			func(s *watchedStable, _ watchedLog) {
 				_ = s.SetUint64([]byte(keyVoteTerm), 7)
 				_ = s.Set([]byte(keyVoteCandidate), []byte("b"))
-			}, keyVoteTerm,
+			}, "write the vote",
 		},
 		"a term that cannot be written": {
 			map[string]error{keyTerm: broken},
-			func(s watchedStable, _ watchedLog) { _ = s.SetUint64([]byte(keyTerm), 7) }, keyTerm,
+			func(s *watchedStable, _ watchedLog) { _ = s.SetUint64([]byte(keyTerm), 7) }, keyTerm,
 		},
-		"a missing key and entry": {nil, func(s watchedStable, l watchedLog) {
+		"a missing key and entry": {nil, func(s *watchedStable, l watchedLog) {
 			_, _ = s.Get([]byte("nothing"))
 			_ = l.GetLog(99, new(raft.Log))
 		}, ""},
 		"an entry that cannot be written": {
 			map[string]error{"log": broken},
-			func(_ watchedStable, l watchedLog) { _ = l.StoreLogs(entries(10, 11)) }, "",
+			func(_ *watchedStable, l watchedLog) { _ = l.StoreLogs(entries(10, 11)) }, "",
 		},
 		"an entry that cannot be written after truncation": {
 			map[string]error{"log": broken},
-			func(_ watchedStable, l watchedLog) {
+			func(_ *watchedStable, l watchedLog) {
 				_ = l.DeleteRange(5, 9)
 				_ = l.StoreLogs(entries(5, 6))
 			}, "after truncation",
 		},
 		"an entry that cannot be written after a snapshot": {
 			map[string]error{"log": broken},
-			func(_ watchedStable, l watchedLog) {
+			func(_ *watchedStable, l watchedLog) {
 				_ = l.DeleteRange(1, 5)
 				_ = l.StoreLogs(entries(10, 11))
 			}, "",

@@ -191,14 +191,7 @@ func (t *transport) acceptRequest(rpc raft.RPC, r incoming) error {
 
 // appendAndJoin has raft append entries, and updates the identity before the leader learns of the success.
 func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesRequest, group string) {
-	answered := make(chan raft.RPCResponse, 1)
-	t.deliverToRaft(raft.RPC{Command: request, RespChan: answered})
-	var answer raft.RPCResponse
-	select {
-	case answer = <-answered:
-	case <-t.closing:
-		return
-	}
+	answer := t.askRaft(rpc)
 	if response, ok := answer.Response.(*raft.AppendEntriesResponse); ok && answer.Error == nil && response.Success {
 		_, answer.Error = t.identity.update(func(id *identity) bool {
 			adopt, done := id.Group == "" && group != "", id.catchingUp() && completesLog(request)

@@ -215,6 +215,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	s.log = cache
 	s.identity.storage = watchedIdentity{s.identity.storage, s.disk}
 	stable := newWatchedStable(s.stores.Stable, s.disk)
+	stable.ownVote, stable.voted, s.network.stable = s.network.ownVote, s.network.recordVote, stable
 	// Raft panics on missing entries, for example when it falls back to an older snapshot because the machine
 	// rejects the newest.
 	err = recoverDamage(func() (err error) {
@@ -229,7 +230,10 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	}
 	s.network.raft.Store(s.raft)
 	s.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if _, news := o.Data.(raft.LeaderObservation); news {
+		if news, ok := o.Data.(raft.LeaderObservation); ok {
+			if news.LeaderID != "" {
+				s.network.resetBackoff()
+			}
 			s.leaders.wakeAll()
 		}
 		return false

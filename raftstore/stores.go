@@ -13,8 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -61,7 +59,8 @@ func openStores(dir string, log hclog.Logger) (*Stores, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the snapshots in %s: %w", dir, withRemedy(err)), bolt.Close())
 	}
-	return &Stores{Log: checkedLog{bolt}, Stable: checkedStable{bolt}, Snapshots: snapshots, Close: bolt.Close}, nil
+	stable := boltStable{checkedStable{bolt}, bolt}
+	return &Stores{Log: checkedLog{bolt}, Stable: stable, Snapshots: snapshots, Close: bolt.Close}, nil
 }
 
 // isFirstStart reports whether the node starts for the first time. It fails if the node has run before but its
@@ -137,22 +136,4 @@ func isSystemError(err error) bool {
 	var path *fs.PathError
 	var errno syscall.Errno
 	return errors.As(err, &path) || errors.As(err, &errno)
-}
-
-var errInUse = errors.New("in use by another process")
-
-func openBolt(path string, readOnly bool) (bolt *raftboltdb.BoltStore, err error) {
-	err = recoverDamage(func() error {
-		bolt, err = raftboltdb.New(raftboltdb.Options{
-			Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout, ReadOnly: readOnly},
-		})
-		return err
-	})
-	if errors.Is(err, bbolt.ErrTimeout) { //nolint:staticcheck // bbolt/errors is not in the import table
-		return nil, fmt.Errorf("%s is %w", path, errInUse)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, withRemedy(err))
-	}
-	return bolt, nil
 }

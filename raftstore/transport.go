@@ -24,6 +24,7 @@ type transport struct {
 	timing  Timing
 
 	identity *identityStore
+	stable   *watchedStable
 	admitted admissions
 	claimed  atomic.Bool                     // an existing group has called this node while it was empty
 	links    atomic.Pointer[map[string]link] // see checkLinks
@@ -31,6 +32,7 @@ type transport struct {
 	// Raft reads its requests from here: those from the network, and the heartbeats that SetHeartbeatHandler
 	// forwards.
 	requests chan raft.RPC
+	turn     chan struct{}             // a lock, held while raft handles a request from requests
 	raft     atomic.Pointer[raft.Raft] // set once raft runs
 
 	closing   chan struct{}
@@ -43,6 +45,7 @@ type transport struct {
 	handling sync.WaitGroup // none is added once closed is set
 	closed   bool
 	preVotes map[raft.ServerID]int // pre-vote requests in flight, by node
+	backoff  electionBackoff
 }
 
 func newTransport(
@@ -56,6 +59,7 @@ func newTransport(
 		peers:            peers,
 		timing:           timing,
 		requests:         make(chan raft.RPC),
+		turn:             make(chan struct{}, 1),
 		closing:          make(chan struct{}),
 		preVotes:         make(map[raft.ServerID]int),
 	}
@@ -145,9 +149,13 @@ func (t *transport) RequestVote(
 	if !t.identity.get().mayVote() {
 		return errNoVote
 	}
+	if err := t.stable.flushTerm(); err != nil {
+		return err
+	}
 	request = new(*request)
 	request.Candidate = t.labelFor(id, request.Term).appendTo(request.Candidate) //nolint:staticcheck // see label
-	if err := t.NetworkTransport.RequestVote(id, address, request, response); err != nil {
+	send := func() error { return t.NetworkTransport.RequestVote(id, address, request, response) }
+	if err := t.retryDuringElection(request.Term, send); err != nil {
 		return err
 	}
 	return checkResponder(id, address, response.RPCHeader)
@@ -218,10 +226,50 @@ func (t *transport) forwardRequests() {
 	}
 }
 
-func (t *transport) deliverToRaft(rpc raft.RPC) {
+func (t *transport) deliverToRaft(rpc raft.RPC) { rpc.RespChan <- t.askRaft(rpc) }
+
+// askRaft returns the response of raft's main goroutine. Requests take turns, so that raft handles no other request
+// between one request and the steps that precede or follow it here.
+func (t *transport) askRaft(rpc raft.RPC) raft.RPCResponse {
+	if !t.beginTurn() {
+		return raft.RPCResponse{Error: ErrClosed}
+	}
+	defer t.endTurn()
+	switch request := rpc.Command.(type) {
+	case *raft.RequestVoteRequest:
+		return t.handleVoteRequest(rpc, request.Term)
+	case *raft.RequestPreVoteRequest:
+		return t.handlePreVoteRequest(rpc, request.Term)
+	default:
+		return t.exchange(rpc)
+	}
+}
+
+// beginTurn returns false if the transport is closed.
+func (t *transport) beginTurn() bool {
+	select {
+	case t.turn <- struct{}{}:
+		return true
+	case <-t.closing:
+		return false
+	}
+}
+
+func (t *transport) endTurn() { <-t.turn }
+
+// exchange passes a request to raft and waits for the response. The caller holds the turn.
+func (t *transport) exchange(rpc raft.RPC) raft.RPCResponse {
+	responses := make(chan raft.RPCResponse, 1)
+	rpc.RespChan = responses
 	select {
 	case t.requests <- rpc:
-	case <-t.closing: // the connection's goroutine stops waiting for the answer by itself
+	case <-t.closing:
+	}
+	select {
+	case response := <-responses:
+		return response
+	case <-t.closing:
+		return raft.RPCResponse{Error: ErrClosed}
 	}
 }
 
@@ -234,8 +282,8 @@ func (t *transport) deliverToRaft(rpc raft.RPC) {
 // seconds).
 //
 // So the fast path gets only heartbeats of a follower's current term. All others go to the main goroutine, which
-// serializes them with elections. raiseTerm covers the remaining race: an election that starts between this check
-// and raft's.
+// serializes them with elections. watchedStable covers the remaining race: an election that starts between this
+// check and raft's.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if !t.beginWork() {
@@ -255,7 +303,10 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 func (t *transport) changesNothing(heartbeat raft.RPC) bool {
 	r := t.raft.Load()
 	request, ok := heartbeat.Command.(*raft.AppendEntriesRequest)
-	return r != nil && ok && r.State() == raft.Follower && r.CurrentTerm() == request.Term
+	if r == nil || !ok || r.State() != raft.Follower {
+		return false
+	}
+	return r.CurrentTerm() == request.Term && t.stable.writtenTerm.Load() == request.Term
 }
 
 // beginWork registers work that Close must wait for. It returns false if the transport is closed.

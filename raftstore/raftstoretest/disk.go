@@ -1,17 +1,21 @@
 package raftstoretest
 
 import (
+	"errors"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft" //nolint:depguard // a disk is made of raft's own stores in memory
 
 	"github.com/witnessd/witnessd/raftstore"
 )
 
-// Disk is in-memory storage that survives restarts of a node. It can hang and fail.
+// Disk is in-memory storage that survives restarts of a node. It can be slow, hang and fail.
 type Disk struct {
 	data      *raft.InmemStore
 	snapshots *raft.InmemSnapshotStore
+	syncTime  atomic.Int64 // a time.Duration
 
 	mu      sync.Mutex
 	hanging chan struct{} // closed by Resume
@@ -33,6 +37,10 @@ func (d *Disk) Stores() *raftstore.Stores {
 		Close:     func() error { return nil },
 	}
 }
+
+// SetSyncTime makes each write of the log, the term or the vote take two syncs of this duration, as in a data
+// directory.
+func (d *Disk) SetSyncTime(syncTime time.Duration) { d.syncTime.Store(int64(syncTime)) }
 
 // Hang makes every call wait until Resume.
 func (d *Disk) Hang() {
@@ -94,6 +102,7 @@ func (d *Disk) read(f func() error) error {
 }
 
 func (d *Disk) write(f func() error) error {
+	time.Sleep(2 * time.Duration(d.syncTime.Load()))
 	if _, err := d.waitIfHanging(); err != nil {
 		return err
 	}
@@ -134,6 +143,14 @@ func (s diskStable) Set(key, value []byte) error {
 
 func (s diskStable) SetUint64(key []byte, value uint64) error {
 	return s.d.write(func() error { return s.d.data.SetUint64(key, value) })
+}
+
+// WriteVote writes the term and the vote at once, as a data directory does.
+func (s diskStable) WriteVote(term uint64, candidate []byte) error {
+	return s.d.write(func() error {
+		return errors.Join(s.d.data.SetUint64([]byte("CurrentTerm"), term),
+			s.d.data.Set([]byte("LastVoteCand"), candidate), s.d.data.SetUint64([]byte("LastVoteTerm"), term))
+	})
 }
 
 func (s diskStable) Get(key []byte) (value []byte, err error) {

@@ -1,0 +1,5 @@
+package raftstore
+
+import "time"
+
+func (s *Store) ElectionTimeout() time.Duration { return s.raft.ReloadableConfig().ElectionTimeout }

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/health"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/agent/internal/quorum"
 	"github.com/witnessd/witnessd/agent/internal/systemd"
-	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -46,12 +46,7 @@ func (a *Agent) openCluster(ctx context.Context, store *systemd.Store) error {
 }
 
 // listHostWarnings returns what a host otherwise reports with each of its instances.
-func (a *Agent) listHostWarnings() []hold.Warning {
-	if text := a.cert.Warning(); text != "" {
-		return []hold.Warning{warning.HostCertificate.With(text, "")}
-	}
-	return nil
-}
+func (a *Agent) listHostWarnings() []hold.Warning { return health.ProcessWarnings(a.cert, a.log) }
 
 func (a *Agent) closeCluster(ctx context.Context) {
 	server := a.cluster.Load()

@@ -10,6 +10,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/httpapi"
 	"github.com/witnessd/witnessd/internal/admission"
+	"github.com/witnessd/witnessd/internal/logqueue"
 )
 
 // publishStatus is called by the loop after every event.
@@ -95,7 +96,8 @@ func (a *Agent) serveHTTP(ctx context.Context) error {
 		return fmt.Errorf("listen for HTTP on %s: %w", a.config.HTTP.Listen, err)
 	}
 	a.publishStatus() // health checks may be queued already
-	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, a.fences.Stats)...)
+	a.reg.MustRegister(httpapi.Counters(a.watchdog.Failures, a.hooks.Dropped, logqueue.Of(a.log).Dropped,
+		a.fences.Stats)...)
 	handler := httpapi.Handler(a.clock, a.status.Load, a.reg)
 	if node := a.cluster.Load(); node != nil {
 		cluster := httpapi.Cluster(node.Status)

@@ -38,10 +38,7 @@ type hostWarnings struct {
 func (h *hostWarnings) refreshWarnings(
 	ctx context.Context, managed bool, seen *hold.Observation, started, now hold.Instant,
 ) bool {
-	h.list = h.reach.currentWarnings()
-	if text := h.certificate.Warning(); text != "" {
-		h.list = append(h.list, warning.HostCertificate.With(text, ""))
-	}
+	h.list = append(h.reach.currentWarnings(), ProcessWarnings(h.certificate, h.log)...)
 	if managed {
 		h.list = append(h.list, h.healthWarnings(ctx, now.Sub(max(seen.Began, started)))...)
 		h.list = append(h.list, h.stateDisk.pollWarnings(ctx)...)

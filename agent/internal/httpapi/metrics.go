@@ -51,7 +51,7 @@ func NewMetrics(reg *prometheus.Registry) *Metrics {
 func (m *Metrics) CountRejection(reason string) { m.rejected.WithLabelValues(reason).Inc() }
 
 // Counters exports the counts of the watchdog, the hook runner and the kernel fence.
-func Counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []prometheus.Collector {
+func Counters(unfed, dropped, unlogged func() uint64, kernel func() fence.KernelStats) []prometheus.Collector {
 	counter := func(name, help string, count func() uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "witness_agent_" + name, Help: help},
 			func() float64 { return float64(count()) })
@@ -66,6 +66,7 @@ func Counters(unfed, dropped func() uint64, kernel func() fence.KernelStats) []p
 			Name: "witness_agent_kernel_fence_delay_seconds", Help: "Longest kernel fence renewal since the start.",
 		}, func() float64 { return kernel().LongestDelay.Seconds() }),
 		counter("hooks_dropped_total", "Role changes whose hooks were skipped because the queue was full.", dropped),
+		counter("log_lines_dropped_total", "Log lines that were lost because the log was blocked or failed.", unlogged),
 	}
 }
 

@@ -59,6 +59,8 @@ var (
 		vary("if the mirror rejects it", warning|noSwitchover|noRestart)
 	HostCertificate = agent.declare("host_certificate", warning,
 		"the agent's certificate expires soon, or its files have a problem")
+	LogBlocked = agent.declare("log_blocked", warning,
+		"the agent's log has accepted nothing for 5 s, or lines were dropped; failover is not affected")
 	Other = agent.declare("other", warning,
 		"an engine or an older agent gave no code").
 		vary("for saved data", notice)

@@ -1,9 +1,9 @@
 package agentcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,7 +16,6 @@ import (
 	"github.com/witnessd/witnessd/agent/deadman"
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/state"
-	"github.com/witnessd/witnessd/internal/hangup"
 )
 
 func fenceCommand() *cobra.Command {
@@ -116,9 +115,7 @@ background process and returns immediately; with --wait it stays in the foregrou
 		if !wait {
 			return startDetached(c.File, "fence", "at-end", "--wait") // runs in the root directory
 		}
-		log := newLogger(cmd.ErrOrStderr(), c.Log)
-		hangup.Ignore()
-		return deadman.AtEnd(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence at-end"))})
+		return runDeadman(cmd, c, deadman.AtEnd)
 	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait in the foreground")
 	return cmd
@@ -132,10 +129,17 @@ func fenceGuardCommand() *cobra.Command {
 the agent starts this watchdog process itself. Elsewhere the kernel fence, or systemd with "fence at-end",
 is stronger. It exits after a minute without an agent.`,
 	}, func(cmd *cobra.Command, c config.Config) error {
-		log := newLogger(cmd.ErrOrStderr(), c.Log)
-		hangup.Ignore()
-		return deadman.Guard(cmd.Context(), c, deadman.Options{Logger: log.With(slog.String("command", "fence guard"))})
+		return runDeadman(cmd, c, deadman.Guard)
 	})
+}
+
+func runDeadman(
+	cmd *cobra.Command, c config.Config, run func(context.Context, config.Config, deadman.Options) error,
+) error {
+	logs := openDaemonLog(cmd)
+	defer logs.Flush(flushTimeout)
+	log := logs.Logger(c.Log.Level, c.Log.Format).With("command", "fence "+cmd.Name())
+	return run(cmd.Context(), c, deadman.Options{Logger: log})
 }
 
 // startDetached runs this program with args in its own process group, so that it survives the unit's main process and

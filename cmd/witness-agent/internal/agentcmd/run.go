@@ -2,11 +2,10 @@ package agentcmd
 
 import (
 	"context"
-	"io"
-	"log/slog"
 	"os"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
+	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/internal/version"
 )
 
@@ -35,9 +35,9 @@ A cluster node that is alone needs the agent for its quorum. "systemctl restart"
 "systemctl stop" ends it. Without systemd, the agent of such a node stops only on a second signal.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			hangup.Ignore()
+			logs := openDaemonLog(cmd)
 			defer agent.CloseInheritedSockets()
-			return runAgent(cmd.Context(), path, insecure, cmd.ErrOrStderr())
+			return runAgent(cmd.Context(), path, insecure, logs)
 		},
 	}
 	cmd.Flags().StringVar(&path, "config", defaultConfig, "configuration `file`")
@@ -46,13 +46,27 @@ A cluster node that is alone needs the agent for its quorum. "systemctl restart"
 	return cmd
 }
 
+// flushTimeout is how long an exit waits for the log. It is short, because the next agent must start within the lease,
+// and "fence at-end" starts only after the exit.
+const flushTimeout = 200 * time.Millisecond
+
+// openDaemonLog returns the log of a command that must outlive its terminal and its log reader. The error that the
+// command returns goes there too.
+func openDaemonLog(cmd *cobra.Command) *logqueue.Queue {
+	hangup.Ignore()
+	logs := logqueue.New(cmd.ErrOrStderr())
+	cmd.Root().SetErr(logs.Flushing(flushTimeout))
+	return logs
+}
+
 // runAgent runs the agent of a configuration until ctx ends.
-func runAgent(ctx context.Context, path string, insecure bool, logs io.Writer) error {
+func runAgent(ctx context.Context, path string, insecure bool, logs *logqueue.Queue) error {
+	defer logs.Flush(flushTimeout)
 	c, err := config.Load(path)
 	if err != nil {
 		return cmdio.UsageError(err)
 	}
-	log := newLogger(logs, c.Log)
+	log := logs.Logger(c.Log.Level, c.Log.Format)
 	c.Insecure = insecure
 	closed, err := c.RestrictPermissions()
 	for _, what := range closed {
@@ -79,17 +93,4 @@ func raiseProcsForGates(c config.Config) {
 	if gated && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(2 * runtime.GOMAXPROCS(0))
 	}
-}
-
-// newLogger returns a logger for a validated configuration.
-func newLogger(w io.Writer, c config.Log) *slog.Logger {
-	opts := &slog.HandlerOptions{}
-	var level slog.Level
-	if level.UnmarshalText([]byte(c.Level)) == nil {
-		opts.Level = level
-	}
-	if c.Format == "json" {
-		return slog.New(slog.NewJSONHandler(w, opts))
-	}
-	return slog.New(slog.NewTextHandler(w, opts))
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/windows/svc/mgr"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
@@ -225,7 +226,7 @@ func (s *service) Execute(_ []string, requests <-chan svc.ChangeRequest, changes
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- runAgent(ctx, s.config, false, eventWriter{s.log}) }()
+	go func() { ended <- runAgent(ctx, s.config, false, logqueue.New(eventWriter{s.log})) }()
 	running := svc.Status{State: svc.Running, Accepts: svc.AcceptStop | svc.AcceptShutdown}
 	changes <- running
 	_ = s.log.Info(eventID, "agent started with "+s.config)

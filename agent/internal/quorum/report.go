@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"log/slog"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/vote"
@@ -65,9 +64,9 @@ func (s *Server) HandleAnswer(sequence uint64, m *witnessv1.ClusterAnswer) {
 		case m != nil && err == nil:
 			s.state.Voter.HandleAnswer(answer, sent.at, s.readClockLocked())
 		case err != nil && lastErr == nil:
-			s.log.add(slog.LevelError, "the witness's vote is not understood; upgrade the agent", "error", err)
+			s.options.Logger.Error("the witness's vote is not understood; upgrade the agent", "error", err)
 		case m == nil && (s.answer != nil || s.answered.sequence == 0):
-			s.log.add(slog.LevelWarn, "this host is in no cluster of the witness, so it gets no vote",
+			s.options.Logger.Warn("this host is in no cluster of the witness, so it gets no vote",
 				"do", "witnessctl cluster add NAME --host HOST")
 		}
 		s.answered, s.answer = sent, m

@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"errors"
-	"log/slog"
 	"net"
 	"net/netip"
 
@@ -100,12 +99,12 @@ func (s *Server) resumeLocked() {
 		err = saved.catchUp(s.client, s.readClockLocked())
 	}
 	if err != nil {
-		s.log.add(slog.LevelWarn, "cannot resume the connection of corosync-qdevice, which will reconnect", "error", err)
+		s.options.Logger.Warn("cannot resume the connection of corosync-qdevice, which will reconnect", "error", err)
 		s.disconnectLocked(errClosed)
 		return
 	}
 	s.state, s.latest = saved, saved.Voter.Report(s.readClockLocked())
-	s.log.add(slog.LevelInfo, "resumed the connection of corosync-qdevice", describeVote(s.latest)...)
+	s.options.Logger.Info("resumed the connection of corosync-qdevice", describeVote(s.latest)...)
 	s.serveLocked(s.client)
 }
 

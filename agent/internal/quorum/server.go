@@ -62,7 +62,6 @@ type Options struct {
 type Server struct {
 	options  Options
 	listener *net.TCPListener
-	log      logQueue
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 
@@ -86,7 +85,7 @@ type Server struct {
 
 // Start listens, or continues where the previous process has stopped. The server runs until Close, even if ctx ends.
 func Start(ctx context.Context, o Options) (*Server, error) {
-	s := &Server{options: o, log: newLogQueue(), unstored: map[string]syscall.Conn{}}
+	s := &Server{options: o, unstored: map[string]syscall.Conn{}}
 	s.refusal.quietUntil = map[string]vote.Instant{}
 	if err := s.openFiles(); err != nil {
 		o.Alarm.Stop()
@@ -94,7 +93,6 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	}
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.update(s.resumeLocked)
-	s.running.Go(func() { s.log.writeRecords(ctx, o.Logger) })
 	s.running.Go(func() { s.runTimer(ctx) })
 	s.startPolling(ctx)
 	s.running.Go(func() { s.acceptClients(ctx) })

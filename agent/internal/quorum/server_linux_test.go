@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/internal/qnet/qnettest"
+	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -74,9 +74,9 @@ func TestUnusableAnswersGrantNothing(t *testing.T) {
 func TestPermanentVoteNeedsNeitherWitnessNorLog(t *testing.T) {
 	unread, blocked := io.Pipe()
 	defer unread.Close()
-	n := startNode(t, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(blocked, nil)) })
+	n := startNode(t, func(o *Options) { o.Logger = logqueue.New(blocked).Logger("info", "text") })
 	c := n.connectHolder(true)
-	for ring := range uint64(cap(n.log) + 2) {
+	for ring := range uint64(10) {
 		n.now.Add(afterLease)
 		c.send(qnettest.Membership(8+ring, 1))
 		sequence := c.expectVote(qnettest.ACK, 8+ring)

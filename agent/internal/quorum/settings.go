@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"log/slog"
 	"net"
 	"os"
 	"reflect"
@@ -57,7 +56,7 @@ func (s *Server) setSettingsLocked(next settings) {
 	}
 	for _, w := range next.warnings {
 		if !slices.ContainsFunc(s.settings.warnings, func(old hold.Warning) bool { return old.Code == w.Code }) {
-			s.log.add(slog.LevelWarn, "cluster warning", "code", w.Code, "text", w.Text, "do", w.Remedy)
+			s.options.Logger.Warn("cluster warning", "code", w.Code, "text", w.Text, "do", w.Remedy)
 		}
 	}
 	s.settings = next

@@ -3,7 +3,6 @@ package quorum
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -42,7 +41,7 @@ func (s *Server) recordRefusalLocked(why error) {
 	r.warning, r.until = w, now.Add(refusalTimeout)
 	if now >= r.quietUntil[w.Code] {
 		r.quietUntil[w.Code] = r.until
-		s.log.add(slog.LevelWarn, "cluster warning", "code", w.Code, "text", w.Text, "do", w.Remedy)
+		s.options.Logger.Warn("cluster warning", "code", w.Code, "text", w.Text, "do", w.Remedy)
 		s.options.OnChange()
 	}
 }

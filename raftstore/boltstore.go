@@ -26,7 +26,8 @@ type boltStore struct {
 var (
 	errInUse       = errors.New("in use by another process")
 	errKeyNotFound = errors.New("not found") // raft compares the text
-	errOverwritten = fmt.Errorf("%s is %w: it was overwritten with an older copy", logFile, ErrDamaged)
+	errReplaced    = errors.New("the log file was replaced while this node ran, and may lack what the node has " +
+		"acknowledged. See docs/guides/nodes.md")
 )
 
 func openBolt(path string, readOnly bool) (*boltStore, error) {
@@ -66,7 +67,7 @@ func (b *boltStore) update(change func(*bbolt.Tx) error) error {
 	var id int64
 	err := b.db.Update(func(tx *bbolt.Tx) error {
 		if id = int64(tx.ID()); id <= b.written.Load() {
-			return errOverwritten
+			return errReplaced
 		}
 		return change(tx)
 	})
@@ -76,16 +77,14 @@ func (b *boltStore) update(change func(*bbolt.Tx) error) error {
 	return err
 }
 
-// checkCurrent returns ErrDamaged if the open file no longer holds what this process has written.
+// checkCurrent returns errReplaced if the open file no longer holds what this process has written.
 func (b *boltStore) checkCurrent() error {
 	written := b.written.Load()
-	return recoverDamage(func() error {
-		return b.db.View(func(tx *bbolt.Tx) error {
-			if int64(tx.ID()) < written {
-				return errOverwritten
-			}
-			return nil
-		})
+	return b.db.View(func(tx *bbolt.Tx) error {
+		if int64(tx.ID()) < written {
+			return errReplaced
+		}
+		return nil
 	})
 }
 

@@ -100,8 +100,8 @@ func isNotFound(err error) bool { return err.Error() == "not found" }
 // write runs a call that raft retries on failure.
 func (d *disk) write(what string, f func() error) error {
 	err := d.timeCall(what, f)
-	if errors.Is(err, ErrDamaged) {
-		// bbolt was interrupted in mid-write, so further writes might be inconsistent with earlier ones.
+	if errors.Is(err, ErrDamaged) || errors.Is(err, errReplaced) {
+		// bbolt was interrupted in mid-write, or has another file, so further writes might be inconsistent with earlier ones.
 		d.reportFault(fmt.Errorf("%s: %w", what, err))
 		return err
 	}

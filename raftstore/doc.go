@@ -11,7 +11,12 @@
 //     term, through messages sent after the mark. It does not depend on any clock, costs no message and no disk
 //     access, and serves any number of waiting requests at once.
 //   - A node whose disk hangs or fails exits ([Options.OnFault]). It never continues with state that may not be
-//     on disk.
+//     on disk. It also exits within seconds if its log or identity file is deleted, replaced or mounted over, and
+//     replaces a deleted snapshot.
+//   - A vote costs one write, and is on disk before any message that depends on it leaves. Elections finish as long
+//     as a write returns within [Options.StallLimit], because each failed one lengthens the timeouts.
+//   - A node keeps a backup of its state before it drops entries that it knew were committed. [Store.Problems]
+//     reports that, a slow disk, and initial members that could found a second group.
 //   - A node does not start if its files are truncated, corrupt or missing ([ErrDamaged]). Only a rollback of a
 //     whole file, or of the last write, goes undetected.
 //   - A directory belongs to one node and one group. It cannot be opened under another name ([ErrOtherNode]), and
@@ -25,7 +30,10 @@
 //
 //   - That only one node considers itself the leader: a deposed leader may do so briefly. Use Confirmed.
 //   - That a failed proposal had no effect: see [ErrOutcomeUnknown].
-//   - That an older copy of a node's own directory is detected. It has the right identity but lacks later votes.
+//   - That an older copy of a node's own directory is detected. It has the right identity but lacks later votes and
+//     entries. Only a node that knew those entries to be committed notices their loss, and not in every case: it may
+//     have lost its last seconds to a power failure, or get a snapshot that does not say what it replaces. If two
+//     nodes led the same term, only a follower that is sent the differing entries notices.
 //   - That identities protect a node of an older release, or a group that still has one: see label.go.
 //
 // # Time

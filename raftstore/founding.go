@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/nodeproblem"
 )
 
 // An empty node cannot distinguish a first start from the loss of its disk, and neither can a majority of empty
@@ -36,7 +37,8 @@ func chooseFounders(self report, others []Server, reports map[string]report) (_ 
 	switch {
 	case exists:
 		return nil, "a leader to admit this node, because a witness already exists; if it has lost its quorum for good, " +
-			"run witnessd recover on a node that has data; to found a new one, stop all nodes before starting any"
+			"run witnessd recover on a node that has data, or restore a backup; to found a new one, stop all nodes and " +
+			"empty their data directories before starting any"
 	case len(silent) > 0:
 		return nil, strings.Join(silent, ", ") + " to answer: a new witness starts only when all listed nodes run"
 	}
@@ -48,6 +50,27 @@ func listsAll(founders map[string]string, others []Server) bool {
 		_, listed := founders[node.ID]
 		return !listed
 	})
+}
+
+// bootstrapProblems warns if the initial members could found a second group beside the present one. That is so if this
+// node lists only itself, or if the other members would keep a quorum without the listed ones. A listed node that has
+// left the group is taken to be gone, and without it the others found nothing.
+func bootstrapProblems(first, members []Server) []nodeproblem.Problem {
+	unlisted := slices.DeleteFunc(slices.Clone(members), func(m Server) bool {
+		return slices.ContainsFunc(first, func(f Server) bool { return f.ID == m.ID })
+	})
+	if len(first) == 0 || len(unlisted) == 0 || len(members)-len(unlisted) < len(first) {
+		return nil
+	}
+	text := "would found a second witness if it started with an empty disk: nodes in its configuration lists only itself"
+	if len(first) > 1 {
+		if len(voterIDs(unlisted)) < majority(len(voterIDs(members))) {
+			return nil
+		}
+		text = "would found a second witness if the nodes that its configuration lists all started with empty disks"
+	}
+	return []nodeproblem.Problem{nodeproblem.Kind{Code: "would_found_second_witness"}.With(text,
+		"set join: true in its witnessd.yaml, delete nodes there, and restart it")}
 }
 
 // runFounding runs on an empty node that has a list of initial members, until it has founded a group or a leader

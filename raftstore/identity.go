@@ -25,12 +25,30 @@ type identity struct {
 	AdmittedTerm uint64 `json:"admitted_term,omitempty"`
 	// Empty is true until the node founds a group or is admitted to one.
 	Empty bool `json:"empty,omitempty"`
+	// Emptied is true if the node's files were deleted while it ran, so that it knows that its group exists.
+	Emptied bool `json:"emptied,omitempty"`
+	// Diverged is true from when the node finds that it has applied entries that the leader lacks, until it has
+	// discarded its log: see dropped.go.
+	Diverged bool `json:"diverged,omitempty"`
+	// KeptVote is true while a node catches up that has discarded its log, but not its term and vote.
+	KeptVote bool `json:"kept_vote,omitempty"`
+}
+
+func newIdentity(node string, empty bool) identity {
+	return identity{Node: node, Directory: rand.Text(), Empty: empty}
 }
 
 func (id identity) catchingUp() bool { return id.AdmittedTerm > 0 }
 
 // mayVote is false while the node may lack votes and entries that an earlier directory of the same name had promised.
 func (id identity) mayVote() bool { return !id.Empty && !id.catchingUp() }
+
+// mayVoteFor reports whether the node may vote for a candidate whose last entry has the given term. A node that has
+// discarded its log may, if the candidate has an entry of the leader that caused it, and so all that precede it.
+// Otherwise that leader could lose its quorum for good while the node restarts.
+func (id identity) mayVoteFor(lastTerm uint64) bool {
+	return id.mayVote() || id.KeptVote && lastTerm >= id.AdmittedTerm
+}
 
 // groupID is a function of the members' directories, so that nodes that compute it independently agree.
 func groupID(directories map[string]string) string {
@@ -76,7 +94,7 @@ func (id identity) checkOwner(node string) error {
 
 // writeNewIdentity assigns a directory to a new group, which no existing node belongs to.
 func writeNewIdentity(dir, node string) error {
-	id := identity{Node: node, Directory: rand.Text()}
+	id := newIdentity(node, false)
 	id.Founders = map[string]string{node: id.Directory}
 	id.Group = groupID(id.Founders)
 	return writeIdentity(identityFile{dir}, id)
@@ -89,8 +107,8 @@ func checkRecoverable(dir, node string) error {
 		return err
 	}
 	if id.catchingUp() {
-		return fmt.Errorf("node %s started with an empty data directory and has received only a part of the log: "+
-			"use another node, or a backup", id.Node)
+		return fmt.Errorf("node %s was catching up, and may have only a part of the log: use another node, or a backup",
+			id.Node)
 	}
 	return id.checkOwner(node)
 }
@@ -119,7 +137,7 @@ func openIdentity(storage identityStorage, stores *Stores, node string) (*identi
 	default:
 		// The directory is new, an older release has filled it, or its log was deleted. In each case an earlier
 		// identity can no longer be trusted.
-		id = identity{Node: node, Directory: rand.Text(), Empty: !exists}
+		id = newIdentity(node, !exists)
 		if err := writeIdentity(storage, id); err != nil {
 			return nil, err
 		}

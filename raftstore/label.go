@@ -75,8 +75,9 @@ func (t *transport) labelFor(to raft.ServerID, term uint64) label {
 type incoming struct {
 	label
 	term     uint64
-	probe    bool // see probe.go
-	election bool // it asks for a vote, or tells the recipient to ask for votes
+	lastTerm uint64 // of a candidate's last entry
+	probe    bool   // see probe.go
+	election bool   // it asks for a vote, or tells the recipient to ask for votes
 }
 
 // fromWorkingGroup reports whether the sender has an identity or has seen an election. A node that an older release has
@@ -93,9 +94,10 @@ func parseRequest(command any) incoming {
 	case *raft.InstallSnapshotRequest:
 		return incoming{label: cutLabel(&r.Leader), term: r.Term}
 	case *raft.RequestVoteRequest:
-		return incoming{label: cutLabel(&r.Candidate), term: r.Term, election: true} //nolint:staticcheck // see label
+		l := cutLabel(&r.Candidate) //nolint:staticcheck // see label
+		return incoming{label: l, term: r.Term, lastTerm: r.LastLogTerm, election: true}
 	case *raft.RequestPreVoteRequest:
-		return incoming{label: cutLabel(&r.Addr), term: r.Term, probe: r.Term == 0, election: true}
+		return incoming{label: cutLabel(&r.Addr), term: r.Term, lastTerm: r.LastLogTerm, probe: r.Term == 0, election: true}
 	case *raft.TimeoutNowRequest:
 		return incoming{label: cutLabel(&r.Addr), election: true}
 	default:
@@ -120,7 +122,9 @@ func checkRequest(id identity, term uint64, r incoming) error {
 		return errors.New("the request is from a node that has missed a restore")
 	case r.probe:
 		return nil // an older release is about to add this node
-	case r.election && !id.mayVote():
+	case id.Diverged:
+		return errDiverged
+	case r.election && !id.mayVoteFor(r.lastTerm):
 		return errNoVote
 	case id.Empty && r.to != "" && r.admit != id.Directory:
 		// The sender may be a deposed leader that the lost directory had promised to refuse. A leader of an older
@@ -140,9 +144,7 @@ func (t *transport) receiveRequest(rpc raft.RPC, deliver func(raft.RPC)) {
 		return
 	}
 	if err := t.acceptRequest(rpc, r); err != nil {
-		if rpc.Reader != nil { // drain the request's payload, so that the next request can be read
-			_, _ = io.Copy(io.Discard, rpc.Reader) // a broken connection also loses the answer
-		}
+		drainRequest(rpc)
 		rpc.Respond(nil, fmt.Errorf("node %s refuses: %w", t.id, err))
 		return
 	}
@@ -153,6 +155,13 @@ func (t *transport) receiveRequest(rpc raft.RPC, deliver func(raft.RPC)) {
 		return
 	}
 	deliver(rpc)
+}
+
+// drainRequest reads the payload of a refused request, so that the next request can be read.
+func drainRequest(rpc raft.RPC) {
+	if rpc.Reader != nil {
+		_, _ = io.Copy(io.Discard, rpc.Reader) // a broken connection also loses the answer
+	}
 }
 
 // acceptRequest returns why a request is refused. The first request that an empty node accepts makes it join the
@@ -179,7 +188,7 @@ func (t *transport) acceptRequest(rpc raft.RPC, r incoming) error {
 		if !id.Empty {
 			return false
 		}
-		id.Group, id.AdmittedTerm, id.Empty = r.group, r.term, false
+		id.Group, id.AdmittedTerm, id.Empty, id.Emptied = r.group, r.term, false, false
 		return true
 	})
 	t.updateElectionTimeout()
@@ -199,7 +208,7 @@ func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesReque
 				id.Group = group
 			}
 			if done {
-				id.AdmittedTerm = 0
+				id.AdmittedTerm, id.KeptVote = 0, false
 				t.peers.log.Info("this node has caught up and may vote")
 			}
 			return adopt || done

@@ -25,6 +25,8 @@ const (
 	ReplacedPrefix = "before-recovery-"
 	// BackupDir is a subdirectory that this package leaves alone.
 	BackupDir = "backups"
+
+	fileTimeLayout = "20060102T150405Z"
 )
 
 // Replacement replaces the contents of a data directory: Begin, [Restore] into Staging, Commit.
@@ -103,7 +105,7 @@ func (r Replacement) moveAside(leaving string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := ReplacedPrefix + clock.Now().UTC().Format("20060102T150405Z")
+	name := ReplacedPrefix + clock.Now().UTC().Format(fileTimeLayout)
 	for exists(filepath.Join(r.Dir, name)) {
 		name += "+"
 	}

@@ -201,11 +201,17 @@ func (s checkedSnapshots) check(m *raft.SnapshotMeta) error {
 func (s checkedSnapshots) highestIndex() (highest uint64, err error) {
 	entries, err := os.ReadDir(s.dir)
 	for _, e := range entries {
-		var term, index, at uint64
-		if n, _ := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &at); n == 3 && e.IsDir() &&
-			!strings.HasSuffix(e.Name(), unfinishedSuffix) {
-			highest = max(highest, index)
-		}
+		highest = max(highest, snapshotIndexOf(e))
 	}
 	return highest, err
+}
+
+// snapshotIndexOf returns the index in the name of a finished snapshot, or 0.
+func snapshotIndexOf(e fs.DirEntry) uint64 {
+	var term, index, at uint64
+	n, _ := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &at)
+	if n != 3 || !e.IsDir() || strings.HasSuffix(e.Name(), unfinishedSuffix) {
+		return 0
+	}
+	return index
 }

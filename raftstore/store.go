@@ -21,6 +21,10 @@ type Options struct {
 	Stream  StreamLayer // owned by the store: closed by Close, or when Open fails
 	Machine Machine     // must be empty; Open restores the newest snapshot into it
 
+	// NewMachine returns another empty machine, with which the node writes a backup before it drops committed entries:
+	// see dropped.go. If it is nil, or if Stores is set, the node reports a fault instead of dropping them.
+	NewMachine func() Machine
+
 	// Insecure means that Stream is unauthenticated. The directory records the mode and cannot be opened in the
 	// other.
 	Insecure bool
@@ -39,9 +43,10 @@ type Options struct {
 	Timing       Timing // zero: DefaultTiming
 	TrailingLogs uint64 // entries retained after a snapshot, for lagging nodes; zero: 10240
 
-	// OnFault is called at most once, when the disk hangs or fails (see disk.go). It should exit the process with
-	// its own message and exit code, without calling Close, which would wait for the same disk. If it returns,
-	// raft panics, hangs, or keeps retrying a failed write. If OnFault is nil, a fault panics.
+	// OnFault is called at most once, when the disk hangs or fails (disk.go), the files are gone (monitor.go),
+	// or the state must be discarded (dropped.go). It should exit the process with its own message and exit code,
+	// without calling Close, which would wait for the same disk. If it returns, raft panics, hangs, or keeps retrying
+	// a failed write. If OnFault is nil, a fault panics.
 	OnFault    func(error)
 	StallLimit time.Duration // timeout of a disk call; zero: 2 s
 
@@ -104,6 +109,9 @@ type Store struct {
 	confirm *confirmations
 	stall   time.Duration
 
+	monitor      *monitor  // nil with Options.Stores
+	firstMembers *[]Server // Options.Bootstrap
+
 	identity *identityStore
 	*membership
 
@@ -163,6 +171,9 @@ func open(o Options, layer *streams) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, stores.Close())
 	}
+	if err := discardDiverged(o.Dir, stores, identity); err != nil {
+		return nil, errors.Join(fmt.Errorf("discard the diverged log: %w", withRemedy(err)), stores.Close())
+	}
 	s := &Store{
 		id:      raft.ServerID(o.ID),
 		timing:  o.Timing,
@@ -172,12 +183,20 @@ func open(o Options, layer *streams) (*Store, error) {
 		stall:   o.StallLimit,
 		closing: make(chan struct{}),
 
-		identity:   identity,
-		membership: &membership{checkAPI: o.CheckAPI, changing: make(chan struct{}, 1), adding: map[raft.ServerID]int{}},
+		firstMembers: &o.Bootstrap,
+		identity:     identity,
+		membership:   &membership{checkAPI: o.CheckAPI, changing: make(chan struct{}, 1), adding: map[raft.ServerID]int{}},
 	}
 	s.fsm = &fsm{machine: o.Machine, members: &s.confirm.changed}
 	var once sync.Once
-	s.disk = newDisk(o.StallLimit, func(err error) { once.Do(func() { o.OnFault(err) }) })
+	s.disk = newDisk(o.StallLimit, func(err error) {
+		once.Do(func() {
+			if errors.Is(err, errReplaced) && s.monitor != nil {
+				err = errors.Join(err, s.monitor.suspendVote())
+			}
+			o.OnFault(err)
+		})
+	})
 	s.network = newTransport(identity, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          layer,
 		Logger:          logger,
@@ -216,6 +235,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	s.identity.storage = watchedIdentity{s.identity.storage, s.disk}
 	stable := newWatchedStable(s.stores.Stable, s.disk)
 	stable.ownVote, stable.voted, s.network.stable = s.network.ownVote, s.network.recordVote, stable
+	s.network.commits = s.newCommitGuard(o)
 	// Raft panics on missing entries, for example when it falls back to an older snapshot because the machine
 	// rejects the newest.
 	err = recoverDamage(func() (err error) {
@@ -228,6 +248,7 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+	s.network.commits.advanceToSnapshot(s.raft, nil)
 	s.network.raft.Store(s.raft)
 	s.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if news, ok := o.Data.(raft.LeaderObservation); ok {
@@ -239,6 +260,9 @@ func (s *Store) start(o Options, logger hclog.Logger) error {
 		return false
 	}))
 	s.watcher.Go(func() { s.watchLeadership(s.raft.LeaderCh()) })
+	if stable, ok := s.stores.Stable.(boltStable); ok {
+		s.startMonitor(o, stable.bolt)
+	}
 	if len(o.Bootstrap) > 0 && s.identity.get().Empty {
 		s.startFounding(o.Bootstrap)
 	}

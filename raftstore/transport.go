@@ -25,6 +25,7 @@ type transport struct {
 
 	identity *identityStore
 	stable   *watchedStable
+	commits  *commitGuard
 	admitted admissions
 	claimed  atomic.Bool                     // an existing group has called this node while it was empty
 	links    atomic.Pointer[map[string]link] // see checkLinks
@@ -63,6 +64,7 @@ func newTransport(
 		closing:          make(chan struct{}),
 		preVotes:         make(map[raft.ServerID]int),
 	}
+	t.claimed.Store(identity.get().Emptied)
 	t.forwarder.Go(t.forwardRequests)
 	t.forwarder.Go(t.watchLeaderContact)
 	return t
@@ -183,6 +185,7 @@ func (t *transport) InstallSnapshot(
 ) error {
 	request = new(*request)
 	request.Leader = t.labelFor(id, request.Term).appendTo(request.Leader)
+	request.Peers = encodeTermChanges(t.commits.record.Load().TermChanges)
 	return t.NetworkTransport.InstallSnapshot(id, address, request, response, data)
 }
 
@@ -240,6 +243,8 @@ func (t *transport) askRaft(rpc raft.RPC) raft.RPCResponse {
 		return t.handleVoteRequest(rpc, request.Term)
 	case *raft.RequestPreVoteRequest:
 		return t.handlePreVoteRequest(rpc, request.Term)
+	case *raft.AppendEntriesRequest, *raft.InstallSnapshotRequest:
+		return t.handleLeaderRequest(rpc)
 	default:
 		return t.exchange(rpc)
 	}

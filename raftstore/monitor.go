@@ -1,0 +1,231 @@
+package raftstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/nodeproblem"
+)
+
+const (
+	// monitorInterval is how often a node checks its files and measures its disk. After a slow measurement it uses
+	// slowMonitorInterval, to reach a verdict soon.
+	monitorInterval     = 3 * time.Second
+	slowMonitorInterval = time.Second
+
+	// commitWriteInterval limits the writes of the commit file.
+	commitWriteInterval = 20 * time.Millisecond
+)
+
+// monitor watches the data directory of a running node, on goroutines that raft never waits for. An idle node writes
+// nothing, and a busy one writes through an open file, so neither would notice what happens to its directory.
+type monitor struct {
+	store    *Store
+	dir      string
+	insecure bool
+	bolt     *boltStore
+
+	commits commitWriter
+	speed   diskSpeed
+}
+
+// startMonitor starts the goroutines of the monitor. Close waits for them as for requests, because the disk may hang.
+func (s *Store) startMonitor(o Options, bolt *boltStore) {
+	m := &monitor{store: s, dir: o.Dir, insecure: o.Insecure, bolt: bolt}
+	m.commits = commitWriter{path: filepath.Join(o.Dir, commitFile), record: s.network.commits.record.Load}
+	_ = m.commits.reopen() // repeated and reported by measureDisk
+	s.network.commits.findCopies()
+	s.monitor = m
+	s.requests.Go(func() {
+		checked := make(chan struct{})
+		go func() {
+			defer close(checked)
+			m.runChecks()
+		}()
+		m.saveCommits()
+		<-checked
+		m.commits.close()
+	})
+}
+
+// Problems returns what this node has found wrong with its disk, its log and its configuration. It does not block.
+func (s *Store) Problems() []nodeproblem.Problem {
+	problems := bootstrapProblems(*s.firstMembers, s.Servers())
+	if s.monitor == nil {
+		return problems
+	}
+	if paths := s.network.commits.copies.Load(); paths != nil && len(*paths) > 0 {
+		problems = append(problems, droppedProblem(*paths))
+	}
+	return append(problems, s.monitor.speed.problems()...)
+}
+
+// sleep returns false if the store is closed.
+func (m *monitor) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-m.store.closing:
+		return false
+	}
+}
+
+// saveCommits writes the commit file whenever an entry was applied, and when the store is closed.
+func (m *monitor) saveCommits() {
+	defer m.saveCommit()
+	for {
+		applied := m.store.fsm.appliedChanged.nextSignal()
+		m.saveCommit()
+		if !m.sleep(commitWriteInterval) {
+			return
+		}
+		select {
+		case <-applied:
+		case <-m.store.closing:
+			return
+		}
+	}
+}
+
+func (m *monitor) saveCommit() {
+	if t := m.store.network; t.beginTurn() {
+		t.commits.advance(m.store.raft)
+		t.endTurn()
+	}
+	_, _ = m.commits.write() // reported by measureDisk
+}
+
+func (m *monitor) runChecks() {
+	for interval := monitorInterval; m.sleep(interval); {
+		if err := m.checkFiles(); err != nil {
+			m.store.disk.reportFault(err)
+			return
+		}
+		m.store.network.commits.findCopies()
+		interval = slowMonitorInterval
+		if m.measureDisk() {
+			interval = monitorInterval
+		}
+	}
+}
+
+// measureDisk syncs the commit file, and reports whether that was fast. A failure is no fault: the node can still
+// confirm a leader, and the nodes of a witness may share their storage.
+func (m *monitor) measureDisk() bool {
+	fast, changed := m.speed.measure(func() error {
+		if err := m.commits.reopen(); err != nil {
+			return err
+		}
+		file, err := m.commits.write()
+		if err != nil {
+			return err
+		}
+		return syncData(file)
+	})
+	if !changed {
+		return fast
+	}
+	if problems := m.speed.problems(); len(problems) > 0 {
+		m.store.peers.log.Warn("the disk is slow or failing", "problem", problems[0].Text, "remedy", problems[0].Remedy)
+	} else {
+		m.store.peers.log.Info("the disk is fast again")
+	}
+	return fast
+}
+
+// checkFiles returns an error if a restart would not find what this node has acknowledged. An error that proves
+// nothing, such as too many open files, is ignored.
+func (m *monitor) checkFiles() error {
+	path := filepath.Join(m.dir, logFile)
+	switch current, err := os.Stat(path); {
+	case isMissing(err):
+		return errors.Join(fmt.Errorf("%s was deleted, moved or hidden by a mount while this node ran: bring the "+
+			"files back, or start it with an empty data directory. See docs/guides/nodes.md", path), m.preventFounding())
+	case err != nil:
+		return nil //nolint:nilerr // see above
+	case !os.SameFile(current, m.bolt.opened), recoverDamage(m.bolt.checkCurrent) != nil:
+		return fmt.Errorf("%s: %w", path, errReplaced)
+	}
+	return errors.Join(m.checkFormat(), m.checkSnapshot(), m.checkIdentity())
+}
+
+func isMissing(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// preventFounding records in an emptied directory that its node belongs to a group. A service manager restarts the
+// node at once, and a first member could otherwise found a second group before any other node has called it.
+func (m *monitor) preventFounding() error {
+	id := m.store.identity.get()
+	if id.Empty || exists(filepath.Join(m.dir, snapshotDir)) || checkFormat(m.dir, m.insecure) != nil {
+		return nil //nolint:nilerr // the node has no group, or refuses to start on what is left
+	}
+	id = newIdentity(id.Node, true)
+	id.Emptied = true
+	return writeIdentity(identityFile{m.dir}, id)
+}
+
+// suspendVote keeps the node, after its restart, from voting with a replaced log until a leader has brought it up to
+// date. Another node's directory is left alone, and so is the only voter, which has no leader to wait for.
+func (m *monitor) suspendVote() error {
+	id, err := readIdentity(identityFile{m.dir})
+	if err != nil || id.Directory != m.store.identity.get().Directory || len(voterIDs(m.store.Servers())) < 2 {
+		return err
+	}
+	id.AdmittedTerm, id.KeptVote = m.store.raft.CurrentTerm(), false
+	return writeIdentity(identityFile{m.dir}, id)
+}
+
+func (m *monitor) checkIdentity() error {
+	file := identityFile{m.dir}
+	// The directory's ID never changes while the node runs, so a concurrent update does not matter.
+	switch id, err := readIdentity(file); {
+	case err != nil && !errors.Is(err, ErrDamaged):
+		return nil //nolint:nilerr // see checkFiles
+	case err != nil || id.Directory != m.store.identity.get().Directory:
+		return fmt.Errorf("%s was deleted, replaced or damaged while this node ran", file.path())
+	}
+	return nil
+}
+
+// checkSnapshot replaces a snapshot that is gone. Exiting instead would discard the last copy of the compacted entries,
+// and a cleanup job may have run on all nodes.
+func (m *monitor) checkSnapshot() error {
+	dir := filepath.Join(m.dir, snapshotDir)
+	index := lastSnapshot(m.store.raft).Index
+	if index == 0 || !lacksSnapshot(dir, index) {
+		return nil
+	}
+	m.store.peers.log.Warn("the newest snapshot was deleted while this node ran; writing another", "dir", dir)
+	if err := m.store.raft.Snapshot().Error(); err != nil && lacksSnapshot(dir, index) {
+		return fmt.Errorf("the newest snapshot in %s was deleted while this node ran, and not replaced: %w", dir, err)
+	}
+	return nil
+}
+
+// lacksSnapshot reports whether dir certainly has no complete snapshot that includes the entry at index.
+func lacksSnapshot(dir string, index uint64) bool {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return isMissing(err)
+	}
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		has := func(name string) bool { return exists(filepath.Join(dir, e.Name(), name)) }
+		return snapshotIndexOf(e) >= index && has(snapshotMeta) && has(snapshotState)
+	})
+}
+
+// checkFormat writes the format file again if it is gone, because the node could not start without it.
+func (m *monitor) checkFormat() error {
+	if exists(filepath.Join(m.dir, formatFile)) {
+		return nil
+	}
+	m.store.peers.log.Warn("the format file was deleted while this node ran; writing it again", "dir", m.dir)
+	return writeFormat(m.dir, m.insecure)
+}

@@ -188,13 +188,14 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	n.store, err = raftstore.Open(raftstore.Options{
 		ID: n.config.Node, Dir: n.config.DataDir, Stream: o.Stream, Machine: n.ledger, Logger: n.log,
 		Bootstrap: first, Timing: raftProfiles()[n.config.Raft.Profile], OnFault: n.onFault, Stores: o.Stores,
-		Insecure: n.config.Insecure,
+		Insecure: n.config.Insecure, NewMachine: func() raftstore.Machine { return ledger.New() },
 		CheckAPI: func(ctx context.Context, node string) error { return n.rpc.CheckAPI(ctx, node) },
 	})
 	if err != nil {
 		return fmt.Errorf("open the replicated log in %s: %w", n.config.DataDir, err)
 	}
 	n.opened.Store(n.store)
+	n.problems.add(n.store.Problems)
 	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {

@@ -65,6 +65,7 @@ func (o *Own) Keep(ctx context.Context) {
 	all.Go(func() { o.Identity.Keep(ctx, reloadInterval) })
 	all.Go(func() { o.watchExpiry(ctx) })
 	all.Go(func() { o.keepRenewed(ctx) })
+	all.Go(func() { o.recheckNodes(ctx) })
 	all.Wait()
 }
 

@@ -2,7 +2,10 @@
 package identitytest
 
 import (
+	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"os"
 	"path/filepath"
 	"testing"
@@ -146,4 +149,27 @@ func (h CA) put(path string, raw []byte) {
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		h.t.Fatal(err)
 	}
+}
+
+// RestrictUsage reissues the certificate in the files for the same key, with only these extended key usages.
+func (h CA) RestrictUsage(f identity.Files, usages ...x509.ExtKeyUsage) {
+	h.t.Helper()
+	own, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	caKey, err := h.KeyPEM()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	ca, err := tls.X509KeyPair(h.CertPEM(), caKey)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	own.Leaf.ExtKeyUsage = usages
+	raw, err := x509.CreateCertificate(rand.Reader, own.Leaf, ca.Leaf, own.Leaf.PublicKey, ca.PrivateKey)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.put(f.Cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: raw}))
 }

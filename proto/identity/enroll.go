@@ -172,8 +172,8 @@ func (k *Keeper) Renew() (Renewal, error) {
 	return r, k.files.checkUnchanged(r.former)
 }
 
-// Check verifies that a certificate has the local identity and key and a trusted issuer. It also fails if the
-// current certificate was replaced since the renewal began.
+// Check verifies that a certificate has the local identity and key, and that peers would accept it. It also fails if
+// the current certificate was replaced since the renewal began.
 func (r Renewal) Check(certificate []byte) error {
 	m := r.keeper.current.Load()
 	if !bytes.Equal(m.pair.Certificate[0], r.former.pair.Certificate[0]) {
@@ -194,8 +194,8 @@ func (r Renewal) Check(certificate []byte) error {
 	if !who.Equal(m.self) {
 		return fmt.Errorf("it was issued to %v, but this is %v", who, m.self)
 	}
-	if err := m.verifyChain(chain, serverUse, true); err != nil {
-		return err
+	if err := errors.Join(m.findDefects(chain).list()...); err != nil {
+		return fmt.Errorf("it %w", err)
 	}
 	return r.keeper.files.checkUnchanged(m)
 }

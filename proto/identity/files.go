@@ -40,6 +40,7 @@ type material struct {
 	signers []*x509.Certificate // CAs whose CRLs can be verified: roots, and the intermediates of pair
 	revoked revoked             // the active CRLs
 	chains  *chains
+	refused error // why peers would refuse pair, apart from its dates
 }
 
 // read loads and checks the certificate, key and CAs. It may fail temporarily while a file is being replaced.

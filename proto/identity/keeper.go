@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -28,15 +29,17 @@ type Keeper struct {
 	// The problems found by the last reload, and whether they keep a file from being used.
 	problems atomic.Pointer[string]
 	broken   atomic.Bool
+	unusable atomic.Pointer[error]
 
 	reading sync.Mutex // serializes reloads
 
-	mu   sync.Mutex
-	open map[*conn]struct{}
+	mu         sync.Mutex
+	open       map[*conn]struct{}
+	nodeChains map[string][]*x509.Certificate // what each node showed in its last handshake
 }
 
-// Open loads the files of an identity of the given kind. An unreadable CRL is only logged and reported by
-// Trouble, because a restart must not stop a primary.
+// Open loads the files of an identity of the given kind. An unreadable CRL, or a certificate that peers would
+// refuse, is only logged and reported by Trouble, because a restart must not stop a primary.
 func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -48,10 +51,11 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	if m.self.Kind != kind {
 		return nil, fmt.Errorf("certificate %s was issued to %v, but a %s is needed", f.Cert, m.self, kind)
 	}
-	k := &Keeper{files: f, log: log, open: map[*conn]struct{}{}}
+	k := &Keeper{files: f, log: log, open: map[*conn]struct{}{}, nodeChains: map[string][]*x509.Certificate{}}
 	m.revoked, err = f.readCRLs(m.signers, nil)
+	m.refused = f.checkInUse(m)
 	k.current.Store(m)
-	if news := k.recordProblems(f.checkNotWritable(), err); news != "" {
+	if news := k.recordProblems(f.checkNotWritable(), m.refused, err); news != "" {
 		log.Error(fileProblemMessage, "error", news)
 	}
 	if err := k.OutOfDate(); err != nil {
@@ -108,8 +112,8 @@ func (k *Keeper) OutOfDate() error {
 	return nil
 }
 
-// Trouble describes the files that could not be loaded or that other users can write. It is empty if there are
-// none.
+// Trouble describes the files that could not be loaded, that peers would refuse or that other users can write. It is
+// empty if there are none.
 func (k *Keeper) Trouble() string {
 	if bad := k.problems.Load(); bad != nil {
 		return *bad
@@ -117,17 +121,19 @@ func (k *Keeper) Trouble() string {
 	return ""
 }
 
-// Broken reports whether a file could not be loaded. The next start may then fail, or accept revoked certificates.
+// Broken reports whether a file could not be loaded or would be refused. The next start may then fail, or accept
+// revoked certificates.
 func (k *Keeper) Broken() bool { return k.broken.Load() }
 
 const fileProblemMessage = "problem with certificate files"
 
-// recordProblems stores the text for Trouble, and returns it if it changed. open names writable files; faults are
-// load errors.
-func (k *Keeper) recordProblems(open error, faults ...error) (news string) {
-	k.broken.Store(errors.Join(faults...) != nil)
+// recordProblems stores the text for Trouble, and returns it if it changed. open names writable files,
+// unusable concerns the certificate, key and CAs, and crls the revocation lists.
+func (k *Keeper) recordProblems(open, unusable, crls error) (news string) {
+	k.broken.Store(unusable != nil || crls != nil)
+	k.unusable.Store(&unusable)
 	var all []string
-	for _, err := range append(faults, open) {
+	for _, err := range []error{unusable, crls, open} {
 		if err != nil {
 			all = append(all, strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
@@ -158,7 +164,7 @@ func (k *Keeper) Keep(ctx context.Context, every time.Duration, others ...func(c
 }
 
 // Reload rereads the files. Certificate, key and CAs are replaced together or not at all; CRLs are handled
-// separately. An invalid file changes nothing and is logged once.
+// separately. A file that is invalid, or that peers would refuse, changes nothing and is logged once.
 func (k *Keeper) Reload(ctx context.Context) {
 	k.reading.Lock()
 	defer k.reading.Unlock()
@@ -170,11 +176,15 @@ func (k *Keeper) Reload(ctx context.Context) {
 	}
 	var lost error
 	next.revoked, lost = k.files.readCRLs(next.signers, old.revoked)
-	if news := k.recordProblems(k.files.checkNotWritable(), bad, lost); news != "" {
+	replaced := next.sum != old.sum
+	changed := replaced || !maps.EqualFunc(next.revoked, old.revoked, func(_, _ *revocations) bool { return true })
+	if changed {
+		next.refused = k.files.checkInUse(next)
+	}
+	if news := k.recordProblems(k.files.checkNotWritable(), errors.Join(bad, next.refused), lost); news != "" {
 		k.log.ErrorContext(ctx, fileProblemMessage, "error", news)
 	}
-	replaced := next.sum != old.sum
-	if !replaced && maps.EqualFunc(next.revoked, old.revoked, func(_, _ *revocations) bool { return true }) {
+	if !changed {
 		return
 	}
 	k.current.Store(next)
@@ -185,23 +195,6 @@ func (k *Keeper) Reload(ctx context.Context) {
 		k.log.InfoContext(ctx, "lists of revoked certificates replaced", "lists", len(next.revoked))
 	}
 	k.closeUntrusted(ctx, next)
-}
-
-// readReplacement loads the files that replace old.
-func (k *Keeper) readReplacement(old *material) (*material, error) {
-	m, err := k.files.read(old)
-	if err != nil {
-		return nil, err
-	}
-	if !m.self.Equal(old.self) {
-		return nil, fmt.Errorf("certificate %s was issued to %v, but this is %v: restart to change the identity",
-			k.files.Cert, m.self,
-			old.self)
-	}
-	if err := outOfDate(m.pair.Leaf); err != nil && outOfDate(old.pair.Leaf) == nil {
-		return nil, fmt.Errorf("certificate %s %w", k.files.Cert, err)
-	}
-	return m, nil
 }
 
 // closeUntrusted closes the connections of peers that are no longer trusted. There may be thousands, so it does
@@ -285,7 +278,10 @@ func (k *Keeper) tlsConfig(use x509.ExtKeyUsage, accept Accept, protocols []stri
 		// startup, and would require a host name.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
-			return k.verifyPeer(s.PeerCertificates, use, accept)
+			if err := k.verifyPeer(s.PeerCertificates, use, accept); err != nil {
+				return rejection{err}
+			}
+			return nil
 		},
 	}
 }
@@ -372,6 +368,9 @@ func (k *Keeper) runHandshake(t *tls.Conn, use x509.ExtKeyUsage, protocols []str
 	info.Peer = c.peer
 	k.mu.Lock()
 	k.open[c] = struct{}{}
+	if c.peer.Kind == Node {
+		k.nodeChains[c.peer.Name] = c.chain
+	}
 	k.mu.Unlock()
 	k.current.Load().chains.addPeer(c.chain)
 	// A reload during the handshake has missed this connection.
@@ -394,12 +393,12 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, c.keeper.explainRefusal(err)
 }
 
-// explainRefusal adds the local certificate's date problem to a peer's bare "bad certificate" alert.
+// explainRefusal adds the local certificate's problem to a peer's bare "bad certificate" alert.
 func (k *Keeper) explainRefusal(err error) error {
 	if Refusal(err) == nil {
 		return err
 	}
-	if own := k.OutOfDate(); own != nil {
+	if own := cmp.Or(k.OutOfDate(), k.current.Load().refused); own != nil {
 		return fmt.Errorf("%w: %w", err, own)
 	}
 	return err

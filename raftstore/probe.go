@@ -2,12 +2,16 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
+	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -75,7 +79,7 @@ func (t *transport) probe(ctx context.Context, to Server) (report, error) {
 		var err error
 		// A pooled connection may be to a process that has exited: each failure uses up one of them.
 		for range maxConns + 1 {
-			if r, err = t.probeOnce(to); err == nil || ctx.Err() != nil || t.IsShutdown() || cannotConnect(err) {
+			if r, err = t.probeOnce(t.NetworkTransport, to); err == nil || ctx.Err() != nil || t.IsShutdown() || cannotConnect(err) {
 				break
 			}
 		}
@@ -94,12 +98,12 @@ func cannotConnect(err error) bool {
 	return dial || errors.Is(err, errWrongNode)
 }
 
-func (t *transport) probeOnce(to Server) (report, error) {
+func (t *transport) probeOnce(via *raft.NetworkTransport, to Server) (report, error) {
 	id, address := raft.ServerID(to.ID), raft.ServerAddress(to.Address)
 	request := &raft.RequestPreVoteRequest{RPCHeader: t.rpcHeader()}
 	request.Addr = t.labelFor(id, 0).appendTo(request.Addr)
 	var response raft.RequestPreVoteResponse
-	if err := t.NetworkTransport.RequestPreVote(id, address, request, &response); err != nil {
+	if err := via.RequestPreVote(id, address, request, &response); err != nil {
 		return report{}, err
 	}
 	if err := checkResponder(id, address, response.RPCHeader); err != nil {
@@ -130,4 +134,55 @@ func (t *transport) probeAll(ctx context.Context, nodes []Server) map[string]rep
 	}
 	probes.Wait()
 	return reports
+}
+
+// ProbeNewConnection probes a node over a connection of its own, with the timeouts of a vote. stream is the layer that
+// the store was opened with. Only the answer shows that the node has accepted this one's certificate.
+func (s *Store) ProbeNewConnection(ctx context.Context, stream StreamLayer, to Server) error {
+	raw, err := stream.Dial(to.Address, s.timing.RPC)
+	if err != nil {
+		return err
+	}
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+	conn := &probeConn{Conn: raw}
+	via := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: singleConn{conn, make(chan struct{})}, Logger: hclog.NewNullLogger(), Timeout: s.timing.RPC,
+	})
+	defer via.Close()
+	if _, err := s.network.probeOnce(via, to); err != nil {
+		return cmp.Or(conn.readErr, err)
+	}
+	return nil
+}
+
+// probeConn keeps the error of the last read, which raft's decoder reduces to a text.
+type probeConn struct {
+	net.Conn
+	readErr error
+}
+
+func (c *probeConn) Read(p []byte) (n int, err error) {
+	n, c.readErr = c.Conn.Read(p)
+	return n, c.readErr
+}
+
+// singleConn is a stream layer that has one outgoing connection, and accepts none.
+type singleConn struct {
+	conn   net.Conn
+	closed chan struct{}
+}
+
+func (l singleConn) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) { return l.conn, nil }
+
+func (l singleConn) Addr() net.Addr { return l.conn.LocalAddr() }
+
+func (l singleConn) Accept() (net.Conn, error) {
+	<-l.closed
+	return nil, net.ErrClosed
+}
+
+func (l singleConn) Close() error {
+	close(l.closed)
+	return nil
 }

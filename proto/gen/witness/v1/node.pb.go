@@ -93,7 +93,9 @@ func (Participation) EnumDescriptor() ([]byte, []int) {
 type GetStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Return only the contacted node's local view.
-	Local         bool `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`
+	Local bool `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`
+	// With `local`: also return the node's links. The leader asks for them, and turns them into problems.
+	Links         *LinkQuery `protobuf:"bytes,2,opt,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -135,6 +137,178 @@ func (x *GetStatusRequest) GetLocal() bool {
 	return false
 }
 
+func (x *GetStatusRequest) GetLinks() *LinkQuery {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// LinkQuery requests the results of a node's probes.
+type LinkQuery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Nodes to probe first, unless the link to them is known to work.
+	Probe         []string `protobuf:"bytes,1,rep,name=probe,proto3" json:"probe,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkQuery) Reset() {
+	*x = LinkQuery{}
+	mi := &file_witness_v1_node_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkQuery) ProtoMessage() {}
+
+func (x *LinkQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_node_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkQuery.ProtoReflect.Descriptor instead.
+func (*LinkQuery) Descriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LinkQuery) GetProbe() []string {
+	if x != nil {
+		return x.Probe
+	}
+	return nil
+}
+
+// NodeLinks holds the results of a node's probes of the last few seconds.
+type NodeLinks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By node.
+	Links         []*NodeLink `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeLinks) Reset() {
+	*x = NodeLinks{}
+	mi := &file_witness_v1_node_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeLinks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeLinks) ProtoMessage() {}
+
+func (x *NodeLinks) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_node_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeLinks.ProtoReflect.Descriptor instead.
+func (*NodeLinks) Descriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NodeLinks) GetLinks() []*NodeLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// NodeLink is the result of opening a new connection to another node's Raft port and API.
+type NodeLink struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The other node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Which port failed, and why; empty: both answered.
+	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// One side refused the other's certificate.
+	Rejected bool `protobuf:"varint,3,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// How far the other node's wall clock is ahead; absent after an error.
+	ClockOffset   *durationpb.Duration `protobuf:"bytes,4,opt,name=clock_offset,json=clockOffset,proto3" json:"clock_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeLink) Reset() {
+	*x = NodeLink{}
+	mi := &file_witness_v1_node_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeLink) ProtoMessage() {}
+
+func (x *NodeLink) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_node_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeLink.ProtoReflect.Descriptor instead.
+func (*NodeLink) Descriptor() ([]byte, []int) {
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *NodeLink) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeLink) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *NodeLink) GetRejected() bool {
+	if x != nil {
+		return x.Rejected
+	}
+	return false
+}
+
+func (x *NodeLink) GetClockOffset() *durationpb.Duration {
+	if x != nil {
+		return x.ClockOffset
+	}
+	return nil
+}
+
 // GetStatusResponse is the cluster's status as seen from one node.
 type GetStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -165,14 +339,16 @@ type GetStatusResponse struct {
 	// quorum.
 	SharedPlaces []*SharedPlace `protobuf:"bytes,12,rep,name=shared_places,json=sharedPlaces,proto3" json:"shared_places,omitempty"`
 	// Number of corosync clusters that the caller may see; absent if there are none.
-	Clusters      *uint32 `protobuf:"varint,13,opt,name=clusters,proto3,oneof" json:"clusters,omitempty"`
+	Clusters *uint32 `protobuf:"varint,13,opt,name=clusters,proto3,oneof" json:"clusters,omitempty"`
+	// The node's links, if they were requested; absent: its release makes no probes.
+	Links         *NodeLinks `protobuf:"bytes,14,opt,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[1]
+	mi := &file_witness_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -184,7 +360,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[1]
+	mi := &file_witness_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -197,7 +373,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{1}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetStatusResponse) GetNode() string {
@@ -291,6 +467,13 @@ func (x *GetStatusResponse) GetClusters() uint32 {
 	return 0
 }
 
+func (x *GetStatusResponse) GetLinks() *NodeLinks {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
 // SharedPlace is a failure domain that contains several nodes.
 type SharedPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -304,7 +487,7 @@ type SharedPlace struct {
 
 func (x *SharedPlace) Reset() {
 	*x = SharedPlace{}
-	mi := &file_witness_v1_node_proto_msgTypes[2]
+	mi := &file_witness_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +499,7 @@ func (x *SharedPlace) String() string {
 func (*SharedPlace) ProtoMessage() {}
 
 func (x *SharedPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[2]
+	mi := &file_witness_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +512,7 @@ func (x *SharedPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedPlace.ProtoReflect.Descriptor instead.
 func (*SharedPlace) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{2}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SharedPlace) GetPlace() string {
@@ -407,7 +590,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_witness_v1_node_proto_msgTypes[3]
+	mi := &file_witness_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +602,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[3]
+	mi := &file_witness_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +615,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -629,7 +812,7 @@ type NodeProblem struct {
 
 func (x *NodeProblem) Reset() {
 	*x = NodeProblem{}
-	mi := &file_witness_v1_node_proto_msgTypes[4]
+	mi := &file_witness_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +824,7 @@ func (x *NodeProblem) String() string {
 func (*NodeProblem) ProtoMessage() {}
 
 func (x *NodeProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[4]
+	mi := &file_witness_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +837,7 @@ func (x *NodeProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeProblem.ProtoReflect.Descriptor instead.
 func (*NodeProblem) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeProblem) GetCode() string {
@@ -711,7 +894,7 @@ type CAExpiry struct {
 
 func (x *CAExpiry) Reset() {
 	*x = CAExpiry{}
-	mi := &file_witness_v1_node_proto_msgTypes[5]
+	mi := &file_witness_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +906,7 @@ func (x *CAExpiry) String() string {
 func (*CAExpiry) ProtoMessage() {}
 
 func (x *CAExpiry) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[5]
+	mi := &file_witness_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +919,7 @@ func (x *CAExpiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CAExpiry.ProtoReflect.Descriptor instead.
 func (*CAExpiry) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CAExpiry) GetSubject() string {
@@ -791,7 +974,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_witness_v1_node_proto_msgTypes[6]
+	mi := &file_witness_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +986,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[6]
+	mi := &file_witness_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +999,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BackupStatus) GetLast() *timestamppb.Timestamp {
@@ -862,7 +1045,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[7]
+	mi := &file_witness_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +1057,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[7]
+	mi := &file_witness_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +1070,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AddNodeRequest) GetId() string {
@@ -920,7 +1103,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[8]
+	mi := &file_witness_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1115,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[8]
+	mi := &file_witness_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1128,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 // RemoveNodeRequest names a node.
@@ -959,7 +1142,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[9]
+	mi := &file_witness_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1154,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[9]
+	mi := &file_witness_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1167,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -1003,7 +1186,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[10]
+	mi := &file_witness_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1198,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[10]
+	mi := &file_witness_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1211,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 // TransferLeadershipRequest requests another leader.
@@ -1042,7 +1225,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[11]
+	mi := &file_witness_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1237,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[11]
+	mi := &file_witness_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1250,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -1088,7 +1271,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[12]
+	mi := &file_witness_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1283,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[12]
+	mi := &file_witness_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1296,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -1132,7 +1315,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_witness_v1_node_proto_msgTypes[13]
+	mi := &file_witness_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1327,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[13]
+	mi := &file_witness_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1340,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 // SnapshotResponse is a part of the file.
@@ -1171,7 +1354,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_witness_v1_node_proto_msgTypes[14]
+	mi := &file_witness_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1366,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_node_proto_msgTypes[14]
+	mi := &file_witness_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1379,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_witness_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotResponse) GetChunk() []byte {
@@ -1211,9 +1394,19 @@ var File_witness_v1_node_proto protoreflect.FileDescriptor
 const file_witness_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"\x15witness/v1/node.proto\x12\n" +
-	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"(\n" +
+	"witness.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"U\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xd2\x03\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\x12+\n" +
+	"\x05links\x18\x02 \x01(\v2\x15.witness.v1.LinkQueryR\x05links\"!\n" +
+	"\tLinkQuery\x12\x14\n" +
+	"\x05probe\x18\x01 \x03(\tR\x05probe\"7\n" +
+	"\tNodeLinks\x12*\n" +
+	"\x05links\x18\x01 \x03(\v2\x14.witness.v1.NodeLinkR\x05links\"\x8e\x01\n" +
+	"\bNodeLink\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1a\n" +
+	"\brejected\x18\x03 \x01(\bR\brejected\x12<\n" +
+	"\fclock_offset\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vclockOffset\"\xff\x03\n" +
 	"\x11GetStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -1230,7 +1423,8 @@ const file_witness_v1_node_proto_rawDesc = "" +
 	" \x01(\bR\x05ready\x12#\n" +
 	"\rcert_warnings\x18\v \x03(\tR\fcertWarnings\x12<\n" +
 	"\rshared_places\x18\f \x03(\v2\x17.witness.v1.SharedPlaceR\fsharedPlaces\x12\x1f\n" +
-	"\bclusters\x18\r \x01(\rH\x00R\bclusters\x88\x01\x01B\v\n" +
+	"\bclusters\x18\r \x01(\rH\x00R\bclusters\x88\x01\x01\x12+\n" +
+	"\x05links\x18\x0e \x01(\v2\x15.witness.v1.NodeLinksR\x05linksB\v\n" +
 	"\t_clusters\"9\n" +
 	"\vSharedPlace\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x14\n" +
@@ -1332,59 +1526,66 @@ func file_witness_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_witness_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_witness_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_witness_v1_node_proto_goTypes = []any{
 	(Participation)(0),                 // 0: witness.v1.Participation
 	(*GetStatusRequest)(nil),           // 1: witness.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 2: witness.v1.GetStatusResponse
-	(*SharedPlace)(nil),                // 3: witness.v1.SharedPlace
-	(*NodeStatus)(nil),                 // 4: witness.v1.NodeStatus
-	(*NodeProblem)(nil),                // 5: witness.v1.NodeProblem
-	(*CAExpiry)(nil),                   // 6: witness.v1.CAExpiry
-	(*BackupStatus)(nil),               // 7: witness.v1.BackupStatus
-	(*AddNodeRequest)(nil),             // 8: witness.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 9: witness.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 10: witness.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 11: witness.v1.RemoveNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 12: witness.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 13: witness.v1.TransferLeadershipResponse
-	(*SnapshotRequest)(nil),            // 14: witness.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),           // 15: witness.v1.SnapshotResponse
-	(*timestamppb.Timestamp)(nil),      // 16: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 17: google.protobuf.Duration
+	(*LinkQuery)(nil),                  // 2: witness.v1.LinkQuery
+	(*NodeLinks)(nil),                  // 3: witness.v1.NodeLinks
+	(*NodeLink)(nil),                   // 4: witness.v1.NodeLink
+	(*GetStatusResponse)(nil),          // 5: witness.v1.GetStatusResponse
+	(*SharedPlace)(nil),                // 6: witness.v1.SharedPlace
+	(*NodeStatus)(nil),                 // 7: witness.v1.NodeStatus
+	(*NodeProblem)(nil),                // 8: witness.v1.NodeProblem
+	(*CAExpiry)(nil),                   // 9: witness.v1.CAExpiry
+	(*BackupStatus)(nil),               // 10: witness.v1.BackupStatus
+	(*AddNodeRequest)(nil),             // 11: witness.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),            // 12: witness.v1.AddNodeResponse
+	(*RemoveNodeRequest)(nil),          // 13: witness.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 14: witness.v1.RemoveNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 15: witness.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 16: witness.v1.TransferLeadershipResponse
+	(*SnapshotRequest)(nil),            // 17: witness.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),           // 18: witness.v1.SnapshotResponse
+	(*durationpb.Duration)(nil),        // 19: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 20: google.protobuf.Timestamp
 }
 var file_witness_v1_node_proto_depIdxs = []int32{
-	4,  // 0: witness.v1.GetStatusResponse.nodes:type_name -> witness.v1.NodeStatus
-	16, // 1: witness.v1.GetStatusResponse.at:type_name -> google.protobuf.Timestamp
-	3,  // 2: witness.v1.GetStatusResponse.shared_places:type_name -> witness.v1.SharedPlace
-	17, // 3: witness.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	17, // 4: witness.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
-	16, // 5: witness.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	16, // 6: witness.v1.NodeStatus.certificate_renew_by:type_name -> google.protobuf.Timestamp
-	17, // 7: witness.v1.NodeStatus.commit_time:type_name -> google.protobuf.Duration
-	0,  // 8: witness.v1.NodeStatus.participation:type_name -> witness.v1.Participation
-	6,  // 9: witness.v1.NodeStatus.ca_expiry:type_name -> witness.v1.CAExpiry
-	7,  // 10: witness.v1.NodeStatus.backup:type_name -> witness.v1.BackupStatus
-	5,  // 11: witness.v1.NodeStatus.problems:type_name -> witness.v1.NodeProblem
-	16, // 12: witness.v1.CAExpiry.expires:type_name -> google.protobuf.Timestamp
-	16, // 13: witness.v1.CAExpiry.renew_by:type_name -> google.protobuf.Timestamp
-	16, // 14: witness.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
-	17, // 15: witness.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
-	1,  // 16: witness.v1.WitnessService.GetStatus:input_type -> witness.v1.GetStatusRequest
-	8,  // 17: witness.v1.WitnessService.AddNode:input_type -> witness.v1.AddNodeRequest
-	10, // 18: witness.v1.WitnessService.RemoveNode:input_type -> witness.v1.RemoveNodeRequest
-	12, // 19: witness.v1.WitnessService.TransferLeadership:input_type -> witness.v1.TransferLeadershipRequest
-	14, // 20: witness.v1.WitnessService.Snapshot:input_type -> witness.v1.SnapshotRequest
-	2,  // 21: witness.v1.WitnessService.GetStatus:output_type -> witness.v1.GetStatusResponse
-	9,  // 22: witness.v1.WitnessService.AddNode:output_type -> witness.v1.AddNodeResponse
-	11, // 23: witness.v1.WitnessService.RemoveNode:output_type -> witness.v1.RemoveNodeResponse
-	13, // 24: witness.v1.WitnessService.TransferLeadership:output_type -> witness.v1.TransferLeadershipResponse
-	15, // 25: witness.v1.WitnessService.Snapshot:output_type -> witness.v1.SnapshotResponse
-	21, // [21:26] is the sub-list for method output_type
-	16, // [16:21] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	2,  // 0: witness.v1.GetStatusRequest.links:type_name -> witness.v1.LinkQuery
+	4,  // 1: witness.v1.NodeLinks.links:type_name -> witness.v1.NodeLink
+	19, // 2: witness.v1.NodeLink.clock_offset:type_name -> google.protobuf.Duration
+	7,  // 3: witness.v1.GetStatusResponse.nodes:type_name -> witness.v1.NodeStatus
+	20, // 4: witness.v1.GetStatusResponse.at:type_name -> google.protobuf.Timestamp
+	6,  // 5: witness.v1.GetStatusResponse.shared_places:type_name -> witness.v1.SharedPlace
+	3,  // 6: witness.v1.GetStatusResponse.links:type_name -> witness.v1.NodeLinks
+	19, // 7: witness.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	19, // 8: witness.v1.NodeStatus.uptime:type_name -> google.protobuf.Duration
+	20, // 9: witness.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	20, // 10: witness.v1.NodeStatus.certificate_renew_by:type_name -> google.protobuf.Timestamp
+	19, // 11: witness.v1.NodeStatus.commit_time:type_name -> google.protobuf.Duration
+	0,  // 12: witness.v1.NodeStatus.participation:type_name -> witness.v1.Participation
+	9,  // 13: witness.v1.NodeStatus.ca_expiry:type_name -> witness.v1.CAExpiry
+	10, // 14: witness.v1.NodeStatus.backup:type_name -> witness.v1.BackupStatus
+	8,  // 15: witness.v1.NodeStatus.problems:type_name -> witness.v1.NodeProblem
+	20, // 16: witness.v1.CAExpiry.expires:type_name -> google.protobuf.Timestamp
+	20, // 17: witness.v1.CAExpiry.renew_by:type_name -> google.protobuf.Timestamp
+	20, // 18: witness.v1.BackupStatus.last:type_name -> google.protobuf.Timestamp
+	19, // 19: witness.v1.BackupStatus.interval:type_name -> google.protobuf.Duration
+	1,  // 20: witness.v1.WitnessService.GetStatus:input_type -> witness.v1.GetStatusRequest
+	11, // 21: witness.v1.WitnessService.AddNode:input_type -> witness.v1.AddNodeRequest
+	13, // 22: witness.v1.WitnessService.RemoveNode:input_type -> witness.v1.RemoveNodeRequest
+	15, // 23: witness.v1.WitnessService.TransferLeadership:input_type -> witness.v1.TransferLeadershipRequest
+	17, // 24: witness.v1.WitnessService.Snapshot:input_type -> witness.v1.SnapshotRequest
+	5,  // 25: witness.v1.WitnessService.GetStatus:output_type -> witness.v1.GetStatusResponse
+	12, // 26: witness.v1.WitnessService.AddNode:output_type -> witness.v1.AddNodeResponse
+	14, // 27: witness.v1.WitnessService.RemoveNode:output_type -> witness.v1.RemoveNodeResponse
+	16, // 28: witness.v1.WitnessService.TransferLeadership:output_type -> witness.v1.TransferLeadershipResponse
+	18, // 29: witness.v1.WitnessService.Snapshot:output_type -> witness.v1.SnapshotResponse
+	25, // [25:30] is the sub-list for method output_type
+	20, // [20:25] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_node_proto_init() }
@@ -1392,14 +1593,14 @@ func file_witness_v1_node_proto_init() {
 	if File_witness_v1_node_proto != nil {
 		return
 	}
-	file_witness_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
+	file_witness_v1_node_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_node_proto_rawDesc), len(file_witness_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

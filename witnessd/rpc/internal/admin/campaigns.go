@@ -68,7 +68,7 @@ func (s *Service) StartCampaign(
 	if later != nil {
 		c.At = later.GetAt().AsTime().UnixMilli()
 		supported := apierr.RequireSupport(s.Ledger.SupportsMaintenance(), "scheduled operations")
-		if bad := cmp.Or(supported, c.CheckSchedule(s.Wall())); bad != nil {
+		if bad := cmp.Or(supported, s.checkClock(ctx), c.CheckSchedule(s.Wall())); bad != nil {
 			return nil, s.Refuse(bad, "")
 		}
 	}
@@ -246,9 +246,8 @@ func (s *Service) planCampaign(
 			return c, nil, s.denyAccess(ctx, "whole hosts unless it selects pairs with --pair")
 		}
 	}
-	drainsPlace := func(c campaign.Campaign) bool { return c.Kind == campaign.Drain && c.Place != "" }
-	if kind == campaign.Drain && (drainsPlace(c) || slices.ContainsFunc(s.Ledger.Campaigns(), drainsPlace)) {
-		s.queryNodes(ctx) // the safety check needs their places
+	if kind == campaign.Drain {
+		s.queryNodes(ctx) // the safety check needs their places and problems
 	}
 	return c, all, nil
 }

@@ -54,8 +54,8 @@ func (s *Service) drillVerdict(ctx context.Context, live arbiter.PairSnapshot) p
 	return previewAdmission(v, live, pair.DrillRequest{}).AddTo(supported.AddTo(own))
 }
 
-// CheckNodes returns a refusal if a node is unreachable or has a certificate problem. A drill needs no spare node,
-// but losing another node during it could cost the quorum.
+// CheckNodes returns a refusal if a node is unreachable or has a serious problem, or if this node's clock is in doubt.
+// A drill needs no spare node, but losing another node during it could cost the quorum.
 func (s *Service) CheckNodes(ctx context.Context) *pair.Refusal {
 	var wrong []string
 	for _, n := range s.queryNodes(ctx) {
@@ -64,10 +64,16 @@ func (s *Service) CheckNodes(ctx context.Context) *pair.Refusal {
 			wrong = append(wrong, n.GetId()+" is unreachable")
 		case n.GetCertificateTrouble() != "":
 			wrong = append(wrong, n.GetId()+": "+n.GetCertificateTrouble())
+		default:
+			for _, p := range n.GetProblems() {
+				if p.GetUnreliable() || p.GetCritical() {
+					wrong = append(wrong, n.GetId()+" "+p.GetText())
+				}
+			}
 		}
 	}
 	if len(wrong) == 0 {
-		return nil
+		return s.checkClock(ctx)
 	}
 	return &pair.Refusal{Reason: apierr.ReasonNodeBehind, Detail: strings.Join(wrong, "; "), Do: "see witnessctl status"}
 }

@@ -34,7 +34,8 @@ const (
 	maxTokenLifetime     = 24 * time.Hour
 )
 
-func (s *Service) requireCA() (Authority, error) {
+// requireCA returns the CA if this node may sign certificates and judge tokens now.
+func (s *Service) requireCA(ctx context.Context) (Authority, error) {
 	switch {
 	case s.ca == nil || s.Identity == nil:
 		return nil, s.Refuse(&pair.Refusal{Reason: apierr.ReasonNoCA,
@@ -44,6 +45,9 @@ func (s *Service) requireCA() (Authority, error) {
 		return nil, s.Refuse(apierr.NodeBehind("not every node is up and runs a release that supports tokens",
 			"start or upgrade all nodes; see witnessctl status"), "")
 	}
+	if bad := s.checkClock(ctx); bad != nil {
+		return nil, s.Refuse(bad, "")
+	}
 	return s.ca, nil
 }
 
@@ -51,7 +55,7 @@ func (s *Service) requireCA() (Authority, error) {
 func (s *Service) CreateToken(
 	ctx context.Context, req *witnessv1.CreateTokenRequest,
 ) (*witnessv1.CreateTokenResponse, error) {
-	a, err := s.requireCA()
+	a, err := s.requireCA(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -89,8 +93,9 @@ func (s *Service) ListTokens(
 		return nil, s.ToStatus(err, "")
 	}
 	m := &witnessv1.ListTokensResponse{}
+	clockInDoubt := s.checkClock(ctx) != nil // a token that may still work must be listed, so that it can be revoked
 	for _, t := range s.Ledger.Tokens() {
-		if t.Expires >= s.Wall() {
+		if clockInDoubt || t.Expires >= s.Wall() {
 			m.Tokens = append(m.Tokens, convert.FromToken(t))
 		}
 	}
@@ -116,7 +121,7 @@ func (s *Service) RevokeToken(
 // Enroll issues a host's first certificate. The token is consumed before the certificate is returned, so losing
 // the leader in between wastes a token but never yields two certificates.
 func (s *Service) Enroll(ctx context.Context, req *witnessv1.EnrollRequest) (*witnessv1.EnrollResponse, error) {
-	a, err := s.requireCA()
+	a, err := s.requireCA(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +158,7 @@ func (s *Service) rateLimitError(detail, do string) error {
 
 // Renew issues a new certificate for the calling host only.
 func (s *Service) Renew(ctx context.Context, req *witnessv1.RenewRequest) (*witnessv1.RenewResponse, error) {
-	a, err := s.requireCA()
+	a, err := s.requireCA(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -99,10 +99,11 @@ func (s *Service) toNodes(list []*witnessv1.NodeStatus) []pair.Node {
 	for i, n := range list {
 		stored, known := s.machines.Load(n.GetId())
 		m, _ := stored.(machine)
+		unreliable, _ := s.unreliable.Load(n.GetId())
 		nodes[i] = pair.Node{
 			ID: n.GetId(), Addresses: []string{n.GetRaftAddress(), n.GetApiAddress()},
 			Voter: n.GetVoter(), Leader: n.GetLeader(), Up: isParticipating(n),
-			MachineNames: m.names, Place: m.place, PlaceUnknown: !known,
+			MachineNames: m.names, Place: m.place, PlaceUnknown: !known, Unreliable: unreliable == true,
 		}
 	}
 	return nodes

@@ -50,6 +50,7 @@ type Service struct {
 	hosts       hostCache
 	nodeChange  chan struct{} // see admitNodes
 	machines    sync.Map      // a machine by node id, as last queried
+	unreliable  sync.Map      // a bool by node id, as last reviewed
 	placesRetry atomic.Int64  // the uptime before which learnNodePlaces does not query again
 	listSlots   listSlots
 	samples     samples.Store

@@ -50,6 +50,9 @@ func (s *Service) GetStatus(
 		}
 	}
 	if req.GetLocal() {
+		if req.GetLinks() != nil && st.Links != nil {
+			m.Links = st.Links(ctx, req.GetLinks().GetProbe()) // first, because a probe may settle a problem
+		}
 		m.Nodes = s.listMembers(st)
 		return m, nil
 	}
@@ -126,62 +129,6 @@ func (s *Service) listMembers(st backend.Status) []*witnessv1.NodeStatus {
 	}
 	slices.SortFunc(all, func(a, b *witnessv1.NodeStatus) int { return strings.Compare(a.GetId(), b.GetId()) })
 	return all
-}
-
-// queryNodes returns the members with their self-reported status and, on the leader, their Raft participation. A
-// node whose API does not respond in time is unreachable.
-func (s *Service) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
-	led := s.Group.Leader() == s.NodeID
-	st := s.Group.Status()
-	all := s.listMembers(st)
-	var wg sync.WaitGroup
-	for _, n := range all {
-		if n.GetId() != s.NodeID && n.GetApiAddress() != "" {
-			wg.Go(func() { s.queryNode(ctx, n) })
-		}
-	}
-	var answering []string
-	if st.Answering != nil {
-		if answering = st.Answering(ctx); answering == nil && led {
-			answering = []string{} // this node has just lost the leadership, and its last contacts prove nothing
-		}
-	}
-	wg.Wait()
-	for _, n := range all {
-		n.Participation = mergeParticipation(n, st.WitnessID, answering)
-		if n.GetReachable() {
-			s.machines.Store(n.GetId(), machine{convert.ToPlace(n.GetPlace()), n.GetMachineNames()})
-		}
-	}
-	return all
-}
-
-// queryNode adds to n what that node reports about itself.
-func (s *Service) queryNode(ctx context.Context, n *witnessv1.NodeStatus) {
-	ctx, cancel := context.WithTimeout(ctx, limits.PeerTimeout)
-	defer cancel()
-	conn, err := s.Peers.WaitReady(ctx, n.GetId())
-	if err != nil {
-		n.Insecure = errors.Is(err, backend.ErrNoTLS)
-		return
-	}
-	response, err := witnessv1.NewWitnessServiceClient(conn).GetStatus(ctx, &witnessv1.GetStatusRequest{Local: true})
-	if err != nil || response.GetNode() != n.GetId() {
-		return
-	}
-	for _, own := range response.GetNodes() {
-		if own.GetId() == n.GetId() {
-			n.Reachable, n.Version, n.Uptime = true, own.GetVersion(), own.GetUptime()
-			n.Sessions, n.AppliedIndex = own.GetSessions(), own.GetAppliedIndex()
-			n.CertificateExpires, n.CertificateTrouble = own.GetCertificateExpires(), own.GetCertificateTrouble()
-			n.Insecure, n.CertificateSuperseded = own.GetInsecure(), own.GetCertificateSuperseded()
-			n.CertificateRenewBy, n.Place = own.GetCertificateRenewBy(), own.GetPlace()
-			n.DiskFree, n.CommitTime = own.GetDiskFree(), own.GetCommitTime()
-			n.CaExpiry, n.Backup, n.MachineNames = own.GetCaExpiry(), own.GetBackup(), own.GetMachineNames()
-			n.WitnessId, n.Participation = own.GetWitnessId(), own.GetParticipation()
-			n.Problems = own.GetProblems()
-		}
-	}
 }
 
 // certWarnings returns the hosts of the caller's pairs and clusters that have a certificate warning. The last report
@@ -275,6 +222,9 @@ func (s *Service) RemoveNode(
 		return nil, err
 	}
 	defer done()
+	if refusal := s.checkRemoval(ctx, req.GetId()); refusal != nil {
+		return nil, s.Refuse(refusal, "")
+	}
 	if err := s.audit.RecordIntent(ctx); err != nil {
 		return nil, s.groupFailure(err)
 	}

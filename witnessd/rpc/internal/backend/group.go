@@ -7,6 +7,7 @@ import (
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/ledger"
+	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
 // Group is the witness's Raft group: its nodes and their replicated log.
@@ -52,6 +53,10 @@ type Status struct {
 	Answering func(context.Context) []string
 	// Describe adds what other parts of this node report to its status; nil: nothing.
 	Describe func(*witnessv1.NodeStatus)
+	// Links returns the results of this node's probes, after it has probed the named nodes; nil: it makes none.
+	Links func(ctx context.Context, probe []string) *witnessv1.NodeLinks
+	// CheckClock returns a refusal unless a majority of the voters agrees with this node's wall clock; nil: no check.
+	CheckClock func(context.Context) *pair.Refusal
 }
 
 // Member is a node in the Raft configuration.

@@ -32,7 +32,7 @@ type signer struct {
 	log      *slog.Logger
 
 	current   atomic.Pointer[loadedCA]
-	lastError string // error of the last reload
+	lastError atomic.Pointer[string] // of the last reload; nil: none
 }
 
 // loadedCA is a parsed CA and the file contents that it came from.
@@ -87,13 +87,12 @@ func (s *signer) loadFiles() (*loadedCA, error) {
 func (s *signer) reload(ctx context.Context) {
 	next, err := s.loadFiles()
 	if err != nil {
-		if s.lastError != err.Error() {
+		if last := s.lastError.Swap(new(err.Error())); last == nil || *last != err.Error() {
 			s.log.ErrorContext(ctx, "cannot reload the CA; still signing with the previous one", "error", err)
 		}
-		s.lastError = err.Error()
 		return
 	}
-	s.lastError = ""
+	s.lastError.Store(nil)
 	if next != s.current.Swap(next) {
 		s.log.InfoContext(ctx, "CA reloaded", "fingerprint", fmt.Sprintf("%x", s.Fingerprint()))
 	}

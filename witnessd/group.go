@@ -39,6 +39,7 @@ func (g group) Status() rpc.Status {
 		CommitTime: time.Duration(g.commitLatency.Load()),
 		WitnessID:  st.Group, Empty: st.Empty, CatchingUp: st.CatchingUp,
 		LastCommitted: g.store.LastCommitted, Answering: g.store.Answering,
+		Links: g.peerChecks.Links, CheckClock: g.checkClock,
 		Describe: func(self *witnessv1.NodeStatus) {
 			describeNode(self, g.backups, g.identity)
 			self.Problems = describeProblems(g.problems.list())

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/raftstore"
 	"github.com/witnessd/witnessd/witnessd/arbiter"
 	"github.com/witnessd/witnessd/witnessd/internal/metrics"
+	"github.com/witnessd/witnessd/witnessd/internal/peercheck"
 	"github.com/witnessd/witnessd/witnessd/journal"
 	"github.com/witnessd/witnessd/witnessd/ledger"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -110,6 +111,7 @@ type Node struct {
 	health     health
 	freeSpace  freeSpace
 	deliveries sync.WaitGroup // of webhooks; they may outlast their term
+	peerChecks *peercheck.Checker
 
 	api  net.Listener
 	http net.Listener // nil: not served
@@ -197,6 +199,7 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 	n.opened.Store(n.store)
 	n.problems.add(n.store.Problems)
 	n.backups, n.probe = n.newBackups(o), nodeProbe{n.identity, o.DialAPI}
+	n.openPeerChecks(o.Stream)
 	n.arbiter = arbiter.New(arbiter.Options{
 		Log: arbiterLog{n.store, o.Clock, func(after time.Duration) {
 			n.commitLatency.Store(int64(after))
@@ -205,6 +208,7 @@ func (n *Node) openComponents(o Options, recorder *metrics.Recorder) (err error)
 		NewID: newID, Fence: n.config.Fencing.newRunner(n.log), Observer: recorder, Logger: n.log,
 		ChangesAtOnce: changesAtOnce(n.config.Raft.Profile), Nodes: func() []pair.Node { return n.rpc.Nodes() },
 		CheckNodes: func(ctx context.Context) *pair.Refusal { return n.rpc.CheckNodes(ctx) },
+		TrustsWall: func() bool { return n.peerChecks.Clock().Trusted },
 	})
 	if n.webhooks, err = n.newWebhooks(o); err != nil {
 		return errors.Join(err, n.store.Close())
@@ -296,6 +300,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.store.Supervise(work) })
 	parts.Go(func() { n.watchProgress(work) })
 	parts.Go(func() { n.freeSpace.track(work, n.config.DataDir) })
+	parts.Go(func() { n.checkPeers(work) })
 	parts.Go(func() { n.keepSamples(work) })
 	parts.Go(func() { n.backups.run(work) })
 	parts.Go(func() { n.stopIfDuplicate(work, n.probe) })

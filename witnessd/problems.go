@@ -30,3 +30,19 @@ func describeProblems(problems []nodeproblem.Problem) (all []*witnessv1.NodeProb
 	}
 	return all
 }
+
+// certificateProblems reports files with which this node could not connect or start after its next restart.
+func (n *Node) certificateProblems() (problems []nodeproblem.Problem) {
+	kind := nodeproblem.Kind{Code: "certificate", Unreliable: true}
+	const remedy = "restart no node, and correct those files (docs/guides/certificates.md)"
+	if n.identity != nil && n.identity.Unusable() != nil { // the status has the cause, as certificate_trouble
+		problems = append(problems, kind.With("has certificate files that would cut it off after a restart", remedy))
+	}
+	if n.signer == nil {
+		return problems
+	}
+	if cause := n.signer.lastError.Load(); cause != nil {
+		problems = append(problems, kind.With("would not start with its authority files: "+*cause, remedy))
+	}
+	return problems
+}

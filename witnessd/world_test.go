@@ -46,6 +46,8 @@ type world struct {
 	pki       *testPKI     // nil: no TLS
 	logs      *slog.Logger // of all nodes; nil: testLog
 	onFault   func(error)  // of all nodes; nil: it panics
+
+	clockErrors sync.Map // by node: how far its wall clock is ahead
 }
 
 type running struct {
@@ -140,6 +142,11 @@ func (w *world) open(id string, c witnessd.Config) (*witnessd.Node, error) {
 		Clock: func() pair.Instant { return pair.Instant(time.Since(w.start)) },
 	}
 	o.OnFault = w.onFault
+	o.Wall = func() int64 {
+		stored, _ := w.clockErrors.Load(id)
+		ahead, _ := stored.(time.Duration)
+		return time.Now().Add(ahead).UnixMilli()
+	}
 	if _, machine, ok := strings.Cut(id, "-on-"); ok {
 		o.MachineNames = func(ctx context.Context) []string {
 			if id != w.ids[0] && clock.Sleep(ctx, 5*time.Second) != nil { // the first name server is down

@@ -65,6 +65,8 @@ type Options struct {
 	Clock func() pair.Instant
 	// Wall is the wall clock in milliseconds, for the history and for schedules.
 	Wall func() int64
+	// TrustsWall reports, without waiting, whether scheduled operations may start or expire by Wall. Nil: always.
+	TrustsWall func() bool
 	// NewID returns a pair id that has never been used.
 	NewID func() pair.ID
 	// Nodes returns the nodes of the witness without blocking, for the safety check of a drain.

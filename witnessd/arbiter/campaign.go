@@ -34,7 +34,8 @@ func (t *Term) advanceCampaigns() {
 			delete(t.campaigns.watches, c.ID)
 			continue
 		}
-		if c.IsEarly(t.Wall()) { // polled, because the wall clock may be set meanwhile
+		wallInDoubt := c.IsScheduled() && t.TrustsWall != nil && !t.TrustsWall()
+		if wallInDoubt || c.IsEarly(t.Wall()) { // polled, because the wall clock may be set meanwhile
 			t.campaigns.nextCheck = min(t.campaigns.nextCheck, t.now.Add(time.Second))
 			continue
 		}

@@ -14,8 +14,8 @@ import (
 
 // buildPrograms compiles the programs of this module.
 func (f *Fleet) buildPrograms(ctx context.Context) (err error) {
-	if f.opts.Clocks && (f.opts.Programs != "" || f.opts.Engine != "postgres" && f.opts.Engine != "mariadb") {
-		return errors.New("clocks that step need programs that the fleet builds itself, and engine postgres or mariadb")
+	if f.opts.Clocks && (f.opts.Programs != "" || f.opts.sqlServer()) {
+		return errors.New("clocks that step need programs that the fleet builds itself, and exclude SQL Server")
 	}
 	if !f.opts.Clocks && !f.opts.sqlServer() {
 		f.bin = cmp.Or(f.bin, os.Getenv(ProgramsVariable))

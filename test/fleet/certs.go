@@ -21,14 +21,23 @@ type certificates struct {
 	dir    string
 	issuer *authority.Authority
 	user   *identity.Keeper // the fleet's own, an admin
+
+	age, lifetime time.Duration // of a new certificate
 }
 
-func newCertificates(dir string) (*certificates, error) {
-	a, err := authority.New(witnessName, time.Now().Add(-24*time.Hour), 1000*24*time.Hour)
+// newCertificates creates the CA. Certificates are valid for a day from now or, if aged is set, are a month into their
+// year. A clock can then be hours off in both directions, as on a machine that was not installed today.
+func newCertificates(dir string, aged bool) (*certificates, error) {
+	const day = 24 * time.Hour
+	c := &certificates{dir: dir, lifetime: day}
+	if aged {
+		c.age, c.lifetime = 30*day, 365*day
+	}
+	var err error
+	c.issuer, err = authority.New(witnessName, time.Now().Add(-c.age-day), 1000*day)
 	if err != nil {
 		return nil, err
 	}
-	c := &certificates{dir: dir, issuer: a}
 	files, err := c.issueNow(identity.Identity{Kind: identity.User, Role: identity.Admin, Name: "fleet"})
 	if err != nil {
 		return nil, err
@@ -41,21 +50,25 @@ func newCertificates(dir string) (*certificates, error) {
 
 // issueNow issues a new certificate and key.
 func (c *certificates) issueNow(who identity.Identity) (identity.Files, error) {
-	return c.issueAt(who, time.Now())
+	return c.issueAt(who, time.Now().Add(-c.age))
 }
 
-// issueAt issues a certificate valid for one day from begin.
-func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity.Files, error) {
-	who.Witness = witnessName
+func (c *certificates) locateFiles(who identity.Identity) identity.Files {
 	dir := filepath.Join(c.dir, string(who.Kind)+"s", who.Name)
-	f := identity.Files{
+	return identity.Files{
 		Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt"),
 	}
+}
+
+// issueAt issues a certificate that is valid from begin.
+func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity.Files, error) {
+	who.Witness = witnessName
+	f := c.locateFiles(who)
 	key, err := authority.NewKey()
 	if err != nil {
 		return f, err
 	}
-	cert, err := c.issuer.Sign(key.Public(), who, begin, 24*time.Hour)
+	cert, err := c.issuer.Sign(key.Public(), who, begin, c.lifetime)
 	if err != nil {
 		return f, err
 	}
@@ -63,7 +76,7 @@ func (c *certificates) issueAt(who identity.Identity, begin time.Time) (identity
 	if err != nil {
 		return f, err
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(f.Cert), 0o700); err != nil {
 		return f, err
 	}
 	for path, raw := range map[string][]byte{f.Cert: cert, f.Key: secret, f.CA: c.issuer.CertPEM()} {

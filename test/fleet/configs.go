@@ -36,7 +36,8 @@ func (f *Fleet) nodeConfig(n *Node) (string, error) {
 	fmt.Fprintf(&b, "api: {listen: %q}\nhttp: {listen: %q}\n", n.API, n.HTTP)
 	fmt.Fprintf(&b, "log: {level: %s}\nnodes:\n", f.logLevel())
 	for _, other := range f.Nodes {
-		fmt.Fprintf(&b, "  - {id: %s, raft: %q, api: %q}\n", other.ID, other.Raft, other.API)
+		fmt.Fprintf(&b, "  - {id: %s, raft: %q, api: %q}\n", other.ID, f.advertise(other.ID, other.Raft),
+			f.advertise(other.ID, other.API))
 	}
 	return b.String(), nil
 }
@@ -53,8 +54,12 @@ func (f *Fleet) agentConfig(h *Host, name string) (string, error) {
 	if h.Made.Site != "" {
 		fmt.Fprintf(&b, "place: {site: %s}\n", h.Made.Site)
 	}
-	fmt.Fprintf(&b, "witness:\n  endpoints: [%s]\n", strings.Join(f.Endpoints(), ", "))
-	fmt.Fprintf(&b, "link: {listen: %q, advertise: %q}\nhttp: {listen: %q}\n", h.Link, h.Link, h.HTTP)
+	var endpoints []string
+	for _, n := range f.Nodes {
+		endpoints = append(endpoints, f.advertise(n.ID, n.API))
+	}
+	fmt.Fprintf(&b, "witness:\n  endpoints: [%s]\n", strings.Join(endpoints, ", "))
+	fmt.Fprintf(&b, "link: {listen: %q, advertise: %q}\nhttp: {listen: %q}\n", h.Link, f.advertise(h.Name, h.Link), h.HTTP)
 	fmt.Fprintf(&b, "log: {level: %s}\n", f.logLevel())
 	if h.space != nil {
 		fmt.Fprintf(&b, "fence: {level: %s, table: witness_agent}\n", h.FenceLevel)

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/test/need"
+	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
@@ -44,8 +45,7 @@ type Options struct {
 	// Programs is a directory with witnessd, witness-agent, witnessctl and demodb to run, instead of those of this
 	// module. Its default is $WITNESS_TEST_PROGRAMS, unless the fleet needs a special build.
 	Programs string
-	// Namespaces gives every node and every host a network of its own, and every agent a supervisor. It needs root,
-	// and any engine but demo.
+	// Namespaces gives every node and every host a network of its own, and every agent a supervisor. It needs root.
 	Namespaces bool
 	// Gates gives every host a gate; it needs namespaces. With sqlserver-mirroring the gate is exclusive and is the
 	// fence, as on Windows.
@@ -57,9 +57,11 @@ type Options struct {
 	Bouncer bool
 	// Lines enables SetLine on all hosts and nodes; it needs namespaces.
 	Lines bool
-	// Clocks enables StepClock on all hosts and nodes. It needs a special build, so it excludes Programs, and
-	// engine postgres or mariadb.
+	// Clocks enables StepClock on all hosts and nodes. It needs a special build, so it excludes Programs and
+	// SQL Server.
 	Clocks bool
+	// Surroundings enables [Fleet.Surroundings]; it needs namespaces. Nodes and agents then know each other by name.
+	Surroundings bool
 	// DiskMB gives every host's database a disk of its own of that many million bytes, which can be filled or made
 	// read-only. 0: the disk is the fleet's. It needs root, and engine postgres or mariadb.
 	DiskMB int
@@ -102,8 +104,9 @@ type Fleet struct {
 	Pairs []*Pair
 	hosts []*Host // all, in a pair or not
 
-	network      *network   // nil: everything is on loopback
-	outside      *namespace // namespace of outside clients; nil: loopback
+	network      *network     // nil: everything is on loopback
+	outside      *namespace   // namespace of outside clients; nil: loopback
+	names        *nameServers // nil: machines have only addresses
 	certs        *certificates
 	clockLibrary string // to be loaded before PostgreSQL, if clocks step
 
@@ -189,7 +192,7 @@ func (f *Fleet) start(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if f.certs, err = newCertificates(filepath.Join(f.dir, "tls")); err != nil {
+	if f.certs, err = newCertificates(filepath.Join(f.dir, "tls"), f.opts.Surroundings); err != nil {
 		return fmt.Errorf("create the fleet's certificates: %w", err)
 	}
 	if err := f.startNodes(); err != nil {
@@ -206,13 +209,10 @@ func (f *Fleet) start(ctx context.Context) error {
 // createNetwork creates the network.
 func (f *Fleet) createNetwork() error {
 	if !f.opts.Namespaces {
-		if f.opts.Lines {
-			return errors.New("Options.Lines requires Options.Namespaces")
+		if f.opts.Lines || f.opts.Surroundings {
+			return errors.New("Options.Lines and Options.Surroundings require Options.Namespaces")
 		}
 		return nil
-	}
-	if f.opts.Engine == "demo" {
-		return fmt.Errorf("engine %q does not work in namespaces: choose another", f.opts.Engine)
 	}
 	var err error
 	if f.opts.Lines {
@@ -228,6 +228,11 @@ func (f *Fleet) createNetwork() error {
 	}
 	if f.opts.Bouncer {
 		if err := f.startBouncer(); err != nil {
+			return err
+		}
+	}
+	if f.opts.Surroundings {
+		if err := f.startNameServers(); err != nil {
 			return err
 		}
 	}
@@ -263,6 +268,9 @@ func (f *Fleet) startNodes() error {
 		f.Nodes = append(f.Nodes, n)
 		var err error
 		if n.system, err = f.newMachineDisk(dir); err != nil {
+			return err
+		}
+		if n.around, err = f.newSurroundings(identity.Node, id, n.space, n.HTTP, n.clock); err != nil {
 			return err
 		}
 	}
@@ -447,9 +455,11 @@ func (f *Fleet) Close() {
 func (f *Fleet) Finish() error {
 	for _, h := range f.hosts {
 		h.Kill()
+		h.around.close()
 	}
 	for _, n := range f.Nodes {
 		n.Kill()
+		n.around.close()
 		if err := n.system.detach(); err != nil {
 			f.logf("disk of %s: %v", n.ID, err)
 		}
@@ -460,6 +470,7 @@ func (f *Fleet) Finish() error {
 	}
 	f.aside.Unlock()
 	killBelow(f.dir)
+	f.names.close()
 	f.network.close()
 	for _, h := range f.hosts {
 		if err := h.closeDisks(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/test/internal/poll"
 	"github.com/witnessd/witnessd/test/ports"
 )
@@ -44,6 +45,7 @@ type Host struct {
 	clock      *steppedClock // nil: the machine's
 	disk, wal  *disk         // for data and WAL; nil: the fleet's
 	system     *machineDisk  // for all its files; nil: the fleet's
+	around     *Surroundings // nil: the machine's
 	cutErr     error         // of the last power cut
 	fleet      *Fleet
 }
@@ -81,6 +83,9 @@ func (f *Fleet) newHost(name string, made Setup) (*Host, error) {
 		if h.clock, err = newClock(filepath.Join(dir, "clock")); err != nil {
 			return nil, err
 		}
+	}
+	if h.around, err = f.newSurroundings(identity.Host, name, h.space, h.HTTP, h.clock); err != nil {
+		return nil, err
 	}
 	if h.engine, err = newKit(f.opts.Engine, h); err != nil {
 		return nil, err
@@ -154,7 +159,7 @@ func (h *Host) agentProgram(args ...string) program {
 	if h.rebooted && h.space != nil {
 		p.before = append(withOwnFile(h.bootIDFile(), "/proc/sys/kernel/random/boot_id"), p.before...)
 	}
-	return p
+	return h.around.surround(p)
 }
 
 // Start starts the host's agent, which starts the database.

@@ -116,7 +116,7 @@ func (k *demoKit) configSection() string {
 func (k *demoKit) serverPID() (int, error) { return programBelow(k.h.dir, "demodb") }
 
 func (k *demoKit) connect(ctx context.Context) (conn, error) {
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", k.h.Database)
+	c, err := k.h.fleet.outside.dial(ctx, "tcp", k.h.Database)
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,7 @@ type Node struct {
 	space   *namespace
 	clock   *steppedClock // nil: the machine's
 	system  *machineDisk  // nil: the fleet's
+	around  *Surroundings // nil: the machine's
 	process *process
 	fleet   *Fleet
 }
@@ -49,10 +50,10 @@ func (n *Node) assignAddresses() error {
 
 // Start starts the node's process.
 func (n *Node) Start() error {
-	p, err := n.fleet.startService(n.ID, program{
+	p, err := n.fleet.startService(n.ID, n.around.surround(program{
 		space: n.space, log: filepath.Join(n.dir, "log"), path: n.fleet.Program(n.ID, "witnessd"),
 		args: []string{"run", "--config", n.config}, env: n.clock.env(),
-	}, nil)
+	}), nil)
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.ID, err)
 	}

@@ -53,7 +53,8 @@ func (h *Host) Enroll(ctx context.Context, token string) error {
 
 // AgeCertificate installs a certificate that the agent must renew when it starts.
 func (h *Host) AgeCertificate() error {
-	_, err := h.fleet.certs.issueAt(identity.Identity{Kind: identity.Host, Name: h.Name}, time.Now().Add(-20*time.Hour))
+	certs := h.fleet.certs
+	_, err := certs.issueAt(identity.Identity{Kind: identity.Host, Name: h.Name}, time.Now().Add(-certs.lifetime/6*5))
 	return err
 }
 

@@ -27,6 +27,8 @@ var killedAt sync.Map
 type program struct {
 	space *namespace // nil: the machine's own network
 	log   string     // file that its output is appended to
+	pipe  *logPipe   // carries its output to that file; nil: it writes there itself
+	syncs *syncDelay // needs a namespace; nil: its syncs are not intercepted
 	path  string
 	args  []string
 	env   []string // besides the fleet's own
@@ -38,6 +40,9 @@ type program struct {
 
 // startProcess runs a program in a session of its own, with its output in a file.
 func startProcess(p program) (*process, error) {
+	if p.pipe != nil {
+		p.log = p.pipe.path
+	}
 	f, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return nil, err
@@ -49,12 +54,21 @@ func startProcess(p program) (*process, error) {
 	cmd.Env = append(os.Environ(), p.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	began := time.Now()
-	if err := p.space.runInside(cmd.Start); err != nil {
+	err = p.space.runInside(func() error {
+		if p.syncs != nil {
+			if err := p.syncs.intercept(p.path); err != nil {
+				return err
+			}
+		}
+		return cmd.Start()
+	})
+	if err != nil {
 		return nil, err
 	}
 	started := &process{cmd: cmd, done: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait()
+		p.pipe.flush()
 		at, killed := killedAt.LoadAndDelete(cmd.Process.Pid)
 		if p.onExit != nil {
 			p.onExit(cmd.ProcessState, started.ending.Load() || killed && at.(time.Time).After(began))

@@ -26,15 +26,16 @@ type cable struct{ site atomic.Pointer[site] }
 
 func newCable(_, _ *namespace, _ string) (*cable, error) { return nil, errNeedsLinux }
 
-func (*cable) close()                 {}
-func (*cable) setLine(Line) error     { return errNeedsLinux }
-func (*cable) setCarrier(bool) error  { return errNeedsLinux }
-func (*namespace) flushFilter() error { return errNeedsLinux }
-func (*filler) consumeSpace() error   { return errNeedsLinux }
-func requireTun() error               { return errNeedsLinux }
-func enterNetns(int) error            { return errNeedsLinux }
-func syncFileSystem(int) error        { return errNeedsLinux }
-func mountTmpfs(string) error         { return errNeedsLinux }
+func (*cable) close()                     {}
+func (*cable) setLine(Line) error         { return errNeedsLinux }
+func (*cable) setCarrier(bool) error      { return errNeedsLinux }
+func (*namespace) flushFilter() error     { return errNeedsLinux }
+func (*filler) consumeSpace() error       { return errNeedsLinux }
+func (*syncDelay) intercept(string) error { return errNeedsLinux }
+func requireTun() error                   { return errNeedsLinux }
+func enterNetns(int) error                { return errNeedsLinux }
+func syncFileSystem(int) error            { return errNeedsLinux }
+func mountTmpfs(string) error             { return errNeedsLinux }
 
 func identifyFile(path string) (string, error) {
 	var stat unix.Stat_t

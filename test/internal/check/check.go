@@ -42,7 +42,7 @@ type Result struct {
 	LostSpan time.Duration `json:"lost_span,omitempty"` // the longest of one change of primary
 	// OutOfTurn counts the responses of a primary to requests that were sent after its successor had responded.
 	OutOfTurn int `json:"out_of_turn,omitempty"`
-	// Ending is how a run with a [History.Incident] has ended, and Excused what would otherwise have been findings.
+	// Ending is how an [Incident] or a [DoubleLoss] has ended, and Excused what would otherwise have been findings.
 	Ending  Ending    `json:"ending,omitempty"`
 	Excused []Finding `json:"excused,omitempty"`
 }
@@ -106,7 +106,12 @@ func (j *judge) checkService() {
 	if j.result.Commits < minCommits {
 		j.add(Inconclusive, "only %d commits were acknowledged", j.result.Commits)
 	}
-	j.checkClaims()
+	for _, c := range j.Claims {
+		j.checkClaim(c)
+	}
+	if j.DoubleLoss != nil {
+		j.checkDoubleLoss(j.DoubleLoss)
+	}
 	if len(j.Copies) == 0 {
 		j.add(Inconclusive, "no primary could be read at the end")
 		return
@@ -158,18 +163,25 @@ func (j *judge) permitFor(op workload.Op) (all Permit, found bool) {
 	return all, found
 }
 
-// checkClaims requires service after the fault that followed a "ready" or "safe".
-func (j *judge) checkClaims() {
-	for _, c := range j.Claims {
-		i := slices.IndexFunc(j.ops, func(op workload.Op) bool { return op.IsAcknowledged() && op.Start.After(c.From) })
-		switch waited := c.Until.Sub(c.From); {
-		case i >= 0 && j.ops[i].End.Sub(c.From) <= c.Limit, waited <= c.Limit:
-		case i >= 0 && j.ops[i].End.Before(c.Until):
-			j.add(Timing, "%s, but writes resumed only after %v; the limit is %v", c.Text,
-				j.ops[i].End.Sub(c.From).Round(time.Millisecond), c.Limit)
-		default:
-			j.add(Progress, "%s, but no write succeeded in the %v after %s", c.Text, waited.Round(time.Millisecond),
-				formatTime(c.From))
-		}
+// checkClaim requires service after the fault that followed a "ready" or "safe".
+func (j *judge) checkClaim(c Claim) {
+	first, found := j.findCommitAfter(c.From)
+	switch waited := c.Until.Sub(c.From); {
+	case found && first.Sub(c.From) <= c.Limit, waited <= c.Limit:
+	case found && first.Before(c.Until):
+		j.add(Timing, "%s, but writes resumed only after %v; the limit is %v", c.Text,
+			first.Sub(c.From).Round(time.Millisecond), c.Limit)
+	default:
+		j.add(Progress, "%s, but no write succeeded in the %v after %s", c.Text, waited.Round(time.Millisecond),
+			formatTime(c.From))
 	}
+}
+
+// findCommitAfter returns when the first commit that was sent after an instant was acknowledged.
+func (j *judge) findCommitAfter(from time.Time) (at time.Time, found bool) {
+	i := slices.IndexFunc(j.ops, func(op workload.Op) bool { return op.IsAcknowledged() && op.Start.After(from) })
+	if i < 0 {
+		return time.Time{}, false
+	}
+	return j.ops[i].End, true
 }

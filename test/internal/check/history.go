@@ -31,6 +31,8 @@ type History struct {
 	Claims  []Claim      `json:"claims,omitempty"`
 	// Incident is set if the run has damaged a standby or changed a host's setting.
 	Incident *Incident `json:"incident,omitempty"`
+	// DoubleLoss is set if the run has lost the leader and the primary while their surroundings were impaired.
+	DoubleLoss *DoubleLoss `json:"double_loss,omitempty"`
 	// Findings are those of the lab or the scenario itself, such as an unexpected exit or a wrong decision.
 	Findings []Finding `json:"findings,omitempty"`
 

@@ -17,13 +17,14 @@ import (
 	"github.com/witnessd/witnessd/test/internal/report"
 )
 
-const postgres, mariadb = "postgres", "mariadb"
+const postgres, mariadb, demo = "postgres", "mariadb", "demo"
 
 const usage = `Examples:
   go run ./test/e2e/explore -for 1h                     plans drawn from fresh seeds
   go run ./test/e2e/explore -seed 7 -plan               print the plan of one seed
   go run ./test/e2e/explore -steps 'crash@both 5s'      a plan of your own; -list names the actions
   go run ./test/e2e/explore -actions damage -seeds 60   damaged standbys, and settings that differ
+  go run ./test/e2e/explore -actions surroundings       name servers, logs, disks, clocks and certificates that fail
   go run ./test/e2e/explore -run crash,host -runs 5     rows of the failure matrix
   go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
 
@@ -49,8 +50,8 @@ func parseFlags(args []string) (o options) {
 	path := func(to *string, name, help string) {
 		f.Func(name, help, func(value string) (err error) { *to, err = filepath.Abs(value); return err })
 	}
-	f.StringVar(&o.config.Engine, "engine", postgres, "postgres or mariadb; with -demo also demo, sqlserver-mirroring or "+
-		"sqlserver-ag (the last two use a fake)")
+	f.StringVar(&o.config.Engine, "engine", postgres, "postgres, mariadb or demo; with -demo also sqlserver-mirroring "+
+		"or sqlserver-ag, which use a fake")
 	f.StringVar(&o.rows, "run", "", "comma list of rows or groups: short, pairs, states, soaks, sites, distant, all")
 	f.StringVar(&o.steps, "steps", "", "a plan to run, as -plan prints one")
 	f.IntVar(&o.runs, "runs", 1, "runs of each row and of -steps, counting those already in -results")
@@ -92,8 +93,10 @@ func (o options) validate() error {
 		return errors.New("-runs, -seeds and -for must not be negative")
 	case o.allLogs && o.logs == "":
 		return errors.New("-all-logs needs -logs")
-	case !o.demo && o.config.Engine != postgres && o.config.Engine != mariadb:
-		return errors.New("-engine must be postgres or mariadb, except with -demo")
+	case !o.demo && o.config.Engine != postgres && o.config.Engine != mariadb && o.config.Engine != demo:
+		return errors.New("-engine must be postgres, mariadb or demo, except with -demo")
+	case !o.demo && o.config.Engine == demo && o.rows != "":
+		return errors.New("the rows of -run need -engine postgres or mariadb")
 	}
 	return nil
 }

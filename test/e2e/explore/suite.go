@@ -244,7 +244,7 @@ func printCoverage(records []report.Record) {
 		return
 	}
 	all := slices.DeleteFunc(action.All(), func(a action.Action) bool {
-		return a.Form == "" || a.Kind == action.State || a.Kind == action.Damage
+		return a.Form == "" || a.Kind == action.State || a.Kind == action.Damage || a.Kind == action.Surroundings
 	})
 	var seen, missing []string
 	for _, r := range records {
@@ -268,7 +268,7 @@ func printCoverage(records []report.Record) {
 		len(missing), len(all)*(len(all)-1)/2, missing[:min(12, len(missing))], alone)
 }
 
-// printEndings counts how the runs with damage have ended, so that those within the stated limit stand apart.
+// printEndings counts how the runs with damage or impaired surroundings have ended, so that excused ones stand apart.
 func printEndings(records []report.Record) {
 	runs, excused := map[check.Ending]int{}, map[check.Ending]int{}
 	for _, r := range records {

@@ -29,6 +29,8 @@ const (
 	State   Kind = "state"   // a setting or a condition of PostgreSQL that nobody repairs
 	Damage  Kind = "damage"  // to a standby's copy, or a setting of one host; prove-standby judges it
 	Control Kind = "control" // waits or asserts, and changes nothing
+
+	Surroundings Kind = "surroundings" // a fault of what nodes and agents depend on; prove-failover judges it
 )
 
 // Action is a fault, an operator's command, or another word of a plan.
@@ -86,6 +88,7 @@ func buildCatalog() (all []Action) {
 	add(Command, procedureCommands(), policyCommands(), memberCommands(), witnessCommands())
 	add(State, setupStates(), fileStates(), leftoverStates(), liveStates())
 	add(Damage, damages())
+	add(Surroundings, impairments())
 	add(Control, controls())
 	return all
 }

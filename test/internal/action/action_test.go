@@ -44,12 +44,15 @@ func TestEveryChangingRPCHasAction(t *testing.T) {
 func TestSchedule(t *testing.T) {
 	need.Time(t)
 	drawn, plans := map[string]bool{}, map[string]bool{}
-	for seed := range uint64(1000) {
+	for seed := range uint64(1100) {
 		g, only := generator{engine: "postgres"}, [][]string{nil, nil, {"state"}}[seed%3]
 		if seed%3 == 0 {
 			g.engine = "mariadb"
 		}
-		if seed >= 900 {
+		switch {
+		case seed >= 1000:
+			g.engine, only = "demo", [][]string{nil, {"surroundings"}, {"surroundings"}}[seed%3]
+		case seed >= 900:
 			only = []string{"damage"}
 		}
 		plan, _ := Draw(g.engine, seed, only)
@@ -70,7 +73,7 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("%s is never drawn", a.Name)
 		}
 	}
-	if len(plans) < 970 {
+	if len(plans) < 1060 {
 		t.Errorf("only %d plans differ", len(plans))
 	}
 }
@@ -124,5 +127,13 @@ func TestPermitsAreNarrow(t *testing.T) {
 		if got := r.listPermits(); len(got) != i {
 			t.Errorf("after the power loss of %s: %v, want %d permits", host, got, i)
 		}
+	}
+}
+
+func TestUnwrapLines(t *testing.T) {
+	long := strings.Repeat("x", 90)
+	got := unwrapLines("witness\n  why  w1 " + long + "\n       is\n       slow\n  w2 " + long + "\n  w3\n")
+	if want := []string{"witness", "why w1 " + long + " is slow", "w2 " + long, "w3"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

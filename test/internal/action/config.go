@@ -37,6 +37,9 @@ func (c Config) Configure(steps []Step) (Config, error) {
 			s.Setup(&c, s.Arg)
 		}
 	}
+	if !isSQL(&c) && c.ListClients == nil {
+		c.ListClients = (*fleet.Pair).PerHostWriters
+	}
 	c.RunInMemory = c.RunInMemory && c.Namespaces && !c.MachineDisks && !hasSites(&c)
 	for _, s := range steps {
 		if !c.fits(s.Action) {
@@ -62,9 +65,10 @@ func (c Config) suggestFeature(a Action) string {
 }
 
 func (c *Config) fits(a Action) bool {
-	return (a.Fits == nil || a.Fits(c)) && (a.Kind != State || isPostgres(c))
+	return (a.Fits == nil || a.Fits(c)) && (a.Kind != State || isPostgres(c)) && (a.Kind != Damage || isSQL(c))
 }
 
+func isSQL(c *Config) bool           { return isPostgres(c) || c.Engine == "mariadb" }
 func isPostgres(c *Config) bool      { return c.Engine == "postgres" }
 func hasSites(c *Config) bool        { return c.NodeSites != nil }
 func hasReplicas(c *Config) bool     { return len(c.Hosts) > 2 }
@@ -83,6 +87,7 @@ func features() []Action {
 		with("+loopback", func(c *Config) { c.Namespaces = false }),
 		with("+power", func(c *Config) { c.MachineDisks = true }), // a power cut drops what was not synced
 		with("+clocks", func(c *Config) { c.Clocks = true }),
+		with("+surroundings", func(c *Config) { c.Surroundings = true }),
 		with("+lines", func(c *Config) { c.Lines = true }),
 		with("+wide", func(c *Config) { c.RaftProfile = "wide" }),
 		with("+near", func(c *Config) { c.Lines = false }), // no delay between the sites

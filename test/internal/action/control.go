@@ -51,6 +51,7 @@ func controls() []Action {
 		{Name: "settle", Start: settle},
 		{Name: "cold-data", Start: addColdData},
 		{Name: "prove-standby", Start: proveStandby, Can: func(c *Call) bool { return c.incident != nil }},
+		{Name: "prove-failover", Start: proveFailover, Fits: hasSurroundings},
 		{Name: "lose-if-ready", Start: loseIfReady, Can: func(c *Call) bool { return len(c.calls) > 0 }},
 	}
 }

@@ -2,7 +2,6 @@ package action
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
@@ -19,6 +18,8 @@ const (
 		"{||||+gates} {|||||+strict} {|||+timeouts} "
 	postgresForm = "+small-wal {||+debian} {|||||||||+next-major}"
 	mariadbForm  = "{|+sync-disk|+small-relay|+sync-disk +small-relay}"
+	// demoForm lacks what needs a SQL server: routes, disks of its own and sites.
+	demoForm = "+light {|+watchdog} {|||+profile=fast|+profile=lan} {|||+lines} {|||+spare} {|+power} {|||||+strict}"
 )
 
 const (
@@ -46,11 +47,16 @@ func Draw(engine string, seed uint64, only []string) (string, error) {
 			return "", fmt.Errorf("%q is no action or kind that can be drawn", name)
 		}
 	}
-	if damage := filterKind(pool, Damage); len(damage) > 0 && only != nil {
-		if len(damage) < len(pool) {
-			return "", errors.New("damage cannot be drawn together with other kinds of actions")
+	for _, kind := range []Kind{Damage, Surroundings} { // Each has a form of plan and a rule of its own.
+		switch n := len(filterKind(pool, kind)); {
+		case only == nil || n == 0:
+		case n < len(pool):
+			return "", fmt.Errorf("%s cannot be drawn together with other kinds of actions", kind)
+		case kind == Damage:
+			return g.drawIncident(pool), nil
+		default:
+			return g.drawImpairment(pool), nil
 		}
-		return g.drawIncident(damage), nil
 	}
 	states := filterKind(pool, State)
 	if len(states) > 0 && engine == "postgres" && (len(states) == len(pool) || g.IntN(12) == 0) {
@@ -74,7 +80,9 @@ func filterKind(list []Action, kind Kind) []Action {
 
 // drawLab sets the lab, and returns the actions that fit it. For chosen actions it takes the best of many labs.
 func (g *generator) drawLab(pool []Action, chosen bool) (best []Action) {
-	form := labForm + map[string]string{"postgres": postgresForm, "mariadb": mariadbForm}[g.engine]
+	form := map[string]string{
+		"postgres": labForm + postgresForm, "mariadb": labForm + mariadbForm, "demo": demoForm,
+	}[g.engine]
 	for try := 0; try == 0 || chosen && try < 200 && len(best) < len(pool); try++ {
 		lab := g.expand(form)
 		config, _ := g.configure(lab) // features always fit

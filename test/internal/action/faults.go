@@ -52,7 +52,7 @@ func powerFaults() []Action {
 		},
 		{
 			Name: "wipe", Form: "%" + anyStandby, Aims: "exposed|armed", Calm: true,
-			Fits: func(c *Config) bool { return c.WalMB == 0 && !c.nextMajor },
+			Fits: func(c *Config) bool { return isSQL(c) && c.WalMB == 0 && !c.nextMajor },
 			Start: func(c *Call) {
 				defer c.holdOff(c.Site)()
 				c.Must(c.Host.Wipe())
@@ -161,6 +161,7 @@ func processFaults() []Action {
 		},
 		fault("kill-agent", "@{primary|mirror|replica|both}", onHosts((*fleet.Host).KillAgent), nil),
 		fault("restart-agent", anyHost, onHosts((*fleet.Host).RestartAgent), nil),
+		{Name: "restart-programs", Uses: partProcess, Start: restartPrograms},
 		fault("agent-down", timed, onHosts(func(h *fleet.Host) { h.KeepDown(); h.KillAgent() }), letStart),
 		fault("stop-agent", timed, onHosts(func(h *fleet.Host) { h.KeepDown(); h.RestartAgent() }), letStart),
 		fault("freeze-agent", timed, onHosts((*fleet.Host).FreezeAgent), thaw),
@@ -178,12 +179,12 @@ func processFaults() []Action {
 			Name: "freeze-postmaster", Form: "%" + timed, Uses: partProcess, Fits: isPostgres, Can: hasServers,
 			Start: tryOnHosts((*fleet.Host).StopDatabaseMain), Repair: thaw,
 		},
-		{Name: "stop-server", Form: "%" + anyHost, Uses: partProcess, Can: hasServers, Start: func(c *Call) {
+		{Name: "stop-server", Form: "%" + anyHost, Uses: partProcess, Fits: isSQL, Can: hasServers, Start: func(c *Call) {
 			c.stopServer(c.Host)
 		}},
 		{
 			Name: "hold-replay", Form: "%" + anyStandby + " {1s|2s} {|crash@primary|crash@both|power-cut@primary/*}",
-			Aims: failoverAims, Weight: 3, Uses: partReplay,
+			Aims: failoverAims, Weight: 3, Uses: partReplay, Fits: isSQL,
 			Can: func(c *Call) bool { return hasServers(c) && c.isFree(c.Host.Name, partProcess) },
 			Start: func(c *Call) {
 				if release, err := c.Host.HoldReplay(c.Ctx); err == nil {

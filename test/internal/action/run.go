@@ -55,6 +55,9 @@ type Run struct {
 	snapshot *Call
 	backup   string
 	incident *incident // set by cold-data
+
+	impaired   *Call             // the last fault of the surroundings
+	doubleLoss *check.DoubleLoss // what the lab has observed since it began
 }
 
 // Call is a step that is being run.

@@ -15,7 +15,7 @@ const Targets = pairTargets + " " + replicaTargets + " " + siteTargets
 
 const (
 	// a and b began as the primary and the mirror, and last is the target of the previous action.
-	pairTargets    = "primary mirror both hosts a b last snapshot leader follower nodes all w1 w2 w3"
+	pairTargets    = "primary mirror both hosts a b last snapshot leader follower followers nodes all w1 w2 w3"
 	replicaTargets = "replica replicas" // the last one, and all
 	siteTargets    = "site other-site north south"
 )
@@ -59,7 +59,8 @@ func (r *Run) resolve(targets string) (all fleet.Site) {
 		"hosts": hosts(r.Lab.Pair.AllHosts()...), "a": hosts(r.Lab.Pair.Hosts[0]), "b": hosts(r.Lab.Pair.Hosts[1]),
 		"replicas": hosts(replicas...), "replica": hosts(replicas[max(0, len(replicas)-1):]...),
 		"leader": {Nodes: nodes[leader:][:1]}, "follower": {Nodes: without(nodes, nodes[leader])[:1]},
-		"nodes": {Nodes: nodes}, "all": {Nodes: nodes, Hosts: r.Lab.Pair.AllHosts()},
+		"followers": {Nodes: without(nodes, nodes[leader])},
+		"nodes":     {Nodes: nodes}, "all": {Nodes: nodes, Hosts: r.Lab.Pair.AllHosts()},
 		"w1": {Nodes: nodes[:1]}, "w2": {Nodes: nodes[1:2]}, "w3": {Nodes: nodes[2:3]},
 		"north": r.Lab.Sites["north"], "south": r.Lab.Sites["south"], "site": r.Lab.Sites[primary.Made.Site],
 		"other-site": r.Lab.Sites[map[string]string{"north": "south", "south": "north"}[primary.Made.Site]],

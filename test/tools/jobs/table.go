@@ -73,6 +73,7 @@ var nightlyJobs = []job{
 	{"matrix-sites", 30 * minute, sideBySide, explore + "-run sites"},
 	{"matrix-soaks", 25 * minute, sideBySide, explore + "-run soaks -soak 5m"},
 	{"damage", 60 * minute, sideBySide, explore + "-actions damage -seed $SEED -seeds 60"},
+	{"surroundings", 45 * minute, [][]string{{"demo"}}, explore + "-actions surroundings -seed $SEED -for 30m"},
 	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -random 40 -json "$OUT.jsonl" -logs "$OUT-logs"`},
 	{"sweep", 25 * minute, inTurn, sweep + `-seed $SEED -results "$OUT.jsonl"`},
 	{"layouts", 30 * minute, sideBySide, layouts + "-seeds 30"},

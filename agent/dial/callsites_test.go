@@ -46,7 +46,7 @@ var exemptions = map[string]string{
 	"agent/engine/postgres/internal/drilltable.Client":             "plays a client that the fence must cut off",
 	"agent/engine/demo.drillClient":                                "plays a client that the fence must cut off",
 	"agent/engine/postgres.dialUnix":                               "a Unix socket",
-	"agent/engine/postgres/internal/instance.Instance.localConfig": "a Unix socket",
+	"agent/engine/postgres/internal/instance.Instance.parseConfig": "its callers set DialFunc",
 	"agent/internal/pgbouncer":                                     "is for PgBouncer, which is never fenced",
 	"cmd/witness-agent/internal/agentcmd/cluster.fetchAgentStatus": "is for the agent's HTTP port, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":              "its sockets come from its dialOptions",

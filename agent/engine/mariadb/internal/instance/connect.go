@@ -4,6 +4,7 @@ package instance
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -47,14 +48,14 @@ func (in *Instance) openLocal(connected func(net.Conn)) (s *sqlconn.Session, err
 		return conn, nil
 	}
 	if in.cfg.PasswordFile != "" {
-		password, err := firstLine(in.cfg.PasswordFile)
+		password, err := in.readPassword(in.cfg.PasswordFile)
 		if err != nil {
 			return nil, fmt.Errorf("password_file: %w", err)
 		}
 		cfg.Passwd = password
 		// The password may have been changed by the time that a session reconnects.
 		if err := cfg.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error {
-			if password, err := firstLine(in.cfg.PasswordFile); err == nil {
+			if password, err := in.readPassword(in.cfg.PasswordFile); err == nil {
 				next.Passwd = password
 			}
 			return nil
@@ -105,10 +106,13 @@ func (in *Instance) OpenRemote(address, user, password string) (*sqlconn.Session
 	cfg.User, cfg.Passwd, cfg.Net, cfg.Addr = user, password, "tcp", address
 	cfg.DialFunc = dial.Context
 	cfg.Timeout = PartnerTimeout
-	var err error
-	if cfg.TLS, err = conf.ClientTLS(in.cfg.ReplicationTLS, address); err != nil {
+	config, err := in.tlsConfigs.Read(address, func() (*tls.Config, error) {
+		return conf.ClientTLS(in.cfg.ReplicationTLS, address)
+	})
+	if err != nil {
 		return nil, err
 	}
+	cfg.TLS = config.Clone()
 	return sqlconn.Open(cfg)
 }
 

@@ -3,6 +3,7 @@
 package instance
 
 import (
+	"crypto/tls"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
+	"github.com/witnessd/witnessd/agent/internal/background"
 )
 
 // Instance is a MariaDB installation on this host. Its methods are safe for concurrent use.
@@ -21,6 +23,9 @@ type Instance struct {
 	arguments atomic.Pointer[[]savedArgument] // nil while their file is unreadable
 	logFile   atomic.Value                    // string; see LogFile
 	hasLogKey bool                            // log_file is set
+
+	passwords  background.Reader[string]      // by file
+	tlsConfigs background.Reader[*tls.Config] // by address
 
 	gateMu  sync.Mutex // held while the restart gate changes
 	metaMu  sync.Mutex // held while the metadata file changes

@@ -26,7 +26,7 @@ func (in *Instance) passwordFile() string {
 
 // ReplicationPassword returns the stored replication password, or ErrNoPassword.
 func (in *Instance) ReplicationPassword() (string, error) {
-	password, err := firstLine(in.passwordFile())
+	password, err := in.readPassword(in.passwordFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", ErrNoPassword
 	}
@@ -57,6 +57,11 @@ func (in *Instance) savePassword(password string) error {
 		return fmt.Errorf("save the replication password in %s: %w", name, err)
 	}
 	return nil
+}
+
+// readPassword returns the password in a file, or the one that was read last while the file's disk hangs.
+func (in *Instance) readPassword(name string) (string, error) {
+	return in.passwords.Read(name, func() (string, error) { return firstLine(name) })
 }
 
 // firstLine returns the first line of a password file.

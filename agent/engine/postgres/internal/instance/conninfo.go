@@ -94,7 +94,7 @@ func (in *Instance) DialPartnerWith(
 		params["password"] = password
 	}
 	params["dbname"] = database
-	cfg, err := pgconn.ParseConfig(sqlconn.DSN(params))
+	cfg, err := in.parseConfig(params)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the partner's instance: %w", err)
 	}

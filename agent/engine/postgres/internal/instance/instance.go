@@ -14,11 +14,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 )
 
@@ -30,6 +33,8 @@ type Instance struct {
 
 	// HBALock is held while the agent rewrites pg_hba.conf.
 	HBALock sync.Mutex
+
+	configs background.Reader[*pgconn.Config] // by connection string; see parseConfig
 
 	mu           sync.Mutex    // guards the fields below; never held while waiting
 	Bin          string        // directory of the binaries that were chosen last

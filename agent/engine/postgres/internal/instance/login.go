@@ -82,12 +82,12 @@ func (in *Instance) localConfig(
 	if file.SocketDir == "" {
 		return nil, file, sqlconn.ErrNotReady
 	}
-	cfg, err := pgconn.ParseConfig(sqlconn.DSN(map[string]string{
+	cfg, err := in.parseConfig(map[string]string{
 		"host": file.SocketDir, "port": strconv.Itoa(int(file.Port)), "user": in.Cfg.Superuser,
 		"dbname": in.Cfg.Database, "sslmode": "disable",
 		// Use the password that psql would find as the instance's owner.
 		"passfile": filepath.Join(in.User.Home, ".pgpass"),
-	}))
+	})
 	if err != nil {
 		return nil, file, fmt.Errorf("connect to the server: %w", err)
 	}
@@ -95,6 +95,21 @@ func (in *Instance) localConfig(
 	cfg.RuntimeParams = settings
 	cfg.RuntimeParams["application_name"] = name
 	return cfg, file, nil
+}
+
+// parseConfig returns connection settings whose DialFunc the caller must set. Parsing reads the password file and
+// certificates, whose disk may hang, so the connections that a failover may wait for fall back to the last result.
+func (in *Instance) parseConfig(params map[string]string) (*pgconn.Config, error) {
+	dsn := sqlconn.DSN(params)
+	parse := func() (*pgconn.Config, error) { return pgconn.ParseConfig(dsn) }
+	if params["dbname"] != in.Cfg.Database || params["password"] != "" {
+		return parse()
+	}
+	cfg, err := in.configs.Read(dsn, parse)
+	if err != nil {
+		return nil, err
+	}
+	return cfg.Copy(), nil
 }
 
 // connectOtherDatabase connects to another database when the configured one is gone, closed or damaged: nothing that

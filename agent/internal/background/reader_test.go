@@ -1,0 +1,34 @@
+package background
+
+import (
+	"io/fs"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/test/virtualtime"
+)
+
+func TestReaderOutlastsAHungDisk(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var r Reader[string]
+		want := func(content string, delay time.Duration, want string, within time.Duration) {
+			t.Helper()
+			began := time.Now()
+			got, err := r.Read("password", func() (string, error) {
+				if time.Sleep(delay); content == "" {
+					return "", fs.ErrNotExist
+				}
+				return content, nil
+			})
+			if got != want || (err != nil) != (want == "") || time.Since(began) > within {
+				t.Errorf("got %q, %v after %v; want %q within %v", got, err, time.Since(began), want, within)
+			}
+		}
+		want("first", time.Second, "first", time.Second)
+		want("changed", 0, "changed", 0)
+		want("hung", time.Hour, "changed", readTimeout)
+		want("not even tried", 0, "changed", readTimeout)
+		time.Sleep(time.Hour)
+		want("", 0, "", 0)
+	})
+}

@@ -21,7 +21,18 @@ func newCommand(words []string) *exec.Cmd {
 	//nolint:noctx // waitOrKill terminates it; a context would not kill its children.
 	cmd := exec.Command(words[0], words[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	touchProgram(cmd.Path)
 	return cmd
+}
+
+// touchProgram reads the start of a program, so that a hung disk blocks this goroutine instead of the exec. Go's
+// runtime cannot preempt a thread that waits for its child's exec, so the next garbage collection would stop the whole
+// agent. Start reports any error.
+func touchProgram(path string) {
+	if file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0); err == nil {
+		defer file.Close()
+		_, _ = file.Read(make([]byte, 1))
+	}
 }
 
 // setCloseOnExec marks all descriptors above standard error close-on-exec. Go already does so for the files that

@@ -7,6 +7,17 @@
 // actions. lease.go has the order in which a lease opens a database, and a fence closes it. The fence has its own
 // goroutine and timer, so a stalled loop or disk cannot keep a database open past its lease.
 //
+// A lease renewal, a step-down, a promotion and a release of commits wait only for the network between our programs,
+// for the database, and for the files that record them: the epoch file when it changes, and the mark in run_dir, which
+// belongs on a tmpfs. Everything else is prepared beforehand or runs on another goroutine, and no lock that the loop or
+// the fence takes is held meanwhile:
+//
+//   - Host names have their last known addresses (names.go). Code that connects takes the resolver from its context.
+//   - The configuration, users and groups are read at startup, and the agent's certificate is reloaded in the background.
+//   - The database's password files and certificates fall back to their last content (background.Reader).
+//   - Hooks, PgBouncer, systemctl and the other files of state_dir have their own goroutines. Only a change of the
+//     pair's hosts, its removal and the discovery of a cloned machine write such a file on the loop.
+//
 // The work itself is in five packages below agent/internal, each with its own state and goroutines:
 //
 //	fencing     who may write: kernel rules, barred hosts, withheld answers, the fence level

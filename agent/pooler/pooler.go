@@ -105,6 +105,7 @@ type Poolers struct {
 	// markerPath names a file that exists while the poolers may be paused. It survives a reboot, as a remote
 	// PgBouncer does.
 	markerPath string
+	markerMu   sync.Mutex // held while the marker is written, so the loop must not take it
 
 	mu           sync.Mutex
 	held         bool               // an agent may have paused the poolers and not resumed them
@@ -142,7 +143,7 @@ func (p *Poolers) pause(ctx context.Context) error {
 	p.mu.Lock()
 	p.held, p.pausePending = true, true
 	p.mu.Unlock()
-	p.writeMarker(ctx, true)
+	p.saveMarker(ctx)
 	began := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, p.config.Wait)
 	defer cancel()
@@ -174,12 +175,20 @@ func (p *Poolers) Suspect(ctx context.Context) {
 	p.stop()
 	p.held, p.resuming = true, false
 	p.mu.Unlock()
-	p.writeMarker(ctx, false)
+	p.running.Go(func() { p.saveMarker(ctx) }) // the caller is in the middle of a promotion
 }
 
-// writeMarker makes the agent's next run resume the poolers.
-func (p *Poolers) writeMarker(ctx context.Context, sync bool) {
-	if err := safefile.Replace(p.markerPath, nil, sync); err != nil {
+// saveMarker creates the marker while the poolers may be paused, which makes the agent's next run resume them, and
+// removes it otherwise.
+func (p *Poolers) saveMarker(ctx context.Context) {
+	p.markerMu.Lock()
+	defer p.markerMu.Unlock()
+	if !p.MayBePaused() {
+		if err := safefile.Remove(p.markerPath); err != nil {
+			p.log.WarnContext(ctx, "cannot remove the PAUSE marker: the next start of this agent may undo a manual PAUSE of "+
+				"PgBouncer", "error", err)
+		}
+	} else if err := safefile.Replace(p.markerPath, nil, true); err != nil {
 		p.log.WarnContext(ctx, "cannot record the PAUSE: if this agent exits now, its next start will not resume PgBouncer",
 			"error", err)
 	}
@@ -225,15 +234,13 @@ func (p *Poolers) Resume() {
 
 func (p *Poolers) finishResume(ctx context.Context) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if ctx.Err() != nil {
-		return // canceled, or paused again
+	resumed := ctx.Err() == nil // otherwise canceled, or paused again
+	if resumed {
+		p.held, p.resuming = false, false
 	}
-	p.held, p.resuming = false, false
-	if err := safefile.Remove(p.markerPath); err != nil {
-		p.log.WarnContext(ctx, "cannot remove the PAUSE marker: the next start of this agent may undo a manual PAUSE of "+
-			"PgBouncer",
-			"error", err)
+	p.mu.Unlock()
+	if resumed {
+		p.saveMarker(ctx)
 	}
 }
 

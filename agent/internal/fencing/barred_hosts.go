@@ -5,6 +5,8 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -28,6 +30,10 @@ type barredHosts struct {
 	self  string
 	store state.BarredFile
 	log   *slog.Logger
+	spawn func(func())
+
+	latest  atomic.Pointer[state.Barred] // saved, for writeFile
+	writeMu sync.Mutex                   // held while the file is written
 
 	file    hold.File // zero without a pair
 	saved   state.Barred
@@ -37,7 +43,10 @@ type barredHosts struct {
 // loadBarredHosts continues with what the previous agent process had barred.
 func (h *Host) loadBarredHosts(instance string, file hold.File) *barredHosts {
 	store := h.o.Store.Barred(instance)
-	b := &barredHosts{self: h.o.Config.Host, store: store, log: h.o.Log.With("instance", instance), saved: store.Load()}
+	b := &barredHosts{
+		self: h.o.Config.Host, store: store, log: h.o.Log.With("instance", instance), spawn: h.running.Go,
+		saved: store.Load(),
+	}
 	b.setFile(file, h.o.Clock())
 	return b
 }
@@ -79,7 +88,9 @@ func (b *barredHosts) setFile(file hold.File, now hold.Instant) {
 	}
 	next.Departed = next.Departed[max(0, len(next.Departed)-maxDeparted):]
 	b.file = file
-	b.saveChange(next)
+	if b.applyChange(next) {
+		b.writeFile()
+	}
 }
 
 // confirmHosts takes the latest message of each host, and reports whether one more has acknowledged this primary.
@@ -92,29 +103,46 @@ func (b *barredHosts) confirmHosts(latest map[string]*hold.PartnerMessage) bool 
 			slices.Sort(next.Confirmed)
 		}
 	}
-	return b.saveChange(next)
+	return b.relax(next)
 }
 
 // dropDeparted stops barring a host that has left.
 func (b *barredHosts) dropDeparted(d state.Departed) {
 	next := b.saved
 	next.Departed = slices.DeleteFunc(slices.Clone(next.Departed), func(o state.Departed) bool { return o == d })
-	if b.saveChange(next) {
+	if b.relax(next) {
 		b.log.Info("local programs may connect to a former host's address again", "address", d.Peer.ServiceAddress)
 	}
 }
 
-// saveChange reports whether next differs. A full disk must not cause an outage, so a failure is only logged.
-func (b *barredHosts) saveChange(next state.Barred) bool {
+// relax applies a change that bars fewer hosts, and reports whether next differs. The loop does not wait for the disk:
+// an outdated file only bars a host until it has confirmed again.
+func (b *barredHosts) relax(next state.Barred) bool {
+	changed := b.applyChange(next)
+	if changed {
+		b.spawn(b.writeFile)
+	}
+	return changed
+}
+
+// applyChange reports whether next differs.
+func (b *barredHosts) applyChange(next state.Barred) bool {
 	if next.Epoch == b.saved.Epoch && slices.Equal(next.Confirmed, b.saved.Confirmed) &&
 		slices.Equal(next.Departed, b.saved.Departed) {
 		return false
 	}
 	b.saved = next
-	if err := b.store.Write(next); err != nil {
+	b.latest.Store(&next)
+	return true
+}
+
+// writeFile is safe for concurrent use. A full disk must not cause an outage, so a failure is only logged.
+func (b *barredHosts) writeFile() {
+	b.writeMu.Lock()
+	defer b.writeMu.Unlock()
+	if err := b.store.Write(*b.latest.Load()); err != nil {
 		b.log.Warn("after an agent restart, local programs may reach the database of a replaced host", "error", err)
 	}
-	return true
 }
 
 // listPeers returns the hosts whose databases are barred.

@@ -17,9 +17,11 @@ type formerMirror struct {
 	file   state.RetiredFile
 	log    *slog.Logger
 	wake   chan struct{}
+	fileMu sync.Mutex // orders leave's write and the removal; taken before mu
 
 	mu      sync.Mutex
 	paired  bool
+	primary bool               // the latest observation since leftAt shows a primary
 	leftAt  hold.Instant       // earlier observations describe the instance as a member
 	leaving *engine.Peer       // set until the first stop has succeeded, which must not depend on the file
 	cancel  context.CancelFunc // cancels the stop in progress
@@ -37,12 +39,14 @@ func (f *formerMirror) leave(ctx context.Context, self, instance string, pair ho
 	if f.engine == nil || pair.Epoch == 0 { // A pair that never finished forming has not touched the instance.
 		return
 	}
+	f.fileMu.Lock()
+	defer f.fileMu.Unlock()
 	if err := f.file.Write(pair.Name); err != nil {
 		f.log.WarnContext(ctx, "the former mirror will not be stopped if it is started again", "error", err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leftAt = now
+	f.leftAt, f.primary = now, false
 	if pair.Primary != self {
 		f.leaving = &engine.Peer{
 			Pair: pair.Pair, Mirror: self + "=" + instance, Host: pair.Peer.Host, Address: pair.Peer.ServiceAddress,
@@ -64,21 +68,38 @@ func (f *formerMirror) setPaired(paired bool) {
 	}
 }
 
-// observe is called with every health check.
+// observe is called with every health check. It leaves the file to run, because the loop also renews the leases of
+// other instances.
 func (f *formerMirror) observe(e hold.Observation) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch {
-	case f.engine == nil || f.paired || e.Began <= f.leftAt:
-	case e.Role == hold.RolePrimary:
+	if f.engine == nil || f.paired || e.Began <= f.leftAt {
+		return
+	}
+	if f.primary = e.Role == hold.RolePrimary; f.primary {
 		f.leaving = nil
-		_ = f.file.Remove() // It is an ordinary database now. A failure is retried with the next check.
-	case f.leaving != nil || e.Running && f.file.Exists():
+	}
+	if f.primary || f.leaving != nil || e.Running {
 		select {
 		case f.wake <- struct{}{}:
 		default:
 		}
 	}
+}
+
+// reviewFile reports whether the instance must be stopped. It removes the file of a primary, which is an ordinary
+// database now.
+func (f *formerMirror) reviewFile() (mustStop bool) {
+	f.fileMu.Lock()
+	defer f.fileMu.Unlock()
+	f.mu.Lock()
+	primary, leaving := f.primary, f.leaving != nil
+	f.mu.Unlock()
+	if primary {
+		_ = f.file.Remove() // A failure is retried with the next check.
+		return false
+	}
+	return leaving || f.file.Exists()
 }
 
 func (f *formerMirror) run(ctx context.Context) {
@@ -87,7 +108,9 @@ func (f *formerMirror) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-f.wake:
-			f.stop(ctx)
+			if f.reviewFile() {
+				f.stop(ctx)
+			}
 		}
 	}
 }

@@ -1,8 +1,9 @@
 // Package bundle collects diagnostic files into one archive, within limits on time and size.
 //
-// Everything is redacted before it is written, error messages included. A configuration keeps only the values of keys
-// that are known to be harmless. Free text loses the secrets that the configurations name, and whatever looks like a
-// secret or like row data. A secret in free text that is neither is not recognized.
+// A bundle holds only what an allowlist names: fields of the API, configuration keys, database settings and log
+// attributes. Anything that is added later stays out until someone lists it. Text that may quote another program or a
+// user is reduced to known phrases, unless it is asked for. Names, addresses and paths count as harmless, so a secret
+// that is used as one stays.
 package bundle
 
 import (
@@ -24,14 +25,16 @@ const (
 	maxJSONSize = 64 << 20
 )
 
-// Source produces one file. The extension of its name selects the redaction: .yaml, .json or text.
+// Source produces one file.
 type Source struct {
 	Name string
-	// Collect writes the content. What it has written is kept even if it fails.
+	// Collect writes the content. What it has written is kept even if it fails. Its error enters the bundle.
 	Collect func(ctx context.Context, w io.Writer) error
+	// Filter reduces the content to what is harmless. It is nil only if Collect writes nothing else.
+	Filter func(content []byte) ([]byte, error)
 }
 
-// File is the redacted result of a source.
+// File is the filtered result of a source.
 type File struct {
 	Name    string `json:"name"`
 	Size    int    `json:"bytes"`             // 0: not collected
@@ -42,7 +45,6 @@ type File struct {
 
 type result struct {
 	content []byte
-	secrets []string
 	err     error
 }
 
@@ -54,19 +56,12 @@ func Collect(ctx context.Context, sources []Source) []File {
 		pending[i] = make(chan result, 1)
 		go func() { pending[i] <- s.run(ctx) }()
 	}
-	var results []result
-	var secrets []string
-	for _, done := range pending {
-		r := awaitResult(ctx, done)
-		results, secrets = append(results, r), append(secrets, r.secrets...)
-	}
-	redactor := newRedactor(secrets)
 	var files []File
-	for i, r := range results {
-		content, err := redactor.redactFile(sources[i].Name, r.content)
-		f := File{Name: sources[i].Name, Size: len(content), content: content}
-		if err := errors.Join(r.err, err); err != nil {
-			f.Problem = strings.Join(strings.Fields(redactor.redactText(err.Error())), " ")
+	for i, done := range pending {
+		r := awaitResult(ctx, done)
+		f := File{Name: sources[i].Name, Size: len(r.content), content: r.content}
+		if r.err != nil {
+			f.Problem = strings.Join(strings.Fields(r.err.Error()), " ")
 		}
 		files = append(files, f)
 	}
@@ -94,14 +89,18 @@ func (s Source) run(ctx context.Context) result {
 	err := s.Collect(ctx, out)
 	content, truncated := out.lastLines()
 	switch {
-	case truncated && (kind == ".json" || kind == ".yaml"): // a part cannot be redacted by its structure
+	case truncated && (kind == ".json" || kind == ".yaml"): // a part would not be valid
 		return result{err: fmt.Errorf("it is larger than %d MiB", out.limit>>20)}
 	case truncated:
 		err = errors.Join(err, fmt.Errorf("only its last %d MiB were kept", out.limit>>20))
-	case kind == ".yaml" && len(content) > 0:
-		return redactConfig(content)
 	case len(content) == 0 && err == nil:
 		err = errors.New("it is empty")
+	}
+	if s.Filter != nil && len(content) > 0 {
+		var failed error
+		if content, failed = s.Filter(content); failed != nil {
+			return result{err: errors.Join(err, failed)}
+		}
 	}
 	return result{content: content, err: err}
 }
@@ -122,7 +121,7 @@ func (t *tailBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// lastLines omits a truncated first line, which may have lost the word that marks its secret.
+// lastLines omits a truncated first line, whose rest could pass for a line of our own.
 func (t *tailBuffer) lastLines() (lines []byte, truncated bool) {
 	if lines = t.kept.Bytes(); t.truncated {
 		_, lines, _ = bytes.Cut(lines, []byte("\n"))
@@ -153,11 +152,12 @@ func Summarize(files []File) string {
 	return b.String()
 }
 
-// WriteArchive writes the files and their summary below dir, as a compressed tar archive.
-func WriteArchive(w io.Writer, dir string, at time.Time, files []File) error {
+// WriteArchive writes the files below dir as a compressed tar archive, with a summary that ends with omissions.
+func WriteArchive(w io.Writer, dir string, at time.Time, files []File, omissions string) error {
 	compressed := gzip.NewWriter(w)
 	archive := tar.NewWriter(compressed)
-	for _, f := range append([]File{{Name: "CONTENTS.txt", content: []byte(Summarize(files))}}, files...) {
+	contents := File{Name: "CONTENTS.txt", content: []byte(Summarize(files) + omissions)}
+	for _, f := range append([]File{contents}, files...) {
 		if len(f.content) == 0 {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/witnessd/witnessd/client"
 	"github.com/witnessd/witnessd/cmd/internal/cmdline"
@@ -39,6 +40,8 @@ type runner struct {
 	changes  view.Changes // merges printed events with their audit records
 
 	waitTimeout time.Duration // of --wait; 0: no limit
+	// filterResponse, unless nil, edits each response before the command sees it.
+	filterResponse func(proto.Message)
 }
 
 // Run executes a command line with the standard streams and environment of the process, and returns the exit code.
@@ -170,7 +173,11 @@ func callUnary[C, Q, A any](
 		return "no response from the witness yet"
 	})()
 	// Every request that witnessctl sends is safe to repeat; see startProcedure.
-	return method(service(nodes), ctx, request, client.Idempotent(), client.RetryOn(retryOn...))
+	response, err := method(service(nodes), ctx, request, client.Idempotent(), client.RetryOn(retryOn...))
+	if m, ok := any(response).(proto.Message); ok && err == nil && r.filterResponse != nil {
+		r.filterResponse(m)
+	}
+	return response, err
 }
 
 // callAdmin calls a method of AdminService.

@@ -33,8 +33,10 @@ machine's configurations, journals, doctor report and agent status. Run it as ro
 Without quorum it takes one node's last known state, and without a certificate only what this machine has.
 It stops collecting after 45 s, and lists what is missing. The exit code is 0 if the archive was written.
 
-Keys, tokens, passwords, URLs, hook commands, secret settings and quoted rows are removed. Names, addresses
-and paths remain. Nothing is sent anywhere. See docs/guides/troubleshooting.md.`
+The archive has only fields, configuration keys and log attributes that are known to be harmless, such as
+names, addresses, paths, numbers and codes. Errors, reasons and the output of other programs are reduced to
+known phrases, and the database's log stays out, unless you ask for them. CONTENTS.txt lists what was left
+out. Nothing is sent anywhere. See docs/guides/troubleshooting.md.`
 
 func (r *runner) supportBundleCommand() *cobra.Command {
 	machine := bundle.Machine{Run: r.runProgram}
@@ -47,6 +49,10 @@ func (r *runner) supportBundleCommand() *cobra.Command {
 	since := cmd.Flags().Duration("since", 24*time.Hour, "how far the journals go back")
 	cmd.Flags().StringVar(&machine.AgentConfig, "agent-config", "", "the agent's configuration `file`, if not the default")
 	cmd.Flags().StringVar(&machine.NodeConfig, "node-config", "", "the node's configuration `file`, if not the default")
+	includeOutput := cmd.Flags().Bool("include-output", false,
+		"keep errors, reasons and the output of other programs, which may hold secrets")
+	cmd.Flags().BoolVar(&machine.IncludeDatabaseLog, "include-database-log", false,
+		"add the end of the database's log, which may hold secrets and rows")
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		if *since <= 0 {
 			return usage.Errorf("--since %v must be positive", *since)
@@ -57,14 +63,19 @@ func (r *runner) supportBundleCommand() *cobra.Command {
 		}
 		machine.AgentConfig = cmp.Or(machine.AgentConfig, filepath.Join(dir, "witness-agent.yaml"))
 		machine.NodeConfig = cmp.Or(machine.NodeConfig, filepath.Join(dir, "witnessd.yaml"))
-		machine.Since = clock.Now().Add(-*since)
-		return r.writeBundle(ctx, cmp.Or(args...), append(r.witnessSources(), machine.Sources()...))
+		machine.Since, machine.Filter = clock.Now().Add(-*since), bundle.NewFilter(*includeOutput)
+		r.filterResponse = machine.Filter.Message
+		note := "It has only what is known to be harmless; CONTENTS.txt lists what was left out."
+		if *includeOutput || machine.IncludeDatabaseLog {
+			note = "It has the output of other programs, which may hold secrets: read it before you share it."
+		}
+		return r.writeBundle(ctx, cmp.Or(args...), machine, note)
 	})
 	return cmd
 }
 
 // writeBundle writes to a new file. If file is empty, it is named after this machine and the time.
-func (r *runner) writeBundle(ctx context.Context, file string, sources []bundle.Source) error {
+func (r *runner) writeBundle(ctx context.Context, file string, machine bundle.Machine, note string) error {
 	if file == "-" {
 		return &usage.Error{Text: "a bundle cannot be written to standard output", Remedy: "give a file name"}
 	}
@@ -78,13 +89,14 @@ func (r *runner) writeBundle(ctx context.Context, file string, sources []bundle.
 	collecting, cancel := context.WithTimeout(ctx, bundleTimeout)
 	defer cancel()
 	stop := r.progress.Start(func() string { return "collecting, for at most " + bundleTimeout.String() })
-	files := bundle.Collect(collecting, sources)
+	files := bundle.Collect(collecting, append(r.witnessSources(), machine.Sources()...))
 	stop()
-	if err := errors.Join(ctx.Err(), bundle.WriteArchive(f, name, clock.Now(), files), f.Close()); err != nil {
+	err = bundle.WriteArchive(f, name, clock.Now(), files, machine.Filter.Describe())
+	if err := errors.Join(ctx.Err(), err, f.Close()); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	return r.printValue(map[string]any{"file": file, "contents": files}, func(view.View) string {
-		return bundle.Summarize(files) + "\nwrote " + file + "\nSecrets were removed; look through it before you share it.\n"
+		return bundle.Summarize(files) + "\nwrote " + file + "\n" + note + "\n"
 	})
 }
 
@@ -134,11 +146,11 @@ func (r *runner) commandSource(name, line string) bundle.Source {
 
 // captureCommand runs a command line in a runner of its own, with its output in w.
 func (r *runner) captureCommand(ctx context.Context, w io.Writer, s Settings, line string) (*cobra.Command, error) {
-	sub := &runner{environment: r.environment, settings: &s}
+	sub := &runner{environment: r.environment, settings: &s, filterResponse: r.filterResponse}
 	sub.out, sub.err, sub.outTerminal, sub.errTerminal = w, io.Discard, false, false
 	sub.getenv = func(name string) string {
 		if name == "COLUMNS" {
-			return "0" // wrapping could separate a secret from the word that marks it
+			return "0" // narrow tables would lose columns
 		}
 		return r.getenv(name)
 	}

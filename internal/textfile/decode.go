@@ -18,6 +18,9 @@ type decoder struct {
 	aliases map[*ast.AliasNode]ast.Node
 	root    reflect.Type // for suggestions of keys
 	lines   Lines
+	usage   *usage
+	// allowsSections permits top-level keys that only hold anchors.
+	allowsSections bool
 }
 
 // decode sets into from node. path names the key in errors.
@@ -64,6 +67,7 @@ func (d decoder) resolveNode(node ast.Node) ast.Node {
 	case *ast.AnchorNode:
 		return d.resolveNode(n.Value)
 	case *ast.AliasNode:
+		d.usage.aliased[d.aliases[n]] = true
 		return d.resolveNode(d.aliases[n])
 	case *ast.MappingKeyNode:
 		return d.resolveNode(n.Value)
@@ -133,10 +137,12 @@ func (d decoder) listEntries(node ast.Node, path string) ([]entry, error) {
 		all = append(all, entry{key, i.Key().GetToken(), i.Value()})
 	}
 	for _, e := range merged {
-		if !seen[e.key] {
-			seen[e.key] = true
-			all = append(all, e)
+		if seen[e.key] {
+			d.usage.skipped[e.at] = "has no effect, because it is overridden wherever it is merged"
+			continue
 		}
+		seen[e.key] = true
+		all = append(all, e)
 	}
 	return all, nil
 }
@@ -165,16 +171,29 @@ func (d decoder) decodeStruct(node ast.Node, into reflect.Value, path string) er
 		return err
 	}
 	for _, e := range entries {
+		if d.allowsSections && path == "" && strings.HasPrefix(e.key, anchorSectionPrefix) {
+			d.usage.sections = append(d.usage.sections, e)
+			continue
+		}
 		field, found := fieldOf(into, e.key)
 		if !found {
 			return d.unknownKey(e, path)
 		}
-		d.lines[childPath(path, e.key)] = e.at.Position.Line
-		if err := d.decode(e.value, field, childPath(path, e.key)); err != nil {
+		if err := d.decodeEntry(e, field, childPath(path, e.key)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (d decoder) decodeEntry(e entry, into reflect.Value, path string) error {
+	d.lines[path] = e.at.Position.Line
+	if d.resolveNode(e.value) == nil {
+		d.usage.skipped[e.at] = "has no value, and counts as omitted"
+		return nil
+	}
+	d.usage.used[e.at] = true
+	return d.decode(e.value, into, path)
 }
 
 func fieldOf(v reflect.Value, key string) (reflect.Value, bool) {
@@ -193,11 +212,14 @@ func (d decoder) unknownKey(e entry, path string) error {
 	if path != "" {
 		err.what += " in " + path
 	}
+	_, hasAnchor := e.value.(*ast.AnchorNode)
 	switch keys := suggestKeys(key, d.root); {
 	case len(keys) == 1 && keys[0] == key:
 		err.what += "\nit belongs in another section: check the indentation"
 	case len(keys) > 0:
 		err.what += "\ndid you mean " + strings.Join(keys, " or ") + "?"
+	case d.allowsSections && path == "" && hasAnchor:
+		err.what += "\nto share an anchor, name the key " + anchorSectionPrefix + key
 	}
 	return err
 }
@@ -210,9 +232,7 @@ func (d decoder) decodeMap(node ast.Node, into reflect.Value, path string) error
 	into.Set(reflect.MakeMapWithSize(into.Type(), len(entries)))
 	for _, e := range entries {
 		value := reflect.New(into.Type().Elem()).Elem()
-		child := childPath(path, shorten(e.key, maxKeyLength))
-		d.lines[child] = e.at.Position.Line
-		if err := d.decode(e.value, value, child); err != nil {
+		if err := d.decodeEntry(e, value, childPath(path, shorten(e.key, maxKeyLength))); err != nil {
 			return err
 		}
 		into.SetMapIndex(reflect.ValueOf(e.key).Convert(into.Type().Key()), value)

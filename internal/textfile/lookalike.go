@@ -19,6 +19,7 @@ const (
 
 // sourceText is the text of a configuration file.
 type sourceText struct {
+	text    string
 	lines   []string
 	invalid []bool // lines with invalid UTF-8
 	tokens  token.Tokens
@@ -26,7 +27,7 @@ type sourceText struct {
 
 // newSourceText requires text with LF line endings.
 func newSourceText(text string) sourceText {
-	t := sourceText{lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(text)}
+	t := sourceText{text: text, lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(hideTabs(text))}
 	for _, line := range t.lines {
 		t.invalid = append(t.invalid, !utf8.ValidString(line))
 	}

@@ -11,14 +11,17 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
+	"github.com/goccy/go-yaml/token"
 )
 
 // DecodeYAML strictly decodes a configuration file into a pointer: an unknown key is an error, and a key without
-// a value keeps its default. Errors include the position as [line:column]. If a look-alike character is the
+// a value keeps its default. No other text is ignored, except comments: see reconcile.go.
+//
+// Errors include the position as [line:column]. If a look-alike character is the
 // cause, they name it and its replacement. io.EOF means that the file has only comments. Time and memory are
 // bounded for any input: see limits.go.
 func DecodeYAML(raw []byte, into any) error {
-	return decodeYAML(raw, into, shape{maxValues, maxDepth}, Lines{})
+	return decoder{lines: Lines{}, usage: newUsage()}.decodeFile(raw, into, shape{maxValues, maxDepth})
 }
 
 // Lines maps the keys and list items of a file, such as pairs[2].name, to their line numbers.
@@ -32,21 +35,35 @@ func (l Lines) Find(path string) int {
 	return max(1, l[path])
 }
 
-// DecodeInventory is [DecodeYAML] for a file that lists thousands of similar items. It also returns their lines, for
-// the caller's own checks. Errors begin with name:line:column.
-func DecodeInventory(name string, raw []byte, into any) (Lines, error) {
-	lines := Lines{}
-	err := decodeYAML(raw, into, shape{maxInventoryValues, maxInventoryDepth}, lines)
-	if at, ok := errors.AsType[positionError](err); ok {
-		return nil, fmt.Errorf("%s:%d:%d: %s", name, at.line, at.column, strings.ReplaceAll(at.what, "\n", "; "))
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return lines, nil
+// Inventory describes a file that [DecodeInventory] has read.
+type Inventory struct {
+	Lines Lines
+	// Warnings name the keys that have no effect: those without a value, and those that every merge overrides.
+	Warnings []string
 }
 
-func decodeYAML(raw []byte, into any, limit shape, lines Lines) error {
+// DecodeInventory is [DecodeYAML] for a file that lists thousands of similar items. Top-level keys that begin with x-
+// may hold anchors, if aliases use all that they contain. Errors and warnings begin with name:line:column.
+func DecodeInventory(name string, raw []byte, into any) (Inventory, error) {
+	locate := func(at positionError) string {
+		return fmt.Sprintf("%s:%d:%d: %s", name, at.line, at.column, strings.ReplaceAll(at.what, "\n", "; "))
+	}
+	d := decoder{lines: Lines{}, usage: newUsage(), allowsSections: true}
+	err := d.decodeFile(raw, into, shape{maxInventoryValues, maxInventoryDepth})
+	if at, ok := errors.AsType[positionError](err); ok {
+		return Inventory{}, errors.New(locate(at))
+	}
+	if err != nil {
+		return Inventory{}, fmt.Errorf("%s: %w", name, err)
+	}
+	result := Inventory{Lines: d.lines}
+	for _, at := range d.usage.listIneffective() {
+		result.Warnings = append(result.Warnings, locate(at))
+	}
+	return result, nil
+}
+
+func (d decoder) decodeFile(raw []byte, into any, limit shape) error {
 	plain := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(Decode(raw)))
 	if err := checkText(plain); err != nil {
 		return err
@@ -66,19 +83,37 @@ func decodeYAML(raw []byte, into any, limit shape, lines Lines) error {
 	if err != nil {
 		return err
 	}
-	d := decoder{aliases: aliases, root: reflect.TypeOf(into), lines: lines}
+	d.aliases, d.root = aliases, reflect.TypeOf(into)
 	err = d.decode(body, reflect.ValueOf(into).Elem(), "")
 	if at, ok := errors.AsType[positionError](err); ok {
 		if bad := text.explainError(at.line, false); bad != nil {
 			return bad
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return d.usage.checkSections()
+}
+
+// withoutEmptyDocuments removes comments, and each --- that another one follows. The parser would stop at such a pair.
+func withoutEmptyDocuments(tokens token.Tokens) (kept token.Tokens) {
+	for _, one := range tokens {
+		isHeader := one.Type == token.DocumentHeaderType
+		switch {
+		case one.Type == token.CommentType:
+		case isHeader && len(kept) > 0 && kept[len(kept)-1].Type == token.DocumentHeaderType:
+			kept[len(kept)-1] = one
+		default:
+			kept = append(kept, one)
+		}
+	}
+	return kept
 }
 
 // parse returns the only document of the file, or io.EOF.
 func (t sourceText) parse() (ast.Node, error) {
-	file, err := parser.Parse(t.tokens, 0)
+	file, err := parser.Parse(withoutEmptyDocuments(t.tokens), 0)
 	if syntax, ok := errors.AsType[yaml.Error](err); ok && syntax.GetToken() != nil {
 		if bad := t.explainError(syntax.GetToken().Position.Line, true); bad != nil {
 			return nil, bad
@@ -98,6 +133,9 @@ func (t sourceText) parse() (ast.Node, error) {
 		default:
 			body = doc.Body
 		}
+	}
+	if err := reconcile(t.text, file.Docs); err != nil {
+		return nil, err
 	}
 	if body == nil {
 		return nil, io.EOF

@@ -51,10 +51,11 @@ func (r *runner) applyCommand() *cobra.Command {
 		case a.exitCode && !a.options.DryRun:
 			return usage.Errorf("--exit-code needs --dry-run")
 		}
-		files, err := readManifests(paths, r.in)
+		files, skipped, err := readManifests(paths, r.in)
 		if err != nil {
 			return usage.Errorf("%v", err)
 		}
+		a.result.Warnings = skipped
 		return a.apply(ctx, files)
 	})
 	flags := cmd.Flags()
@@ -81,6 +82,8 @@ type applyResult struct {
 	Changed  bool          `json:"changed"` // this run has changed something
 	Pairs    []*pairResult `json:"pairs"`
 	Unlisted int           `json:"unlisted"` // the witness's pairs that no file names
+	// Warnings name the files and keys that have no effect.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 type pairResult struct {
@@ -97,7 +100,7 @@ type pairResult struct {
 }
 
 func (a *applier) apply(ctx context.Context, files []manifest.File) error {
-	wanted, problems := manifest.Parse(files)
+	wanted, warnings, problems := manifest.Parse(files)
 	if len(problems) > 0 {
 		return &usage.Error{Text: a.reportProblems(problems), Remedy: "correct the files; nothing was changed"}
 	}
@@ -105,6 +108,7 @@ func (a *applier) apply(ctx context.Context, files []manifest.File) error {
 	if a.live, err = a.run.readLivePairs(ctx); err != nil {
 		return err
 	}
+	a.result.Warnings = append(a.result.Warnings, warnings...)
 	a.options.By, a.options.User = a.run.globals.by, a.run.who
 	plans, problems := manifest.PlanAll(wanted, a.live, a.options)
 	if len(problems) > 0 {
@@ -112,7 +116,7 @@ func (a *applier) apply(ctx context.Context, files []manifest.File) error {
 			Detail: a.reportProblems(problems), Remedy: "compare the files with witnessctl export; nothing was changed",
 		}
 	}
-	a.result = applyResult{DryRun: a.options.DryRun, Pairs: []*pairResult{}, Unlisted: len(a.live)}
+	a.result.DryRun, a.result.Pairs, a.result.Unlisted = a.options.DryRun, []*pairResult{}, len(a.live)
 	for _, plan := range plans {
 		p := &pairResult{Name: plan.Name, Position: plan.Position, Applied: []manifest.Change{}, Notes: []string{}}
 		p.setPlan(plan)
@@ -181,6 +185,9 @@ func (r *applyResult) format(v view.View) string {
 			add("settings unchecked: "+why, table.Warn)
 		}
 		unchecked += min(1, len(p.Unchecked))
+	}
+	for _, text := range r.Warnings {
+		b.WriteString(v.Screen.Paint("warning: "+table.Clean(text), table.Warn) + "\n")
 	}
 	switch {
 	case r.DryRun:

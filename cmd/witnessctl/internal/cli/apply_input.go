@@ -20,25 +20,31 @@ import (
 // maxManifestBytes limits all files together, in case the wrong directory was named.
 const maxManifestBytes = 64 << 20
 
-func readManifests(paths []string, stdin io.Reader) (files []manifest.File, _ error) {
+// readManifests also returns a warning for each file that looks like a list of pairs, but is skipped for its name.
+func readManifests(paths []string, stdin io.Reader) (files []manifest.File, warnings []string, _ error) {
 	size := 0
 	for _, path := range paths {
-		names, err := listManifests(path)
+		names, skipped, err := listManifests(path)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
+		}
+		for _, name := range skipped {
+			if raw, err := textfile.ReadRaw(name); err == nil && manifest.HasPairs(raw) {
+				warnings = append(warnings, name+" is skipped: only .yaml, .yml and .json files that are not hidden are read")
+			}
 		}
 		for _, name := range names {
 			f, err := readManifest(name, stdin)
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			if size += len(f.Content); size > maxManifestBytes {
-				return nil, fmt.Errorf("the files exceed the limit of %d MiB at %s", maxManifestBytes>>20, name)
+				return nil, nil, fmt.Errorf("the files exceed the limit of %d MiB at %s", maxManifestBytes>>20, name)
 			}
 			files = append(files, f)
 		}
 	}
-	return files, nil
+	return files, warnings, nil
 }
 
 func readManifest(name string, stdin io.Reader) (manifest.File, error) {
@@ -53,51 +59,55 @@ func readManifest(name string, stdin io.Reader) (manifest.File, error) {
 	return manifest.File{Name: "stdin", Content: raw}, err
 }
 
-// listManifests returns path itself or, for a directory, the YAML and JSON files below it that are not hidden.
-func listManifests(path string) ([]string, error) {
+// listManifests returns path itself or, for a directory, the YAML and JSON files below it that are not hidden. skipped
+// lists the other regular files, except those in hidden directories such as .git.
+func listManifests(path string) (names, skipped []string, _ error) {
 	if info, _ := os.Stat(path); path == "-" || info == nil || !info.IsDir() {
-		return []string{path}, nil
+		return []string{path}, nil, nil
 	}
-	names, err := walkManifests(path, new([]os.FileInfo))
-	if err != nil {
-		return nil, fmt.Errorf("read the directory %s: %w", path, err)
+	var w manifestWalker
+	if err := w.walk(path); err != nil {
+		return nil, nil, fmt.Errorf("read the directory %s: %w", path, err)
 	}
-	if len(names) == 0 {
-		return nil, fmt.Errorf("%s has no .yaml, .yml or .json files", path)
+	if len(w.names) == 0 {
+		return nil, nil, fmt.Errorf("%s has no .yaml, .yml or .json files", path)
 	}
-	return names, nil
+	return w.names, w.skipped, nil
 }
 
-// walkManifests follows symbolic links, and reads each directory only once.
-func walkManifests(dir string, visited *[]os.FileInfo) (names []string, _ error) {
+// manifestWalker follows symbolic links, and reads each directory only once.
+type manifestWalker struct {
+	visited        []os.FileInfo
+	names, skipped []string
+}
+
+func (w *manifestWalker) walk(dir string) error {
 	self, err := os.Stat(dir)
-	if err != nil || slices.ContainsFunc(*visited, func(v os.FileInfo) bool { return os.SameFile(v, self) }) {
-		return nil, err
+	if err != nil || slices.ContainsFunc(w.visited, func(v os.FileInfo) bool { return os.SameFile(v, self) }) {
+		return err
 	}
-	*visited = append(*visited, self)
+	w.visited = append(w.visited, self)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, entry := range entries {
-		if strings.HasPrefix(entry.Name(), ".") {
-			continue
-		}
-		path := filepath.Join(dir, entry.Name())
+		path, hidden := filepath.Join(dir, entry.Name()), strings.HasPrefix(entry.Name(), ".")
 		switch info, err := os.Stat(path); {
+		case hidden && !entry.Type().IsRegular():
 		case err != nil: // A broken link may stand for a directory of pairs.
-			return nil, err
+			return err
 		case info.IsDir():
-			below, err := walkManifests(path, visited)
-			if err != nil {
-				return nil, err
+			if err := w.walk(path); err != nil {
+				return err
 			}
-			names = append(names, below...)
-		case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(path))):
-			names = append(names, path)
+		case !hidden && slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(path))):
+			w.names = append(w.names, path)
+		case info.Mode().IsRegular():
+			w.skipped = append(w.skipped, path)
 		}
 	}
-	return names, nil
+	return nil
 }
 
 // livePairs holds the witness's pairs by name.

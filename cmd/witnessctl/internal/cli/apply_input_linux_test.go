@@ -14,13 +14,13 @@ func TestListManifestsFollowsLinks(t *testing.T) {
 		os.Symlink("a", dir+"/again"), os.Symlink(dir, team+"/loop"), os.Symlink("nowhere", dir+"/.#lock")); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := listManifests(dir); err != nil || !slices.Equal(got, []string{dir + "/a/sales.yaml"}) {
+	if got, _, err := listManifests(dir); err != nil || !slices.Equal(got, []string{dir + "/a/sales.yaml"}) {
 		t.Errorf("got %q, %v; want the linked file once", got, err)
 	}
 	if err := os.Symlink("nowhere", dir+"/broken"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listManifests(dir); !errors.Is(err, fs.ErrNotExist) {
+	if _, _, err := listManifests(dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("with a broken link: got %v", err)
 	}
 }

@@ -147,6 +147,13 @@ func TestExportAndApplyDirectory(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		c.expect("apply -f '"+dir+"'", exitDone, "0 changed, 1 unchanged")
+		if err := os.WriteFile(filepath.Join(dir, "hr.yaml.txt"), []byte("pairs:\n- name: hr"), 0o600); err != nil {
+			c.t.Fatal(err)
+		}
+		c.expect("apply -f '"+dir+"'", exitDone, "hr.yaml.txt is skipped")
+		if n := strings.Count(c.allOutput(), "is skipped"); n != 1 {
+			c.t.Errorf("%d warnings, want one", n)
+		}
 		c.expect("export --dir '"+dir+"'", exitDone)
 		c.expect("apply -f '"+dir+"'", exitUsage, "already defined at "+filepath.Join(dir, "sales.yaml"))
 	})

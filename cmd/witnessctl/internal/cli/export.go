@@ -40,7 +40,7 @@ backup of the witness: see "witnessctl snapshot".`,
 			return r.exportToDir(dir, pairs)
 		}
 		text := manifest.Export(pairs...)
-		if _, problems := manifest.Parse([]manifest.File{{Name: "export", Content: text}}); len(problems) > 0 {
+		if _, _, problems := manifest.Parse([]manifest.File{{Name: "export", Content: text}}); len(problems) > 0 {
 			return fmt.Errorf("these pairs do not fit into one file, so use --dir (%s)", problems[0])
 		}
 		return r.write(string(text))

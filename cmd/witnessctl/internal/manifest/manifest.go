@@ -3,6 +3,7 @@
 //
 // It guarantees that:
 //   - no plan removes a pair, changes a host's role or restarts a database;
+//   - all that a file contains reaches the plan, or causes a problem, a warning or a note;
 //   - a key that a file omits is not changed;
 //   - the roles that a pair's hosts have at present are never a difference;
 //   - the result of [Export] needs no change.
@@ -15,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +47,7 @@ type File struct {
 
 type document struct {
 	Defaults struct {
-		Policy map[string]string `yaml:"policy"`
+		Policy policySection `yaml:"policy"`
 	} `yaml:"defaults"`
 	Pairs []Pair `yaml:"pairs"`
 }
@@ -57,13 +59,13 @@ type Pair struct {
 	InitialPrimary string                 `yaml:"initial_primary"`
 	Replicas       []replica              `yaml:"replicas"`
 	Labels         map[string]labelValues `yaml:"labels"`
-	Policy         map[string]string      `yaml:"policy"`
+	Policy         policySection          `yaml:"policy"`
 	Settings       map[string]*string     `yaml:"settings"`
 	IgnoreSettings []string               `yaml:"ignore_settings"`
 	Rules          []string               `yaml:"pg_hba"`
 
 	source        source
-	defaultPolicy map[string]string
+	defaultPolicy policySection
 }
 
 type replica struct {
@@ -107,18 +109,24 @@ func (l *Problems) addError(at source, key string, err error) {
 	}
 }
 
-// Parse returns the pairs of all files, and every problem that can be found without a witness.
-func Parse(files []File) (pairs []*Pair, problems Problems) {
+// Parse returns the pairs of all files, and every problem that can be found without a witness. Warnings name what is
+// valid but has no effect.
+func Parse(files []File) (pairs []*Pair, warnings []string, problems Problems) {
 	byName, hasList := map[string]*Pair{}, false
 	for _, f := range files {
 		var doc document
-		lines, err := textfile.DecodeInventory(f.Name, f.Content, &doc)
-		if err != nil && !errors.Is(err, io.EOF) {
+		read, err := textfile.DecodeInventory(f.Name, f.Content, &doc)
+		if errors.Is(err, io.EOF) { // only comments
+			continue
+		}
+		if err != nil {
 			problems = append(problems, err.Error())
 			continue
 		}
-		hasList = hasList || doc.Pairs != nil
-		checkPolicyKeys(doc.Defaults.Policy, source{f.Name, "defaults", lines}, &problems)
+		hasList = true
+		lines := read.Lines
+		warnings = append(warnings, read.Warnings...)
+		warnings = append(warnings, doc.check(source{f.Name, "defaults", lines}, &problems)...)
 		for i := range doc.Pairs {
 			p := &doc.Pairs[i]
 			p.source, p.defaultPolicy = source{f.Name, fmt.Sprintf("pairs[%d]", i), lines}, doc.Defaults.Policy
@@ -134,8 +142,29 @@ func Parse(files []File) (pairs []*Pair, problems Problems) {
 			problems = append(problems, f.Name+":1: there is no list of pairs; witnessctl export shows the format")
 		}
 	}
-	return pairs, problems
+	return pairs, warnings, problems
 }
+
+// check refuses a file that contributes nothing, and returns warnings. "pairs: []" is a contribution: Export writes it.
+func (d *document) check(defaults source, problems *Problems) (warnings []string) {
+	checkPolicyKeys(d.Defaults.Policy, defaults, problems)
+	const scope = "defaults apply only to the pairs in their own file"
+	hasDefaults := (&Pair{defaultPolicy: d.Defaults.Policy}).overridePolicy(defaultPolicy()) != defaultPolicy()
+	switch {
+	case d.Pairs == nil && d.Defaults.Policy != nil:
+		problems.addf(defaults, "policy", "%s, and this one has none; copy them into the files of the pairs", scope)
+	case d.Pairs == nil:
+		problems.addf(defaults, "policy", `there is no list of pairs; write "pairs: []" for none, or remove the file`)
+	case len(d.Pairs) == 0 && hasDefaults:
+		return []string{defaults.locate("policy") + ": " + scope + ", and this one has none"}
+	}
+	return nil
+}
+
+// HasPairs reports whether a file that is not read, because of its name, looks like a list of pairs.
+func HasPairs(content []byte) bool { return pairsKey.Match(textfile.Decode(content)) }
+
+var pairsKey = regexp.MustCompile(`(?m)(^|[\r{,]\s*)["']?(pairs|defaults)["']?\s*:`)
 
 func (p *Pair) check(problems *Problems) {
 	problems.addError(p.source, "name", identity.CheckName("the pair's name", p.Name))

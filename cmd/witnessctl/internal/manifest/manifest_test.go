@@ -22,7 +22,7 @@ import (
 const sales = "pairs:\n- name: sales\n  hosts: [db1, db2]\n  "
 
 func planFile(text string, o Options, live ...*witnessv1.Pair) ([]Step, Problems) {
-	wanted, problems := Parse([]File{{"f", []byte(text)}})
+	wanted, _, problems := Parse([]File{{"f", []byte(text)}})
 	if len(problems) > 0 {
 		return nil, problems
 	}

@@ -107,11 +107,11 @@ func diffPolicy(from, to policy) (changes []Change) {
 // overridePolicy returns base with the keys that the pair, or else the defaults of its file, set.
 func (p *Pair) overridePolicy(base policy) policy {
 	for _, k := range base.keys() {
-		if text := cmp.Or(p.Policy[k.name], p.defaultPolicy[k.name]); text != "" {
-			_ = k.set(text) // Parse has checked it.
+		if text := cmp.Or(p.Policy[k.name], p.defaultPolicy[k.name]); text != nil {
+			_ = k.set(*text) // Parse has checked it.
 		}
 	}
-	if base.prefer == "" && p.Policy["failback"] == "" {
+	if base.prefer == "" && p.Policy["failback"] == nil {
 		base.failback = "" // as the witness does
 	}
 	return base
@@ -120,6 +120,7 @@ func (p *Pair) overridePolicy(base policy) policy {
 func (p *planner) planPolicy() {
 	from := toPolicy(p.live.GetPolicy())
 	to := p.Pair.overridePolicy(from)
+	p.noteIdleKeys(to)
 	if to == from {
 		return
 	}
@@ -136,6 +137,19 @@ func (p *planner) planPolicy() {
 	}
 	if to.failback != "" && to.prefer != p.live.GetPrimary() {
 		p.notef("the witness will switch over to %s in the failback window, %s UTC", to.prefer, to.failback)
+	}
+}
+
+// noteIdleKeys names the keys that ask for something which the resulting policy lacks, because it needs another key.
+func (p *planner) noteIdleKeys(result policy) {
+	needs := map[string]string{"failback": "prefer", "drill_degree": "drill_window"}
+	asked := policy{drills: drills{day: 1}}
+	got := result.keys()
+	for i, k := range asked.keys() {
+		text := cmp.Or(p.Pair.Policy[k.name], p.Pair.defaultPolicy[k.name])
+		if needs[k.name] != "" && text != nil && k.set(*text) == nil && k.get() != got[i].get() {
+			p.notef("%s has no effect without %s", k.name, needs[k.name])
+		}
 	}
 }
 

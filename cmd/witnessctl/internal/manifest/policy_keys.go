@@ -51,7 +51,10 @@ func (p *policy) keys() []policyKey {
 	}
 }
 
-func checkPolicyKeys(section map[string]string, at source, problems *Problems) {
+// policySection holds the text of each key. A key without a value has nil, and counts as omitted.
+type policySection map[string]*string
+
+func checkPolicyKeys(section policySection, at source, problems *Problems) {
 	keys := new(policy).keys()
 	for _, name := range slices.Sorted(maps.Keys(section)) {
 		i := slices.IndexFunc(keys, func(k policyKey) bool { return k.name == name })
@@ -62,7 +65,10 @@ func checkPolicyKeys(section map[string]string, at source, problems *Problems) {
 			problems.addf(at, "policy."+name, "unknown field %q in policy; the most similar is %s", name, nearest.name)
 			return // Suggestions for a thousand keys would be slow.
 		}
-		if err := keys[i].set(section[name]); err != nil && section[name] != "" {
+		if section[name] == nil {
+			continue
+		}
+		if err := keys[i].set(*section[name]); err != nil {
 			problems.addf(at, "policy."+name, "%s %v", name, err)
 		}
 	}

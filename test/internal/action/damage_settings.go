@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/test/internal/check"
 	"github.com/witnessd/witnessd/test/internal/sysvar"
+	"github.com/witnessd/witnessd/test/mariadbtest"
 )
 
 // maxRefusals is how many drawn values a running server may refuse before the lab gives up.
@@ -75,6 +76,13 @@ func (c *Call) setLive(s sysvar.Setting, value string) (cure func(*Call), err er
 		if _, err := c.queryLines(c.Host, fmt.Sprintf(set, s.Name, sysvar.Literal(s.Current))); err != nil {
 			operator.restartServer(c.Host)
 		}
+		// A client keeps the value that it found, so the agent names those that connected before it saw the fix.
+		operator.Within(c.Scale(repairTimeout), func() bool {
+			return !slices.ContainsFunc(listWarnings(operator.Seen()), func(w check.Warning) bool {
+				return strings.Contains(w.Remedy, s.Name)
+			})
+		})
+		_, _ = c.Host.Administer(c.Ctx, "kill user "+mariadbtest.Client) // A stopped server has no clients.
 	}, err
 }
 

@@ -27,21 +27,21 @@ func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
 		Steps: nodeSteps(s)}
 	if style, _ := ProblemStyle(s.GetNodes()...); style == table.Bad {
 		d.Level, d.Clients = Problem, "may be affected by this, although the witness has its quorum"
-	}
-	d.addProblems(s)
-	if len(d.Steps) > 0 {
-		d.Why = joinClauses(d.Why, Quorum(s).Text)
-		return d
-	}
-	for _, w := range slices.Concat(caWarnings(s), certificateWarnings(s)) {
-		if w.Style == table.Bad && !slices.ContainsFunc(s.GetNodes(), (*witnessv1.NodeStatus).GetInsecure) {
-			d.Level, d.Clients, d.Why = Problem, "not affected by this until a node or an agent reconnects", w.Text
-			d.Steps = []NextStep{{Command: "witnessctl certs node --help",
-				Text: "restart nothing, and replace the certificate (docs/guides/certificates.md)"}}
-			return d
+	} else if len(d.Steps) == 0 && !slices.ContainsFunc(s.GetNodes(), (*witnessv1.NodeStatus).GetInsecure) {
+		for _, w := range slices.Concat(caWarnings(s), certificateWarnings(s)) {
+			if w.Style == table.Bad { // before the nodes' problems, which it may have caused
+				d.Level, d.Clients, d.Why = Problem, "not affected by this until a node or an agent reconnects", w.Text
+				d.Steps = []NextStep{{Command: "witnessctl certs node --help",
+					Text: "restart nothing, and replace the certificate (docs/guides/certificates.md)"}}
+				return d
+			}
 		}
 	}
-	return Diagnosis{Level: Fine}
+	if d.addProblems(s); len(d.Steps) == 0 {
+		return Diagnosis{Level: Fine}
+	}
+	d.Why = joinClauses(d.Why, Quorum(s).Text)
+	return d
 }
 
 // diagnoseQuorum is for a witness that is not known to have a quorum. hosts names the database hosts to ask instead.

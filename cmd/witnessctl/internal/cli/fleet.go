@@ -34,6 +34,7 @@ type campaignOptions struct {
 	reason      string
 	dry, noWait bool
 	at          *timestamppb.Timestamp // nil: now
+	atText      string                 // --at as typed
 }
 
 func (o *campaignOptions) defineFlags(flags *pflag.FlagSet) {

@@ -30,3 +30,25 @@ func TestSchedule(t *testing.T) {
 		c.expect("pair switchover sales --at 02:00 --dry-run", exitUsage, "dry-run")
 	})
 }
+
+// A delay counts from the witness's time if this machine's differs, unless the leader's clock is the wrong one.
+func TestScheduleByWitnessClock(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales"))
+		c.Say("StartCampaign", &witnessv1.StartCampaignResponse{Campaign: &witnessv1.Campaign{Id: "x"}})
+		for code, usesWitness := range map[string]bool{"link": true, "clock": false} {
+			now := time.Now()
+			there := now.Add(-5 * time.Hour)
+			c.Say("GetStatus", &witnessv1.GetStatusResponse{Node: "n1", Leader: "n1", At: timestamppb.New(there),
+				Nodes: []*witnessv1.NodeStatus{{Id: "n1", Problems: []*witnessv1.NodeProblem{{Code: code}}}}})
+			if usesWitness {
+				now = there
+			}
+			c.expect("pair restart sales --at +2h", exitDone, "")
+			c.expectRequest("StartCampaign", &witnessv1.StartCampaignRequest{By: "ann@desk", Scheduled: &witnessv1.ScheduledOrder{
+				Order: &witnessv1.CampaignOrder{Kind: witnessv1.CampaignKind_CAMPAIGN_KIND_RESTART, Pairs: []string{salesID}},
+				At:    timestamppb.New(now.Add(2 * time.Hour)),
+			}})
+		}
+	})
+}

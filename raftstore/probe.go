@@ -79,7 +79,8 @@ func (t *transport) probe(ctx context.Context, to Server) (report, error) {
 		var err error
 		// A pooled connection may be to a process that has exited: each failure uses up one of them.
 		for range maxConns + 1 {
-			if r, err = t.probeOnce(t.NetworkTransport, to); err == nil || ctx.Err() != nil || t.IsShutdown() || cannotConnect(err) {
+			r, err = t.probeOnce(t.NetworkTransport, to)
+			if err == nil || ctx.Err() != nil || t.IsShutdown() || cannotConnect(err) {
 				break
 			}
 		}

@@ -162,6 +162,9 @@ func (c *pageCheck) checkYAML(section string, value any) {
 		}
 	case map[string]any:
 		for key, inner := range value {
+			if section == "" && strings.HasPrefix(key, "x-") {
+				continue // It holds anchors, whose keys are checked where an alias uses them.
+			}
 			c.checkKey(section, key)
 			c.checkYAML(key, inner)
 		}

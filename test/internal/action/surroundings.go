@@ -17,6 +17,8 @@ const (
 	reloadTimeout = 15 * time.Second
 	// stopTimeout is when a program that does not stop is killed, as by systemd.
 	stopTimeout = 8 * time.Second
+	// fatalSyncDelay is the delay from which docs/reference/sizing.md says that a node exits.
+	fatalSyncDelay = time.Second
 )
 
 func hasSurroundings(c *Config) bool { return c.Surroundings }
@@ -117,7 +119,10 @@ func blockLogs(c *Call) {
 // slowSyncs causes no write, because the witness must find a slow disk before it needs one.
 func slowSyncs(c *Call) {
 	delay, delayed := c.parseAmount(), int64(0)
-	c.Defer(func() { // It runs last.
+	if delay >= fatalSyncDelay {
+		c.expectDiskExits(delay)
+	}
+	c.Defer(func() { // It runs after the delays have ended.
 		c.Logf("%d syncs were delayed", delayed)
 		c.Expect(check.Inconclusive, delayed > 0, "step %s has delayed no fsync", c.Text)
 	})
@@ -126,6 +131,19 @@ func slowSyncs(c *Call) {
 		s.DelaySyncs(delay)
 		c.Defer(func() { s.DelaySyncs(0); delayed += s.DelayedSyncs() - before })
 	})
+}
+
+// expectDiskExits declares that the target's nodes may give up on their disks, and starts them again after the repair.
+func (c *Call) expectDiskExits(delay time.Duration) {
+	for _, n := range c.Nodes {
+		undo := c.Lab.ExpectExit(n.ID, "the disk hangs")
+		c.Defer(func() {
+			c.Sleep(delay) // A sync may still be waiting.
+			if undo(); n.Ended() && c.heldOff[n.ID] == 0 {
+				c.Must(n.Start())
+			}
+		})
+	}
 }
 
 func offsetClocks(c *Call) {

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
@@ -114,7 +115,7 @@ func (e *Engine) serverCommand(set map[string]string, truncate bool) (*exec.Cmd,
 	//nolint:noctx // The server outlives every context of the agent.
 	cmd := exec.Command(file, args...)
 	cmd.Dir, cmd.Env = e.cfg.DataDir, e.inst.Environment()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.AwaitCredential(e.user), Setsid: true}
 	return cmd, nil
 }
 

@@ -179,7 +179,7 @@ func (e *Engine) serverCommand(output *os.File, more []pgconf.Setting) *exec.Cmd
 	// Backends must not inherit the agent's protection from the OOM killer.
 	cmd.Env = append(cmd.Env, "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0")
 	cmd.Stdout, cmd.Stderr = output, output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: e.user.Credential, Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.AwaitCredential(e.user), Setsid: true}
 	return cmd
 }
 

@@ -24,6 +24,8 @@ type User struct {
 	Home       string
 	UID, GID   int
 	Credential *syscall.Credential // nil if the agent is this user itself
+
+	late *lateCredential // not nil if Credential has only the groups of /etc/group; see groups.go
 }
 
 // Lookup finds the user that runs a database. database is the product name, for error messages.
@@ -48,15 +50,8 @@ func Lookup(name, database string) (User, error) {
 		return User{}, fmt.Errorf("the agent runs as user %d and cannot run %s as %s; "+
 			"run it as root or as %s", os.Geteuid(), database, name, name)
 	}
-	groups, err := account.GroupIDs(u)
-	if err != nil {
+	if err := found.loadGroups(func() ([]string, error) { return account.GroupIDs(u) }, u.GroupIds); err != nil {
 		return User{}, fmt.Errorf("groups of os_user %s: %w", name, err)
-	}
-	found.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	for _, g := range groups {
-		if id, err := strconv.ParseUint(g, 10, 32); err == nil {
-			found.Credential.Groups = append(found.Credential.Groups, uint32(id))
-		}
 	}
 	return found, nil
 }
@@ -105,8 +100,9 @@ func (u User) Do(work func() error) error {
 }
 
 func (u User) groupIDs() []int {
-	groups := make([]int, len(u.Credential.Groups))
-	for i, g := range u.Credential.Groups {
+	known := CurrentCredential(u).Groups
+	groups := make([]int, len(known))
+	for i, g := range known {
 		groups[i] = int(g)
 	}
 	return groups

@@ -54,7 +54,7 @@ func (in *Instance) Command(ctx context.Context, name string, args ...string) (*
 	}
 	cmd := exec.CommandContext(ctx, file, args...)
 	cmd.Dir, cmd.Env = "/", append(in.Environment(), "TZ=UTC")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: in.user.Credential, Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.CurrentCredential(in.user), Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd, nil
 }

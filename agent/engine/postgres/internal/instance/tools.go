@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 )
 
 // errorTailLines is how many lines of a failed program's output its error includes.
@@ -32,7 +34,7 @@ func (in *Instance) Command(ctx context.Context, program string, args ...string)
 	cmd.Dir = "/" // The instance's owner may have no access to the agent's working directory.
 	cmd.Env = append(in.Environment(), "TZ=UTC", "PG_COLOR=never")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Credential: in.User.Credential, Setpgid: true,
+		Credential: owner.CurrentCredential(in.User), Setpgid: true,
 		// A tool that outlived its agent would write into the next agent's clone.
 		Pdeathsig: syscall.SIGKILL,
 	}

@@ -25,13 +25,14 @@ type readResult[T any] struct {
 	err   error
 }
 
-// Read returns the result of read or, if that is slow, the previous result for the same key. Only the first read of a
-// key is awaited. Results are shared and kept forever: the caller must not modify them, and must use few keys.
+// Read returns the result of read or, if that is slow, the previous result for the same key. A read is awaited
+// only if there is none, or it was an error: a file that was missing may exist by now. Results are shared and kept
+// forever: the caller must not modify them, and must use few keys.
 func (r *Reader[T]) Read(key string, read func() (T, error)) (T, error) {
 	stored, _ := r.sources.LoadOrStore(key, &source[T]{reading: make(chan struct{}, 1)})
 	s, _ := stored.(*source[T])
 	var timeout <-chan time.Time
-	if s.last.Load() != nil {
+	if last := s.last.Load(); last != nil && last.err == nil {
 		timeout = time.After(readTimeout)
 	}
 	select {
@@ -51,4 +52,11 @@ func (r *Reader[T]) Read(key string, read func() (T, error)) (T, error) {
 	}
 	last := s.last.Load()
 	return last.value, last.err
+}
+
+// Set records what the caller has just written. No later Read returns an older value, however slow the disk is.
+func (r *Reader[T]) Set(key string, value T) {
+	s := &source[T]{reading: make(chan struct{}, 1)} // a read in progress keeps the former source
+	s.last.Store(&readResult[T]{value: value})
+	r.sources.Store(key, s)
 }

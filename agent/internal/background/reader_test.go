@@ -30,5 +30,11 @@ func TestReaderOutlastsAHungDisk(t *testing.T) {
 		want("not even tried", 0, "changed", readTimeout)
 		time.Sleep(time.Hour)
 		want("", 0, "", 0)
+		want("created", time.Second, "created", time.Second)
+		want("overtaken", time.Minute, "created", readTimeout)
+		r.Set("password", "written")
+		time.Sleep(time.Minute)
+		want("slow", time.Second, "written", readTimeout)
+		time.Sleep(time.Second)
 	})
 }

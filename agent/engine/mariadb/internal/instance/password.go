@@ -56,6 +56,7 @@ func (in *Instance) savePassword(password string) error {
 	if err := files.Replace(filepath.Base(name), []byte(password+"\n"), 0o600, true); err != nil {
 		return fmt.Errorf("save the replication password in %s: %w", name, err)
 	}
+	in.passwords.Set(name, password)
 	return nil
 }
 

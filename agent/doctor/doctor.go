@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/fence"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -54,6 +55,9 @@ type Options struct {
 // uses: the kernel fence is tested on a spare port with a separate table.
 func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 	h := host{config: c, store: state.In(c.StateDir, c.RunDir)}
+	names := resolver.Prepare(ctx, h.listAddresses(options)...)
+	defer names.Close()
+	ctx = resolver.NewContext(ctx, names)
 	// The instances come first, so that the checks of the host see what was fixed.
 	var instances []Finding
 	for _, i := range c.Instances {

@@ -16,6 +16,19 @@ import (
 // peerTimeout bounds the handshake and the response of a node or a partner.
 const peerTimeout = 3 * time.Second
 
+// listAddresses returns the addresses (host:port) of nodes and database hosts that the checks will look up.
+func (h host) listAddresses(options Options) []string {
+	known, _ := link.LoadKnownNodes(link.KnownNodesFile(h.config.StateDir)) // checkNodes reports the error
+	all := slices.Concat(h.config.Witness.Endpoints, known.Learned, []string{h.config.Link.Advertise})
+	all = slices.AppendSeq(all, maps.Values(h.partnersOnFile()))
+	all = slices.AppendSeq(all, maps.Values(options.Partners))
+	for _, i := range h.config.Instances {
+		file, _, _ := h.store.Epoch(i.Name).Load() // checkEpochFiles reports the error
+		all = append(all, i.Listen(), file.Peer.ServiceAddress)
+	}
+	return all
+}
+
 // checkPeers checks that the witness and the partners accept the certificate that the agent would use at its next
 // start.
 func (h host) checkPeers(ctx context.Context) []Finding {

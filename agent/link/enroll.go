@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/resolver"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -66,7 +67,9 @@ func tryEach(
 	call func(context.Context, witnessv1.EnrollServiceClient) error,
 ) error {
 	if dial == nil {
-		dial = wire.DialTCP
+		names := resolver.Prepare(ctx, endpoints...)
+		defer names.Close()
+		dial = wire.DialWith(names)
 	}
 	var all []error
 	for _, endpoint := range endpoints {

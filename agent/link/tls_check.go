@@ -9,6 +9,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -50,7 +51,8 @@ const memberService = "witness.member"
 func IsNoMember(ctx context.Context, endpoint string, who *identity.Keeper) bool {
 	var m *healthv1.HealthCheckResponse
 	node := who.Dialer(identity.Only(identity.Node))
-	err := wire.CallOnce(ctx, endpoint, wire.DialTCP, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
+	dial := wire.DialWith(resolver.FromContext(ctx))
+	err := wire.CallOnce(ctx, endpoint, dial, node, func(ctx context.Context, c *grpc.ClientConn) (err error) {
 		m, err = healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{Service: memberService})
 		return err
 	})

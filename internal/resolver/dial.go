@@ -11,12 +11,8 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-const (
-	// nextAddressDelay is the head start of one address before the next is tried too.
-	nextAddressDelay = 250 * time.Millisecond
-	// listenLookupTimeout is enough for a healthy name server, and a small part of a lease.
-	listenLookupTimeout = 100 * time.Millisecond
-)
+// nextAddressDelay is the head start of one address before the next is tried too.
+const nextAddressDelay = 250 * time.Millisecond
 
 // DialFunc is like [net.Dialer.DialContext].
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
@@ -144,10 +140,11 @@ func Listen[L any](r *Resolver, address string, listen func(address string) (L, 
 	}
 	r.mu.Lock()
 	n := r.useLocked(host)
+	n.listening = true
 	r.mu.Unlock()
 	select {
 	case <-n.checked:
-	case <-time.After(listenLookupTimeout):
+	case <-time.After(StartupTimeout):
 	}
 	if known, _ := r.watch(host); len(known) > 0 {
 		ip := known[max(0, slices.IndexFunc(known, netip.Addr.Is4))] // as net.Listen chooses

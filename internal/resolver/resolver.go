@@ -32,6 +32,11 @@ const (
 	// every minLookupInterval.
 	refreshInterval   = 30 * time.Second
 	minLookupInterval = time.Second
+	// StartupTimeout is how long a start waits to confirm saved addresses. It is enough for a healthy name server, and a
+	// small part of a lease.
+	StartupTimeout = 100 * time.Millisecond
+	// prepareTimeout outlasts two dead name servers.
+	prepareTimeout = 12 * time.Second
 	// unusedTimeout is how long a name is kept after its last use.
 	unusedTimeout = time.Hour
 )
@@ -68,6 +73,7 @@ type name struct {
 	addresses []netip.Addr  // the one that last accepted a connection first; replaced, never modified
 	err       error         // of the latest lookup
 	used      time.Time     // when a caller last asked for it
+	listening bool          // this process listens on it, so its next start needs it however long it goes unused
 	staleFrom time.Time     // when the first lookup since the last successful one began; zero if none has
 	updated   chan struct{} // closed and replaced when a lookup ends
 	checked   chan struct{} // closed when the first lookup of this process ends
@@ -90,6 +96,17 @@ func New(o Options) *Resolver {
 	if o.File != "" {
 		r.running.Go(r.keepFile)
 	}
+	return r
+}
+
+// Prepare returns a resolver for a command whose own timeouts are shorter than that of a dead name server. It returns
+// once the hosts of addresses (host:port) have been looked up, or after prepareTimeout. The caller must call Close.
+func Prepare(ctx context.Context, addresses ...string) *Resolver {
+	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	defer cancel()
+	r := New(Options{})
+	r.Prefetch(addresses...)
+	r.AwaitLookups(ctx)
 	return r
 }
 
@@ -225,7 +242,7 @@ func (r *Resolver) keepResolved(host string, n *name) {
 func (r *Resolver) beginLookup(host string, n *name) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if clock.Since(n.used) > unusedTimeout {
+	if !n.listening && clock.Since(n.used) > unusedTimeout {
 		delete(r.names, host)
 		signal(r.unsaved)
 		return false

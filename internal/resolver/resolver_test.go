@@ -248,8 +248,8 @@ func TestFailedWriteIsRepeated(t *testing.T) {
 func TestListenUsesTheLastKnownAddress(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *nameServer, r *Resolver) {
 		s.set("db", 0, "fd00::2", "10.0.0.2")
-		r.Prefetch("db:1")
-		r.AwaitLookups(t.Context())
+		_, _ = Listen(r, "db:1", func(at string) (string, error) { return at, nil })
+		time.Sleep(2 * unusedTimeout)
 		r.Close()
 		s.set("db", time.Hour)
 		next := New(r.o)
@@ -262,7 +262,7 @@ func TestListenUsesTheLastKnownAddress(t *testing.T) {
 				}
 				return at, nil
 			})
-			if got != usable || time.Since(began) > listenLookupTimeout {
+			if got != usable || time.Since(began) > StartupTimeout {
 				t.Errorf("got %q, %v after %v; want %q", got, err, time.Since(began), usable)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/witnessd/witnessd/agent/dial"
+	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -215,4 +216,11 @@ func CallOnce(
 	ctx, cancel := context.WithTimeout(ctx, 2*OpenTimeout)
 	defer cancel()
 	return preferTLSError(obstacle, call(ctx, conn))
+}
+
+// DialWith returns DialTCP with a resolver. gRPC dials with its own context, which carries none.
+func DialWith(names *resolver.Resolver) DialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		return DialTCP(resolver.NewContext(ctx, names), address)
+	}
 }

@@ -72,6 +72,14 @@ func (h *Host) OpenKernel(ctx context.Context) error {
 	for _, c := range h.o.Config.Instances {
 		h.users[c.Name] = c.UserID()
 	}
+	// The rules exempt the partner by its address, and a saved one may now belong to another machine, or to this one.
+	// The first call registers the names.
+	if _, err := h.loadServices(); err != nil {
+		return err
+	}
+	lookups, cancel := context.WithTimeout(ctx, resolver.StartupTimeout)
+	h.o.Names.AwaitLookups(lookups)
+	cancel()
 	services, err := h.loadServices()
 	if err != nil {
 		return err

@@ -38,7 +38,7 @@ Event: sequence at kind pair pair_name revision epoch host procedure cause=detai
 	outcome hash=secret procedure_kind reason
 Examination: epoch waiting_commits followed
 GetStatusResponse: node leader term commit_index applied_index generation pairs nodes at ready cert_warnings
-	shared_places clusters
+	shared_places clusters links
 Hello: host agent_id start version http_address reads_same incarnation address
 HookResult: sequence event epoch command=text ok detail=text took
 HostDrain: host campaign by reason=text since commits_released_until
@@ -48,6 +48,8 @@ ListClustersResponse: clusters as_of next_page_token
 ListEventsResponse: events oldest newest as_of
 ListPairsResponse: pairs as_of next_page_token
 Member: host instance link_address service_address engine system_id place
+NodeLink: node error=text rejected clock_offset
+NodeLinks: links
 NodeProblem: code text=detail remedy critical unreliable
 NodeStatus: id raft_address api_address voter leader reachable last_contact version uptime sessions applied_index
 	certificate_expires certificate_trouble insecure certificate_superseded certificate_renew_by place disk_free
@@ -111,10 +113,13 @@ selector: patterns restart_pending
 set: name value=setting
 `
 
-// codesWithOwnText are the kinds of events, and the reason codes, whose text every release has composed of
-// its own words, names and numbers. The text of any other may quote a program or a user.
+// codesWithOwnText are the kinds of events, and the codes of reasons and problems, whose text every release has
+// composed of its own words, names and numbers. The text of any other may quote a program or a user.
 const codesWithOwnText = `ANNOUNCED ARMED CLUSTER_VOTE_MOVED CLUSTER_WHOLE CREATED DUPLICATE_HOST EXPOSED FORMED
 	LONGEST_LEASE_LOWERED LOSS_CHECKED POLICY_CHANGED REPLICA_REMOVED REPLICA_SET RESTORED SITE_ARMED
 	SITE_DISARMED TARGET_AT_RISK TARGET_MISSED WOULD_FAIL_OVER
 
-	GRACE LEASE_OUTSTANDING MIRROR_SILENT PRIMARY_SILENT PROMISE_OUTSTANDING`
+	GRACE LEASE_OUTSTANDING MIRROR_SILENT PRIMARY_SILENT PROMISE_OUTSTANDING
+
+	clock committed_changes_dropped disk_slow disk_too_slow name_lookup_failing name_unresolved no_report
+	peer_unresolved would_found_second_witness`

@@ -82,6 +82,13 @@ func TestListedFieldsExist(t *testing.T) {
 	}
 }
 
+func TestNodeProblems(t *testing.T) {
+	status := &witnessv1.GetStatusResponse{Nodes: []*witnessv1.NodeStatus{{Problems: []*witnessv1.NodeProblem{
+		{Code: "peer_unresolved", Text: "has no address for w2"}, {Code: "disk_failing", Text: "PLANTED"},
+	}}}}
+	expectClean(t, filterToText(NewFilter(false), status), "has no address for w2", "disk_failing")
+}
+
 func TestStoredEvents(t *testing.T) {
 	for kept, e := range map[string]*witnessv1.Event{
 		"db2 promoted: lease of db1 ended": {Kind: "PROMOTED",

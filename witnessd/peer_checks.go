@@ -91,7 +91,13 @@ func (n *Node) checkPeers(ctx context.Context) {
 func (n *Node) transferForClock(ctx context.Context, successors []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	for _, node := range n.rpc.Nodes() {
+	// A clock can be so wrong that this node refuses all certificates. Its open connections then keep the quorum, while
+	// a successor that needs its vote could lead nobody.
+	nodes := n.rpc.Nodes()
+	if pair.LoseNodes(nodes, []string{n.config.Node}, nil).QuorumLost() {
+		return false
+	}
+	for _, node := range nodes {
 		// An unreliable node may hand the leadership back, and failovers matter more than schedules.
 		if !slices.Contains(successors, node.ID) || !node.Up || node.Unreliable {
 			continue

@@ -96,6 +96,32 @@ func TestFollowersCannotConnect(t *testing.T) {
 		}
 		w.net.HealAll()
 		w.wantSpare(1)
+
+		// Either end may be the faulty one, so the end that is not blamed can be removed too.
+		w.net.CutBoth(one, other)
+		time.Sleep(10 * time.Second)
+		if _, err := w.witnessClient(leader).RemoveNode(t.Context(), &witnessv1.RemoveNodeRequest{Id: other}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A successor would depend on new connections to the node with the wrong clock, which may refuse every certificate.
+func TestWrongClockKeepsLeadWithoutSpare(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1", "n2", "n3")
+		leader, one, _ := w.leaderAndFollowers()
+		time.Sleep(5 * time.Second)
+		w.stop(one)
+		time.Sleep(5 * time.Second)
+		w.clockErrors.Store(leader, 2*time.Hour)
+		time.Sleep(10 * time.Second)
+		if w.waitLeader() != leader {
+			t.Fatal("the leader has handed over")
+		}
+		w.run(one, w.nodeConfig(one))
+		w.waitUntil("it hands over", time.Minute, func() bool { return w.waitLeader() != leader })
 	})
 }
 

@@ -33,6 +33,9 @@ const (
 	linkTimeout = 10 * time.Second
 	// WaitTimeout is how long a caller waits for missing evidence. A probe takes three round trips.
 	WaitTimeout = time.Second
+	// clockWaitTimeout is how long a request waits for the first comparison of clocks. It outlasts a slow probe.
+	clockWaitTimeout   = 3 * time.Second
+	clockRetryInterval = 200 * time.Millisecond
 	// ContactTimeout is how recent a Raft message must be to show that a node runs.
 	ContactTimeout = time.Second
 	// minFailedRounds keeps a node from reporting another one that is just starting or stopping, or briefly busy.
@@ -279,15 +282,21 @@ func (c *Checker) Clock() ClockVerdict {
 	return judgeClock(readings, voters)
 }
 
-// AwaitClock is [Checker.Clock], but first probes the voters if it would not trust the clock.
+// AwaitClock is [Checker.Clock], but first probes the voters if it would not trust the clock. After a start it waits
+// for their first answers, so that a request is not refused because they are late.
 func (c *Checker) AwaitClock(ctx context.Context) ClockVerdict {
-	if v := c.Clock(); v.Trusted {
-		return v
+	ctx, cancel := context.WithTimeout(ctx, clockWaitTimeout)
+	defer cancel()
+	v := c.Clock()
+	for !v.Trusted {
+		var voters []string
+		for _, m := range c.otherVoters() {
+			voters = append(voters, m.ID)
+		}
+		c.probeNow(ctx, voters)
+		if v = c.Clock(); v.Trusted || v.Disagrees() || clock.Sleep(ctx, clockRetryInterval) != nil {
+			break
+		}
 	}
-	var voters []string
-	for _, m := range c.otherVoters() {
-		voters = append(voters, m.ID)
-	}
-	c.probeNow(ctx, voters)
-	return c.Clock()
+	return v
 }

@@ -1,14 +1,19 @@
 package peercheck
 
 import (
+	"context"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func TestJudgeClock(t *testing.T) {
@@ -88,4 +93,59 @@ func TestReview(t *testing.T) {
 			t.Errorf("%s: unreliable %q, problems:\n%s", c.what, unreliable, text)
 		}
 	}
+}
+
+func TestReliability(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var r Reliability
+		for i, step := range []struct {
+			after           time.Duration
+			code            string
+			confirmed, want bool
+		}{
+			{code: codeLink, want: true}, // never seen sound
+			{},
+			{after: 6 * time.Second, code: codeLink},
+			{after: 3 * time.Second, code: codeLink, want: true},
+			{code: codeNoReport, want: true},
+			{},
+			{after: time.Minute, code: codeNoReport, confirmed: true},
+			{},
+			{code: codeLink, confirmed: true, want: true},
+			{},
+			{code: "disk_failing", want: true},
+		} {
+			time.Sleep(step.after)
+			n := &witnessv1.NodeStatus{Id: "a", Problems: []*witnessv1.NodeProblem{{Code: step.code, Unreliable: step.code != ""}}}
+			if r.Record([]*witnessv1.NodeStatus{n}, step.confirmed); r.IsUnreliable("a") != step.want {
+				t.Errorf("step %d: %+v", i, step)
+			}
+		}
+	})
+}
+
+func TestAwaitClockOutlastsSlowProbe(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := New(Options{
+			Self: "a", Log: slog.New(slog.DiscardHandler), Wall: func() int64 { return time.Now().UnixMilli() },
+			Members:   func() []Member { return []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}} },
+			ProbeRaft: func(context.Context, Member) error { return nil },
+			QueryAPI: func(context.Context, Member) (*witnessv1.GetStatusResponse, error) {
+				time.Sleep(WaitTimeout * 3 / 2)
+				return &witnessv1.GetStatusResponse{Node: "b", At: timestamppb.Now()}, nil
+			},
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			c.Run(ctx, func(context.Context) {})
+		}()
+		synctest.Wait()
+		if v := c.AwaitClock(ctx); !v.Trusted {
+			t.Error(v.Reason())
+		}
+		cancel()
+		<-stopped
+	})
 }

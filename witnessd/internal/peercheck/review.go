@@ -8,7 +8,10 @@ import (
 )
 
 const (
-	codeLink       = "link"
+	codeLink = "link"
+	// codeNoReport marks a node whose API accepts new connections, but has not answered the leader's query in time.
+	codeNoReport = "no_report"
+
 	networkRemedy  = "check the firewalls, the names and the advertised addresses of both nodes"
 	rejectedRemedy = "check the certificates, the CA files and the clocks of both nodes (docs/guides/certificates.md)"
 )
@@ -19,6 +22,8 @@ type Evidence struct {
 	Nodes  []*witnessv1.NodeStatus // with their participation
 	// Links holds each node's own results. A node of release 0.4.0 has none.
 	Links map[string]*witnessv1.NodeLinks
+	// Leaving names a node that is about to be removed. Its links say nothing about the nodes that stay.
+	Leaving string
 }
 
 // brokenLink is a connection between two running nodes that is not known to work.
@@ -27,6 +32,8 @@ type brokenLink struct {
 	failure  string // empty: there is no fresh result
 	rejected bool
 }
+
+func (l brokenLink) touches(node string) bool { return l.from == node || l.to == node }
 
 // problemOf words the link for one of its ends. Only the leader can tell which end is unreliable.
 func (l brokenLink) problemOf(node string) nodeproblem.Problem {
@@ -52,6 +59,13 @@ func isActiveVoter(n *witnessv1.NodeStatus) bool {
 // IsUnreliable reports whether a node may be of no use in the next election.
 func IsUnreliable(n *witnessv1.NodeStatus) bool {
 	return slices.ContainsFunc(n.GetProblems(), (*witnessv1.NodeProblem).GetUnreliable)
+}
+
+// IsUnproven reports whether a node is unreliable only for a probe or a query, which may succeed when it is repeated.
+func IsUnproven(n *witnessv1.NodeStatus) bool {
+	return IsUnreliable(n) && !slices.ContainsFunc(n.GetProblems(), func(p *witnessv1.NodeProblem) bool {
+		return p.GetUnreliable() && p.GetCode() != codeLink && p.GetCode() != codeNoReport
+	})
 }
 
 func (e Evidence) findLink(from, to string) *witnessv1.NodeLink {
@@ -101,7 +115,7 @@ func Review(e Evidence) {
 	for broken := e.brokenLinks(); len(broken) > 0; {
 		n := e.chooseSuspect(broken)
 		broken = slices.DeleteFunc(broken, func(l brokenLink) bool {
-			touches := l.from == n.GetId() || l.to == n.GetId()
+			touches := l.touches(n.GetId())
 			if touches {
 				addProblem(n, l.problemOf(n.GetId()), true)
 			}
@@ -115,7 +129,7 @@ func Review(e Evidence) {
 		l := e.findLink(e.Leader, n.GetId())
 		switch offset := l.GetClockOffset().AsDuration(); {
 		case isActiveVoter(n) && !n.GetReachable() && !IsUnreliable(n):
-			addProblem(n, nodeproblem.Kind{Code: CodeNoReport}.With("has not reported its own checks in time",
+			addProblem(n, nodeproblem.Kind{Code: codeNoReport}.With("has not reported its own checks in time",
 				"retry; if this persists, check its load and read its log"), true)
 		case !isActiveVoter(n) && !n.GetReachable() && l.GetRejected(): // it would otherwise look as if it were down
 			addProblem(n, brokenLink{e.Leader, n.GetId(), l.GetError(), true}.problemOf(n.GetId()), true)
@@ -126,27 +140,32 @@ func Review(e Evidence) {
 	}
 }
 
-// CodeNoReport marks a node whose API accepts new connections, but has not answered the leader's query in time.
-const CodeNoReport = "no_report"
-
 // chooseSuspect returns the node to blame, so that few nodes explain all broken links: one that is unreliable anyway,
-// then the one with the most links, and of two ends the one that connects.
+// then the one with the most links between nodes that stay, then the one that leaves, and of two ends the one that
+// connects.
 func (e Evidence) chooseSuspect(broken []brokenLink) (suspect *witnessv1.NodeStatus) {
 	var best []int
 	for _, n := range e.Nodes {
-		var known, links, outgoing int
+		var known, links, staying, leaves, outgoing int
 		for _, l := range broken {
+			if !l.touches(n.GetId()) {
+				continue
+			}
+			links++
+			if !l.touches(e.Leaving) {
+				staying++
+			}
 			if l.from == n.GetId() {
 				outgoing++
 			}
-			if l.from == n.GetId() || l.to == n.GetId() {
-				links++
-			}
+		}
+		if n.GetId() == e.Leaving {
+			leaves = 1
 		}
 		if IsUnreliable(n) || !n.GetReachable() {
 			known = 1
 		}
-		if rank := []int{known, links, outgoing}; links > 0 && slices.Compare(rank, best) > 0 {
+		if rank := []int{known, staying, leaves, outgoing}; links > 0 && slices.Compare(rank, best) > 0 {
 			suspect, best = n, rank
 		}
 	}

@@ -247,7 +247,7 @@ func (s *Service) planCampaign(
 		}
 	}
 	if kind == campaign.Drain {
-		s.queryNodes(ctx) // the safety check needs their places and problems
+		s.confirmNodes(ctx, "") // the safety check needs their places and problems
 	}
 	return c, all, nil
 }

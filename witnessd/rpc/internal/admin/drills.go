@@ -58,7 +58,7 @@ func (s *Service) drillVerdict(ctx context.Context, live arbiter.PairSnapshot) p
 // A drill needs no spare node, but losing another node during it could cost the quorum.
 func (s *Service) CheckNodes(ctx context.Context) *pair.Refusal {
 	var wrong []string
-	for _, n := range s.queryNodes(ctx) {
+	for _, n := range s.confirmNodes(ctx, "") {
 		switch {
 		case !n.GetReachable():
 			wrong = append(wrong, n.GetId()+" is unreachable")

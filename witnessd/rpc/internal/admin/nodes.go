@@ -21,6 +21,36 @@ import (
 // queryNodes returns the members with their self-reported status and, on the leader, their Raft participation. A
 // node whose API does not respond in time is unreachable.
 func (s *Service) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
+	nodes, reviewed := s.reviewNodes(ctx, "")
+	if reviewed {
+		s.reliability.Record(nodes, false)
+	}
+	return nodes
+}
+
+// maxNodeQueries is how often the nodes are queried before a failed probe or a late answer refuses a request.
+const maxNodeQueries = 3
+
+// confirmNodes is queryNodes for a request that an unreliable node would refuse. leaving names the node that it
+// removes, if any.
+func (s *Service) confirmNodes(ctx context.Context, leaving string) (nodes []*witnessv1.NodeStatus) {
+	stayingIsUnproven := func(n *witnessv1.NodeStatus) bool {
+		return n.GetId() != leaving && isParticipating(n) && peercheck.IsUnproven(n)
+	}
+	var reviewed bool
+	for range maxNodeQueries {
+		if nodes, reviewed = s.reviewNodes(ctx, leaving); !reviewed || !slices.ContainsFunc(nodes, stayingIsUnproven) {
+			break
+		}
+	}
+	if reviewed && leaving == "" {
+		s.reliability.Record(nodes, true)
+	}
+	return nodes
+}
+
+// reviewNodes queries the nodes once. reviewed is false on a follower, and if the caller has given up.
+func (s *Service) reviewNodes(ctx context.Context, leaving string) (_ []*witnessv1.NodeStatus, reviewed bool) {
 	led := s.Group.Leader() == s.NodeID
 	st := s.Group.Status()
 	all := s.listMembers(st)
@@ -47,10 +77,11 @@ func (s *Service) queryNodes(ctx context.Context) []*witnessv1.NodeStatus {
 			s.machines.Store(n.GetId(), machine{convert.ToPlace(n.GetPlace()), n.GetMachineNames()})
 		}
 	}
-	if len(answering) > 0 && st.Links != nil {
-		s.reviewLinks(ctx, st, all, links)
+	if len(answering) == 0 || st.Links == nil {
+		return all, false
 	}
-	return all
+	s.reviewLinks(ctx, st, leaving, all, links)
+	return all, ctx.Err() == nil
 }
 
 // queryNode adds to n what that node reports about itself, and returns its links.
@@ -95,10 +126,10 @@ func (s *Service) askNode(
 // reviewLinks has the nodes repeat the probes that have not succeeded lately, and then adds what is still unproven to
 // their problems. links has an element for each node. Only the leader knows which nodes run, and may call this.
 func (s *Service) reviewLinks(
-	ctx context.Context, st backend.Status, nodes []*witnessv1.NodeStatus, links []*witnessv1.NodeLinks,
+	ctx context.Context, st backend.Status, leaving string, nodes []*witnessv1.NodeStatus, links []*witnessv1.NodeLinks,
 ) {
 	evidence := func() peercheck.Evidence {
-		e := peercheck.Evidence{Leader: s.NodeID, Nodes: nodes, Links: map[string]*witnessv1.NodeLinks{}}
+		e := peercheck.Evidence{Leader: s.NodeID, Leaving: leaving, Nodes: nodes, Links: map[string]*witnessv1.NodeLinks{}}
 		for i, n := range nodes {
 			e.Links[n.GetId()] = links[i]
 		}
@@ -123,15 +154,6 @@ func (s *Service) reviewLinks(
 	}
 	wg.Wait()
 	peercheck.Review(evidence())
-	for _, n := range nodes {
-		// Readiness must not flap with one late answer, or with a caller that has given up.
-		late := slices.ContainsFunc(n.GetProblems(), func(p *witnessv1.NodeProblem) bool {
-			return p.GetCode() == peercheck.CodeNoReport
-		})
-		if !late && ctx.Err() == nil {
-			s.unreliable.Store(n.GetId(), peercheck.IsUnreliable(n))
-		}
-	}
 }
 
 // checkClock refuses to schedule, to sign or to judge a token by a clock that a majority has not confirmed.
@@ -147,7 +169,7 @@ func (s *Service) checkClock(ctx context.Context) *pair.Refusal {
 func (s *Service) checkRemoval(ctx context.Context, id string) *pair.Refusal {
 	voters, sound, removesSound := 0, 0, false
 	var unreliable []string
-	for _, n := range s.queryNodes(ctx) {
+	for _, n := range s.confirmNodes(ctx, id) {
 		switch {
 		case n.GetId() == id:
 			removesSound = n.GetVoter() && isParticipating(n) && !peercheck.IsUnreliable(n)

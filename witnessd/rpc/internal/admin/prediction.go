@@ -31,7 +31,7 @@ func (s *Service) ListPredictions(
 		return nil, err
 	}
 	clusterHosts := clusterMembers(clusters)
-	nodes, view := s.toNodes(s.queryNodes(ctx)), s.observeFleet(ctx)
+	nodes, view := s.toNodes(s.confirmNodes(ctx, "")), s.observeFleet(ctx)
 	byPlace := planner.SelectsPlace(view, req.GetLost())
 	nodePlaces := make(map[string][]string, len(nodes))
 	var named []string
@@ -99,11 +99,10 @@ func (s *Service) toNodes(list []*witnessv1.NodeStatus) []pair.Node {
 	for i, n := range list {
 		stored, known := s.machines.Load(n.GetId())
 		m, _ := stored.(machine)
-		unreliable, _ := s.unreliable.Load(n.GetId())
 		nodes[i] = pair.Node{
 			ID: n.GetId(), Addresses: []string{n.GetRaftAddress(), n.GetApiAddress()},
 			Voter: n.GetVoter(), Leader: n.GetLeader(), Up: isParticipating(n),
-			MachineNames: m.names, Place: m.place, PlaceUnknown: !known, Unreliable: unreliable == true,
+			MachineNames: m.names, Place: m.place, PlaceUnknown: !known, Unreliable: s.reliability.IsUnreliable(n.GetId()),
 		}
 	}
 	return nodes

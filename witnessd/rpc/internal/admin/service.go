@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/internal/limits"
+	"github.com/witnessd/witnessd/witnessd/internal/peercheck"
 	"github.com/witnessd/witnessd/witnessd/pair"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/backend"
 	"github.com/witnessd/witnessd/witnessd/rpc/internal/convert"
@@ -50,8 +51,8 @@ type Service struct {
 	hosts       hostCache
 	nodeChange  chan struct{} // see admitNodes
 	machines    sync.Map      // a machine by node id, as last queried
-	unreliable  sync.Map      // a bool by node id, as last reviewed
-	placesRetry atomic.Int64  // the uptime before which learnNodePlaces does not query again
+	reliability peercheck.Reliability
+	placesRetry atomic.Int64 // the uptime before which learnNodePlaces does not query again
 	listSlots   listSlots
 	samples     samples.Store
 	enrollments limits.Quota // of all hosts together

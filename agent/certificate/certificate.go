@@ -39,12 +39,20 @@ func Open(c config.Config, known *identity.Keeper, log *slog.Logger) (*Own, erro
 	}
 	if known == nil {
 		var err error
-		if o.Identity, err = identity.Open(c.TLS, identity.Host, log); err != nil {
+		if o.Identity, err = OpenIdentity(c, log); err != nil {
 			return nil, fmt.Errorf("%w (get a certificate with witness-agent enroll and a token, or issue one with "+
 				"witnessctl certs host; --insecure disables TLS, for tests only)", err)
 		}
 	}
 	return o, c.CheckCertificateHost(o.Identity)
+}
+
+// OpenIdentity loads the host's certificate files. No partner connects to a host that has only a cluster.
+func OpenIdentity(c config.Config, log *slog.Logger) (*identity.Keeper, error) {
+	if c.ClusterOnly() {
+		return identity.OpenClient(c.TLS, identity.Host, log)
+	}
+	return identity.Open(c.TLS, identity.Host, log)
 }
 
 // Warning returns a certificate problem that an operator should fix, or "" if there is none.

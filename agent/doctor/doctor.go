@@ -118,7 +118,7 @@ func checkCertificate(c config.Config) Finding {
 	f := Finding{Check: "certificate", Result: Good}
 	const do = "get a certificate with witness-agent enroll or witnessctl certs host (docs/guides/certificates.md); " +
 		"the agent needs one to start"
-	k, err := identity.Open(c.TLS, identity.Host, nil)
+	k, err := certificate.OpenIdentity(c, nil)
 	if err != nil {
 		return f.withError(err, do)
 	}

@@ -41,6 +41,8 @@ type material struct {
 	revoked revoked             // the active CRLs
 	chains  *chains
 	refused error // why peers would refuse pair, apart from its dates
+
+	clientOnly bool // see OpenClient
 }
 
 // read loads and checks the certificate, key and CAs. It may fail temporarily while a file is being replaced.

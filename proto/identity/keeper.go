@@ -40,7 +40,15 @@ type Keeper struct {
 
 // Open loads the files of an identity of the given kind. An unreadable CRL, or a certificate that peers would
 // refuse, is only logged and reported by Trouble, because a restart must not stop a primary.
-func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
+func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) { return f.open(kind, false, log) }
+
+// OpenClient is [Open] for a program that accepts no connections. Its certificate needs no serverAuth, and its CA file
+// only the CA of the nodes.
+func OpenClient(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
+	return f.open(kind, true, log)
+}
+
+func (f Files) open(kind Kind, clientOnly bool, log *slog.Logger) (*Keeper, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
@@ -53,6 +61,7 @@ func Open(f Files, kind Kind, log *slog.Logger) (*Keeper, error) {
 	}
 	k := &Keeper{files: f, log: log, open: map[*conn]struct{}{}, nodeChains: map[string][]*x509.Certificate{}}
 	m.revoked, err = f.readCRLs(m.signers, nil)
+	m.clientOnly = clientOnly
 	m.refused = f.checkInUse(m)
 	k.current.Store(m)
 	if news := k.recordProblems(f.checkNotWritable(), m.refused, err); news != "" {

@@ -79,7 +79,9 @@ func (m *material) findDefects(chain []*x509.Certificate) (d defects) {
 		return fmt.Errorf("does not permit the extended key usage %s: issue it with clientAuth and serverAuth", name)
 	}
 	d.clientUsage = checkUsage(x509.ExtKeyUsageClientAuth, "clientAuth")
-	d.serverUsage = checkUsage(x509.ExtKeyUsageServerAuth, "serverAuth")
+	if !m.clientOnly {
+		d.serverUsage = checkUsage(x509.ExtKeyUsageServerAuth, "serverAuth")
+	}
 	return d
 }
 
@@ -87,6 +89,9 @@ func (m *material) findDefects(chain []*x509.Certificate) (d defects) {
 func (f Files) checkInUse(m *material) error {
 	d := m.findDefects(m.ownChain())
 	d.dates = nil
+	if m.clientOnly { // the nodes may trust a CA that this program has no use for
+		d.chain = nil
+	}
 	if err := errors.Join(d.list()...); err != nil {
 		return fmt.Errorf("peers will refuse the certificate in use: %s %w", f.Cert, err)
 	}
@@ -103,6 +108,7 @@ func (k *Keeper) readReplacement(old *material) (*material, error) {
 		return nil, fmt.Errorf("certificate %s was issued to %v, but this is %v: restart to change the identity",
 			k.files.Cert, m.self, old.self)
 	}
+	m.clientOnly = old.clientOnly
 	m.revoked, _ = k.files.readCRLs(m.signers, old.revoked) // Reload reports the error
 	if err := m.findDefects(m.ownChain()).addedSince(old.findDefects(old.ownChain())); err != nil {
 		return nil, fmt.Errorf("with the CA file %s, certificate %s %w", k.files.CA, k.files.Cert, err)

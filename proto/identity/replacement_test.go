@@ -63,6 +63,25 @@ func TestReplacementVerifiedAsPeerWould(t *testing.T) {
 	}
 }
 
+// A host that only calls the nodes needs neither serverAuth nor its own CA.
+func TestClientOnlyCertificate(t *testing.T) {
+	home, other := identitytest.New(t, "house"), identitytest.New(t, "house")
+	f := home.Files(identity.Identity{Kind: identity.Host, Name: "pve1"}, hour)
+	identitytest.Trust(f, other)
+	k, err := identity.OpenClient(f, identity.Host, nil)
+	if err != nil || k.Trouble() != "" {
+		t.Fatalf("%v, trouble %q", err, k.Trouble())
+	}
+	home.RestrictUsage(f, x509.ExtKeyUsageClientAuth)
+	if k.Reload(t.Context()); k.Trouble() != "" {
+		t.Error(k.Trouble())
+	}
+	home.RestrictUsage(f, x509.ExtKeyUsageServerAuth)
+	if k.Reload(t.Context()); !strings.Contains(k.Trouble(), "usage clientAuth") {
+		t.Errorf("trouble %q without clientAuth", k.Trouble())
+	}
+}
+
 func replaceWithP224(t *testing.T, f identity.Files, who identity.Identity) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)

@@ -87,6 +87,16 @@ groups:
         annotations:
           summary: "A replica or a PgBouncer of pair {{ $labels.pair }} is not working as configured: {{ $labels.code }} on {{ $labels.host }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
+      - alert: WitnessHostProblem
+        expr: >-
+          max by (job, pair, host, code) (
+          max_over_time(witnessd_pair_host_warning_info{code=~"name_unresolved|log_blocked"}[1m])
+          or max_over_time(witnessd_pair_replica_warning_info{code=~"name_unresolved|log_blocked"}[1m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent on {{ $labels.host }} (pair {{ $labels.pair }}) cannot resolve a name or write its log: {{ $labels.code }}"
+          do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessPairPaused
         expr: max by (job, pair) (max_over_time(witnessd_pair_failover_blocked_info{reason="MODE_NOT_AUTOMATIC"}[5m])) == 1
         for: 12h

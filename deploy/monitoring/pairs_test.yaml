@@ -72,6 +72,8 @@ tests:
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="virtual_ip_failed", severity="critical"}', values: "1x60"}
       - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="pooler_not_resumed", severity="warning"}', values: "1x60"}
       - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="fence_fallback", severity="warning"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="name_unresolved", severity="warning"}', values: "1x60"}
+      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="log_blocked", severity="warning"}', values: "1x60"}
       - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="d", code="fence_level_chosen", severity="notice"}', values: "1x60"}
     promql_expr_test:
       - expr: 'sum by (alertname, host, code) (ALERTS{alertstate="firing"})'
@@ -83,6 +85,8 @@ tests:
           - {labels: '{alertname="WitnessClientsNotRouted", host="a", code="virtual_ip_failed"}', value: 1}
           - {labels: '{alertname="WitnessPairIncomplete", host="a", code="pooler_not_resumed"}', value: 1}
           - {labels: '{alertname="WitnessPairIncomplete", host="c", code="fence_fallback"}', value: 1}
+          - {labels: '{alertname="WitnessHostProblem", host="a", code="name_unresolved"}', value: 1}
+          - {labels: '{alertname="WitnessHostProblem", host="c", code="log_blocked"}', value: 1}
 
   - name: a hook that succeeds at a retry fires nothing, and a stopped agent is no broken link
     interval: 15s

@@ -49,7 +49,7 @@ func (b *boltFile) check() error {
 	return b.checkFree()
 }
 
-// The buckets of boltStore. The empty name stands for the root tree, which lists the buckets.
+// The buckets of raft-boltdb. The empty name stands for the root tree, which lists the buckets.
 const (
 	bucketNames  = ""
 	bucketLog    = "logs"

@@ -77,12 +77,7 @@ func (l checkedLog) GetLog(index uint64, e *raft.Log) error {
 }
 
 // checkedStable stores the term and the vote, each followed by its checksum.
-type checkedStable struct{ values keyValueStore }
-
-type keyValueStore interface {
-	Get(key []byte) ([]byte, error)
-	Set(key, value []byte) error
-}
+type checkedStable struct{ raft.StableStore }
 
 func valueSum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, crcTable()), crcTable(), value)
@@ -93,7 +88,7 @@ func withValueSum(key, value []byte) []byte {
 }
 
 func (s checkedStable) Set(key, value []byte) error {
-	return s.values.Set(key, withValueSum(key, value))
+	return s.StableStore.Set(key, withValueSum(key, value))
 }
 
 func (s checkedStable) SetUint64(key []byte, value uint64) error {
@@ -101,7 +96,7 @@ func (s checkedStable) SetUint64(key []byte, value uint64) error {
 }
 
 func (s checkedStable) Get(key []byte) ([]byte, error) {
-	value, err := s.values.Get(key)
+	value, err := s.StableStore.Get(key)
 	if err != nil {
 		return nil, err
 	}

@@ -93,14 +93,14 @@ func TestCrashAfterVote(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
 				s, bolt := openVoter(t, dir)
-				before := bolt.written.Load()
+				before, _ := bolt.lastTransaction()
 				if !test.act(s) {
 					t.Fatal("the response is wrong")
 				}
 				crashed := copyDir(t, dir)
 				time.Sleep(100 * time.Millisecond)
-				if n := bolt.written.Load() - before; n != 1 {
-					t.Errorf("%d transactions, want 1", n)
+				if after, _ := bolt.lastTransaction(); after != before+1 {
+					t.Errorf("%d transactions, want 1", after-before)
 				}
 				s, _ = openVoter(t, crashed)
 				if got := s.CurrentTerm(); got != test.term {
@@ -114,7 +114,7 @@ func TestCrashAfterVote(t *testing.T) {
 	}
 }
 
-// Earlier releases use raft-boltdb. Each must read what the other has written.
+// Earlier releases use raft-boltdb alone. Each must read what the other has written.
 func TestFormatOfRaftBoltDB(t *testing.T) {
 	path := filepath.Join(t.TempDir(), logFile)
 	at := time.Unix(1_700_000_000, 123_456_789).UTC()

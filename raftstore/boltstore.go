@@ -19,21 +19,25 @@ import (
 type boltStore struct {
 	*raftboltdb.BoltStore
 	db      *bbolt.DB    // of BoltStore
-	opened  fs.FileInfo  // identifies the open file
+	file    *os.File     // of db
 	written atomic.Int64 // the ID of a transaction that this process has committed, normally the last
+	retired atomic.Bool  // see retire
 }
 
 var (
 	errInUse    = errors.New("in use by another process")
-	errReplaced = errors.New("the log file was replaced while this node ran, and may lack what the node has " +
-		"acknowledged. See docs/guides/nodes.md")
+	errReplaced = errors.New("the log file was replaced or deleted while this node ran. See docs/guides/nodes.md")
 )
 
 func openBolt(path string, readOnly bool) (*boltStore, error) {
 	b := &boltStore{}
+	openFile := func(name string, flag int, mode fs.FileMode) (_ *os.File, err error) {
+		b.file, err = os.OpenFile(name, flag, mode)
+		return b.file, err
+	}
 	err := recoverDamage(func() (err error) {
 		b.BoltStore, err = raftboltdb.New(raftboltdb.Options{
-			Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout, ReadOnly: readOnly},
+			Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout, ReadOnly: readOnly, OpenFile: openFile},
 		})
 		return err
 	})
@@ -44,9 +48,6 @@ func openBolt(path string, readOnly bool) (*boltStore, error) {
 		return nil, fmt.Errorf("open %s: %w", path, withRemedy(err))
 	}
 	b.db = databaseOf(b.BoltStore)
-	if b.opened, err = os.Stat(path); err != nil {
-		return nil, errors.Join(fmt.Errorf("open %s: %w", path, withRemedy(err)), b.Close())
-	}
 	return b, nil
 }
 
@@ -68,11 +69,36 @@ func (b *boltStore) write(commit func() error) error {
 	if err := commit(); err != nil {
 		return err
 	}
+	if b.retired.Load() {
+		return errReplaced
+	}
 	id, err := b.lastTransaction()
 	if err == nil {
 		b.written.Store(id)
 	}
 	return err
+}
+
+// retire returns the content of the open file. Later writes fail, so it includes all that ever succeed.
+func (b *boltStore) retire() ([]byte, error) {
+	b.retired.Store(true)
+	if b.checkCurrent() != nil {
+		return nil, errors.New("it was overwritten")
+	}
+	// Tx.WriteTo would renumber the meta pages, which checkBolt takes for damage. A raw copy must exclude writers.
+	tx, err := b.db.Begin(true)
+	if err != nil {
+		return nil, err
+	}
+	content := make([]byte, tx.Size())
+	_, err = b.file.ReadAt(content, 0)
+	return content, errors.Join(err, tx.Rollback())
+}
+
+// isFile reports whether other is the open file.
+func (b *boltStore) isFile(other fs.FileInfo) bool {
+	opened, err := b.file.Stat()
+	return err != nil || os.SameFile(opened, other) // an error proves no replacement
 }
 
 // lastTransaction returns errReplaced if the open file no longer holds what this process has written.

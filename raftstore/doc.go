@@ -11,8 +11,8 @@
 //     term, through messages sent after the mark. It does not depend on any clock, costs no message and no disk
 //     access, and serves any number of waiting requests at once.
 //   - A node whose disk hangs or fails exits ([Options.OnFault]). It never continues with state that may not be
-//     on disk. It also exits within seconds if its log or identity file is deleted, replaced or mounted over, and
-//     replaces a deleted snapshot.
+//     on disk. It also exits within seconds if its log or identity file is deleted, replaced or mounted over. It
+//     first writes its log back if it can. A deleted snapshot is written again.
 //   - A vote costs one write, and is on disk before any message that depends on it leaves. Elections finish as long
 //     as a write returns within [Options.StallLimit], because each failed one lengthens the timeouts.
 //   - A node keeps a backup of its state before it drops entries that it knew were committed. [Store.Problems]

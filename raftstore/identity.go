@@ -32,6 +32,9 @@ type identity struct {
 	Diverged bool `json:"diverged,omitempty"`
 	// KeptVote is true while a node catches up that has discarded its log, but not its term and vote.
 	KeptVote bool `json:"kept_vote,omitempty"`
+	// OlderLog is true while a node catches up whose log was overwritten with an older copy. That is as complete as
+	// a backup, so a group may be recovered from it.
+	OlderLog bool `json:"older_log,omitempty"`
 }
 
 func newIdentity(node string, empty bool) identity {
@@ -106,7 +109,7 @@ func checkRecoverable(dir, node string) error {
 	if err != nil {
 		return err
 	}
-	if id.catchingUp() {
+	if id.catchingUp() && !id.OlderLog {
 		return fmt.Errorf("node %s was catching up, and may have only a part of the log: use another node, or a backup",
 			id.Node)
 	}

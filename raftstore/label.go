@@ -208,7 +208,7 @@ func (t *transport) appendAndJoin(rpc raft.RPC, request *raft.AppendEntriesReque
 				id.Group = group
 			}
 			if done {
-				id.AdmittedTerm, id.KeptVote = 0, false
+				id.AdmittedTerm, id.KeptVote, id.OlderLog = 0, false, false
 				t.peers.log.Info("this node has caught up and may vote")
 			}
 			return adopt || done

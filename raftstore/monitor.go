@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/nodeproblem"
 )
 
@@ -144,12 +145,14 @@ func (m *monitor) measureDisk() bool {
 func (m *monitor) checkFiles() error {
 	path := filepath.Join(m.dir, logFile)
 	switch current, err := os.Stat(path); {
+	case isMissing(err) && m.ownsDirectory() && exists(filepath.Join(m.dir, snapshotDir)):
+		return fmt.Errorf("%s: %w", path, errReplaced)
 	case isMissing(err):
 		return errors.Join(fmt.Errorf("%s was deleted, moved or hidden by a mount while this node ran: bring the "+
 			"files back, or start it with an empty data directory. See docs/guides/nodes.md", path), m.preventFounding())
 	case err != nil:
 		return nil //nolint:nilerr // see above
-	case !os.SameFile(current, m.bolt.opened), recoverDamage(m.bolt.checkCurrent) != nil:
+	case !m.bolt.isFile(current), recoverDamage(m.bolt.checkCurrent) != nil:
 		return fmt.Errorf("%s: %w", path, errReplaced)
 	}
 	return errors.Join(m.checkFormat(), m.checkSnapshot(), m.checkIdentity())
@@ -171,15 +174,45 @@ func (m *monitor) preventFounding() error {
 	return writeIdentity(identityFile{m.dir}, id)
 }
 
-// suspendVote keeps the node, after its restart, from voting with a replaced log until a leader has brought it up to
-// date. Another node's directory is left alone, and so is the only voter, which has no leader to wait for.
-func (m *monitor) suspendVote() error {
+// ownsDirectory reports whether the directory still has this node's identity, and so is no other node's or disk's.
+func (m *monitor) ownsDirectory() bool {
 	id, err := readIdentity(identityFile{m.dir})
-	if err != nil || id.Directory != m.store.identity.get().Directory || len(voterIDs(m.store.Servers())) < 2 {
+	return err == nil && id.Directory == m.store.identity.get().Directory
+}
+
+// prepareRestart runs before a node exits whose log file was replaced. If it cannot bring its own log back, the node
+// must not vote until a leader has brought it up to date. The only voter has no leader to wait for.
+func (m *monitor) prepareRestart() error {
+	if !m.ownsDirectory() {
+		return nil
+	}
+	id := m.store.identity.get()
+	err := recoverDamage(m.writeLogBack)
+	if err != nil {
+		err = fmt.Errorf("the log may now lack what the node has acknowledged: %w", err)
+	}
+	if err != nil && len(voterIDs(m.store.Servers())) > 1 {
+		id.OlderLog = id.OlderLog || id.mayVote()
+		id.AdmittedTerm, id.KeptVote = m.store.raft.CurrentTerm(), false
+	}
+	return errors.Join(err, writeIdentity(identityFile{m.dir}, id))
+}
+
+// writeLogBack copies the open log file to its path, and keeps the file that it finds there. The open file may be the
+// last copy, because one job may have replaced the files of all nodes.
+func (m *monitor) writeLogBack() error {
+	content, err := m.bolt.retire()
+	if err != nil {
+		return fmt.Errorf("read the open file: %w", err)
+	}
+	if index := lastSnapshot(m.store.raft).Index; index > 0 && lacksSnapshot(filepath.Join(m.dir, snapshotDir), index) {
+		return errors.New("its snapshot is gone too")
+	}
+	path := filepath.Join(m.dir, logFile)
+	if err := os.Link(path, path+".found-"+clock.Now().UTC().Format(fileTimeLayout)); err != nil && !isMissing(err) {
 		return err
 	}
-	id.AdmittedTerm, id.KeptVote = m.store.raft.CurrentTerm(), false
-	return writeIdentity(identityFile{m.dir}, id)
+	return WriteFile(path, content)
 }
 
 func (m *monitor) checkIdentity() error {

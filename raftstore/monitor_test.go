@@ -75,7 +75,10 @@ func TestFilesChangeUnderARunningNode(t *testing.T) {
 		}, "hidden by a mount", false},
 		"log replaced": {func(t *testing.T, n *node, old []byte) {
 			must(t, raftstore.WriteFile(n.path("raft.db"), old))
-		}, "was replaced", false},
+		}, "was replaced", true},
+		"log deleted": {func(t *testing.T, n *node, _ []byte) {
+			must(t, os.Remove(n.path("raft.db")))
+		}, "or deleted", true},
 		"log overwritten":               {overwriteLog, "was replaced", false},
 		"log overwritten, then written": {overwriteLog, "write log entries: the log file was replaced", false},
 		"identity deleted": {func(t *testing.T, n *node, _ []byte) {
@@ -108,6 +111,64 @@ func TestFilesChangeUnderARunningNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+// replaceAllLogs changes the log files of all nodes after one more entry, and restarts the nodes.
+func replaceAllLogs(t *testing.T, replace func(n *node, oldLog []byte)) *group {
+	g := newGroupOnFiles(t, 0, "a", "b", "c")
+	g.finalEntries()
+	leader := g.awaitLeader()
+	nodes, old := append(g.followersOf(leader), leader), map[*node][]byte{}
+	for _, n := range nodes {
+		content, err := os.ReadFile(n.path("raft.db"))
+		must(t, err)
+		old[n] = content
+	}
+	g.propose(leader, "latest")
+	g.finalEntries()
+	for _, n := range nodes {
+		replace(n, old[n])
+	}
+	for _, n := range nodes {
+		n.awaitFault(t, "was replaced")
+	}
+	for _, n := range nodes {
+		g.stopNode(n.id)
+	}
+	for _, n := range nodes {
+		g.startNode(n.id)
+	}
+	return g
+}
+
+func TestLogsOfAllNodesReplacedLoseNothing(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		g := replaceAllLogs(t, func(n *node, old []byte) { must(t, raftstore.WriteFile(n.path("raft.db"), old)) })
+		if entries := g.finalEntries(); !slices.Contains(entries, "latest") {
+			t.Errorf("the entries are %q", entries)
+		}
+		if found, _ := filepath.Glob(g.awaitLeader().path("raft.db.found-*")); len(found) != 1 {
+			t.Errorf("the other file was kept as %q", found)
+		}
+		g.noFaults()
+	})
+}
+
+func TestLogsOfAllNodesOverwrittenCanBeRecovered(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		var last *node
+		g := replaceAllLogs(t, func(n *node, old []byte) {
+			overwriteLog(t, n, old)
+			last = n
+		})
+		g.wantNoLeader()
+		g.stopNode(last.id)
+		offline, err := raftstore.OpenOffline(last.options.Dir, last.id, last.options.Insecure, nil)
+		must(t, err)
+		must(t, offline.Close())
+	})
 }
 
 func TestDeletedSnapshotIsReplaced(t *testing.T) {

@@ -192,7 +192,7 @@ func open(o Options, layer *streams) (*Store, error) {
 	s.disk = newDisk(o.StallLimit, func(err error) {
 		once.Do(func() {
 			if errors.Is(err, errReplaced) && s.monitor != nil {
-				err = errors.Join(err, s.monitor.suspendVote())
+				err = errors.Join(err, s.monitor.prepareRestart())
 			}
 			o.OnFault(err)
 		})

@@ -158,7 +158,7 @@ func (g *commitGuard) keepCopy(last position, leader leaderLog) error {
 func (g *commitGuard) markDiverged(term uint64) error {
 	_, err := g.identity.update(func(id *identity) bool {
 		id.KeptVote = id.KeptVote || id.mayVote()
-		id.Diverged, id.AdmittedTerm = true, term
+		id.Diverged, id.AdmittedTerm, id.OlderLog = true, term, false
 		return true
 	})
 	if err != nil {
@@ -174,8 +174,11 @@ func (t *transport) handleLeaderRequest(rpc raft.RPC) raft.RPCResponse {
 		drainRequest(rpc)
 		return raft.RPCResponse{Error: fmt.Errorf("node %s refuses: %w", t.id, err)}
 	}
+	request, isSnapshot := rpc.Command.(*raft.InstallSnapshotRequest)
+	t.installing.Store(isSnapshot)
 	response := t.exchange(rpc)
-	if request, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
+	t.installing.Store(false)
+	if isSnapshot {
 		t.commits.advanceToSnapshot(r, decodeTermChanges(request.Peers))
 	}
 	return response

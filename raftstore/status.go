@@ -81,6 +81,18 @@ func (s *Store) LeaderChanged() <-chan struct{} { return s.leaders.nextSignal() 
 // caught up. Status.Committed also counts raft's own entries, which are never applied.
 func (s *Store) LastCommitted() (uint64, error) { return s.lastMachineIndex(s.raft.CommitIndex()) }
 
+// Busy reports whether raft's main goroutine is at work that should end within seconds. Heartbeats are sent and
+// answered without that goroutine, so they do not show that it is stuck. Installing a snapshot may take any time, and
+// does not count.
+func (s *Store) Busy() bool {
+	select {
+	case s.network.requests <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1)}: // refused without effect or log line
+		return false
+	default:
+		return !s.network.installing.Load()
+	}
+}
+
 // Status returns this node's view of the group.
 func (s *Store) Status() Status {
 	leader, _ := s.Leader()

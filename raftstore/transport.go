@@ -36,6 +36,8 @@ type transport struct {
 	turn     chan struct{}             // a lock, held while raft handles a request from requests
 	raft     atomic.Pointer[raft.Raft] // set once raft runs
 
+	installing atomic.Bool // raft is receiving or restoring a snapshot
+
 	closing   chan struct{}
 	closeOnce sync.Once
 	forwarder sync.WaitGroup

@@ -80,7 +80,10 @@ func (n *Node) sampleProgress() progress.Sample {
 			h.committed, h.lastEntry = st.Committed, index
 		}
 	}
-	s := progress.Sample{Steps: n.arbiter.Steps(), Applied: st.Applied, MustApply: st.Applied < h.lastEntry}
+	s := progress.Sample{
+		Steps: n.arbiter.Steps(), Applied: st.Applied, MustApply: st.Applied < h.lastEntry,
+		Term: st.Term, Last: st.Last, RaftBusy: n.store.Busy(),
+	}
 	// A new leader starts its term once a quorum has stored its log and it has applied all of that. A former leader
 	// must end its term, or it could never begin another.
 	termIsDue := st.Role == raftstore.Leader && st.Committed == st.Last && !s.MustApply

@@ -2,6 +2,7 @@ package witnessd_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -113,6 +114,32 @@ func TestStuckLeaderWithoutSuccessorExits(t *testing.T) {
 		time.Sleep(progress.StallTimeout + time.Second)
 		if len(faults) != 1 || !strings.Contains((<-faults).Error(), "nor transfer the leadership") {
 			t.Error("the node did not give up after the failed transfer")
+		}
+	})
+}
+
+// The leader's heartbeats go on, its arbiter's loop turns, and its ledger has nothing to apply. A hung disk serves to
+// block Raft's main goroutine, so the disk's own fault is ignored.
+func TestLeaderWithStuckRaftExits(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		w, exited := &world{t: t}, new(atomic.Bool)
+		w.onFault = func(err error) {
+			if errors.Is(err, progress.ErrRaft) {
+				exited.Store(true)
+			}
+		}
+		w.startNodes("n1", "n2", "n3")
+		leader := w.waitLeader()
+		time.Sleep(progress.FaultTimeout)
+		w.disks[leader].Hang()
+		defer w.disks[leader].Resume()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, _ = w.adminClient(leader).CreatePair(ctx, salesRequest())
+		time.Sleep(progress.FaultTimeout)
+		if text, serving := w.healthOf(leader); serving || !exited.Load() {
+			t.Errorf("the leader says %q, serving: %v, exited: %v", text, serving, exited.Load())
 		}
 	})
 }

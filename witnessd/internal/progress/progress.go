@@ -1,9 +1,10 @@
 // Package progress notices that a node has stopped working although its process runs. Raft does not: a leader sends
-// heartbeats, and so keeps its leadership, whatever becomes of its arbiter and its ledger.
+// heartbeats, and so keeps its leadership, whatever becomes of its arbiter, its ledger and Raft's main goroutine.
 //
-// It judges by outcome. A node makes progress if its arbiter's loop turns while it should, and its ledger applies the
-// entries that are committed. So a node is not stalled while it is busy, replays a long log, or waits for a quorum or a
-// slow disk. Time in which the whole process was paused or starved of CPU does not count.
+// It judges by outcome. A node makes progress if its arbiter's loop turns while it should, its ledger applies the
+// entries that are committed, and Raft is idle or gets work done. So a node is not stalled while it is busy, replays a
+// long log, or waits for a quorum or a slow disk. Time in which the whole process was paused or starved of CPU does not
+// count.
 package progress
 
 import (
@@ -29,6 +30,7 @@ const (
 var (
 	ErrArbiter = errors.New("its arbiter makes no decisions")
 	ErrLedger  = errors.New("its ledger does not apply committed entries")
+	ErrRaft    = errors.New("its Raft library handles no requests")
 	ErrSample  = errors.New("its Raft state cannot be read")
 )
 
@@ -38,6 +40,8 @@ type Sample struct {
 	MustDecide bool   // the loop should be running
 	Applied    uint64 // index of the last entry in the ledger
 	MustApply  bool   // a later entry is committed
+	Term, Last uint64 // Raft's term, and the index of its last entry
+	RaftBusy   bool   // Raft's main goroutine is not waiting for work
 }
 
 // stalledSince returns the part that owes work and has done none since an earlier sample, or nil.
@@ -47,6 +51,8 @@ func (s Sample) stalledSince(earlier Sample) error {
 		return ErrLedger
 	case s.MustDecide && s.Steps == earlier.Steps:
 		return ErrArbiter
+	case s.RaftBusy && s.Term == earlier.Term && s.Last == earlier.Last && s.Applied == earlier.Applied:
+		return ErrRaft
 	}
 	return nil
 }

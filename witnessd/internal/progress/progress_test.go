@@ -29,6 +29,12 @@ func TestMonitor(t *testing.T) {
 		{name: "stuck ledger", want: stalled(ErrLedger), sample: func(d time.Duration) Sample {
 			return Sample{Steps: every(time.Second, d), MustDecide: true, MustApply: true}
 		}},
+		{name: "Raft on a slow disk", sample: func(d time.Duration) Sample {
+			return Sample{RaftBusy: true, Last: every(4*time.Second, d)}
+		}},
+		{name: "stuck Raft", want: stalled(ErrRaft), sample: func(d time.Duration) Sample {
+			return Sample{Steps: every(time.Second, d), MustDecide: true, RaftBusy: true}
+		}},
 		{name: "blocked sample", want: stalled(ErrSample), sample: func(time.Duration) Sample {
 			time.Sleep(time.Minute)
 			return Sample{}

@@ -31,9 +31,9 @@ import (
 type Options struct {
 	Log     *slog.Logger
 	Version string
-	// OnFault is called if this node cannot continue: its disk hangs or fails, it stays stuck, or it can neither
-	// decide nor transfer the leadership. It should exit immediately, without waiting for the disk. The default
-	// panics.
+	// OnFault is called if this node cannot continue: its disk hangs or fails, its files were replaced, its state
+	// contradicts the leader's, it stays stuck, or it can neither decide nor transfer the leadership. It should exit
+	// immediately, without waiting for the disk. The default panics.
 	OnFault func(error)
 	// OnProgress is called from one goroutine, about once a second or more often, while the running node is not stuck.
 	// It suits a supervisor's watchdog, and must not block.

@@ -16,8 +16,8 @@ import (
 const (
 	exitFailed = 1
 	exitConfig = 2
-	// exitDisk means that the disk hangs or fails, or that the node has stalled. A supervisor may restart the
-	// node immediately.
+	// exitDisk means that the node cannot continue: see witnessd.Options.OnFault. A supervisor may restart it
+	// immediately.
 	exitDisk = 75
 )
 
@@ -53,7 +53,7 @@ Exit codes:
   0   success, or stopped by a signal
   1   failure
   2   invalid usage or configuration
-  75  the node's disk hangs or fails, or the node made no progress: restart it and read its log`,
+  75  the node cannot continue, for example because its disk hangs or fails: restart it and read its log`,
 		Version:       version.Line("witnessd"),
 		SilenceUsage:  true,
 		SilenceErrors: true,

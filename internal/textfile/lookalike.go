@@ -7,7 +7,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/goccy/go-yaml/lexer"
 	"github.com/goccy/go-yaml/token"
 )
 
@@ -27,7 +26,7 @@ type sourceText struct {
 
 // newSourceText requires text with LF line endings.
 func newSourceText(text string) sourceText {
-	t := sourceText{text: text, lines: strings.Split(text, "\n"), tokens: lexer.Tokenize(hideTabs(text))}
+	t := sourceText{text: text, lines: strings.Split(text, "\n"), tokens: tokenize(text)}
 	for _, line := range t.lines {
 		t.invalid = append(t.invalid, !utf8.ValidString(line))
 	}

@@ -16,6 +16,19 @@ import (
 
 const whitespace = " \t\n"
 
+// lacksFinalNewline reports whether the last line has content but no line break.
+func lacksFinalNewline(text string) bool {
+	return strings.Trim(text[strings.LastIndexByte(text, '\n')+1:], whitespace) != ""
+}
+
+// tokenize completes the last line, which the lexer would not fold in a > block. visitBlock removes that line break.
+func tokenize(text string) token.Tokens {
+	if lacksFinalNewline(text) {
+		text += "\n"
+	}
+	return lexer.Tokenize(hideTabs(text))
+}
+
 // hideTabs turns the tabs within lines into spaces. YAML separates with both, but the lexer drops a tab, or the
 // character after a quoted one. reconcile puts them back into the values.
 func hideTabs(text string) string { return replaceTabs(text, strings.NewReplacer("\t", " ")) }
@@ -128,7 +141,10 @@ func (c *cursor) visitBlock(n *ast.LiteralNode) error {
 	if !ok {
 		return c.misreadError()
 	}
-	n.Value.Value, c.offset = value, c.offset+length
+	if c.offset += length; c.offset == len(c.text) && lacksFinalNewline(c.text) {
+		value = strings.TrimSuffix(value, "\n")
+	}
+	n.Value.Value = value
 	return nil
 }
 
@@ -275,6 +291,9 @@ func matchEscaped(typed string, value *string) bool {
 func checkTag(n *ast.TagNode) error {
 	tag := n.Start.Value
 	_, isEmpty := n.Value.(*ast.NullNode)
+	if text, ok := scalarText(n.Value); ok { // Some libraries write a null in quotes.
+		isEmpty = isEmpty || slices.Contains([]string{"", "~", "null", "Null", "NULL"}, text)
+	}
 	switch {
 	case tag == string(token.NullTag) && !isEmpty:
 		return errorAt(n.Start, "the value after %s would be ignored: remove one of the two", tag)

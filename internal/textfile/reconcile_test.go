@@ -44,3 +44,23 @@ func TestTabsStayInValues(t *testing.T) {
 		}
 	}
 }
+
+func TestUnusualSpellings(t *testing.T) {
+	for text, want := range map[string]string{
+		"a: >\n  b\n  c":                    "b c",
+		"a: >\n  b\n  c\n":                  "b c\n",
+		"a: >-\n  b\n\n  c":                 "b\nc",
+		"a: |\n  b\n  c":                    "b\nc",
+		"a: |\n  b\n  ":                     "b\n",
+		"a: |\n  b\n# c":                    "b\n",
+		"a: !!null ''":                      "",
+		`"a": !!null "null"`:                "",
+		"%YAML 1.1\n---\na: !!str 007\n...": "007",
+		"\ufeffa: !unsafe '{{ b }}'\r\n":    "{{ b }}",
+	} {
+		var got struct{ A string }
+		if err := DecodeYAML([]byte(text), &got); err != nil || got.A != want {
+			t.Errorf("%q: got %q, %v; want %q", text, got.A, err, want)
+		}
+	}
+}

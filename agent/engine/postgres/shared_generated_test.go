@@ -179,3 +179,37 @@ func TestSharedDryRun(t *testing.T) {
 		a.applyShared(s, engine.Shared{})
 	}
 }
+
+// TestSharedDryRunOfOldRule: a new rule is refused if the server no longer accepts one that it has.
+func TestSharedDryRunOfOldRule(t *testing.T) {
+	t.Parallel()
+	a, _ := serveAlone(t)
+	s := a.Sharing()
+	defer s.Close()
+	const old = "hostssl a a all md5" // from a time when ssl was on
+	check(t, appendText(a.inst.Path("pg_hba.conf"), old+" "+pgconf.SharedMark+"\n"))
+	for _, rules := range [][]string{{old}, {old, "host b b all md5"}} {
+		want := engine.Shared{Logins: rules}
+		predicted := a.checkShared(s, want)
+		if got := a.applyShared(s, want).Refused; predicted.Accepted() != (len(got) == 0) {
+			t.Errorf("%q: the dry run says %+v, the change %q", rules, predicted, got)
+		}
+	}
+}
+
+// TestSharedDryRunLeavesNoSession: the names that a dry run has tried stay in the memory of its session.
+func TestSharedDryRunLeavesNoSession(t *testing.T) {
+	t.Parallel()
+	a, _ := serveAlone(t)
+	s := a.Sharing()
+	defer s.Close()
+	a.checkShared(s, engine.Shared{Settings: []engine.Setting{{Name: "pg_trgm.any", Value: "1"}}})
+	r, err := a.currentRun()
+	check(t, err)
+	const sql = "select coalesce(current_setting('pg_trgm.any', true), 'none')"
+	rows, err := s.(*sharing).session.Query(t.Context(), r, sql)
+	check(t, err)
+	if got := rows[0].Text(0); got != "none" {
+		t.Errorf("the session still has the setting, with the value %q", got)
+	}
+}

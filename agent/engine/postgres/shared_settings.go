@@ -97,6 +97,11 @@ func (s *sharing) Check(ctx context.Context, order settingscheck.Order) (setting
 	if err != nil {
 		return settingscheck.Result{}, err
 	}
+	// A session keeps every name of an extension's setting that it has seen, so viewers could fill the server's memory.
+	defer func() {
+		s.session.Close(ctx)
+		s.session = instance.NewSession(s.engine.inst)
+	}()
 	want := engine.Shared{Logins: order.Rules}
 	for _, one := range order.Settings {
 		want.Settings = append(want.Settings, engine.Setting(one))

@@ -3,6 +3,7 @@
 package settings
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -58,12 +59,17 @@ func (s *Applier) Check(
 	if err != nil {
 		return result, fmt.Errorf("read pg_hba.conf: %w", err)
 	}
-	if _, err := withRules(text, want.Logins); err != nil {
+	next, err := withRules(text, want.Logins)
+	if err != nil {
 		add(server[0], verdict{refused: err.Error()})
 	}
+	if bytes.Equal(next, text) {
+		return result, nil
+	}
+	// Any change has PostgreSQL check all shared rules again, and it may now reject an old one: ssl may be off.
 	for _, rule := range want.Logins {
-		if !hasRule(text, rule) {
-			add(fmt.Sprintf("pg_hba.conf rule %q", rule), checkRule(rule, server[1] == "on"))
+		if v := checkRule(rule, server[1] == "on"); v.refused != "" || !hasRule(text, rule) {
+			add(fmt.Sprintf("pg_hba.conf rule %q", rule), v)
 		}
 	}
 	return result, nil

@@ -57,7 +57,7 @@ func checkRule(rule string, ssl bool) verdict {
 func checkAddress(words []string) verdict {
 	host, length, hasLength := strings.Cut(words[0], "/")
 	ip, err := netip.ParseAddr(host)
-	isIP, isName := err == nil, hostName.MatchString(host)
+	isIP, isName := err == nil && ip.Zone() == "", hostName.MatchString(host)
 	switch {
 	case len(words) == 2:
 		if mask, _ := netip.ParseAddr(words[1]); mask.Is4() != ip.Is4() {

@@ -34,6 +34,8 @@ const (
 	MaximumSettings = 64
 	MaximumLogins   = 32
 	maximumShared   = 16 << 10 // bytes of text
+	// maximumAdded bounds the work of With, which is quadratic and open to viewers. A request may repeat an entry.
+	maximumAdded = 2 * (MaximumSettings + MaximumLogins)
 )
 
 // trialTimeout is how long hosts have to apply a change. They normally need one or two heartbeats.
@@ -82,9 +84,7 @@ func (r *Record) onTrial() *Refusal {
 func checkShared(b Share) *Refusal {
 	size := 0
 	if len(b.Settings) > MaximumSettings || len(b.Logins) > MaximumLogins {
-		return refuse(ReasonBadSpec, "keep the rest in the hosts' own files",
-			"%d settings and %d pg_hba.conf rules exceed the limits of %d and %d per pair", len(b.Settings),
-			len(b.Logins), MaximumSettings, MaximumLogins)
+		return tooManyShared(len(b.Settings), len(b.Logins))
 	}
 	for i, s := range b.Settings {
 		size += len(s.Name) + len(s.Value)
@@ -111,6 +111,12 @@ func checkShared(b Share) *Refusal {
 			"%d bytes of settings and pg_hba.conf rules exceed the limit of %d per pair", size, maximumShared)
 	}
 	return nil
+}
+
+func tooManyShared(settings, rules int) *Refusal {
+	return refuse(ReasonBadSpec, "keep the rest in the hosts' own files",
+		"%d settings and %d pg_hba.conf rules exceed the limits of %d and %d per pair", settings, rules,
+		MaximumSettings, MaximumLogins)
 }
 
 func isPrintable(s string) bool {
@@ -152,6 +158,9 @@ func byName(s Setting, name string) int { return strings.Compare(s.Name, name) }
 // a name, so a name replaces all its spellings, of which earlier releases may have stored several.
 func (s *Shared) With(set []Setting, unset []string, allow, disallow []string) (Share, *Refusal) {
 	var b Share
+	if len(set)+len(allow) > maximumAdded {
+		return b, tooManyShared(len(set), len(allow))
+	}
 	if s != nil {
 		b.Settings, b.Logins = slices.Clone(s.Settings), slices.Clone(s.Logins)
 	}

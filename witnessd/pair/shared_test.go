@@ -215,3 +215,13 @@ func TestSharedNamesIgnoreCase(t *testing.T) {
 		t.Errorf("got %v, %v, want %v", b.Settings, bad, want)
 	}
 }
+
+func TestWithRefusesHugeRequests(t *testing.T) {
+	var s *pair.Shared
+	if _, bad := s.With(make([]pair.Setting, 100_000), nil, nil, nil); bad == nil {
+		t.Error("100,000 settings were merged")
+	}
+	if _, bad := s.With(nil, nil, make([]string, 100_000), nil); bad == nil {
+		t.Error("100,000 rules were merged")
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -32,7 +31,8 @@ func startRouter(t *testing.T, running *sync.WaitGroup, database string) (*gateR
 	t.Helper()
 	c, l := config.Instance{Name: "main", Engine: config.EngineDemo}, listenLoopback(t)
 	c.Demo.Listen, c.Gate.Wait, c.Gate.MaxConnections = database, 50*time.Millisecond, 10
-	r := &gateRouter{dns: resolver.New(filepath.Join(t.TempDir(), "names"), nil, func() {})}
+	r := &gateRouter{dns: resolver.New(resolver.Options{})}
+	t.Cleanup(r.dns.Close)
 	g := r.openGate(c, clock.Boot[hold.Instant], slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	running.Go(func() { _ = g.Serve(t.Context(), l) })
 	return r, l.Addr().String()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/dial"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/link"
@@ -32,7 +33,7 @@ func (h host) listAddresses(options Options) []string {
 // checkPeers checks that the witness and the partners accept the certificate that the agent would use at its next
 // start.
 func (h host) checkPeers(ctx context.Context) []Finding {
-	who, err := identity.Open(h.config.TLS, identity.Host, nil)
+	who, err := certificate.OpenIdentity(h.config, nil)
 	if err != nil {
 		who = nil // checkCertificate reports the error
 	}

@@ -21,9 +21,9 @@ const nameReviewInterval = time.Second
 // addresses are kept in the state directory, because they are needed most after a power cut.
 func (a *Agent) openResolver(ctx context.Context) context.Context {
 	a.names = resolver.New(resolver.Options{
-		File:       filepath.Join(a.config.StateDir, resolver.FileName),
-		FormerFile: filepath.Join(a.config.RunDir, resolver.FileName),
-		Lookup:     a.opts.Lookup, OnChange: func() { a.post(namesChanged{}) },
+		File:         filepath.Join(a.config.StateDir, resolver.FileName),
+		ReadOnlyFile: filepath.Join(a.config.RunDir, resolver.FileName),
+		Lookup:       a.opts.Lookup, OnChange: func() { a.post(namesChanged{}) },
 	})
 	// On a network that the caller supplies, names mean nothing to the system's resolver.
 	a.prefetches = a.opts.Dial == nil || a.opts.Lookup != nil

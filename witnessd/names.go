@@ -111,7 +111,7 @@ func (p *peerNames) listProblems() []nodeproblem.Problem {
 // would otherwise seem lost, because a dead name server takes longer than a probe. The saved addresses may be old, so
 // they serve only if a lookup fails.
 func resolveNodes(ctx context.Context, dataDir string, nodes []ledger.Node) *resolver.Resolver {
-	names := resolver.New(resolver.Options{FormerFile: filepath.Join(dataDir, resolver.FileName)})
+	names := resolver.New(resolver.Options{ReadOnlyFile: filepath.Join(dataDir, resolver.FileName)})
 	for _, n := range nodes {
 		names.Prefetch(n.APIAddress)
 	}

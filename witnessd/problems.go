@@ -42,7 +42,7 @@ func (n *Node) certificateProblems() (problems []nodeproblem.Problem) {
 		return problems
 	}
 	if cause := n.signer.lastError.Load(); cause != nil {
-		problems = append(problems, kind.With("would not start with its authority files: "+*cause, remedy))
+		problems = append(problems, kind.With("would not start with its CA files: "+*cause, remedy))
 	}
 	return problems
 }

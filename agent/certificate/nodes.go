@@ -22,15 +22,15 @@ func (o *Own) recheckNodes(ctx context.Context) {
 		wait = reloadInterval
 		if errors.Is(o.Identity.Unusable(), identity.ErrNodesUntrusted) {
 			for _, address := range o.Nodes() {
-				o.shakeHands(ctx, address)
+				o.probeNode(ctx, address)
 			}
 			wait = nodeCheckInterval
 		}
 	}
 }
 
-// shakeHands ignores failures: the CA file then stays refused, which is reported.
-func (o *Own) shakeHands(ctx context.Context, address string) {
+// probeNode ignores failures: the CA file then stays refused, which is reported.
+func (o *Own) probeNode(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, nodeCheckTimeout)
 	defer cancel()
 	raw, err := o.Dial(ctx, address)

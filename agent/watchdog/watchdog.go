@@ -73,7 +73,8 @@ func Open(options Options) (*Watchdog, error) {
 
 func (w *Watchdog) openSystemd() error {
 	var err error
-	if w.systemd, err = sdnotify.Open(); w.systemd == nil {
+	w.systemd, err = sdnotify.Open()
+	if w.systemd == nil {
 		return err
 	}
 	if limit := w.systemd.WatchdogTimeout; limit > 0 {

@@ -48,10 +48,10 @@ type LookupFunc = func(ctx context.Context, host string) ([]netip.Addr, error)
 type Options struct {
 	// File keeps the addresses for the next process.
 	File string
-	// FormerFile is where an earlier release kept them. It is only read, for the names that File lacks.
-	FormerFile string
-	Lookup     LookupFunc // nil: the system's resolver
-	OnChange   func()     // called from the background when a name has other addresses than before
+	// ReadOnlyFile supplies the names that File lacks.
+	ReadOnlyFile string
+	Lookup       LookupFunc // nil: the system's resolver
+	OnChange     func()     // called from the background when a name has other addresses than before
 }
 
 // Resolver holds the last known addresses. It is safe for concurrent use.
@@ -87,7 +87,7 @@ func New(o Options) *Resolver {
 	}
 	r := &Resolver{o: o, unsaved: make(chan struct{}, 1), names: map[string]*name{}}
 	r.ctx, r.stop = context.WithCancel(context.Background()) //nolint:forbidigo // Lookups outlive their callers.
-	saved := loadFiles(o.FormerFile, o.File)
+	saved := loadFiles(o.ReadOnlyFile, o.File)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for host, addresses := range saved {

@@ -213,8 +213,8 @@ func TestFiles(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"db":["10.0.0.3"]}`: "10.0.0.3:1", `{"db":[""]}`: "10.0.0.2:1", `{"db":["10.`: "10.0.0.2:1", `null`: "10.0.0.2:1",
 	} {
-		o := Options{File: filepath.Join(t.TempDir(), FileName), FormerFile: filepath.Join(t.TempDir(), FileName)}
-		if err := errors.Join(os.WriteFile(o.File, []byte(content), 0o600), os.WriteFile(o.FormerFile, []byte(former), 0o600)); err != nil {
+		o := Options{File: filepath.Join(t.TempDir(), FileName), ReadOnlyFile: filepath.Join(t.TempDir(), FileName)}
+		if err := errors.Join(os.WriteFile(o.File, []byte(content), 0o600), os.WriteFile(o.ReadOnlyFile, []byte(former), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		virtualtime.Test(t, func(t *testing.T) {

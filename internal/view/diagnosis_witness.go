@@ -37,7 +37,8 @@ func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
 			}
 		}
 	}
-	if d.addProblems(s); len(d.Steps) == 0 {
+	d.addProblems(s)
+	if len(d.Steps) == 0 {
 		return Diagnosis{Level: Fine}
 	}
 	d.Why = joinClauses(d.Why, Quorum(s).Text)

@@ -34,7 +34,7 @@ func TestFirstRulesConfirmThePartnersAddress(t *testing.T) {
 			lookup := func(ctx context.Context, _ string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr("10.0.0.3")}, clock.Sleep(ctx, delay)
 			}
-			names, began := resolver.New(resolver.Options{FormerFile: saved, Lookup: lookup}), time.Now()
+			names, began := resolver.New(resolver.Options{ReadOnlyFile: saved, Lookup: lookup}), time.Now()
 			defer names.Close()
 			var got []netip.Addr
 			err := NewHost(Options{

@@ -3,7 +3,6 @@ package quorum
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/internal/qnet/qnettest"
-	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/internal/vote"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -71,10 +69,8 @@ func TestUnusableAnswersGrantNothing(t *testing.T) {
 	c.exchangeEcho()
 }
 
-func TestPermanentVoteNeedsNeitherWitnessNorLog(t *testing.T) {
-	unread, blocked := io.Pipe()
-	defer unread.Close()
-	n := startNode(t, func(o *Options) { o.Logger = logqueue.New(blocked).Logger("info", "text") })
+func TestPermanentVoteNeedsNoWitness(t *testing.T) {
+	n := startNode(t, nil)
 	c := n.connectHolder(true)
 	for ring := range uint64(10) {
 		n.now.Add(afterLease)

@@ -76,7 +76,8 @@ func (f *formerMirror) observe(e hold.Observation) {
 	if f.engine == nil || f.paired || e.Began <= f.leftAt {
 		return
 	}
-	if f.primary = e.Role == hold.RolePrimary; f.primary {
+	f.primary = e.Role == hold.RolePrimary
+	if f.primary {
 		f.leaving = nil
 	}
 	if f.primary || f.leaving != nil || e.Running {

@@ -18,7 +18,8 @@ func (s *settingsSync) setCheck(order *settingscheck.Order) {
 	if order != nil && s.check != nil && s.check.ID == order.ID {
 		return
 	}
-	if s.check, s.checked = order, nil; order != nil {
+	s.check, s.checked = order, nil
+	if order != nil {
 		s.applySoon()
 	}
 }

@@ -100,7 +100,8 @@ func (c *Checker) Run(ctx context.Context, afterRound func(context.Context)) {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
 	for {
-		if c.runRound(ctx); ctx.Err() == nil {
+		c.runRound(ctx)
+		if ctx.Err() == nil {
 			afterRound(ctx)
 		}
 		select {
@@ -294,7 +295,8 @@ func (c *Checker) AwaitClock(ctx context.Context) ClockVerdict {
 			voters = append(voters, m.ID)
 		}
 		c.probeNow(ctx, voters)
-		if v = c.Clock(); v.Trusted || v.Disagrees() || clock.Sleep(ctx, clockRetryInterval) != nil {
+		v = c.Clock()
+		if v.Trusted || v.Disagrees() || clock.Sleep(ctx, clockRetryInterval) != nil {
 			break
 		}
 	}

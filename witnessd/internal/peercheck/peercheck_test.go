@@ -58,11 +58,11 @@ func TestReview(t *testing.T) {
 	}{
 		{"healthy", "", "", func(Evidence) {}},
 		{"between followers", "b", "b cannot open a new connection to c: refused", func(e Evidence) { fail(e, "bc") }},
-		{"one takes none", "c", "c takes no new connection from b", func(e Evidence) { fail(e, "ac", "bc") }},
+		{"one accepts none", "c", "c accepts no new connection from b", func(e Evidence) { fail(e, "ac", "bc") }},
 		{"no evidence", "b", "b has not shown", func(e Evidence) { e.Links["b"].Links = nil }},
 		{"no answer", "b", "b has not reported", func(e Evidence) { e.Links["b"], e.Nodes[1].Reachable = nil, false }},
 		{"down", "", "", func(e Evidence) { fail(e, "ac", "bc"); stop(e.Nodes[2]) }},
-		{"TLS fails", "c", "c takes no new connection from a", func(e Evidence) {
+		{"TLS fails", "c", "c accepts no new connection from a", func(e Evidence) {
 			fail(e, "ac", "bc")
 			stop(e.Nodes[2])
 			e.findLink("a", "c").Rejected = true

@@ -20,7 +20,7 @@ type Reliability struct {
 	lastSound  map[string]time.Time
 }
 
-// Record takes nodes that have been through [Review]. Unless the review is confirmed, a node that was sound a moment
+// Record accepts nodes that have been through [Review]. Unless the review is confirmed, a node that was sound a moment
 // ago stays so despite a failed probe. A late report changes nothing.
 func (r *Reliability) Record(nodes []*witnessv1.NodeStatus, confirmed bool) {
 	r.mu.Lock()

@@ -44,7 +44,7 @@ func (l brokenLink) problemOf(node string) nodeproblem.Problem {
 	case l.failure == "":
 		text = "has not answered a new connection from " + l.from
 	case node == l.to:
-		text = "takes no new connection from " + l.from + ": " + l.failure
+		text = "accepts no new connection from " + l.from + ": " + l.failure
 	}
 	if l.rejected {
 		remedy = rejectedRemedy
@@ -174,5 +174,5 @@ func (e Evidence) chooseSuspect(broken []brokenLink) (suspect *witnessv1.NodeSta
 
 func addProblem(n *witnessv1.NodeStatus, p nodeproblem.Problem, unreliable bool) {
 	n.Problems = append(n.Problems, &witnessv1.NodeProblem{Code: p.Code, Text: p.Text, Remedy: p.Remedy,
-		Unreliable: unreliable})
+		Critical: p.Critical, Unreliable: unreliable})
 }

@@ -103,7 +103,8 @@ func (r *runner) dryRunConfigure(ctx context.Context, q *witnessv1.ExplainConfig
 		case len(h.GetRefused()) > 0:
 			refused = refused || !h.GetReplica()
 		default:
-			if line = "unchecked: " + line; !h.GetReplica() {
+			line = "unchecked: " + line
+			if !h.GetReplica() {
 				unchecked = append(unchecked, h.GetHost())
 			}
 		}

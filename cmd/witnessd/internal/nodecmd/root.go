@@ -16,9 +16,9 @@ import (
 const (
 	exitFailed = 1
 	exitConfig = 2
-	// exitDisk means that the node cannot continue: see witnessd.Options.OnFault. A supervisor may restart it
+	// exitFault means that the node cannot continue: see witnessd.Options.OnFault. A supervisor may restart it
 	// immediately.
-	exitDisk = 75
+	exitFault = 75
 )
 
 // Run executes the command in args, prints any error to standard error, and returns the exit code.

@@ -95,5 +95,5 @@ func runNode(ctx context.Context, path string, insecure bool, logs *logqueue.Que
 // exitOnFault exits without closing anything, because closing would wait for whatever hangs.
 func exitOnFault(logs *logqueue.Queue, err error) {
 	_, _ = fmt.Fprintln(logs.Flushing(faultFlushTimeout), "witnessd: this node cannot continue:", err)
-	os.Exit(exitDisk) //nolint:forbidigo // an orderly shutdown could hang on the failed disk
+	os.Exit(exitFault) //nolint:forbidigo // an orderly shutdown could hang on the failed disk
 }

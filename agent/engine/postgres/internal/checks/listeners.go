@@ -68,16 +68,8 @@ func (ch *Checker) omitCovered(ctx context.Context, addresses string) []string {
 	hosts := pgconf.SplitList(addresses)
 	if i := slices.Index(hosts, "*"); i >= 0 && isCovered("0.0.0.0") {
 		hosts[i] = "::" // Only IPv6 can be missing, and "*" would read as if no client could connect.
-		if own, err := net.InterfaceAddrs(); err == nil && !slices.ContainsFunc(own, isRoutableIPv6) {
-			hosts = slices.Delete(hosts, i, i+1) // No other host can connect by IPv6 anyway.
-		}
 	}
 	return slices.DeleteFunc(hosts, isCovered)
-}
-
-func isRoutableIPv6(a net.Addr) bool {
-	network, ok := a.(*net.IPNet)
-	return ok && network.IP.To4() == nil && network.IP.IsGlobalUnicast()
 }
 
 func isForeignAddress(host string) bool {

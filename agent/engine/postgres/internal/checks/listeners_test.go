@@ -5,7 +5,6 @@ package checks
 import (
 	"context"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,22 +32,10 @@ func TestListenerWarningsWhileDNSHangs(t *testing.T) {
 }
 
 func TestMissingPartOfWildcard(t *testing.T) {
-	ipv6 := ""
-	if own, _ := net.InterfaceAddrs(); slices.ContainsFunc(own, isRoutableIPv6) {
-		ipv6 = "::"
-	}
-	for listen, want := range map[string]string{"127.0.0.1:5432": "*", "0.0.0.0:5432": ipv6, "*:5432": ""} {
+	for listen, want := range map[string]string{"127.0.0.1:5432": "*", "0.0.0.0:5432": "::", "*:5432": ""} {
 		ch := Checker{Instance: &instance.Instance{Cfg: instance.Config{Listen: listen}}}
 		if got := strings.Join(ch.omitCovered(t.Context(), "*"), ","); got != want {
 			t.Errorf("with listen %s, %q is missing, want %q", listen, got, want)
-		}
-	}
-}
-
-func TestRoutableIPv6(t *testing.T) {
-	for ip, want := range map[string]bool{"::1": false, "fe80::1": false, "10.0.0.1": false, "fd00::1": true} {
-		if got := isRoutableIPv6(&net.IPNet{IP: net.ParseIP(ip)}); got != want {
-			t.Errorf("%s: got %v", ip, got)
 		}
 	}
 }

@@ -105,8 +105,8 @@ func (k *Keeper) readReplacement(old *material) (*material, error) {
 		return m, err
 	}
 	if !m.self.Equal(old.self) {
-		return nil, fmt.Errorf("certificate %s was issued to %v, but this is %v: restart to change the identity",
-			k.files.Cert, m.self, old.self)
+		return nil, fmt.Errorf("certificate %s was issued to %v, but this is %v: install its own certificate "+
+			"before a restart", k.files.Cert, m.self, old.self)
 	}
 	m.clientOnly = old.clientOnly
 	m.revoked, _ = k.files.readCRLs(m.signers, old.revoked) // Reload reports the error

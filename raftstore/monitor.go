@@ -149,7 +149,8 @@ func (m *monitor) checkFiles() error {
 		return fmt.Errorf("%s: %w", path, errReplaced)
 	case isMissing(err):
 		return errors.Join(fmt.Errorf("%s was deleted, moved or hidden by a mount while this node ran: bring the "+
-			"files back, or start it with an empty data directory. See docs/guides/nodes.md", path), m.preventFounding())
+			"files back or, if they are lost, just start the node again to let it catch up. See docs/guides/nodes.md",
+			path), m.preventFounding())
 	case err != nil:
 		return nil //nolint:nilerr // see above
 	case !m.bolt.isFile(current), recoverDamage(m.bolt.checkCurrent) != nil:

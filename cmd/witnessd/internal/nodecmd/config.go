@@ -1,11 +1,16 @@
 package nodecmd
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/witnessd"
 )
 
 func configCommand() *cobra.Command {
@@ -29,6 +34,9 @@ func configCommand() *cobra.Command {
 			}
 			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
 			cmd.PrintErrf("%s is valid; this is the effective configuration, including defaults\n", path)
+			if problem := checkCertificate(c); problem != nil {
+				cmd.PrintErrf("warning: correct the certificate files before you start this node: %v\n", problem)
+			}
 			return err
 		},
 	}
@@ -37,6 +45,22 @@ func configCommand() *cobra.Command {
 		printCommand("example", "print an annotated configuration with every key and its default", deploy.NodeConfig),
 		printCommand("unit", "print the systemd unit for a node", deploy.NodeUnit))
 	return cmd
+}
+
+// checkCertificate returns what is wrong with the installed certificate files. A missing certificate is no error,
+// because a configuration is often checked before the certificate is issued, or on another machine.
+func checkCertificate(c witnessd.Config) error {
+	if _, err := os.Stat(c.TLS.Cert); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	k, err := identity.Open(c.TLS, identity.Node, nil)
+	if err != nil {
+		return err
+	}
+	if name := k.Self().Name; name != c.Node {
+		return fmt.Errorf("certificate %s was issued for node %s, not %s", c.TLS.Cert, name, c.Node)
+	}
+	return errors.Join(k.OutOfDate(), k.Unusable())
 }
 
 // printCommand returns a command that prints a fixed text.

@@ -149,6 +149,23 @@ func TestAdviceForStoppedNode(t *testing.T) {
 	}
 }
 
+func TestFirstStepForRunningNode(t *testing.T) {
+	refused := []*witnessv1.NodeProblem{{Code: "link", Remedy: "check the certificates", Unreliable: true}}
+	badFiles := nodetest.Status().GetNodes()[2]
+	badFiles.CertificateTrouble = "junk"
+	for want, n := range map[string]*witnessv1.NodeStatus{
+		"systemctl restart witnessd":       {Id: "w3", Voter: true}, // it may be frozen
+		"check the certificates":           {Id: "w3", Voter: true, Problems: refused},
+		"witnessctl certs node w3 --renew": badFiles,
+	} {
+		s := nodetest.Status()
+		s.Nodes[2] = n
+		if d := view.DiagnoseWitness(s); len(d.Steps) != 1 || !strings.HasSuffix(d.Remedy(), want) {
+			t.Errorf("got %+v, want only %q", d.Steps, want)
+		}
+	}
+}
+
 func TestWaivedHostIsNoBlocker(t *testing.T) {
 	p := nodetest.Pair("sales", withStage(witnessv1.Stage_STAGE_RESTORED), nodetest.Silent("db1", time.Hour),
 		nodetest.Silent("db2", time.Hour))

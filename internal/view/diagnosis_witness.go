@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/shell"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -13,8 +14,9 @@ const (
 	// clientsWithoutQuorum claims nothing about any pair, because only a leader receives the hosts' reports.
 	clientsWithoutQuorum = "unknown from here: nothing fails over, and a primary that has also lost its mirror may " +
 		"have stopped"
-	startNodeCommand = "sudo systemctl start witnessd"
-	nodeLogCommand   = "sudo journalctl -u witnessd -n 50"
+	startNodeCommand   = "sudo systemctl start witnessd"
+	restartNodeCommand = "sudo systemctl restart witnessd"
+	nodeLogCommand     = "sudo journalctl -u witnessd -n 50"
 )
 
 // DiagnoseWitness returns the diagnosis of the witness, from the status of any node that has tried to reach the others.
@@ -28,13 +30,9 @@ func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
 	if style, _ := ProblemStyle(s.GetNodes()...); style == table.Bad {
 		d.Level, d.Clients = Problem, "may be affected by this, although the witness has its quorum"
 	} else if len(d.Steps) == 0 && !slices.ContainsFunc(s.GetNodes(), (*witnessv1.NodeStatus).GetInsecure) {
-		for _, w := range slices.Concat(caWarnings(s), certificateWarnings(s)) {
-			if w.Style == table.Bad { // before the nodes' problems, which it may have caused
-				d.Level, d.Clients, d.Why = Problem, "not affected by this until a node or an agent reconnects", w.Text
-				d.Steps = []NextStep{{Command: "witnessctl certs node --help",
-					Text: "restart nothing, and replace the certificate (docs/guides/certificates.md)"}}
-				return d
-			}
+		if why, steps := certificateFault(s); why != "" { // before the nodes' problems, which it may have caused
+			return Diagnosis{Level: Problem, Clients: "not affected by this until a node or an agent reconnects",
+				Why: why, Steps: steps}
 		}
 	}
 	d.addProblems(s)
@@ -43,6 +41,26 @@ func DiagnoseWitness(s *witnessv1.GetStatusResponse) Diagnosis {
 	}
 	d.Why = joinClauses(d.Why, Quorum(s).Text)
 	return d
+}
+
+// certificateFault returns the first certificate that has expired or is unusable, and its remedy; why is "" if none is.
+func certificateFault(s *witnessv1.GetStatusResponse) (why string, steps []NextStep) {
+	for _, w := range caWarnings(s) {
+		if w.Style == table.Bad {
+			return w.Text, []NextStep{{Text: "restart nothing, and replace the CA certificate (docs/guides/certificates.md)"}}
+		}
+	}
+	for _, n := range s.GetNodes() {
+		for _, w := range nodeCertificateWarnings(s, n) {
+			if w.Style == table.Bad {
+				return w.Text, []NextStep{{Command: "witnessctl certs node " + shell.Quote(n.GetId()) + " --renew",
+					Text: "restart nothing, and correct the files (docs/guides/certificates.md); to replace the " +
+						"certificate, issue one in the directory that holds witness-ca/, then copy tls.crt and tls.key to " +
+						n.GetId()}}
+			}
+		}
+	}
+	return "", nil
 }
 
 // diagnoseQuorum is for a witness that is not known to have a quorum. hosts names the database hosts to ask instead.
@@ -108,13 +126,19 @@ func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
 	for _, n := range s.GetNodes() {
 		switch {
 		case !slices.Contains(down, n.GetId()):
+		case IsUnreliable(n): // it runs, but a certificate is refused; addProblems gives the remedy
 		case n.GetVoter() || s.GetLeader() == "":
 			voters = append(voters, n.GetId())
 		default: // a restore leaves the former nodes without a vote
 			others = append(others, n.GetId())
 		}
 	}
-	bringBack(voters, "which loses nothing", startNodeCommand)
+	// Only a restart helps a frozen node. Without a quorum in sight, though, the others may be a working majority.
+	command := startNodeCommand
+	if Voters(s).HasQuorum() {
+		command = restartNodeCommand
+	}
+	bringBack(voters, "which loses nothing", command)
 	// Former nodes that are started with their data continue as a second witness, so the command must not start them.
 	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/guides/recovery.md); "+
 		"to see why it is down", nodeLogCommand)

@@ -25,8 +25,8 @@ func ProblemStyle(nodes ...*witnessv1.NodeStatus) (style table.Style, found bool
 	return style, found
 }
 
-// problemWarnings returns each problem of each node, with its remedy.
-func problemWarnings(s *witnessv1.GetStatusResponse) (list []table.Cell) {
+// ProblemWarnings returns each problem of each node, with its remedy.
+func ProblemWarnings(s *witnessv1.GetStatusResponse) (list []table.Cell) {
 	for _, n := range s.GetNodes() {
 		for _, p := range n.GetProblems() {
 			c := table.Cell{Text: table.Clean(joinClauses(n.GetId()+" "+p.GetText(), p.GetRemedy())), Style: table.Warn}

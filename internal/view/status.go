@@ -131,43 +131,47 @@ func (v View) renderLines(list []table.Cell) string {
 
 // NodeWarnings returns all warnings about the witness.
 func NodeWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
-	return slices.Concat(participationWarnings(s), problemWarnings(s), caWarnings(s), certificateWarnings(s),
+	return slices.Concat(participationWarnings(s), ProblemWarnings(s), caWarnings(s), certificateWarnings(s),
 		backupFailures(s), sharedPlaces(s))
 }
 
 // certificateWarnings returns the warnings about TLS and the certificates of nodes and hosts.
-func certificateWarnings(s *witnessv1.GetStatusResponse) []table.Cell {
-	var list []table.Cell
+func certificateWarnings(s *witnessv1.GetStatusResponse) (list []table.Cell) {
+	for _, n := range s.GetNodes() {
+		list = append(list, nodeCertificateWarnings(s, n)...)
+	}
+	if hosts := s.GetCertWarnings(); len(hosts) > 0 {
+		text := "hosts with certificate warnings (see witnessctl pair show): " + joinLimited(hosts, maxCertWarningHosts)
+		list = append(list, table.Cell{Text: table.Clean(text), Style: table.Warn})
+	}
+	return list
+}
+
+func nodeCertificateWarnings(s *witnessv1.GetStatusResponse, n *witnessv1.NodeStatus) (list []table.Cell) {
 	add := func(style table.Style, text string) {
 		list = append(list, table.Cell{Text: table.Clean(text), Style: style})
 	}
-	for _, n := range s.GetNodes() {
-		if n.GetInsecure() && !n.GetReachable() {
-			add(table.Bad, "INSECURE: "+n.GetId()+" does not use TLS, so the other nodes cannot reach it: was it started "+
-				"with --insecure?")
-			continue
-		}
-		if n.GetInsecure() {
-			add(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and accepts unauthenticated requests")
-			continue
-		}
-		if trouble := n.GetCertificateTrouble(); trouble != "" {
-			add(table.Bad, "certificate files of "+n.GetId()+" have a problem: "+trouble)
-		}
-		if n.GetCertificateSuperseded() {
-			add(table.Warn, "a CA rotation is in progress, and "+n.GetId()+" still has a certificate from the old CA")
-		}
-		switch left := n.GetCertificateExpires().AsTime().Sub(s.GetAt().AsTime()); {
-		case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
-		case left <= 0:
-			add(table.Bad, "the certificate of "+n.GetId()+" has expired: new connections fail")
-		case s.GetAt().AsTime().After(renewBy(n)):
-			add(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
-		}
+	if n.GetInsecure() && !n.GetReachable() {
+		add(table.Bad, "INSECURE: "+n.GetId()+" does not use TLS, so the other nodes cannot reach it: was it started "+
+			"with --insecure?")
+		return list
 	}
-	if hosts := s.GetCertWarnings(); len(hosts) > 0 {
-		add(table.Warn, "hosts with certificate warnings (see witnessctl pair show): "+joinLimited(hosts,
-			maxCertWarningHosts))
+	if n.GetInsecure() {
+		add(table.Bad, "INSECURE: "+n.GetId()+" was started with --insecure and accepts unauthenticated requests")
+		return list
+	}
+	if trouble := n.GetCertificateTrouble(); trouble != "" {
+		add(table.Bad, "certificate files of "+n.GetId()+" have a problem: "+trouble)
+	}
+	if n.GetCertificateSuperseded() {
+		add(table.Warn, "a CA rotation is in progress, and "+n.GetId()+" still has a certificate from the old CA")
+	}
+	switch left := n.GetCertificateExpires().AsTime().Sub(s.GetAt().AsTime()); {
+	case n.GetCertificateExpires() == nil, expiresWithCA(s, n):
+	case left <= 0:
+		add(table.Bad, "the certificate of "+n.GetId()+" has expired: new connections fail")
+	case s.GetAt().AsTime().After(renewBy(n)):
+		add(table.Warn, "the certificate of "+n.GetId()+" expires in "+Duration(left))
 	}
 	return list
 }

@@ -75,6 +75,15 @@ func TestTimelineTellsWhatHappened(t *testing.T) {
 	})
 }
 
+func TestOverviewExplainsMinorNodeProblem(t *testing.T) {
+	withBrowser(t, console.Options{}, nil, func(b *browser) {
+		s := nodetest.Status()
+		s.Nodes[1].Problems = []*witnessv1.NodeProblem{{Text: "cannot write its log", Remedy: "restart the reader"}}
+		b.Say("GetStatus", s)
+		b.expectPage("/", "a witness node has a problem", "w2 cannot write its log; restart the reader")
+	})
+}
+
 func TestNoQuorumNamesDeadNodes(t *testing.T) {
 	withBrowser(t, console.Options{Name: "house"}, nil, func(b *browser) {
 		s := nodetest.Status()

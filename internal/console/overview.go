@@ -108,6 +108,7 @@ type overviewData struct {
 	Down, Unprotected, Warned shortList
 	Others                    shortList // the healthy pairs, or all if the data is stale
 	Diagnoses                 []diagnosis
+	NodeProblems              []table.Cell // warnings that are too minor for a diagnosis
 	Tiles                     []tile
 	Map                       siteMap
 	Witness                   table.Cell
@@ -150,6 +151,9 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts),
 		plural(len(hosts), "host is unreachable", "hosts are unreachable")
 	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.health >= healthWarned }))
+	if p.knowsNodes() && len(diagnoseWitness(p)) == 0 {
+		d.NodeProblems = view.ProblemWarnings(p.status)
+	}
 	d.Headline, d.Survives = headlineCell(p, d), survivalCell(p, d)
 	return page{Template: "now", Title: "Overview", Data: d}, nil
 }

@@ -92,3 +92,16 @@ func TestPromotionDropsRestartWarning(t *testing.T) {
 		t.Errorf("left %+v", left)
 	}
 }
+
+func TestDryRunListsEveryRefusal(t *testing.T) {
+	t.Parallel()
+	a, _ := serveAlone(t)
+	s := a.Sharing()
+	defer s.Close()
+	result := a.checkShared(s, engine.Shared{
+		Settings: []engine.Setting{{Name: "work_mem2", Value: "1"}, {Name: "work_mem", Value: "much"}},
+		Logins:   []string{"host all", "host all all 10.0.0.0/99 md5"},
+	})
+	wantTexts(t, "refuses", result.Refused, "no such setting", "not a pg_hba.conf rule", "work_mem: PostgreSQL says",
+		"length of the mask")
+}

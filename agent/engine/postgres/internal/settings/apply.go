@@ -40,7 +40,7 @@ type Applier struct {
 func (s *Applier) Apply(
 	ctx context.Context, ask sqlconn.BoundQueryFunc, want engine.Shared,
 ) (refused []string, err error) {
-	if refused, err = s.screen(ask, want); err != nil || len(refused) > 0 {
+	if _, refused, err = s.screen(ask, want); err != nil || len(refused) > 0 {
 		return refused, err
 	}
 	if err := s.leaveFormer(ask, want.Pair); err != nil {
@@ -70,17 +70,21 @@ func (s *Applier) Apply(
 	return nil, nil
 }
 
-// screen returns a reason for each setting and rule that the agent refuses before PostgreSQL sees it.
-func (s *Applier) screen(ask sqlconn.BoundQueryFunc, want engine.Shared) (refused []string, err error) {
-	if refused, err = s.refusedSettings(ask, want.Settings); err != nil {
-		return nil, err
+// screen returns a reason for each setting and rule that the agent refuses before PostgreSQL sees it, and the rest.
+func (s *Applier) screen(
+	ask sqlconn.BoundQueryFunc, want engine.Shared,
+) (passed engine.Shared, refused []string, err error) {
+	if passed.Settings, refused, err = s.screenSettings(ask, want.Settings); err != nil {
+		return engine.Shared{}, nil, err
 	}
 	for _, rule := range want.Logins {
 		if why := refusedRule(rule); why != "" {
 			refused = append(refused, fmt.Sprintf("pg_hba.conf rule %q: %s", rule, why))
+		} else {
+			passed.Logins = append(passed.Logins, rule)
 		}
 	}
-	return refused, nil
+	return passed, refused, nil
 }
 
 // applySettings runs ALTER SYSTEM for each change. It returns an undo function, and the reason if the server rejects a

@@ -26,7 +26,8 @@ type verdict struct{ refused, unchecked string }
 func (s *Applier) Check(
 	ctx context.Context, ask sqlconn.BoundQueryFunc, want engine.Shared,
 ) (result settingscheck.Result, err error) {
-	if result.Refused, err = s.screen(ask, want); err != nil || len(result.Refused) > 0 {
+	// Only what passes the screening may reach PostgreSQL.
+	if want, result.Refused, err = s.screen(ask, want); err != nil {
 		return result, err
 	}
 	add := func(item string, v verdict) {

@@ -49,13 +49,17 @@ func refusedRule(rule string) string {
 	if len(rest) == 0 {
 		return "it names no method"
 	}
+	const use = "; use scram-sha-256, md5 or cert"
 	switch rest[0] {
 	case "scram-sha-256", "md5", "cert":
 	case "reject":
 		return "it would come after each host's own rules, where it rejects no client"
+	case "trust", "ident", "peer", "gss", "sspi", "pam", "bsd", "ldap", "radius", "oauth":
+		return "method " + rest[0] + " accepts clients without a password or certificate that the server checks itself" + use
+	case "password":
+		return "method password sends the password in clear text" + use
 	default:
-		return "method " + rest[0] + " accepts clients without a password or certificate that the server checks itself; " +
-			"use scram-sha-256, md5 or cert"
+		return "unknown method " + rest[0] + use
 	}
 	for _, option := range rest[1:] {
 		if option != "clientcert=verify-ca" && option != "clientcert=verify-full" {

@@ -23,6 +23,8 @@ func TestRefusedLogins(t *testing.T) {
 		"local all all peer":                                           "not a pg_hba.conf rule for network connections",
 		"host all all 0.0.0.0/0 trust":                                 "method trust accepts clients",
 		"host all all 0.0.0.0/0 ldap ldapserver=evil":                  "method ldap accepts clients",
+		"host all all 0.0.0.0/0 scram":                                 "unknown method scram",
+		"host all all 0.0.0.0/0 password":                              "clear text",
 		"host all all 0.0.0.0/0 reject":                                "rejects no client",
 		"host replication all 0.0.0.0/0 md5":                           "replication rules",
 		"host @names all 0.0.0.0/0 md5":                                "stands for a file",

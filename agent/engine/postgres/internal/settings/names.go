@@ -69,14 +69,16 @@ func knownExtensions() []string {
 	return []string{"auto_explain", "pg_stat_statements", "pg_trgm", "pg_prewarm"}
 }
 
-// refusedSettings returns a reason for each refused setting.
-func (s *Applier) refusedSettings(ask sqlconn.BoundQueryFunc, want []engine.Setting) (refused []string, err error) {
+// screenSettings returns the settings that the agent allows, and a reason for each of the others.
+func (s *Applier) screenSettings(
+	ask sqlconn.BoundQueryFunc, want []engine.Setting,
+) (passed []engine.Setting, refused []string, err error) {
 	if len(want) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	rows, err := ask("select name, category from pg_settings")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	categories := map[string]string{}
 	for _, row := range rows {
@@ -95,13 +97,15 @@ func (s *Applier) refusedSettings(ask sqlconn.BoundQueryFunc, want []engine.Sett
 			why = RefusedSetting(name, categories)
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if why != "" {
 			refused = append(refused, one.Name+": "+why)
+		} else {
+			passed = append(passed, one)
 		}
 	}
-	return refused, nil
+	return passed, refused, nil
 }
 
 // RefusedSetting returns why a setting is refused, or "". name must be in lower case.

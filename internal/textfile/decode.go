@@ -219,7 +219,7 @@ func (d decoder) unknownKey(e entry, path string) error {
 	case len(keys) > 0:
 		err.what += "\ndid you mean " + strings.Join(keys, " or ") + "?"
 	case d.allowsSections && path == "" && hasAnchor:
-		err.what += "\nto share an anchor, name the key " + anchorSectionPrefix + key
+		err.what += "\nto share an anchor, name the key " + anchorSectionPrefix + strings.TrimPrefix(key, "x_")
 	}
 	return err
 }

@@ -232,6 +232,7 @@ func TestNothingIsDropped(t *testing.T) {
 		"x-a: &p {rto: 1m}\nx-b: &p {}\n" + hr + "policy: *p":   "f:1:6: nothing uses",
 		"defautls: &d {policy: {rto: 1m}}\n" + hr:               "did you mean defaults?",
 		"common: &p {rto: 1m}\n" + hr + "policy: *p":            "name the key x-common",
+		"x_common: &p {rto: 1m}\n" + hr + "policy: *p":          "name the key x-common",
 		hr + "x-a: &a 1": `unknown field "x-a"`,
 		"x-a: &p {rto: 1m}\n" + hr + "policy: {<<: *p, rto: 2m}":                                               "f:1:10: rto has no effect",
 		hr + "policy: {<<: &p {rto: 1m}, rto: 2m}\n- {name: x, hosts: [c, d], initial_primary: c, policy: *p}": "",

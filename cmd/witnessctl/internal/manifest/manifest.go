@@ -109,6 +109,16 @@ func (l *Problems) addError(at source, key string, err error) {
 	}
 }
 
+// withoutRepeats keeps the first of equal entries. A mistake under an anchor is found once for each alias.
+func (l *Problems) withoutRepeats() Problems {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(*l, func(problem string) bool {
+		repeated := seen[problem]
+		seen[problem] = true
+		return repeated
+	})
+}
+
 // Parse returns the pairs of all files, and every problem that can be found without a witness. Warnings name what is
 // valid but has no effect.
 func Parse(files []File) (pairs []*Pair, warnings []string, problems Problems) {
@@ -142,7 +152,7 @@ func Parse(files []File) (pairs []*Pair, warnings []string, problems Problems) {
 			problems = append(problems, f.Name+":1: there is no list of pairs; witnessctl export shows the format")
 		}
 	}
-	return pairs, warnings, problems
+	return pairs, warnings, problems.withoutRepeats()
 }
 
 // check refuses a file that contributes nothing, and returns warnings. "pairs: []" is a contribution: Export writes it.

@@ -227,3 +227,13 @@ func TestTwoThousandPairsFitOneFile(t *testing.T) {
 		t.Errorf("%d steps, %q", len(steps), problems)
 	}
 }
+
+func TestProblemUnderAnchorIsListedOnce(t *testing.T) {
+	const file = `x-p: &p {rtoo: 1m}
+pairs:
+- {name: a, hosts: [a, b], policy: *p}
+- {name: b, hosts: [c, d], policy: *p}`
+	if _, problems := planFile(file, Options{}); len(problems) != 1 {
+		t.Errorf("got %q, want one problem", problems)
+	}
+}

@@ -52,7 +52,7 @@ NodeLink: node error=text rejected clock_offset
 NodeLinks: links
 NodeProblem: code text=detail remedy critical unreliable
 NodeStatus: id raft_address api_address voter leader reachable last_contact version uptime sessions applied_index
-	certificate_expires certificate_trouble insecure certificate_superseded certificate_renew_by place disk_free
+	certificate_expires certificate_trouble=text insecure certificate_superseded certificate_renew_by place disk_free
 	commit_time participation witness_id ca_expiry backup machine_names problems
 Outcome: procedure done reason detail=text ended
 Pair: id name stage revision epoch primary mirror members right mode pause policy longest_lease procedure last

@@ -9,12 +9,14 @@ package bundle
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"path"
+	"slices"
 	"strings"
 	"time"
 )
@@ -40,7 +42,22 @@ type File struct {
 	Size    int    `json:"bytes"`             // 0: not collected
 	Problem string `json:"problem,omitempty"` // why it is missing or incomplete
 
-	content []byte
+	content      []byte
+	wholeProblem string // Problem before filtering, if that applies; never for the archive
+}
+
+// filteredError is a failure whose message may hold a secret. Error returns only what may enter the archive.
+type filteredError struct{ kept, whole string }
+
+func (e *filteredError) Error() string { return e.kept }
+
+// RevealProblems returns the files with their problems unfiltered, for the user's own terminal.
+func RevealProblems(files []File) []File {
+	files = slices.Clone(files)
+	for i, f := range files {
+		files[i].Problem = cmp.Or(f.wholeProblem, f.Problem)
+	}
+	return files
 }
 
 type result struct {
@@ -61,12 +78,17 @@ func Collect(ctx context.Context, sources []Source) []File {
 		r := awaitResult(ctx, done)
 		f := File{Name: sources[i].Name, Size: len(r.content), content: r.content}
 		if r.err != nil {
-			f.Problem = strings.Join(strings.Fields(r.err.Error()), " ")
+			f.Problem = oneLine(r.err.Error())
+		}
+		if e, ok := errors.AsType[*filteredError](r.err); ok {
+			f.wholeProblem = oneLine(strings.Replace(r.err.Error(), e.kept, e.whole, 1))
 		}
 		files = append(files, f)
 	}
 	return files
 }
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 func awaitResult(ctx context.Context, done <-chan result) result {
 	select {

@@ -82,7 +82,10 @@ func (m Machine) newCollector(config string, command ...string) func(context.Con
 			return explainUnreadable(config, err)
 		}
 		if err := m.Run(ctx, w, command...); err != nil { // its message may quote the configuration
-			return fmt.Errorf("%s failed: %s", command[0], m.Filter.filterText(command[0]+".error", err.Error()))
+			failed := command[0] + " failed: "
+			return &filteredError{
+				kept: failed + m.Filter.filterText(command[0]+".error", err.Error()), whole: failed + err.Error(),
+			}
 		}
 		return nil
 	}

@@ -65,7 +65,8 @@ func (r *runner) supportBundleCommand() *cobra.Command {
 		machine.NodeConfig = cmp.Or(machine.NodeConfig, filepath.Join(dir, "witnessd.yaml"))
 		machine.Since, machine.Filter = clock.Now().Add(-*since), bundle.NewFilter(*includeOutput)
 		r.filterResponse = machine.Filter.Message
-		note := "It has only what is known to be harmless; CONTENTS.txt lists what was left out."
+		note := "It has only what is known to be harmless; CONTENTS.txt lists what was left out.\n" +
+			"--include-output adds errors and the doctor's details, which are now REDACTED and may hold secrets."
 		if *includeOutput || machine.IncludeDatabaseLog {
 			note = "It has the output of other programs, which may hold secrets: read it before you share it."
 		}
@@ -96,7 +97,7 @@ func (r *runner) writeBundle(ctx context.Context, file string, machine bundle.Ma
 		return errors.Join(err, os.Remove(file))
 	}
 	return r.printValue(map[string]any{"file": file, "contents": files}, func(view.View) string {
-		return bundle.Summarize(files) + "\nwrote " + file + "\n" + note + "\n"
+		return bundle.Summarize(bundle.RevealProblems(files)) + "\nwrote " + file + "\n" + note + "\n"
 	})
 }
 

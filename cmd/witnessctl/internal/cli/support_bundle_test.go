@@ -92,6 +92,10 @@ func TestSupportBundle(t *testing.T) {
 		c.expect(command+"no-certificate --tls nothing", exitDone)
 		expectBundle(t, "no-certificate", map[string]string{"CONTENTS.txt": "certificate", "agent/config.yaml": "host: db1",
 			"agent/unit.txt": "NRestarts=2", "agent/doctor.txt": "watchdog", "agent/journal.txt": "msg=promoted"})
+
+		c.system.runProgram = func(context.Context, io.Writer, ...string) error { return errors.New("PLANTED") }
+		c.expect(command+"failed --tls nothing", exitDone, "systemctl failed: PLANTED", "--include-output")
+		expectBundle(t, "failed", map[string]string{"CONTENTS.txt": "systemctl failed: REDACTED"})
 	})
 }
 
@@ -102,6 +106,7 @@ func TestSupportBundleLeavesOutOutput(t *testing.T) {
 		c.setPair(nodetest.Pair("sales", nodetest.Blocked("MIRROR_NOT_PROMOTABLE", "PLANTED: no space left on device")))
 		status := nodetest.Status()
 		status.Nodes[0].Problems = []*witnessv1.NodeProblem{{Code: "disk", Text: "PLANTED: no space left on device"}}
+		status.Nodes[0].CertificateTrouble = "PLANTED"
 		c.Say("GetStatus", status)
 		c.Say("ListEvents", &witnessv1.ListEventsResponse{Events: []*witnessv1.Event{
 			{Kind: "PROCEDURE_FAILED", Cause: "the fencing command timed out after 1s: + ipmitool -P PLANTED"},

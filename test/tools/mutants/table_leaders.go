@@ -55,11 +55,9 @@ func leaderMutants() []mutant {
 	}
 `},
 				{arbiterFile, `	options Options
-
-	mu `, `	options Options
+	steps `, `	options Options
 	kept    map[pair.ID]pair.Watch
-
-	mu `},
+	steps `},
 			},
 			[]command{whole("TestWatchEndsWithItsTerm")}},
 		{"promotion-not-counted-as-grant", "R4", "The new primary's first lease starts when it requests one.",

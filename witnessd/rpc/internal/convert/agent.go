@@ -68,7 +68,6 @@ func ToHeartbeat(m *witnessv1.Heartbeat) (arbiter.Heartbeat, *pair.Refusal) {
 		if bad != nil {
 			return hb, bad
 		}
-		r.SettingsCheck = toSettingsCheckResult(p.GetSettingsCheck())
 		hb.Reports = append(hb.Reports, r)
 		hb.NeedsLease = hb.NeedsLease || needsLease(p)
 	}
@@ -162,7 +161,8 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	sanitizeReport(m)
 	program, engine := toProgram(m.GetProgram()), toEngine(m.GetEngine())
 	engine.Risk = firstWarning(m.GetRisks(), isCritical)
-	return arbiter.Report{Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: program, Said: pair.Report{
+	id, hooks, checked := pair.ID(m.GetPair()), toHooks(m.GetHooks()), toSettingsCheckResult(m.GetSettingsCheck())
+	return arbiter.Report{Pair: id, Hooks: hooks, Program: program, SettingsCheck: checked, Said: pair.Report{
 		Member:                    toMember(m.GetMember()),
 		FileKnown:                 m.GetFileKnown(),
 		Epoch:                     pair.Epoch(m.GetEpoch()),

@@ -141,7 +141,8 @@ func TestEveryFieldIsConverted(t *testing.T) {
 			"PairReport.hooks", "Pair.labels", "Pair.drained", "HostState.arrival", "Hello.reads_same",
 			"HostState.duplicate", "HostState.epoch_file_waived", "Pair.scheduled",
 			"Prediction.host", "Prediction.outage", "Pair.condition", "Pair.advice",
-			"PairReport.risks", // shown among the warnings
+			"PairReport.risks",          // shown among the warnings
+			"PairReport.settings_check", // only for the caller of the dry run
 			// These need reports from replicas; see TestReplicaState and the tests of package witnessd.
 			"Pair.replicas", "Pair.copies", "Pair.site_failover_ready", "Pair.next_spare", "Pair.spare_in"}},
 		"answer": {FromAnswer("here", answer), []string{"PairAnswer.mute", "PairAnswer.restart", "Answer.same",
@@ -169,7 +170,7 @@ func TestReports(t *testing.T) {
 	sent.Engine.Role, sent.Engine.Commits, sent.Engine.MirrorAttached = "primary", "held", false
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"},
-		&witnessv1.Warning{Code: "canceled_waits"},
+		&witnessv1.Warning{Code: "canceled_waits"}, &witnessv1.Warning{Code: "replication_login_refused"},
 		&witnessv1.Warning{Code: "checks_stale", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	sent.Risks.Warnings = sent.GetRisks().GetWarnings()[:1]
 	sent.Risks.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
@@ -188,7 +189,7 @@ func TestReports(t *testing.T) {
 	shown := DisplayReport(got.Pair, got.Said)
 	want := proto.CloneOf(sent)
 	addWarning(want.GetEngine(), want.GetRisks().GetWarnings()[0])
-	want.Hooks, want.Risks = nil, nil
+	want.Hooks, want.Risks, want.SettingsCheck = nil, nil, nil
 	if _, err := protojson.Marshal(shown); err != nil {
 		t.Error(err)
 	}

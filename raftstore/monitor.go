@@ -221,7 +221,7 @@ func (m *monitor) checkIdentity() error {
 	// The directory's ID never changes while the node runs, so a concurrent update does not matter.
 	switch id, err := readIdentity(file); {
 	case err != nil && !errors.Is(err, ErrDamaged):
-		return nil //nolint:nilerr // see checkFiles
+		return nil // see checkFiles
 	case err != nil || id.Directory != m.store.identity.get().Directory:
 		return fmt.Errorf("%s was deleted, replaced or damaged while this node ran", file.path())
 	}

@@ -61,7 +61,7 @@ func TestHungMeasurement(t *testing.T) {
 
 func TestBootstrapProblems(t *testing.T) {
 	servers := func(names string) (all []Server) {
-		for _, id := range strings.Split(names, "") {
+		for id := range strings.SplitSeq(names, "") {
 			all = append(all, Server{ID: id})
 		}
 		return all

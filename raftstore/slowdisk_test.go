@@ -35,15 +35,15 @@ func (g *group) timeElection() time.Duration {
 
 func TestElectionOnSlowDisks(t *testing.T) {
 	for _, test := range []struct {
-		syncMillis []time.Duration // of each node
+		syncMillis []int // of each node
 		limit      time.Duration
 	}{
-		{[]time.Duration{100, 100, 100}, 6 * time.Second},
-		{[]time.Duration{250, 250, 250}, 15 * time.Second},
-		{[]time.Duration{500, 500, 500}, 20 * time.Second},
-		{[]time.Duration{950, 950, 950}, 30 * time.Second},
-		{[]time.Duration{0, 500, 500}, 20 * time.Second},
-		{[]time.Duration{0, 0, 500, 500, 500}, 30 * time.Second},
+		{[]int{100, 100, 100}, 6 * time.Second},
+		{[]int{250, 250, 250}, 15 * time.Second},
+		{[]int{500, 500, 500}, 20 * time.Second},
+		{[]int{950, 950, 950}, 30 * time.Second},
+		{[]int{0, 500, 500}, 20 * time.Second},
+		{[]int{0, 0, 500, 500, 500}, 30 * time.Second},
 	} {
 		t.Run(fmt.Sprintf("%d", test.syncMillis), func(t *testing.T) {
 			t.Parallel()
@@ -53,7 +53,7 @@ func TestElectionOnSlowDisks(t *testing.T) {
 				g.network.SetLatency(time.Millisecond)
 				g.finalEntries()
 				for i, id := range ids {
-					g.nodes[id].disk.SetSyncTime(test.syncMillis[i] * time.Millisecond)
+					g.nodes[id].disk.SetSyncTime(time.Duration(test.syncMillis[i]) * time.Millisecond)
 				}
 				var times []time.Duration
 				for range 4 {

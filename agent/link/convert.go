@@ -96,7 +96,6 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Starting:                  p.Starting,
-		Risks:                     &witnessv1.Risks{Warnings: wire.EncodeWarnings(p.Risks)},
 	}
 	addDisplayFields(m, &p)
 	return m
@@ -104,6 +103,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 
 // addDisplayFields adds what no decision depends on.
 func addDisplayFields(m *witnessv1.PairReport, p *PairReport) {
+	m.Risks = &witnessv1.Risks{Warnings: wire.EncodeWarnings(p.Risks)}
 	m.Delays, m.SessionsCut = encodeDelays(p.Delays), encodeSessionsCut(p.SessionsCut)
 	m.GateSessions, m.GateAddress = p.GateSessions, wire.LimitText(p.GateAddress)
 }

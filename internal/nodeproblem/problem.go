@@ -1,5 +1,5 @@
-// Package nodeproblem describes what a witness node has found wrong with itself or its surroundings. Each part of a node
-// reports its own problems, and the status, the console and the metrics show all of them in the same way.
+// Package nodeproblem describes what a witness node has found wrong with itself or its surroundings. Each part of a
+// node reports its own problems, and the status, the console and the metrics show all of them in the same way.
 package nodeproblem
 
 // Kind is a class of problems.

@@ -69,11 +69,12 @@ func (m *material) findDefects(chain []*x509.Certificate) (d defects) {
 	case d.dates == nil && m.verifyChain(chain, x509.ExtKeyUsageAny, true) != nil:
 		d.dates = errors.New("depends on a CA certificate that has expired or is not yet valid")
 	}
+	hasChain := err == nil
 	checkUsage := func(use x509.ExtKeyUsage, name string) error {
 		listed := chain[0].ExtKeyUsage
 		allowed := len(listed)+len(chain[0].UnknownExtKeyUsage) == 0 || slices.Contains(listed, use) ||
 			slices.Contains(listed, x509.ExtKeyUsageAny)
-		if allowed && (err != nil || m.verifyChain(chain, use, false) == nil) { // a CA can restrict usages too
+		if allowed && (!hasChain || m.verifyChain(chain, use, false) == nil) { // a CA can restrict usages too
 			return nil
 		}
 		return fmt.Errorf("does not permit the extended key usage %s: issue it with clientAuth and serverAuth", name)

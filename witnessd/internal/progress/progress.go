@@ -122,10 +122,10 @@ func (m Monitor) judge(ctx context.Context, latest func() *Sample) {
 			continue
 		}
 		stalledFor += checkInterval
-		switch stalledFor {
-		case StallTimeout:
+		if stalledFor == StallTimeout {
 			m.OnChange(stall)
-		case FaultTimeout:
+		}
+		if stalledFor == FaultTimeout {
 			m.OnFault(stall)
 			return
 		}

@@ -73,7 +73,7 @@ func TestSecretsInJournal(t *testing.T) {
 		log.Error("webhook delivery failed", "error", `Cannot POST /PLANTED" host="PLANTED`+"\nhost=PLANTED", "status", 404)
 		log.Error("pair event", "kind", "HOOK_FAILED", "cause", "PLANTED: exit status 7")
 		log.Info("pair event", "kind", "ARMED", "cause", "db2 is synchronized; armed")
-		log.Error(`Unsolicited response received on idle HTTP channel starting with "PLANTED"`)
+		log.Error(`unsolicited response received on idle HTTP channel starting with "PLANTED"`)
 		log.Warn("refused", "reason", "PLANTED", "cause", "PLANTED", "detail", []string{"PLANTED"})
 	}
 	const prefix = "2026-11-23T12:00:00.000001+0000 w1 "

@@ -23,12 +23,13 @@ type environment struct {
 	inTerminal, outTerminal, errTerminal bool
 	size                                 func() (width, height int) // of the terminal
 	getenv                               func(string) string
-	home                                 string                                                      // home directory; may be empty
-	by                                   string                                                      // default of --by
-	zone                                 *time.Location                                              // in which times are printed
-	dial                                 func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
-	ignoreBrokenPipe                     func() (stop func())                                        // see hangup.Unread
-	runProgram                           func(ctx context.Context, w io.Writer, command ...string) error
+	home                                 string         // home directory; may be empty
+	by                                   string         // default of --by
+	zone                                 *time.Location // in which times are printed
+
+	dial             func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
+	ignoreBrokenPipe func() (stop func())                                        // see hangup.Unread
+	runProgram       func(ctx context.Context, w io.Writer, command ...string) error
 
 	credentials credentials.TransportCredentials // if nil, they are loaded from the certificate directory
 }

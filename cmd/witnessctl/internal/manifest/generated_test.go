@@ -230,7 +230,7 @@ func TestNothingIsDropped(t *testing.T) {
 		"x-defaults: &d {policy: {rto: 1m}}\n" + hr:             "f:1:13: nothing uses",
 		"x-a: {p: &p {rto: 1m}, rpo: 1m}\n" + hr + "policy: *p": "f:1:29: nothing uses",
 		"x-a: &p {rto: 1m}\nx-b: &p {}\n" + hr + "policy: *p":   "f:1:6: nothing uses",
-		"defautls: &d {policy: {rto: 1m}}\n" + hr:               "did you mean defaults?",
+		"defaultz: &d {policy: {rto: 1m}}\n" + hr:               "did you mean defaults?",
 		"common: &p {rto: 1m}\n" + hr + "policy: *p":            "name the key x-common",
 		"x_common: &p {rto: 1m}\n" + hr + "policy: *p":          "name the key x-common",
 		hr + "x-a: &a 1": `unknown field "x-a"`,

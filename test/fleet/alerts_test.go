@@ -53,22 +53,26 @@ func checkAlerts(ctx context.Context, t *testing.T, addresses ...string) {
 	}
 }
 
-// raiseWarning gives a new pair a warning, because some metrics exist only then. It returns the addresses to scrape.
+// raiseWarning gives a new pair a warning and a node a problem, because some metrics exist only then. It returns the
+// addresses to scrape.
 func (f *Fleet) raiseWarning(ctx context.Context, t *testing.T) []string {
 	t.Helper()
 	p, err := f.AddPair(ctx, "warned", Setup{})
 	must(t, err)
-	files, err := f.Files(identity.Host, p.Hosts[0].Name)
-	must(t, err)
-	must(t, os.WriteFile(files.Key, []byte("damaged"), 0o600))
+	for kind, name := range map[identity.Kind]string{identity.Host: p.Hosts[0].Name, identity.Node: f.Nodes[0].ID} {
+		files, err := f.Files(kind, name)
+		must(t, err)
+		must(t, os.WriteFile(files.Key, []byte("damaged"), 0o600))
+	}
 	addresses := []string{p.Hosts[0].HTTP}
 	for _, n := range f.Nodes {
 		addresses = append(addresses, n.HTTP)
 	}
 	if !poll.True(ctx, waitTimeout, func() bool {
-		return strings.Contains(scrapeMetrics(ctx, t, addresses[1:]...), `code="host_certificate"`)
+		shown := scrapeMetrics(ctx, t, addresses[1:]...)
+		return strings.Contains(shown, `code="host_certificate"`) && strings.Contains(shown, `code="certificate"`)
 	}) {
-		t.Fatal("no node shows the warning")
+		t.Fatal("the nodes do not show both")
 	}
 	return addresses
 }

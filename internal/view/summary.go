@@ -299,22 +299,35 @@ func connectHint(p *witnessv1.Pair) string {
 // renderTopWarnings renders the most severe warnings, and only the codes of the rest.
 func (v View) renderTopWarnings(p *witnessv1.Pair, shown Remark) string {
 	var b strings.Builder
+	var listed []Remark
 	var omitted []string
-	count := 0
-	b.WriteString(v.renderWarnings(p, func(m Remark) bool {
-		if m == shown {
-			return false
+	for _, m := range Remarks(p) {
+		switch {
+		case m == shown:
+		case len(listed) < summaryWarnings || m.Critical():
+			listed = append(listed, withoutHostError(p, m))
+		default:
+			omitted = append(omitted, m.Code)
 		}
-		if count++; count <= summaryWarnings || m.Critical() {
-			return true
-		}
-		omitted = append(omitted, m.Code)
-		return false
-	}))
+	}
+	b.WriteString(v.renderRemarks(listed, func(m Remark) string { return "from " + m.Host }))
 	if n := len(omitted); n > 0 {
 		slices.Sort(omitted)
 		text := fmt.Sprintf("%d more (%s): see pair show --verbose", n, strings.Join(slices.Compact(omitted), ", "))
 		b.WriteString(v.renderParagraph(text, "  ", table.Warn))
 	}
 	return b.String()
+}
+
+// withoutHostError shortens a warning whose text is its host's error, which the summary has already shown.
+func withoutHostError(p *witnessv1.Pair, m Remark) Remark {
+	h := findHost(p, m.Host)
+	for _, w := range HostWarnings(h) {
+		rest, isSource := strings.CutPrefix(m.What, w.GetText())
+		if isSource && w.GetText() != "" && strings.HasPrefix(Complaint(h), w.GetText()) {
+			m.What = "see its error above" + rest
+			break
+		}
+	}
+	return m
 }

@@ -74,3 +74,17 @@ func TestSummaryKeepsCriticalWarnings(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestSummaryShowsAnErrorOnce(t *testing.T) {
+	const cause, remedy = "cannot follow db1: unknown variable 'no_such_option'", "fix that cause"
+	p := nodetest.Pair("sales", nodetest.Exposed)
+	report := p.Hosts[1].Report
+	report.Complaint, report.Engine.Following, report.Engine.Warning = cause+"; retrying", false, cause
+	report.Engine.Warnings = []*witnessv1.Warning{{
+		Host: "db2", Severity: witnessv1.Severity_SEVERITY_WARNING, Code: "repair_blocked", Text: cause, Remedy: remedy,
+	}}
+	v := View{Zone: time.UTC}
+	if got := v.Summary(p); strings.Count(got, "no_such_option") != 1 || !strings.Contains(got, remedy) {
+		t.Errorf("got\n%s", got)
+	}
+}

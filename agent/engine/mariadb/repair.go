@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -43,6 +44,8 @@ type incident struct {
 
 	run   *process.Run // the last that this agent has started, until its end has been judged
 	ready time.Time    // when run first accepted a session; zero if it has not
+
+	settings copies.StartSettings // A reset keeps them.
 
 	fenced    atomic.Pointer[process.Run] // the last run that Fence has killed
 	crashLoop atomic.Pointer[crashLoop]
@@ -155,7 +158,9 @@ func (f *rejoin) climb(ctx context.Context, ladder *repair.Ladder, cause error) 
 	if isFault {
 		obstacle := f.findObstacle(ctx, found)
 		a.CopyAtFault = obstacle == nil
-		if obstacle != nil {
+		if errors.Is(obstacle, instance.ErrTrialFailed) {
+			cause = obstacle // It has the server's errors, which cause would repeat.
+		} else if obstacle != nil {
 			cause = fmt.Errorf("%w; %w", cause, obstacle)
 		}
 	}

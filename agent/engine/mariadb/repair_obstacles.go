@@ -59,7 +59,8 @@ func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 	case r != nil:
 		return f.checkRunningHost(ctx, primary)
 	}
-	return cmp.Or(f.checkAddresses(ctx, l.Options), f.inst.RunTrial(ctx, l.Options, primary))
+	return cmp.Or(f.checkAddresses(ctx, l.Options), f.inst.RunTrial(ctx, l.Options, primary),
+		f.incident.settings.CheckUnchanged())
 }
 
 // listOtherDirs returns where a server must create files, apart from its data and logs.

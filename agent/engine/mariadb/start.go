@@ -9,14 +9,18 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/facts"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
@@ -49,6 +53,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
+	e.incident.settings.NoteStart(e.inst.StateFile(".started"), e.readHostSettings(options))
 	cmd, err := e.serverCommand(set, truncate)
 	if err != nil {
 		return nil, err
@@ -92,6 +97,21 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	e.watchRun(r)
 	e.log.InfoContext(ctx, "server started", slog.String("run", r.ID), slog.Bool("unfinished_commits_cut", truncate))
 	return r, nil
+}
+
+// readHostSettings returns the options that the agent does not override, and the content of the key files.
+func (e *Engine) readHostSettings(options map[string]string) map[string]string {
+	settings := maps.Clone(options)
+	for _, name := range append(conf.Names(conf.RunSettings(e.cfg)), "server_id") {
+		delete(settings, name)
+	}
+	for _, name := range []string{"file_key_management_filename", "file_key_management_filekey"} {
+		if path := strings.TrimPrefix(options[name], "FILE:"); path != "" {
+			path = e.inst.Resolve(path)
+			settings["the content of "+name], _ = facts.FileContent(os.DirFS(filepath.Dir(path)), filepath.Base(path), "")
+		}
+	}
+	return settings
 }
 
 // serverCommand builds the server's command. It runs in its own session without a pipe to the agent, so it survives the
@@ -258,6 +278,7 @@ func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run
 	e.incident.run, e.incident.ready = r, time.Time{}
 	if err = e.awaitReady(ctx, r); err == nil {
 		e.incident.ready = clock.Now()
+		e.incident.settings.RecordSuccess(e.log) // Crash recovery has ended.
 		e.advanceStamps(ctx)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), engine.ErrFenced) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
@@ -109,8 +110,10 @@ type Engine struct {
 	// These belong to the call that holds the turn.
 	earlyCrash earlyCrash
 	incident   incident
-	applyDelay time.Duration    // for the next start
-	preload    []pgconf.Setting // overrides shared_preload_libraries in the next start
+	// startSettings tells a failed recovery that follows a change of the settings from one that does not.
+	startSettings copies.StartSettings
+	applyDelay    time.Duration    // for the next start
+	preload       []pgconf.Setting // overrides shared_preload_libraries in the next start
 }
 
 // New returns an engine for an instance. It changes nothing on disk or in a running server, because an agent that

@@ -471,6 +471,7 @@ func (f *follower) finishFollow(ctx context.Context, r *postmaster.Run) error {
 		}
 	}
 	f.cloneHistory().Forget()
+	f.startSettings.RecordSuccess(f.log)
 	f.incident = incident{}
 	return nil
 }

@@ -107,7 +107,11 @@ func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failur
 		a.Working = errors.Is(failure, errSlow) && f.sampleReplay().Busy
 		return a, failure
 	}
-	if err := f.checkSurroundings(ctx); err != nil {
+	err := f.checkSurroundings(ctx)
+	if err == nil && r != nil && r.FailedInRecovery() {
+		err = f.startSettings.CheckUnchanged()
+	}
+	if err != nil {
 		return a, fmt.Errorf("%w; %w", fault.error, err)
 	}
 	if fault.needs > repair.Resume {

@@ -76,6 +76,7 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 		if a.wasStandby && peer.Alone {
 			e.checkPause.Begin() // Clients wait until ReleaseCommits.
 		}
+		e.startSettings.RecordSuccess(e.log)
 		e.warnings.Amend(dropRestartWarnings)
 		e.startDeferred(ctx, &e.afterPromote, e.promotePlan, a)
 		return nil

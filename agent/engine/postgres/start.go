@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	e.choosePreload(ctx)
+	e.startSettings.NoteStart(e.inst.StateFile(".started"), e.readHostSettings())
 	diagnostic, err := e.treatFailedStart(ctx, raised)
 	if err != nil {
 		return nil, err
@@ -78,6 +80,18 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 	}
 	cmd := e.serverCommand(output, slices.Concat(raised, diagnostic))
 	return e.launchServer(ctx, cmd, func(r *postmaster.Run) { r.LogFrom = began.Size() })
+}
+
+// readHostSettings returns the settings that the administrator has chosen for the next start.
+func (e *Engine) readHostSettings() map[string]string {
+	settings := pgconf.ReadFiles(e.inst.AdminFile())
+	maps.Copy(settings, e.cfg.Settings)
+	maps.Copy(settings, pgconf.ReadFiles(e.inst.Path(pgconf.AutoConf)))
+	maps.DeleteFunc(settings, func(name, _ string) bool { return pgconf.ControlsRecovery(name) })
+	for _, s := range pgconf.FixedSettings() {
+		delete(settings, s.Name)
+	}
+	return settings
 }
 
 // launchServer starts a postmaster and makes it the current run, after prepare has completed that.

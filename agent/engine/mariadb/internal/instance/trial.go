@@ -29,6 +29,9 @@ const (
 	trialPollInterval = 20 * time.Millisecond
 )
 
+// ErrTrialFailed means that the trial server of RunTrial has not started.
+var ErrTrialFailed = errors.New("this host's options cannot run a server, even on an empty directory")
+
 // RunTrial fails unless this host's binaries and options can run a server for the primary's data. It starts one on an
 // empty directory, which tells a damaged copy from a bad setting or a missing file whatever is logged. That server has
 // no accounts, so it listens only inside its private directory. options are those of the next start.
@@ -56,7 +59,7 @@ func (in *Instance) RunTrial(ctx context.Context, options map[string]string, pri
 	}
 	found, err := in.queryTrial(ctx, dir, args)
 	if err != nil {
-		return fmt.Errorf("this host's options cannot run a server on an empty directory either: %w", err)
+		return fmt.Errorf("%w: %w", ErrTrialFailed, err)
 	}
 	return found.CheckMeets(primary)
 }

@@ -143,7 +143,7 @@ func (e *Engine) observeCopyCheck(ctx context.Context, r *postmaster.Run, isRepl
 	case result.Obstacle != nil:
 		state.Warnings = append(state.Warnings, warning.CopyUnchecked.If(!result.Passed).With(
 			"this standby's data is not fully checked: "+result.Obstacle.Error(),
-			"remove that cause; the agent's superuser needs a local session in every database"))
+			"remove that cause; the check needs a local session in every database, and pg_rewind's login on the primary"))
 	case !result.Passed:
 		state.Warnings = append(state.Warnings, warning.ChecksPending.With("this standby's data is being checked", ""))
 	}

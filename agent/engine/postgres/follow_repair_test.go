@@ -209,6 +209,54 @@ func TestCheckSparesIntactCopy(t *testing.T) {
 	}
 }
 
+// TestUncheckedCopy checks that a copy does not pass silently while the check cannot see its damage, and that the damage
+// is found once it can.
+func TestUncheckedCopy(t *testing.T) {
+	startLongTest(t)
+	const readFile = " execute on function pg_read_binary_file(text, bigint, bigint, boolean) "
+	editRules := func(script string) string {
+		return `copy (select where false) to program 'sed -i "` + script + `" pg_hba.conf'; select pg_reload_conf()`
+	}
+	for _, c := range []struct {
+		cause, hide, reveal string // the last two are statements
+		notReady            bool
+	}{
+		{"too many connections", "alter role USER connection limit 0", "alter role USER connection limit -1", true},
+		{"pg_hba.conf", editRules("1i host postgres USER all reject"), editRules("1d"), false},
+		{"pg_read_binary_file", "revoke" + readFile + "from USER", "grant" + readFile + "to USER", false},
+	} {
+		t.Run(c.cause, func(t *testing.T) {
+			t.Parallel()
+			a, b := newSilentPair(t)
+			check(t, b.Stop(timeoutContext(t, eventTimeout)))
+			b.runShell("truncate -s 0 " + a.queryValue("select pg_relation_filepath('information_schema.sql_features')"))
+			a.mustExec(strings.ReplaceAll(c.hide, "USER", a.cfg.ReplicationUser))
+			b.becomeMirror(a)
+			if w := b.awaitWarning("standby_unchecked", "compare with the primary"); w.NotReady != c.notReady {
+				t.Errorf("%+v", w)
+			}
+			a.mustExec(strings.ReplaceAll(c.reveal, "USER", a.cfg.ReplicationUser))
+			a.mustExec("create table another ()") // A new file makes the next check due.
+			b.awaitNotReady("standby_damaged", "sql_features")
+		})
+	}
+}
+
+// TestUnusableFile checks that a standby is not ready while its server could not open a table's file.
+func TestUnusableFile(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	file := b.inst.Path(a.queryValue("select pg_relation_filepath('information_schema.sql_features')"))
+	check(t, os.Chmod(file, 0o400))
+	b.becomeMirror(a)
+	b.awaitNotReady("standby_unchecked", "cannot use the file of sql_features")
+	check(t, os.Chmod(file, 0o600))
+	b.awaitState("passes its check", func(s engine.State) bool {
+		return s.Following && !strings.Contains(warningText(s), "checked")
+	})
+}
+
 // TestShortFilesSpareCopy checks that a standby passes although its files are shorter than the primary's: one table was
 // truncated before its stop, others have grown since, and one ends in pages that the primary has never logged.
 func TestShortFilesSpareCopy(t *testing.T) {

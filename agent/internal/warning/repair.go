@@ -5,7 +5,7 @@ var (
 	CopyDamaged = agent.declare("standby_damaged", critical|notReady|noSwitchover,
 		"a standby cannot start a session, read a catalog or table, has lost a file, or differs in its definitions")
 	CopyUnchecked = agent.declare("standby_unchecked", notice,
-		"a standby is not fully checked, because a database refuses the agent or the primary's agent is too old").
+		"a standby is not fully checked, because a server refuses the agent or the primary's agent is too old").
 		vary("while a lock or an error delays the first check", warning|notReady|noSwitchover)
 )
 

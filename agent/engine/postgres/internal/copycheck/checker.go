@@ -33,8 +33,8 @@ type Result struct {
 	// Passed is true if every database that admits the agent was read in this run of the server, and none is damaged.
 	Passed bool
 	Damage error
-	// Obstacle is why a database was not read. With Passed, it is a refusal that waiting would not end, or damage
-	// that the primary has too.
+	// Obstacle is why a database was not read, or not compared with the primary's. With Passed, it is a refusal that
+	// waiting would not end, or damage that the primary has too.
 	Obstacle error
 }
 
@@ -47,8 +47,10 @@ type Checker struct {
 	read  map[string]bool // the databases that an unfinished first check has read
 	stamp string          // of the directories, when the last check began
 	ended time.Time
-	took  time.Duration
+	// took is the shorter duration of the last two checks. One that has waited for a busy CPU must not delay the next.
+	took, lastTook time.Duration
 
+	uncompared    *Inventory     // is kept until the primary has answered all questions about it
 	primary       string         // its address; "" while the standby is not connected
 	session       *pgconn.PgConn // on the primary; nil between checks
 	isStatusSound bool           // the status of transactions, which all databases share, was compared with the primary's
@@ -77,8 +79,13 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	case isConcluded, c.read == nil:
 		c.read = map[string]bool{}
 	}
+	c.uncompared = cmp.Or(before, c.uncompared)
 	result := c.readAll(ctx, before)
-	c.stamp, c.ended, c.took = stamp, clock.Now(), clock.Since(began)
+	if result.Passed && result.Obstacle == nil {
+		c.uncompared = nil
+	}
+	c.stamp, c.ended = stamp, clock.Now()
+	c.took, c.lastTook = min(c.ended.Sub(began), c.lastTook), c.ended.Sub(began)
 	if result.Passed || result.Damage != nil || !isConcluded { // An obstacle takes no conclusion back.
 		c.last = result
 	}
@@ -108,7 +115,7 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 			c.read[name] = true
 		case isDamage:
 			return Result{Damage: err}
-		case isRefusal(err), errors.Is(err, errSameOnPrimary):
+		case isRefusal(err), errors.Is(err, errRefused), errors.Is(err, errSameOnPrimary):
 			result.Obstacle = cmp.Or(result.Obstacle, err)
 		default:
 			result = Result{Obstacle: err}
@@ -137,7 +144,7 @@ func (c *Checker) checkDatabase(ctx context.Context, name string, before *Invent
 		}
 	}
 	if err != nil && !errors.Is(err, ErrLostFile) {
-		err = fmt.Errorf("read the catalogs of database %s: %w", name, err)
+		err = fmt.Errorf("check database %s: %w", name, err)
 	}
 	return isDamage, err
 }

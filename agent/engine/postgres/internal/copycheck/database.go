@@ -81,8 +81,8 @@ func (c *Checker) readDatabase(ctx context.Context, name string, before *Invento
 		return err
 	}
 	err = c.checkRelations(ctx, conn, before)
-	if err == nil && before != nil {
-		err = c.compareWithPrimary(ctx, conn, before)
+	if err == nil && c.uncompared != nil {
+		err = c.compareWithPrimary(ctx, conn, c.uncompared)
 	}
 	if errors.Is(err, ErrLostFile) {
 		return fmt.Errorf("%w, seen in database %s", err, name)
@@ -117,7 +117,8 @@ func (c *Checker) checkRelations(ctx context.Context, conn *pgconn.PgConn, befor
 	return fmt.Errorf("%w: %s of %s", ErrLostFile, path, again[path].name)
 }
 
-// findLostFiles returns the relations whose files are missing, garbled or were recreated by replay, by path.
+// findLostFiles returns the relations whose files are missing, garbled or were recreated by replay, by path. It fails
+// if the server's user could not use a file.
 func (c *Checker) findLostFiles(
 	ctx context.Context, conn *pgconn.PgConn, before *Inventory,
 ) (map[string]relation, error) {
@@ -125,22 +126,23 @@ func (c *Checker) findLostFiles(
 		before = &Inventory{}
 	}
 	lost := map[string]relation{}
-	return lost, visitRelations(ctx, conn, before.settledXID, func(path string, r relation) error {
+	check := func(path string, r relation) error {
 		head, err := readHead(c.Inst.Path(path))
-		if err == nil && !r.fits(head) || r.hasOldFile() && before.lacks(path) {
+		if err != nil {
+			return fmt.Errorf("user %s cannot use the file of %s: %w", c.Inst.User.Name, r.name, err)
+		}
+		if !r.fits(head) || r.hasOldFile() && before.lacks(path) {
 			lost[path] = r
 		}
 		return nil
-	})
+	}
+	return lost, c.Inst.User.Do(func() error { return visitRelations(ctx, conn, before.settledXID, check) })
 }
 
-// compareWithPrimary looks for losses that leave valid files behind. A primary that has no session for the replication
-// role gives no evidence, and must not keep the pair from becoming ready.
+// compareWithPrimary looks for losses that leave valid files behind.
 func (c *Checker) compareWithPrimary(ctx context.Context, conn *pgconn.PgConn, before *Inventory) error {
 	primary, err := c.sharePrimary(ctx)
-	if errors.Is(err, errRefused) || sqlconn.HasCode(err, sqlconn.CodeTooMany) {
-		return nil
-	} else if err != nil {
+	if err != nil {
 		return newPrimaryError(err)
 	}
 	if !c.isStatusSound {

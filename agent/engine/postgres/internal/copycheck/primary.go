@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -20,8 +21,8 @@ import (
 const primaryTimeout = 30 * time.Second
 
 var (
-	// errRefused means that the primary does not admit the replication role to an ordinary session.
-	errRefused = errors.New("the primary refuses the login")
+	// errRefused means that the primary will keep refusing the replication role an ordinary session, or a statement.
+	errRefused = errors.New("the primary refuses")
 	// errSameOnPrimary marks damage that a clone would only copy.
 	errSameOnPrimary = errors.New("the primary fails in the same way, so repair it there")
 )
@@ -35,7 +36,7 @@ func (c *Checker) dialPrimary(ctx context.Context, database string) (*pgconn.PgC
 	defer cancel()
 	conn, err := c.Inst.DialPartner(ctx, c.primary, database, false)
 	if err != nil && sqlconn.LoginRefused(err) && !sqlconn.HasCode(err, sqlconn.CodeTooMany) {
-		return nil, errRefused
+		return nil, newRefusal(err)
 	}
 	return conn, err
 }
@@ -55,18 +56,26 @@ func (c *Checker) closePrimary(ctx context.Context) {
 	}
 }
 
-// newPrimaryError does not wrap err, because the primary's error says nothing about this copy.
+// newPrimaryError does not wrap the primary's own error, because that says nothing about this copy.
 func newPrimaryError(err error) error {
+	if errors.Is(err, errRefused) {
+		return fmt.Errorf("compare with the primary: %w", err)
+	}
 	return errors.New("compare with the primary: " + err.Error())
 }
 
-// askPrimary returns the primary's evidence against this copy. A statement that will keep failing there gives none.
+func newRefusal(err error) error { return fmt.Errorf("%w: %s", errRefused, err.Error()) }
+
+// askPrimary returns the primary's evidence against this copy.
 func askPrimary(ctx context.Context, conn *pgconn.PgConn, sql string, args ...string) ([]sqlconn.Row, error) {
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	rows, err := sqlconn.Query(ctx, conn, sql, args...)
-	if reported, ok := errors.AsType[*pgconn.PgError](err); err == nil || ok && !isTransient(reported.Code) {
+	if err == nil {
 		return rows, nil
+	}
+	if reported, ok := errors.AsType[*pgconn.PgError](err); ok && !isTransient(reported.Code) {
+		err = newRefusal(err)
 	}
 	return nil, newPrimaryError(err)
 }

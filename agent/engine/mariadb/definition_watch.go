@@ -24,7 +24,8 @@ import (
 const (
 	// watchTimeout bounds a round, which may wait for the applier.
 	watchTimeout = time.Hour
-	// watchPauseFactor times the duration of a reading of the catalog passes before the next.
+	// watchPauseFactor times the duration of the quicker of the last two readings of the catalog passes before the next.
+	// One reading that has waited for a lock or a busy CPU must not suspend the watch for long.
 	watchPauseFactor = 30
 )
 
@@ -34,6 +35,7 @@ type definitionWatch struct {
 	stamp       string // of the databases' directories, when known was read
 	known       catalog.Snapshot
 	nextReading time.Time
+	lastTook    time.Duration // zero before the first reading
 	comparison  catalog.Comparison
 }
 
@@ -59,7 +61,8 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) (differen
 	began, stamp := clock.Now(), e.stampDefinitions()
 	if stamp != w.stamp && !began.Before(w.nextReading) {
 		now, err := catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
-		w.nextReading = clock.Now().Add(watchPauseFactor * clock.Since(began))
+		took := clock.Since(began)
+		w.nextReading, w.lastTook = clock.Now().Add(watchPauseFactor*min(took, w.lastTook)), took
 		if err == nil {
 			w.comparison.Suspect(now.ChangedSince(w.known))
 			w.stamp, w.known = stamp, now

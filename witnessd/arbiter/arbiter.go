@@ -110,8 +110,7 @@ func New(o Options) *Arbiter {
 func (a *Arbiter) Serve(ctx context.Context, number pair.Term) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	t := newTerm(ctx, a.options, number)
-	t.steps = &a.steps
+	t := newTerm(ctx, a.options, number, &a.steps)
 	a.setTerm(t)
 	a.options.Logger.InfoContext(ctx, "leader term started", "term", uint64(number), "pairs", len(t.pairs))
 	err := t.run()

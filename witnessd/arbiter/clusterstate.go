@@ -78,6 +78,7 @@ func (t *Term) loadClusters() {
 // applyClusterChange takes a record from the ledger. Only this term can change a cluster (rule R6), with one proposal
 // at a time, so a higher revision is the result of the pending proposal.
 func (t *Term) applyClusterChange(r cluster.Record) {
+	t.steps.Add(1) // as in newPairState
 	t.updateNow()
 	cs := t.clusters.byID[r.ID]
 	switch {

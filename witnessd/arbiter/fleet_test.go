@@ -1,6 +1,7 @@
 package arbiter_test
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -206,6 +207,28 @@ func TestCreateInADrainedPlace(t *testing.T) {
 		wantRefusal(t, err, campaign.ReasonDrained)
 		if _, err := o.Create(t.Context(), pairSpec("crm", "y", "x")); err != nil {
 			t.Errorf("with the mirror there: %v", err)
+		}
+	})
+}
+
+// TestLoadingIsProgress: a node that is slow to load a large fleet must not be taken for stuck, or each new leader would
+// step down in turn.
+func TestLoadingIsProgress(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const pairs = 50
+		c := newLeader(t)
+		o := c.startTerm()
+		for i := range pairs {
+			name := "p" + strconv.Itoa(i)
+			if _, err := o.Create(t.Context(), pairSpec(name, pair.HostID(name+"a"), pair.HostID(name+"b"))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.endTerm()
+		before := c.Steps()
+		c.startTerm()
+		if steps := c.Steps() - before; steps < pairs {
+			t.Errorf("loading %d pairs counted as %d steps", pairs, steps)
 		}
 	})
 }

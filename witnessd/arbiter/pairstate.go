@@ -58,6 +58,7 @@ func dropBackoff(drops int) time.Duration { return min(dropDelay<<min(drops, 10)
 
 // newPairState begins to watch a pair whose hosts may take one report interval to report.
 func (t *Term) newPairState(r pair.Record, interval time.Duration) *pairState {
+	t.steps.Add(1) // a throttled node that loads a large fleet is slow, not stuck
 	return &pairState{
 		record: &r, watch: pair.NewWatchWithInterval(r, t.number, t.now, interval), timerAt: pair.Never,
 		pausedAt: r.Changed,

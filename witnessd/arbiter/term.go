@@ -94,9 +94,9 @@ type instanceKey struct {
 	instance string
 }
 
-func newTerm(ctx context.Context, options Options, number pair.Term) *Term {
+func newTerm(ctx context.Context, options Options, number pair.Term, steps *atomic.Uint64) *Term {
 	t := &Term{
-		Options: options, number: number, ctx: ctx, done: make(chan struct{}),
+		Options: options, number: number, ctx: ctx, steps: steps, done: make(chan struct{}),
 		arrivals: make(chan *session, heartbeatQueueSize),
 		calls:    make(chan func(), callQueueSize), outcomes: make(chan proposalOutcome),
 		pairs: make(map[pair.ID]*pairState), names: make(map[string]*pairState),

@@ -38,8 +38,8 @@ func leaderMutants() []mutant {
 			[]command{sim()}},
 		{"watch-survives-its-term", "R4", "A re-elected leader already knows all pairs and need not wait.",
 			[]edit{
-				{arbiterFile, `	t := newTerm(ctx, a.options, number)
-`, `	t := newTerm(ctx, a.options, number)
+				{arbiterFile, `	t := newTerm(ctx, a.options, number, &a.steps)
+`, `	t := newTerm(ctx, a.options, number, &a.steps)
 	for id, w := range a.kept {
 		if d := t.pairs[id]; d != nil {
 			w.Term, w.Pending = number, pair.Pending{}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"math"
 	"os"
@@ -205,7 +204,7 @@ func discardDiverged(dir string, stores *Stores, ids *identityStore) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(dir, commitFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := safefile.Remove(filepath.Join(dir, commitFile)); err != nil {
 		return err
 	}
 	_, err = ids.update(func(id *identity) bool {

@@ -125,7 +125,7 @@ func (k *Keeper) readReplacement(old *material) (*material, error) {
 var ErrNodesUntrusted = errors.New("trusts none of the connected nodes")
 
 // checkNodesTrusted refuses CAs that would cut this program off from all nodes. One trusted node is enough, because
-// dropping a CA must be able to lock out whoever has stolen its key.
+// dropping a CA must be able to lock out the thief of its key.
 func (k *Keeper) checkNodesTrusted(m *material) error {
 	connected := map[string][]*x509.Certificate{}
 	k.mu.Lock()

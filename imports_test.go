@@ -24,7 +24,7 @@ var pure = []string{
 	"witnessd/pair", "witnessd/campaign", "witnessd/internal/cluster", "agent/hold", "internal/reporting",
 	"internal/lineage", "agent/internal/qnet", "internal/task", "internal/timing", "internal/vote", "witnessd/workqueue",
 	"witnessd/internal/fleet", "internal/window", "internal/clientconfig", "internal/advice",
-	"internal/durability",
+	"internal/durability", "internal/hosthealth",
 }
 
 var pureStd = []string{

@@ -3,6 +3,7 @@ package hold
 import (
 	"time"
 
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
@@ -48,6 +49,11 @@ type WitnessResponse struct {
 	Site   SiteOrder
 	Task   task.Order
 	Marks  lineage.Marks
+
+	// LeaveSick is the pair's policy to leave a primary whose disk is sick.
+	LeaveSick bool
+	// MirrorLagTimeout is how long commits wait for a mirror that is behind but advances; 0: the default.
+	MirrorLagTimeout time.Duration
 }
 
 // WitnessLease is the lease and the challenge of a WitnessResponse whose revision is still being saved; see
@@ -85,6 +91,9 @@ type PartnerRequest struct {
 
 // EngineObserved reports a successful health check of the database.
 type EngineObserved struct{ Engine Observation }
+
+// HealthJudged reports a new verdict on this host. It does not depend on a health check's answer.
+type HealthJudged struct{ Verdict hosthealth.Verdict }
 
 // ObservationFailed reports a failed health check of the database.
 type ObservationFailed struct {
@@ -142,6 +151,7 @@ func (PartnerResponse) isEvent()   {}
 func (PartnerRequest) isEvent()    {}
 func (EngineObserved) isEvent()    {}
 func (ObservationFailed) isEvent() {}
+func (HealthJudged) isEvent()      {}
 func (EngineExited) isEvent()      {}
 func (EngineDone) isEvent()        {}
 func (HandOverProgress) isEvent()  {}

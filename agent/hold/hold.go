@@ -64,6 +64,8 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 		s.noteManualPromotion(now, o)
 	case ObservationFailed:
 		s.handleObservationFailed(e, now)
+	case HealthJudged:
+		s.health = e.Verdict
 	case EngineExited:
 		s.handleEngineExited(e, now, o)
 	case EngineDone:

@@ -146,7 +146,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	if e.Strict && (!s.strict || s.epoch.order == OrderUnmanage && e.Ask != OrderUnmanage) {
 		s.prepareAgain = true // commits may be released, and OpHold needs a mirror
 	}
-	s.strict = e.Strict
+	s.strict, s.leaveSick, s.mirrorLagTimeout = e.Strict, e.LeaveSick, e.MirrorLagTimeout
 	if f != s.File || !s.Known {
 		s.File = f
 		s.saveFile(o)

@@ -1,6 +1,10 @@
 package hold
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/hosthealth"
+)
 
 // State is the agent's protocol state for one pair. It is a value: Step returns an updated copy.
 //
@@ -14,15 +18,18 @@ type State struct {
 	// Incarnation identifies this boot of this machine (rule R17); the caller sets it after New.
 	Incarnation string
 
-	epoch epochState
-	peer  peerState
-	run   runState
+	epoch  epochState
+	peer   peerState
+	run    runState
+	health hosthealth.Verdict // of this host
 
 	// What the witness has answered.
-	haveRecord      bool // in this start
-	witnessAnswered bool // in this boot (rule R22)
-	automatic       bool // as in WitnessResponse
-	strict          bool // likewise
+	haveRecord       bool          // in this start
+	witnessAnswered  bool          // in this boot (rule R22)
+	automatic        bool          // as in WitnessResponse
+	strict           bool          // likewise
+	leaveSick        bool          // likewise
+	mirrorLagTimeout time.Duration // likewise
 	// revisionUnsaved is set while the witness has a later record, which may be sole; see WitnessLease.
 	revisionUnsaved bool
 	// TermHeard is the term in the response to the latest answered request, which was sent at termSent. It need

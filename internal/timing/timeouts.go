@@ -12,6 +12,8 @@ const (
 	DefaultPromoteTimeout = time.Minute
 	DefaultTarget         = 5 * time.Minute // RTO and RPO
 	DefaultSpareAfter     = 5 * time.Minute
+	// DefaultMirrorLagTimeout is how long commits wait for a mirror that is behind but advances.
+	DefaultMirrorLagTimeout = 30 * time.Second
 )
 
 // Limits and special values of [Timeouts]. Package pair explains them.

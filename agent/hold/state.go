@@ -136,6 +136,7 @@ type peerState struct {
 	damaged      bool // its copy has failed its check
 	lacksWitness bool // WitnessUnreachable; only responses carry it
 	plans        peerPlans
+	health       hosthealth.Verdict
 
 	followsAt Instant // when it last reported that it is replicating
 	aliveAt   Instant // send time of the latest request that this incarnation answered; 0: none

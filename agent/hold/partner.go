@@ -103,7 +103,7 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.peer.role, s.peer.promotable, s.peer.epoch = msg.Engine.Role, msg.Engine.Promotable, msg.Epoch
 	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
 	s.peer.damaged = slices.ContainsFunc(msg.Engine.Warnings, func(w Warning) bool { return w.Code == "standby_damaged" })
-	s.peer.plans = plansOf(msg)
+	s.peer.plans, s.peer.health = plansOf(msg), msg.Health
 	if msg.Engine.Following {
 		s.peer.followsAt = now
 	}
@@ -175,6 +175,7 @@ func (s *State) buildPartnerMessage() PartnerMessage {
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.sentToPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
 		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(), Marks: s.data.marks,
+		Health: s.health,
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/lineage"
 )
 
@@ -304,5 +305,6 @@ type PartnerMessage struct {
 	EngineAge    time.Duration // age of Engine when the message was sent; not used here
 	Resuming     bool          // a restarted primary does not know yet whether it serves; not used here
 
-	Marks lineage.Marks
+	Marks  lineage.Marks
+	Health hosthealth.Verdict // of the sender's host; unknown for an agent of an earlier release
 }

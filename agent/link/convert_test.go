@@ -70,7 +70,7 @@ func fillFields(v reflect.Value) {
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
 		v.SetInt(1)
-	case reflect.Uint32, reflect.Uint64:
+	case reflect.Uint8, reflect.Uint32, reflect.Uint64:
 		v.SetUint(1)
 	default:
 		panic("a kind of field that this test does not know: " + v.Kind().String())

@@ -241,6 +241,10 @@ type PartnerSays struct {
 	WitnessUnreachable bool `protobuf:"varint,71,opt,name=witness_unreachable,json=witnessUnreachable,proto3" json:"witness_unreachable,omitempty"`
 	// The sender may have paused PgBouncer, or is about to. If the sender is lost, the receiver resumes it.
 	PausesPoolers bool `protobuf:"varint,80,opt,name=pauses_poolers,json=pausesPoolers,proto3" json:"pauses_poolers,omitempty"`
+	// The sender's host: 1 working, 2 overloaded, 3 sick, 4 hung. Any other value is unknown, as from an older agent.
+	HostState uint32 `protobuf:"varint,81,opt,name=host_state,json=hostState,proto3" json:"host_state,omitempty"`
+	// The worst of its database's disks: 1 well, 2 slow, 3 hung. Any other value is unknown.
+	DiskState     uint32 `protobuf:"varint,82,opt,name=disk_state,json=diskState,proto3" json:"disk_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,6 +487,20 @@ func (x *PartnerSays) GetPausesPoolers() bool {
 		return x.PausesPoolers
 	}
 	return false
+}
+
+func (x *PartnerSays) GetHostState() uint32 {
+	if x != nil {
+		return x.HostState
+	}
+	return 0
+}
+
+func (x *PartnerSays) GetDiskState() uint32 {
+	if x != nil {
+		return x.DiskState
+	}
+	return 0
 }
 
 // DescribeRequest requests the description of one pair's instance.
@@ -969,7 +987,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
 	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
-	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xf2\b\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xb0\t\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -1003,7 +1021,11 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\bresuming\x189 \x01(\bR\bresuming\x12+\n" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12/\n" +
 	"\x13witness_unreachable\x18G \x01(\bR\x12witnessUnreachable\x12%\n" +
-	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\";\n" +
+	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\x12\x1d\n" +
+	"\n" +
+	"host_state\x18Q \x01(\rR\thostState\x12\x1d\n" +
+	"\n" +
+	"disk_state\x18R \x01(\rR\tdiskState\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +

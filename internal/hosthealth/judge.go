@@ -24,6 +24,9 @@ type Disk uint8
 const (
 	DiskUnknown Disk = iota
 	DiskWell         // it may be busy
+	// DiskSuspect has had the signs of a sick disk for a few seconds, but not for long enough. It raises nothing, but
+	// no primary is moved there: hosts on one storage system turn sick seconds apart.
+	DiskSuspect
 	DiskSlow
 	DiskHung
 )

@@ -103,7 +103,10 @@ func (a *Agent) handlePairAnswer(ctx context.Context, p link.PairAnswer, sent ho
 	says := p.Says
 	says.Sent = sent
 	if file, ok := i.state.NextRevision(says, a.clock()); ok && !i.saveRevision(file, &says) {
-		return a.step(ctx, i, hold.WitnessLease{Sent: sent, Epoch: says.Epoch, Lease: says.Lease, Challenge: says.Challenge})
+		return a.step(ctx, i, hold.WitnessLease{
+			Sent: sent, Epoch: says.Epoch, Lease: says.Lease, Challenge: says.Challenge,
+			Right: says.Right, Ask: says.Ask, AskEpoch: says.AskEpoch,
+		})
 	}
 	return a.step(ctx, i, says)
 }

@@ -64,6 +64,10 @@ type WitnessLease struct {
 	Lease time.Duration
 	// Challenge is echoed at once, or a primary whose state disk is full could not overrule a break glass (rule R18).
 	Challenge uint64
+	// Right, Ask and AskEpoch serve only to stop a primary whose disk is sick, which may never finish the save.
+	Right    Right
+	Ask      Order
+	AskEpoch Epoch
 }
 
 // Contested reports that the witness refuses this incarnation because another incarnation holds the host's name.

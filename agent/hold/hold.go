@@ -54,7 +54,7 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	case WitnessResponse:
 		s.handleWitnessResponse(e, now, o)
 	case WitnessLease:
-		s.handleWitnessLease(e)
+		s.handleWitnessLease(e, now)
 	case PartnerResponse:
 		s.handlePartnerResponse(e, now, o)
 	case PartnerRequest:
@@ -65,7 +65,7 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	case ObservationFailed:
 		s.handleObservationFailed(e, now)
 	case HealthJudged:
-		s.health = e.Verdict
+		s.handleHealthJudged(e, now)
 	case EngineExited:
 		s.handleEngineExited(e, now, o)
 	case EngineDone:

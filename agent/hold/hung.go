@@ -119,7 +119,7 @@ func (s *State) considerRestart(now Instant, o *out) {
 	if s.hung.silence < s.restartTimeout() || !s.managesDatabase() || stopping {
 		return
 	}
-	if s.restartEndsReads() || !s.restartableMirror(now) && !s.restartablePrimary(now) {
+	if s.restartEndsReads() || s.diskHangs() || !s.restartableMirror(now) && !s.restartablePrimary(now) {
 		return
 	}
 	why := fmt.Sprintf("the database has not answered for %v; restarting it", s.hung.silence.Round(time.Second))
@@ -144,19 +144,10 @@ func (s *State) servesOnlyReads() bool {
 }
 
 // stateDiskHangs reports whether the epoch file cannot be saved, as a change of role or right requires (rule R7).
-// The limit is below that of yieldsToMirror, so that a mirror on the same storage reports the hang in time.
+// The limit is below that of reasonToYield, so that a mirror on the same storage reports the hang in time.
 func (s *State) stateDiskHangs() bool { return s.engine.StateDiskStalled > s.diskTimeout()/2 }
 
 func (s *State) diskTimeout() time.Duration { return max(s.hungTimeout(), minStallTimeout) }
-
-// yieldsToMirror reports whether a primary should step down because its state disk hangs: if it lost its mirror, it
-// could not release commits. The release cannot be saved either, so the mirror takes over when the leases expire.
-// A strict pair keeps its primary, because the new one's commits would wait for this host.
-func (s *State) yieldsToMirror(now Instant) bool {
-	armed := s.epoch.right == RightLeased && s.epoch.request == RequestNone && !s.revisionUnsaved
-	failoverWorks := s.engine.MirrorAttached && s.hasWitnessLease(now) && s.partnerIsReady(now)
-	return s.engine.StateDiskStalled > s.diskTimeout() && armed && !s.strict && failoverWorks
-}
 
 // restartablePrimary reports whether a hung primary may be killed: no other host can take over, and the witness
 // is reachable, so that the database can open again (rule R10). A slow promotion is never interrupted.

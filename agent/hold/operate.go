@@ -22,6 +22,7 @@ func (s *State) driveEngine(now Instant, o *out) {
 	s.checkSeries()
 	s.considerRelease(now, o)
 	s.considerShutdown(now, o)
+	s.considerSkippingHandOver(now, o)
 	s.considerRestart(now, o)
 	s.updateFence(now, o)
 	s.failInterruptedReclone()

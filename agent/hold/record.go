@@ -61,14 +61,15 @@ func (s State) NextRevision(e WitnessResponse, now Instant) (File, bool) {
 
 // handleWitnessLease stores the challenge, and extends the lease of a primary that serves. It opens nothing, because
 // the rest of the response may have been an order to step down.
-func (s *State) handleWitnessLease(e WitnessLease) {
-	s.revisionUnsaved = true
+func (s *State) handleWitnessLease(e WitnessLease, now Instant) {
+	s.revisionUnsaved, s.unsavedRight = true, e.Right
 	if e.Sent >= s.termSent {
 		s.claim.challenge = e.Challenge
 	}
 	if s.allowed && e.Epoch == s.File.Epoch && e.Lease > 0 {
 		s.epoch.witnessLease = max(s.epoch.witnessLease, s.holderDeadline(e.Sent, e.Lease))
 	}
+	s.acceptUnsavedOrder(e, now)
 }
 
 // enterRecordedEpoch enters the epoch in the witness's response.

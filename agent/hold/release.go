@@ -14,6 +14,7 @@ type release struct {
 	stopped    bool   // an OpStop or OpHandOver of this release has succeeded
 	everything bool   // the mirror had every commit at that stop
 	noHandOver bool   // a handover failed, so use a plain stop
+	immediate  bool   // the database was fenced instead, because its disk is sick
 	prepares   uint64 // id of the handover, while it has stopped nothing yet
 	switchover bool   // the handover was started with Do.Switchover
 	lostTarget bool   // an earlier handover of this order was canceled while commits waited for the mirror
@@ -34,11 +35,14 @@ func (s *State) considerRelease(now Instant, o *out) {
 	s.checkOpenPrimary()
 	// An old order may have been withdrawn since, and the mirror would then not be promoted.
 	current := s.epoch.orderEpoch == s.File.Epoch && now.Sub(s.epoch.orderAt) <= s.File.Timing.Lease
-	asked := current && (s.epoch.order == OrderHandOver || s.epoch.order.isForced())
+	asked := current && s.epoch.order.stepsDown()
 	s.epoch.release.lostTarget = s.epoch.release.lostTarget && s.epoch.order == OrderHandOver
 	silent, takes := s.hung.failing, s.partnerCanTakeOver(now)
 	keepsCrashing := s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts
+	yields := s.reasonToYield(now)
 	switch {
+	case asked && s.skipsHandOver(now):
+		s.beginRelease(true, s.askedBecause(), o) // The next three cases only delay a handover.
 	case asked && s.epoch.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.
 	case asked && s.wantsSwitchover() && s.epoch.release.lostTarget && s.engine.Commits == CommitsAlone:
@@ -54,18 +58,21 @@ func (s *State) considerRelease(now Instant, o *out) {
 		s.beginRelease(false, "the database cannot be started as primary", o)
 	case s.epoch.right != RightSole && keepsCrashing:
 		s.beginRelease(false, "the database crashes repeatedly", o)
-	case s.yieldsToMirror(now):
-		s.beginRelease(false, stateDiskMessage, o)
+	case yields != "":
+		s.beginRelease(false, yields, o)
 	case s.epoch.right != RightSole && s.allowed && s.op != OpPromote && silent > s.hungTimeout():
 		// A promotion may be slow; the witness enforces its timeout.
-		why := fmt.Sprintf("the database has not answered for %v", silent.Round(time.Millisecond))
-		if s.restartEndsReads() && (!s.hasWitnessLease(now) || !s.partnerIsReady(now) || s.revisionUnsaved) {
-			return
-		}
-		if s.hasWitnessLease(now) && takes {
-			s.beginRelease(false, why, o)
-			return
-		}
+		s.stopUnresponsive(fmt.Sprintf("the database has not answered for %v", silent.Round(time.Millisecond)), now, o)
+	}
+}
+
+// stopUnresponsive stops the hung database of a primary that needs a lease, if that leads to a failover or a restart.
+func (s *State) stopUnresponsive(why string, now Instant, o *out) {
+	switch {
+	case s.restartEndsReads() && (!s.hasWitnessLease(now) || !s.partnerIsReady(now) || s.mayBeExposed()):
+	case s.hasWitnessLease(now) && s.partnerCanTakeOver(now) && !s.bothDisksHang():
+		s.beginRelease(false, why, o)
+	case !s.diskHangs():
 		s.fenceNow(why, now, o) // the database is then restarted in place
 	}
 }
@@ -109,7 +116,8 @@ func (s *State) hasWitnessLease(now Instant) bool { return now < s.epoch.witness
 // handingOver reports whether the release in progress lets clients finish. The host keeps its right until the
 // handover is complete.
 func (s *State) handingOver() bool {
-	return s.epoch.release.begun && !s.epoch.release.stopped && (s.releaseOp() == OpHandOver || s.stopsForShutdown())
+	r := &s.epoch.release
+	return r.begun && !r.stopped && !r.immediate && (s.releaseOp() == OpHandOver || s.stopsForShutdown())
 }
 
 // wantsLease reports whether this host asks for leases.
@@ -213,7 +221,7 @@ func (s *State) handleHandOverProgress(e HandOverProgress) {
 // releaseOp returns the operation that stops the database for a release. A planned release prefers a handover,
 // which leaves every commit on the mirror.
 func (s *State) releaseOp() Op {
-	if s.shutdown.noHandOver {
+	if s.shutdown.noHandOver || s.epoch.release.immediate {
 		return OpStop
 	}
 	planned := s.epoch.order == OrderHandOver || s.epoch.order == OrderRelease || s.stopsForShutdown()

@@ -32,6 +32,7 @@ type State struct {
 	mirrorLagTimeout time.Duration // likewise
 	// revisionUnsaved is set while the witness has a later record, which may be sole; see WitnessLease.
 	revisionUnsaved bool
+	unsavedRight    Right // in that record
 	// TermHeard is the term in the response to the latest answered request, which was sent at termSent. It need
 	// not be the highest term seen, because a restored witness restarts at a lower term.
 	TermHeard      uint64
@@ -71,6 +72,7 @@ type State struct {
 	// primaryRebooted is set on a replica until OpFollow has compared it with its primary's new incarnation.
 	primaryRebooted bool
 	hung            hungState
+	diskHungAt      Instant // since when health has shown a hung disk, if it does
 	data            dataState
 
 	// The running operation, and the one that failed last.

@@ -15,7 +15,7 @@ func (s *State) Urgent(now Instant) bool {
 		return !s.partnerReachable(now) || now >= s.partnerLeaseOverdue()
 	case !s.takesWrites(now), s.engine.Commits == CommitsHeld && !s.engine.MirrorAttached:
 		return true
-	case max(s.hung.failing, s.hung.silence, s.engine.StateDiskStalled) > s.File.Timing.Heartbeat:
+	case max(s.hung.failing, s.hung.silence, s.engine.StateDiskStalled) > s.File.Timing.Heartbeat, s.diskHangs():
 		return true // releasing or restarting a hung database needs a recent answer
 	}
 	if _, endless, _ := s.ServeUntil(now); endless && !s.partnerReachable(now) {

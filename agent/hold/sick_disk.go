@@ -1,0 +1,94 @@
+package hold
+
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/hosthealth"
+)
+
+// A primary leaves a sick disk as it would after a crash, because a checkpoint or a clean shutdown would have to wait for
+// that disk (rule R33). It fences and stops asking for leases. The mirror then takes over when the release is saved, or
+// when the leases have expired if that is sooner, so nothing depends on the disk or on processes that cannot be killed.
+//
+// A wrong verdict loses no commit: the witness promotes such a mirror only if its own record is armed (rule R5). The
+// conditions here keep a primary from stopping when no failover would follow.
+
+// sharedStorageDelay is how long a mirror gets to report that its disk hangs too, as it does on shared storage.
+const sharedStorageDelay = 3 * time.Second
+
+// handleHealthJudged stores the verdict on this host.
+func (s *State) handleHealthJudged(e HealthJudged, now Instant) {
+	if !s.diskHangs() {
+		s.diskHungAt = now
+	}
+	s.health = e.Verdict
+}
+
+// diskHangs reports whether a disk under the data, the WAL or a tablespace hangs. A database that is killed then cannot
+// start again, whereas one that keeps running resumes when the disk returns.
+func (s *State) diskHangs() bool { return s.health.Disk == hosthealth.DiskHung }
+
+// bothDisksHang reports whether a failover would only move clients from one hung disk to another.
+func (s *State) bothDisksHang() bool {
+	return s.diskHangs() && s.peer.health.Disk == hosthealth.DiskHung
+}
+
+// mayBeExposed reports whether a record that is still being saved may have ended the arming.
+func (s *State) mayBeExposed() bool { return s.revisionUnsaved && s.unsavedRight != RightLeased }
+
+// failoverWorks reports whether the mirror would be promoted if this host stopped now without a handover.
+func (s *State) failoverWorks(now Instant) bool {
+	armed := s.epoch.right == RightLeased && s.epoch.request == RequestNone && !s.mayBeExposed()
+	return armed && s.hasWitnessLease(now) && s.partnerIsReady(now)
+}
+
+// commitsAlwaysWait reports whether arming proves that the mirror has every acknowledged commit.
+func (s *State) commitsAlwaysWait() bool { return s.engine.LossBound == 0 && !s.engine.NeedsRelease }
+
+// reasonToYield returns why a primary that may still answer its health checks should step down by itself, or "".
+func (s *State) reasonToYield(now Instant) string {
+	if !s.failoverWorks(now) || !s.engine.MirrorAttached {
+		return ""
+	}
+	noWork := s.health.State == hosthealth.Hung && s.diskHangs()
+	mirrorIsWell := !s.peer.health.Disk.IsSick() && s.peer.seen.Sub(s.diskHungAt) >= sharedStorageDelay
+	switch {
+	case noWork && mirrorIsWell && s.commitsAlwaysWait():
+		return "the database's disk hangs"
+	case s.engine.StateDiskStalled > s.diskTimeout() && !s.strict:
+		// If it lost its mirror, it could not release commits. Until then clients can work, so a strict pair keeps
+		// its primary: the new one's commits would wait for this host.
+		return stateDiskMessage
+	}
+	return ""
+}
+
+// skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. In a strict pair
+// the new primary's commits would wait for this host's crash recovery, so a handover is better if it can finish at all.
+func (s *State) skipsHandOver(now Instant) bool {
+	sick := s.diskHangs() || s.health.Disk.IsSick() && !s.strict
+	return sick && s.failoverWorks(now) && s.commitsAlwaysWait() && !s.targetIsMissing()
+}
+
+// considerSkippingHandOver abandons the handover or clean stop of a release, whether or not it has begun.
+func (s *State) considerSkippingHandOver(now Instant, o *out) {
+	if !s.handingOver() || !s.skipsHandOver(now) {
+		return
+	}
+	const why = "the database's disk is slow or hung, and the mirror has every acknowledged commit"
+	s.epoch.release.immediate = true
+	o.note(true, "stopping the database without a checkpoint: %s", why)
+	s.fenceNow(why, now, o)
+}
+
+// acceptUnsavedOrder takes an order to step down from a record that is still being saved, perhaps to the sick disk. A
+// fence needs no saved state.
+func (s *State) acceptUnsavedOrder(e WitnessLease, now Instant) {
+	current := e.Epoch == s.File.Epoch && e.AskEpoch == e.Epoch && e.Sent >= s.epoch.orderAt
+	if current && e.Ask.stepsDown() && s.isPrimary() && s.skipsHandOver(now) {
+		s.epoch.order, s.epoch.orderEpoch, s.epoch.orderAt = e.Ask, e.AskEpoch, e.Sent
+	}
+}
+
+// stepsDown reports whether the order asks the primary to release its epoch.
+func (o Order) stepsDown() bool { return o == OrderHandOver || o.isForced() }

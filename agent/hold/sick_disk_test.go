@@ -1,0 +1,90 @@
+package hold_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/hosthealth"
+)
+
+func (a *agent) judge(state hosthealth.State, disk hosthealth.Disk) {
+	a.step(hold.HealthJudged{Verdict: hosthealth.Verdict{State: state, Disk: disk}})
+}
+
+func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
+	for name, c := range map[string]struct {
+		record  func(*hold.WitnessResponse)
+		engine  func(*hold.Observation)
+		partner func(*hold.PartnerResponse)
+	}{
+		"armed":           {},
+		"exposed":         {record: withSoleRight},
+		"strict":          {record: func(r *hold.WitnessResponse) { r.Strict = true }},
+		"loss bound":      {engine: func(e *hold.Observation) { e.LossBound = time.Second }},
+		"needs a release": {engine: func(e *hold.Observation) { e.NeedsRelease = true }},
+		"not promotable":  {partner: func(e *hold.PartnerResponse) { e.Says.Engine.Promotable = false }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := leasedPrimary(t)
+			a.partnerGrants(a.now, promotable, orUnchanged(c.partner))
+			a.observeEngine(orUnchanged(c.engine))
+			a.judge(hosthealth.Sick, hosthealth.DiskSlow)
+			fences := a.fences
+			a.witnessResponds(nextRevision, withOrder(hold.OrderHandOver), orUnchanged(c.record))
+			want, skips := hold.OpHandOver, name == "armed"
+			if skips {
+				want = hold.OpStop
+			}
+			if fenced := a.fences > fences; fenced != skips || a.do.Op != want || a.report().AskLease == skips {
+				t.Errorf("fenced: %v, operation %v, asks for a lease: %v", fenced, a.do.Op, a.report().AskLease)
+			}
+		})
+	}
+}
+
+func orUnchanged[T any](change func(*T)) func(*T) {
+	if change == nil {
+		return func(*T) {}
+	}
+	return change
+}
+
+// TestUnsavedOrderStopsOnlyASickPrimary: the state directory is on the same disk, so the order is never saved.
+func TestUnsavedOrderStopsOnlyASickPrimary(t *testing.T) {
+	for _, c := range []struct {
+		disk  hosthealth.Disk
+		right hold.Right
+		stops bool
+	}{
+		{hosthealth.DiskHung, hold.RightLeased, true},
+		{hosthealth.DiskHung, hold.RightSole, false},
+		{hosthealth.DiskWell, hold.RightLeased, false},
+	} {
+		a := leasedPrimary(t)
+		a.partnerGrants(a.now, promotable)
+		a.judge(hosthealth.Sick, c.disk)
+		fences := a.fences
+		a.step(hold.WitnessLease{Sent: a.now, Epoch: 1, Lease: lease, Right: c.right, Ask: hold.OrderHandOver, AskEpoch: 1})
+		if fenced := a.fences > fences; fenced != c.stops || a.s.Status(a.now).HandingOver != c.stops {
+			t.Errorf("%+v: fenced: %v, operation %v", c, fenced, a.do.Op)
+		}
+	}
+}
+
+func TestUnresponsiveServerOnHungDiskIsStoppedOnlyForAFailover(t *testing.T) {
+	hung := func(e *hold.PartnerResponse) { e.Says.Health.Disk = hosthealth.DiskHung }
+	for name, respond := range map[string]func(*agent){
+		"ready":          func(a *agent) { a.witnessResponds(); a.partnerGrants(a.now, promotable) },
+		"exposed":        func(a *agent) { a.witnessResponds(withSoleRight, nextRevision) },
+		"no witness":     func(a *agent) { a.partnerGrants(a.now, promotable) },
+		"shared storage": func(a *agent) { a.witnessResponds(); a.partnerGrants(a.now, promotable, hung) },
+	} {
+		a := leasedPrimary(t)
+		a.judge(hosthealth.Hung, hosthealth.DiskHung)
+		stopped := a.everySecond(time.Minute, func(time.Duration) { respond(a); a.step(hold.ObservationFailed{}) })
+		if stopped != (name == "ready") {
+			t.Errorf("%s: stopped: %v", name, stopped)
+		}
+	}
+}

@@ -53,22 +53,22 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	}
 	s.trackContinuity(&former, &e)
 	if e.Role != RolePrimary {
-		s.epoch.proof, s.mirrorCaughtUpAt = syncProof{notUntil: s.epoch.proof.notUntil}, now
+		s.epoch.proof, s.mirrorAdvancedAt = syncProof{notUntil: s.epoch.proof.notUntil}, now
 		return
 	}
 	h := &s.epoch.proof
 	switch keeps := e.MirrorAttached && former.Run == e.Run && e.MirrorFlushed >= former.Position; {
 	case e.Refused != "":
 		// Without a login the proof cannot advance, but it stays valid.
-		s.mirrorCaughtUpAt, h.keepsUp = max(s.mirrorCaughtUpAt, s.peer.followsAt), 0
+		s.mirrorAdvancedAt, h.keepsUp = max(s.mirrorAdvancedAt, s.peer.followsAt), 0
 		return
 	case keeps:
-		s.mirrorCaughtUpAt = e.Began
+		s.mirrorAdvancedAt = e.Began
 		h.keepsUp++
 	default:
 		// Time without observations does not count against the mirror.
 		unseen := e.Began.Sub(max(former.Began, s.Started)) - s.File.Timing.Scale(maxCheckInterval)
-		s.mirrorCaughtUpAt = min(e.Began, s.mirrorCaughtUpAt.Add(max(0, unseen)))
+		s.mirrorAdvancedAt = min(e.Began, s.mirrorAdvancedAt.Add(max(0, unseen)))
 		h.keepsUp = 0
 	}
 	switch {
@@ -85,7 +85,7 @@ func (s *State) handleObservation(e Observation, now Instant) {
 // mirrorLost reports whether the mirror has lagged for the mirror timeout. It measures up to the latest
 // observation, not up to now, because nothing is known about the mirror in between.
 func (s *State) mirrorLost() bool {
-	return s.engine.Began.Sub(s.mirrorCaughtUpAt) >= s.File.Timing.MirrorTimeout
+	return s.engine.Began.Sub(s.mirrorAdvancedAt) >= s.File.Timing.MirrorTimeout
 }
 
 // updateRequest decides whether to request arming or exposure (rule R8).
@@ -138,7 +138,7 @@ func (s *State) chooseRequest(now Instant) Request {
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
 		s.epoch.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
-			s.engine.Began.Sub(s.mirrorCaughtUpAt).Round(100*time.Millisecond))
+			s.engine.Began.Sub(s.mirrorAdvancedAt).Round(100*time.Millisecond))
 		return RequestExpose
 	}
 	return RequestNone
@@ -179,7 +179,7 @@ func (s *State) wantHeld(now Instant) bool {
 func (s *State) commitsAreStuck() bool {
 	e, t := &s.engine, s.File.Timing
 	agentReleases := !s.strict && s.allowed && !s.epoch.unmanaged && e.LossBound == 0
-	overdue := e.Began.Sub(s.mirrorCaughtUpAt) >= t.MirrorTimeout+t.Lease
+	overdue := e.Began.Sub(s.mirrorAdvancedAt) >= t.MirrorTimeout+t.Lease
 	return agentReleases && overdue && e.Commits == CommitsHeld
 }
 

@@ -22,7 +22,7 @@ type Mark struct {
 
 // New returns the state of an agent that has just started. known is set if an epoch file was found.
 func New(self string, file File, known bool, mark Mark, now Instant) State {
-	s := State{Self: self, Started: now, File: file, Known: known, mirrorCaughtUpAt: now}
+	s := State{Self: self, Started: now, File: file, Known: known, mirrorAdvancedAt: now}
 	s.run = runState{gateClosedAt: now, mark: mark}
 	if known && !(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0)) {
 		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's

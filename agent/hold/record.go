@@ -193,7 +193,7 @@ func (s *State) enterEpoch(epoch Epoch, primary, mirror string, override bool, n
 	}
 	if primary == s.Self && epoch > 0 {
 		// R8: a new primary exposes at once, before it commits alone.
-		s.epoch.exposeNow, s.mirrorCaughtUpAt = true, now
+		s.epoch.exposeNow, s.mirrorAdvancedAt = true, now
 		o.note(false, "this host is primary of epoch %d", epoch)
 		return
 	}

@@ -206,7 +206,7 @@ func (s *State) targetIsMissing() bool {
 		return true
 	}
 	const minTimeout = 500 * time.Millisecond // a target that returns makes the handover begin again, hooks included
-	return s.engine.Began.Sub(max(s.peer.seen, s.mirrorCaughtUpAt)) > max(s.File.Timing.Lease/3, minTimeout)
+	return s.engine.Began.Sub(max(s.peer.seen, s.mirrorAdvancedAt)) > max(s.File.Timing.Lease/3, minTimeout)
 }
 
 // handleHandOverProgress records whether the running handover has begun to stop the database.

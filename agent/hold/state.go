@@ -64,7 +64,7 @@ type State struct {
 	foreign          bool        // the last rejoin found the data of another database
 	foreignID        string      // the identity of that data
 	asyncRun         string      // the run in which commits were last released
-	mirrorCaughtUpAt Instant
+	mirrorAdvancedAt Instant
 	// prepareAgain is set if a serving primary needs another OpPromote: its mirror has changed, or commits must wait.
 	prepareAgain  bool
 	followedEpoch Epoch   // the epoch in which OpFollow last succeeded

@@ -51,7 +51,7 @@ var horizons = map[string]horizon{
 	"peerState.aliveAt": oneLease, "arrival.since": arrivalWait,
 	"epochState.witnessLease": gone, "epochState.partnerLease": gone, "State.promise": gone, "epochState.retryAt": gone,
 	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
-	"peerState.seen": oneLease, "epochState.orderAt": oneLease, "State.mirrorCaughtUpAt": oneLease,
+	"peerState.seen": oneLease, "epochState.orderAt": oneLease, "State.mirrorAdvancedAt": oneLease,
 	"siteState.promise": gone, "siteState.lease": gone, "Watch.mirrorFollowed": oneLease,
 	"State.Started":    oneLease,
 	"State.followSeen": message, "State.termSent": message, "runState.gateClosedAt": message, "syncProof.since": message,

@@ -40,14 +40,15 @@ type Progress uint8
 // The kinds of progress.
 const (
 	NoProgress Progress = iota
-	Computing           // it runs queries or replays, without a client's commit
-	Committing          // its clients commit
+	Computing           // far more of its sessions want a CPU than there are CPUs; one that spins does not count
+	Committing          // its clients commit, or a standby receives their commits
 )
 
 // Evidence is what is known about a host.
 type Evidence struct {
 	Running  bool // the database's process exists
-	Answers  bool // the last health check was answered in time, and no test commit has stalled
+	Answers  bool // recent health checks were answered in time, and no probe has stalled
+	Overdue  bool // a probe has stalled, or neither an answer nor progress was seen, for longer than a healthy pause
 	Progress Progress
 
 	Disk      Disk // the worst of the disks under the data, the WAL and the tablespaces
@@ -68,14 +69,14 @@ func Judge(e Evidence) Verdict {
 	switch {
 	case e.DataHung && e.Progress != Committing:
 		v.State = Hung // The agent's test commit reads no page, so it may still succeed.
-	case e.Running && !e.Answers && e.Progress == NoProgress:
+	case e.Running && e.Overdue:
 		v.State = Hung
 	case e.Disk.IsSick() || e.LossyLink || e.CPUSteal:
 		v.State = Sick
 	case !e.Running:
 	case e.Answers:
 		v.State = Working
-	default:
+	case e.Progress != NoProgress:
 		v.State = Overloaded
 	}
 	return v

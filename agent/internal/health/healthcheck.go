@@ -131,6 +131,8 @@ func (m *Monitor) checkHealth(ctx context.Context) hold.Observation {
 	seen, err := m.Observe(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
+			m.judge.recordSilence(m.o.Clock())
+			m.judgeHost(ctx)
 			m.o.Log.DebugContext(ctx, "health check failed", "error", err)
 			hangs := errors.Is(err, engine.ErrHung) || errors.Is(err, context.DeadlineExceeded)
 			m.o.Post(hold.ObservationFailed{Answered: !hangs, Err: engine.OneLine(err.Error())})
@@ -145,6 +147,8 @@ func (m *Monitor) checkHealth(ctx context.Context) hold.Observation {
 	default:
 	}
 	m.o.Post(hold.EngineObserved{Engine: seen})
+	m.judge.recordAnswer(&seen, m.o.Clock())
+	m.judgeHost(ctx)
 	return seen
 }
 

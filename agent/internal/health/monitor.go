@@ -41,6 +41,7 @@ type Monitor struct {
 	// These are shared with the goroutines of health checks and operations.
 	checks   checkOrder
 	lag      lagMeter
+	judge    hostJudge
 	step     atomic.Pointer[string]
 	cameUp   atomic.Int64  // hold.Instant of the last successful promote or follow; 0: none
 	lease    atomic.Int64  // the pair's lease duration, for WithTimeouts

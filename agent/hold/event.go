@@ -104,7 +104,9 @@ type ObservationFailed struct {
 	// Answered is set if the database returned an error, for example because it is starting. A hung database does
 	// not answer.
 	Answered bool
-	Err      string // for display
+	// Working is set if the check is only late: the database was seen to get work done meanwhile.
+	Working bool
+	Err     string // for display
 }
 
 // EngineExited reports that the database process exited without the agent having stopped it.

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -30,12 +31,20 @@ type applyTracker struct {
 	at   time.Time
 	// late means that the mirror takes longer than applyTimeout.
 	late bool
-	// waited means that commits wait for replay. commits holds when each candidate was first seen. Both are valid only
-	// while late is set.
+	// waited means that commits wait for replay. commits holds the candidates. Both are valid only while late is set.
 	waited    bool
-	commits   map[string]time.Time
+	commits   map[string]pendingCommit
 	queriedAt time.Time
 }
+
+// pendingCommit is a commit that was seen waiting for the mirror.
+type pendingCommit struct {
+	end       pgwal.LSN // the end of the WAL when it was first seen, so at or after its commit record
+	flushedAt time.Time // when the mirror was first seen to have flushed that; zero: not yet
+}
+
+// wakeUpTimeout is how long a backend may take to notice that its wait is over.
+const wakeUpTimeout = time.Second
 
 // addSample records the mirror's replay LSN and the end of the primary's WAL.
 func (a *applyTracker) addSample(run string, end, replayed pgwal.LSN, at time.Time) {
@@ -54,13 +63,19 @@ func (a *applyTracker) addSample(run string, end, replayed pgwal.LSN, at time.Ti
 	}
 }
 
+// appliersSQL lists the settings that ask for remote_apply, and the waiting commits with the end of the WAL. The
+// transaction ID tells the commits of one procedure call apart. While the mirror is still catching up after a
+// connection, it ends no wait whatever it has flushed, so a wait then proves nothing.
 const appliersSQL = `
-select 'configured' from pg_file_settings
+select 'configured', null::pg_lsn from pg_file_settings
 where name = 'synchronous_commit' and applied and lower(setting) = 'remote_apply'
 union all
-select 'configured' from pg_db_role_setting, unnest(setconfig) c where lower(c) = 'synchronous_commit=remote_apply'
+select 'configured', null from pg_db_role_setting, unnest(setconfig) c
+where lower(c) = 'synchronous_commit=remote_apply'
 union all
-select pid || ' ' || query_start from pg_stat_get_activity(null) where wait_event = 'SyncRep'`
+select concat_ws(' ', pid, backend_xid, query_start), pg_current_wal_flush_lsn() from pg_stat_get_activity(null)
+where wait_event = 'SyncRep'
+	and exists (select from pg_stat_get_wal_senders() where state = 'streaming' and sync_priority > 0)`
 
 // appliersInterval is how often waiting commits are listed while the mirror is late.
 const appliersInterval = 500 * time.Millisecond
@@ -80,7 +95,9 @@ func (e *Engine) acknowledgedLSN(
 		if err != nil {
 			return 0, err
 		}
-		a.recordWaiters(rows, flushed, clock.Now())
+		if err := a.recordWaiters(rows, flushed, a.queriedAt); err != nil {
+			return 0, err
+		}
 	}
 	if !a.waited {
 		return flushed, nil
@@ -88,20 +105,30 @@ func (e *Engine) acknowledgedLSN(
 	return min(flushed, replayed), nil
 }
 
-// recordWaiters records the waiting commits. A commit that keeps waiting after the mirror has flushed the earlier WAL
-// must be waiting for replay.
-func (a *applyTracker) recordWaiters(who []sqlconn.Row, flushed pgwal.LSN, at time.Time) {
-	commits := map[string]time.Time{}
-	for _, row := range who {
+// recordWaiters records the rows of appliersSQL. A commit that keeps waiting after the mirror has flushed it must be
+// waiting for replay. flushed and at must be from before the query.
+func (a *applyTracker) recordWaiters(rows []sqlconn.Row, flushed pgwal.LSN, at time.Time) (err error) {
+	commits := map[string]pendingCommit{}
+	for _, row := range rows {
 		name := row.Text(0)
-		since, known := a.commits[name]
-		if !known {
-			since = at
+		if name == "configured" {
+			a.waited = true
+			return nil
 		}
-		commits[name] = since
-		a.waited = a.waited || name == "configured" || flushed >= a.goal && at.Sub(since) >= time.Second
+		c, known := a.commits[name]
+		if !known {
+			if c.end, err = pgwal.ParseLSN(row.Text(1)); err != nil {
+				return err
+			}
+		}
+		if flushed >= c.end {
+			c.flushedAt = cmp.Or(c.flushedAt, at)
+			a.waited = a.waited || at.Sub(c.flushedAt) >= wakeUpTimeout
+		}
+		commits[name] = c
 	}
 	a.commits = commits
+	return nil
 }
 
 // warnings reports why the primary does not wait for such a mirror.

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -56,6 +57,40 @@ func TestRemoteApply(t *testing.T) {
 		a.awaitState(who.name+": the mirror confirms again", func(s engine.State) bool { return !late(s) && !behind(s) })
 		admin.mustExec(who.reset)
 	}
+}
+
+// TestSlowFlushIsNotRemoteApply checks that commits which wait only for the mirror's flush are not taken for
+// remote_apply while replay is late.
+func TestSlowFlushIsNotRemoteApply(t *testing.T) {
+	startLongTest(t)
+	a, b := newPair(t)
+	receiver := parseNumber(t, b.queryValue("select pid from pg_stat_wal_receiver"))
+	b.mustExec("select pg_wal_replay_pause()")
+	writer := a.newClient()
+	writer.mustExec("insert into t values (1)")
+	a.awaitState("replay is late", func(engine.State) bool { return a.Engine.applied.late })
+	observeFor := func(what string, d time.Duration) {
+		for began := time.Now(); time.Since(began) < d; time.Sleep(20 * time.Millisecond) {
+			if s := a.observeState(); a.Engine.applied.waited {
+				t.Fatalf("%s is taken for remote_apply: %+v", what, s)
+			}
+		}
+	}
+
+	check(t, syscall.Kill(receiver, syscall.SIGSTOP))
+	defer syscall.Kill(receiver, syscall.SIGCONT)
+	done := make(chan error, 1)
+	go func() {
+		done <- writer.exec(`do $$ declare stop timestamptz := clock_timestamp() + '6 s'; begin
+			while clock_timestamp() < stop loop insert into t values (2); commit; end loop; end $$`, time.Minute)
+	}()
+	observeFor("one slow commit", 3*time.Second)
+	if len(a.Engine.applied.commits) == 0 {
+		t.Error("the waiting commit was not seen")
+	}
+	check(t, syscall.Kill(receiver, syscall.SIGCONT))
+	observeFor("a procedure's series of commits", 3*time.Second)
+	check(t, <-done)
 }
 
 // TestLateMirror checks that a mirror is still late when it reaches an old end of the WAL, but not when it

@@ -150,7 +150,9 @@ func (n *Node) lockFormatLevel(ctx context.Context) (unlock func(), err error) {
 
 // disabledFeatures lists the features that are unavailable at a log format level.
 func disabledFeatures(level uint32) []string {
-	missing := []string{"confirming a failover's loss when the former primary rejoins"}
+	missing := []string{
+		"confirming a failover's loss when the former primary rejoins", "leaving sick primaries", "mirror lag timeouts",
+	}
 	if level < 9 {
 		missing = append(missing, "detection of hosts that are older than their pair")
 	}

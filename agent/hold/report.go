@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
@@ -42,6 +43,7 @@ type Report struct {
 	Challenge                 uint64      // as in WitnessResponse
 	// HungFor is how long the database has not responded or has completed no commit.
 	HungFor time.Duration
+	Health  hosthealth.Verdict
 	// Calm is the opposite of [State.Urgent].
 	Calm bool
 
@@ -83,7 +85,7 @@ func (s State) Report(now Instant) Report {
 		ShuttingDown: s.shutdown.begun, AskSwitchover: s.asksSwitchover(now), MirrorOptional: s.mirrorOptional(now),
 		Override: s.File.Override, Duplicate: s.File.Duplicate, Established: s.claim.established,
 		PartnerIncarnation: s.recentPartner(now), PartnerUnknown: s.partnerUnknown(now), Challenge: s.claim.challenge,
-		HungFor: s.hung.silence, Task: s.epoch.task.result,
+		HungFor: s.hung.silence, Task: s.epoch.task.result, Health: s.health,
 		Hosts: s.File.Hosts, Mirror: s.File.Mirror, Followed: s.File.Followed, PrimaryPosition: s.epoch.primaryPosition,
 		Sole: s.isPrimary() && s.trustedSole(), CommitsWait: s.commitsWait(now),
 		Marks: s.data.marks, LacksMark: s.lacksMark(), KeepsCommits: s.File.Data.Keeps,

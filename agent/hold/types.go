@@ -249,6 +249,10 @@ type Shown struct {
 	LacksMore bool
 	// CommitWait is, on a primary, how long recent commits waited for the mirror; 0: not measured.
 	CommitWait time.Duration
+	// CommitRate is a primary's commits per second; nil: not measured. The value is never changed in place.
+	CommitRate *float32
+	// CommitLatency is how long a recent commit took on a primary, with the wait for the mirror; 0: not measured.
+	CommitLatency time.Duration
 	// Databases lists, in order, the instance's databases that fail over together. It is empty for engines that
 	// replicate the whole instance.
 	Databases []Database

@@ -1,6 +1,10 @@
 package hold
 
-import "time"
+import (
+	"time"
+
+	"github.com/witnessd/witnessd/internal/hosthealth"
+)
 
 // Urgent reports whether clients depend on the witness, or soon may. An urgent host reports often enough to keep a
 // witness lease. Any other reports at the leader's interval, and a primary then serves on its mirror's lease alone.
@@ -41,9 +45,9 @@ func (s *State) witnessExpected(now Instant) bool {
 }
 
 // SameState reports whether two reports agree in the fields of reportedState: urgency, contact with the partner,
-// the challenge, and the database's identity, role and replication mode. It is not a full comparison. It ignores
-// positions, time left, texts and warnings, and also the epoch, the revision and the other fields for which
-// [Step] itself emits a [SendWitness].
+// the challenge, sickness, and the database's identity, role and replication mode. It is not a full comparison. It
+// ignores positions, time left, texts and warnings, and also the epoch, the revision and the other fields for
+// which [Step] itself emits a [SendWitness].
 func (r *Report) SameState(other *Report) bool { return r.comparedState() == other.comparedState() }
 
 // reportedState holds the fields that SameState compares. It omits those of witnessTrigger, whose changes are
@@ -56,6 +60,8 @@ type reportedState struct {
 	role                                                           Role
 	commits                                                        Commits
 	serveIn                                                        time.Duration
+	disk                                                           hosthealth.Disk
+	sick                                                           bool // not the whole state: a busy host flaps between working and overloaded
 }
 
 func (r *Report) comparedState() reportedState {
@@ -66,5 +72,6 @@ func (r *Report) comparedState() reportedState {
 		partnerIncarnation: r.PartnerIncarnation, run: e.Run, systemID: e.SystemID,
 		challenge: r.Challenge, timeline: e.Timeline, role: e.Role, commits: e.Commits,
 		serveIn: e.ServeIn.Truncate(time.Second), keepsCommits: r.KeepsCommits,
+		disk: r.Health.Disk, sick: r.Health.State == hosthealth.Sick,
 	}
 }

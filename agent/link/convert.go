@@ -9,6 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
 	"github.com/witnessd/witnessd/agent/vip"
+	"github.com/witnessd/witnessd/internal/hosthealth/hosthealthpb"
 	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/reporting"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -96,6 +97,7 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		CanReclone:                p.CanReclone,
 		CanUpgrade:                p.CanUpgrade,
 		Starting:                  p.Starting,
+		Health:                    hosthealthpb.FromVerdict(p.Health),
 	}
 	addDisplayFields(m, &p)
 	return m
@@ -265,6 +267,7 @@ func decodePairState(m *witnessv1.PairAnswer) (hold.WitnessResponse, error) {
 	says.PartnerIncarnation, says.Challenge = m.GetPartnerIncarnation(), m.GetChallenge()
 	says.Hosts, says.Strict, says.Site = decodeRoster(m.GetHosts()), m.GetPolicy().GetStrict(), decodeSiteOrder(m)
 	says.Marks = lineagepb.ToMarks(m.GetMarks())
+	says.LeaveSick, says.MirrorLagTimeout = m.GetPolicy().GetLeaveSick(), m.GetPolicy().GetMirrorLagTimeout().AsDuration()
 	return says, checkPairState(says)
 }
 

@@ -70,6 +70,8 @@ func fillFields(v reflect.Value) {
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
 		v.SetInt(1)
+	case reflect.Float32:
+		v.SetFloat(1)
 	case reflect.Uint8, reflect.Uint32, reflect.Uint64:
 		v.SetUint(1)
 	default:
@@ -205,6 +207,7 @@ func goodAnswer() *witnessv1.PairAnswer {
 			MirrorTimeout:  durationpb.New(2 * time.Second),
 			ReleaseTimeout: durationpb.New(time.Minute), PromoteTimeout: durationpb.New(time.Minute),
 			Strict: new(true), SiteFailover: durationpb.New(30 * time.Second),
+			LeaveSick: new(true), MirrorLagTimeout: durationpb.New(time.Minute),
 		},
 		LongestLease: durationpb.New(5 * time.Second),
 		Procedure: &witnessv1.Procedure{

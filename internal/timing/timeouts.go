@@ -18,12 +18,13 @@ const (
 
 // Limits and special values of [Timeouts]. Package pair explains them.
 const (
-	MinimumGuard      = 200 * time.Millisecond
-	MaximumLease      = 5 * time.Minute
-	SpareOff          = time.Duration(-1)
-	MaximumSpareAfter = 30 * 24 * time.Hour
-	MinimumSiteLimit  = 15 * time.Second
-	MaximumSiteLimit  = 5 * time.Minute
+	MinimumGuard            = 200 * time.Millisecond
+	MaximumLease            = 5 * time.Minute
+	SpareOff                = time.Duration(-1)
+	MaximumSpareAfter       = 30 * 24 * time.Hour
+	MaximumMirrorLagTimeout = time.Hour
+	MinimumSiteLimit        = 15 * time.Second
+	MaximumSiteLimit        = 5 * time.Minute
 	// siteLimitLeases leaves a primary time to disarm: the last lease of the limit is reserved for its watchdog.
 	siteLimitLeases = 5
 )
@@ -33,6 +34,7 @@ type Timeouts struct {
 	Heartbeat, Lease, Guard                       time.Duration
 	MirrorTimeout, ReleaseTimeout, PromoteTimeout time.Duration
 	RTO, RPO, SpareAfter, SiteLimit               time.Duration
+	MirrorLagTimeout                              time.Duration // 0: the default
 }
 
 // Validate returns one message for each violated constraint. If it returns nil, the safety argument holds.
@@ -60,6 +62,8 @@ func (t Timeouts) Validate() []string {
 		t.Lease, t.Heartbeat, t.Guard)
 	check(t.MirrorTimeout >= t.Heartbeat, "mirror_timeout (%v) must be at least one heartbeat (%v)",
 		t.MirrorTimeout, t.Heartbeat)
+	check(t.MirrorLagTimeout == 0 || t.MirrorLagTimeout >= time.Second && t.MirrorLagTimeout <= MaximumMirrorLagTimeout,
+		"mirror_lag_timeout (%v) must be between 1s and 1h", t.MirrorLagTimeout)
 	check(t.ReleaseTimeout >= time.Second, "release_timeout (%v) must be at least 1s", t.ReleaseTimeout)
 	check(t.PromoteTimeout >= time.Second, "promote_timeout (%v) must be at least 1s", t.PromoteTimeout)
 	check(t.RTO >= t.Lease, "rto (%v) must be at least lease (%v): a failover waits for the lease to expire",

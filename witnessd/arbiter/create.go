@@ -100,6 +100,9 @@ func checkSameSpec(r pair.Record, spec pair.Create) *pair.Refusal {
 	spec.Policy.Strict, spec.Policy.SiteLimit = r.Policy.Strict, r.Policy.SiteLimit
 	spec.Policy.SpareAfter = cmp.Or(spec.Policy.SpareAfter, r.Policy.SpareAfter)
 	spec.Policy.Preference, spec.Policy.Sites = r.Policy.Preference, r.Policy.Sites
+	health := &spec.Policy.Health
+	health.LeaveSick = health.LeaveSick || r.Policy.Health.LeaveSick
+	health.MirrorLagTimeout = cmp.Or(health.MirrorLagTimeout, r.Policy.Health.MirrorLagTimeout)
 	if r.Policy != spec.Policy {
 		return &pair.Refusal{Reason: pair.ReasonNameTaken, Do: "change its policy instead",
 			Detail: fmt.Sprintf("pair %s exists with another policy (profile %s)", r.Name, r.Policy.Profile)}

@@ -20,7 +20,7 @@ func fromRecord(r pair.Record) *logv1.Pair {
 		Drill: fromDrill(r.Drill), DrilledMs: r.Drilled, DrillDone: r.DrillDone,
 		Replicas: fromReplicas(r.Replicas), SiteStandby: string(r.SiteStandby),
 		UpgradedVersion: r.Upgraded.Version, OutdatedSystemId: r.Upgraded.OldSystemID,
-		RecloneWithdrawn: uint64(r.RecloneWithdrawn), Marks: fromMarks(r.Marks),
+		RecloneWithdrawn: uint64(r.RecloneWithdrawn), Marks: fromMarks(r.Marks), LeftSickMs: r.LeftSick,
 	}
 	if p := r.Procedure; p != nil {
 		m.Procedure = fromProcedure(*p)
@@ -48,7 +48,7 @@ func (d *decoder) decodeRecord(m *logv1.Pair) pair.Record {
 		Drill: d.decodeDrill(m.GetDrill()), Drilled: m.GetDrilledMs(),
 		DrillDone: m.GetDrillDone(), Replicas: toReplicas(m.GetReplicas()), SiteStandby: pair.HostID(m.GetSiteStandby()),
 		Upgraded:         pair.Upgraded{Version: m.GetUpgradedVersion(), OldSystemID: m.GetOutdatedSystemId()},
-		RecloneWithdrawn: pair.Revision(m.GetRecloneWithdrawn()), Marks: toMarks(m.GetMarks()),
+		RecloneWithdrawn: pair.Revision(m.GetRecloneWithdrawn()), Marks: toMarks(m.GetMarks()), LeftSick: m.GetLeftSickMs(),
 	}
 	if m.GetProcedure() != nil {
 		p := d.decodeProcedure(m.GetProcedure())
@@ -105,7 +105,7 @@ func fromProcedure(p pair.Procedure) *logv1.Procedure {
 		Epoch: uint64(p.Epoch), Target: string(p.Target), TimeoutNs: int64(p.Timeout),
 		AcceptLoss: p.AcceptLoss, HostOff: string(p.HostOff), Limits: fromTexts(p.Limits),
 		By: p.By, Reason: p.Reason, StartedMs: p.Started, Run: p.Run, Campaign: p.Campaign,
-		Off: fromHosts(p.Off), Fence: fromHosts(p.Fence), RollbackCause: p.RollbackCause,
+		Off: fromHosts(p.Off), Fence: fromHosts(p.Fence), RollbackCause: p.RollbackCause, LeavesSick: p.LeavesSick,
 		UpgradeVersion: p.Upgrade.Version, UpgradeCheckOnly: p.Upgrade.CheckOnly, UpgradeHold: p.Upgrade.Hold,
 	}
 }
@@ -117,7 +117,7 @@ func (d *decoder) decodeProcedure(m *logv1.Procedure) pair.Procedure {
 		Timeout: time.Duration(m.GetTimeoutNs()), AcceptLoss: m.GetAcceptLoss(),
 		HostOff: pair.HostID(m.GetHostOff()), Limits: toTexts(m.GetLimits()),
 		By: m.GetBy(), Reason: m.GetReason(), Started: m.GetStartedMs(), Run: m.GetRun(),
-		Campaign: m.GetCampaign(), Off: toHosts(m.GetOff()), Fence: toHosts(m.GetFence()),
+		Campaign: m.GetCampaign(), Off: toHosts(m.GetOff()), Fence: toHosts(m.GetFence()), LeavesSick: m.GetLeavesSick(),
 		RollbackCause: m.GetRollbackCause(), Upgrade: pair.UpgradeOptions{
 			Version: m.GetUpgradeVersion(), CheckOnly: m.GetUpgradeCheckOnly(), Hold: m.GetUpgradeHold(),
 		},
@@ -162,6 +162,7 @@ func fromPolicy(p pair.Policy) *logv1.Policy {
 		Strict:           p.Strict, SpareAfterNs: int64(p.SpareAfter), SiteLimitNs: int64(p.SiteLimit),
 		PreferredPrimary: string(p.Preference.Host), FailbackWindow: p.Preference.Window,
 		PrimarySite: p.Sites.Primary, MirrorSite: p.Sites.Mirror, SitesDeclared: p.Sites.Declared,
+		LeaveSick: p.Health.LeaveSick, MirrorLagTimeoutNs: int64(p.Health.MirrorLagTimeout),
 	}
 }
 
@@ -182,6 +183,7 @@ func (d *decoder) decodePolicy(m *logv1.Policy) pair.Policy {
 		Protection: pair.Protection{
 			Strict: m.GetStrict(), SpareAfter: time.Duration(m.GetSpareAfterNs()), SiteLimit: time.Duration(m.GetSiteLimitNs()),
 		},
+		Health: pair.HealthPolicy{LeaveSick: m.GetLeaveSick(), MirrorLagTimeout: time.Duration(m.GetMirrorLagTimeoutNs())},
 	}
 }
 

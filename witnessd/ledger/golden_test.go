@@ -168,6 +168,7 @@ func writeGolden(t *testing.T, dir string) {
 	n.writeMarks()
 	n.writeRestartAndBoots()
 	n.writeExamination()
+	n.writeHealth()
 	var out []byte
 	for _, e := range n.log {
 		out = binary.AppendUvarint(out, e.index)

@@ -296,6 +296,10 @@ func (r *Record) setPolicy(b SetPolicy) (Fact, *Refusal) {
 	if before.Sites != b.Policy.Sites {
 		f.Cause += ", sites " + cmp.Or(b.Policy.Sites.String(), "auto")
 	}
+	if h := b.Policy.Health; before.Health != h {
+		f.Cause += fmt.Sprintf(", leave sick %s, mirror lag timeout %s", either(h.LeaveSick, "on", "off"),
+			either(h.MirrorLagTimeout == 0, "default", h.MirrorLagTimeout.String()))
+	}
 	f.By = b.By
 	return f, nil
 }
@@ -322,6 +326,9 @@ func (r *Record) startProcedure(b StartProcedure) (Fact, *Refusal) {
 			"the request is based on epoch %d of pair %s, which is now at %d", p.Epoch, r.Name, r.Epoch)
 	}
 	r.Procedure = &p
+	if p.LeavesSick {
+		r.LeftSick = p.Started
+	}
 	return r.newFact(FactProcedureStarted, p.Target, "%s started: %s", p.formatTitle(), orNone(p.Reason)), nil
 }
 

@@ -31,6 +31,15 @@ type Policy struct {
 	Protection
 	Preference Preference
 	Sites      Sites
+	Health     HealthPolicy
+}
+
+// HealthPolicy holds the settings for hosts that are alive but slow. The zero value is the default.
+type HealthPolicy struct {
+	// LeaveSick makes the witness switch over from a primary whose disk is sick.
+	LeaveSick bool
+	// MirrorLagTimeout is how long commits wait for a mirror that is behind but advances; 0: the default.
+	MirrorLagTimeout time.Duration
 }
 
 // Preference names the host that should be the primary. It has no effect on a failover.
@@ -85,7 +94,7 @@ func timingProfiles() map[string]Policy {
 
 // ProfileOf returns the name of the timing profile that has these durations, if there is one.
 func ProfileOf(p Policy) (string, bool) {
-	p.Preference, p.Sites = Preference{}, Sites{}
+	p.Preference, p.Sites, p.Health = Preference{}, Sites{}, HealthPolicy{}
 	for name, profile := range timingProfiles() {
 		p.Profile, p.Targets, p.Drills, p.Protection = name, profile.Targets, profile.Drills, Protection{}
 		if p == profile {
@@ -117,6 +126,7 @@ func (p Policy) Validate() []string {
 		Heartbeat: p.Heartbeat, Lease: p.Lease, Guard: p.Guard,
 		MirrorTimeout: p.MirrorTimeout, ReleaseTimeout: p.ReleaseTimeout, PromoteTimeout: p.PromoteTimeout,
 		RTO: p.RTO, RPO: p.RPO, SpareAfter: p.SpareAfter, SiteLimit: p.SiteLimit,
+		MirrorLagTimeout: p.Health.MirrorLagTimeout,
 	}.Validate()
 	if wrong := p.Drills.validate(); wrong != "" {
 		bad = append(bad, wrong)
@@ -124,8 +134,11 @@ func (p Policy) Validate() []string {
 	return bad
 }
 
-// chooseRemedy returns what to do about an invalid policy. A profile does not change the settings of Protection.
+// chooseRemedy returns what to do about an invalid policy. A profile changes only the timeouts that it names.
 func (p Policy) chooseRemedy() string {
+	if p.Health.MirrorLagTimeout = 0; p.Validate() == nil {
+		return "choose another --mirror-lag-timeout"
+	}
 	if p.SiteLimit = 0; p.Validate() == nil {
 		return "choose a --site-failover that fits the lease and the rpo, or off"
 	}

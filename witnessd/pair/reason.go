@@ -75,6 +75,10 @@ const (
 	ReasonNotSiteArmed     Reason = "NOT_SITE_ARMED"
 	ReasonStrict           Reason = "STRICT_WITHOUT_MIRROR"
 	ReasonOlder            Reason = "OLDER_THAN_PAIR"
+	ReasonHostSick         Reason = "HOST_SICK"
+	ReasonMirrorNotWell    Reason = "MIRROR_NOT_WELL"
+	ReasonLeftRecently     Reason = "LEFT_SICK_RECENTLY"
+	ReasonManyHostsSick    Reason = "MANY_HOSTS_SICK"
 )
 
 // Refusal reports that a rule forbids a request. It is a normal result, not a malfunction.

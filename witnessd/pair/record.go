@@ -57,6 +57,9 @@ type Procedure struct {
 
 	Upgrade       UpgradeOptions
 	RollbackCause string // why an upgrade is at StepRollback
+
+	// LeavesSick marks a switchover that the witness began because the primary's disk is sick.
+	LeavesSick bool
 }
 
 // formatTitle names the procedure in the history. See [Record.Apply] before changing the wording.
@@ -122,6 +125,9 @@ type Record struct {
 
 	// Marks is how far the pair got, as last logged (rule R27). It also advances without a new revision.
 	Marks lineage.Marks
+
+	// LeftSick is when the last procedure with LeavesSick began, in wall-clock milliseconds; 0: never.
+	LeftSick int64
 }
 
 // Member returns the half of the pair on that host.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/durability"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
@@ -150,6 +151,7 @@ type Report struct {
 	Engine       Engine
 	Shared       SharedState
 	Drill        DrillReport
+	Health       hosthealth.Verdict
 
 	ShuttingDown       bool // the host is shutting down
 	AskSwitchover      bool // primary: because its host is shutting down

@@ -36,6 +36,8 @@ func EngineState(e hold.Observation) *witnessv1.EngineState {
 		Lacks:          EncodeDuration(e.Lacks),
 		LacksMore:      e.LacksMore,
 		CommitWait:     EncodeDuration(e.CommitWait),
+		CommitRate:     e.CommitRate,
+		CommitLatency:  EncodeDuration(e.CommitLatency),
 		ServerVersion:  LimitText(e.ServerVersion),
 		MaxReplicas:    uint32(max(0, e.MaxReplicas)),
 		ReplicaLimit:   LimitText(e.ReplicaLimit),
@@ -84,11 +86,18 @@ func engineOf(m *witnessv1.EngineState) hold.Observation {
 			NotPromotable: LimitText(m.GetNotPromotable()), Step: LimitText(m.GetStep()), Warning: LimitText(m.GetWarning()),
 			CertWarning: m.GetCertWarning(), ServeIn: m.GetServeIn().AsDuration(), Databases: databasesOf(m.GetDatabases()),
 			Lacks: m.GetLacks().AsDuration(), LacksMore: m.GetLacksMore(), OnlyKept: m.GetOnlyKept(),
-			CommitWait: m.GetCommitWait().AsDuration(),
-			Warnings:   warningsOf(m.GetWarnings()), Retain: m.GetRetain(), Async: m.GetAsync(),
+			CommitWait: m.GetCommitWait().AsDuration(), CommitRate: commitRateOf(m), CommitLatency: m.GetCommitLatency().AsDuration(),
+			Warnings: warningsOf(m.GetWarnings()), Retain: m.GetRetain(), Async: m.GetAsync(),
 			MaxReplicas: int(m.GetMaxReplicas()), ReplicaLimit: LimitText(m.GetReplicaLimit()),
 		},
 	}
+}
+
+func commitRateOf(m *witnessv1.EngineState) *float32 {
+	if m == nil {
+		return nil
+	}
+	return m.CommitRate
 }
 
 func databasesOf(list []*witnessv1.DatabaseState) []hold.Database {

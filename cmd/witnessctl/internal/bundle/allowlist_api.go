@@ -32,7 +32,7 @@ DuplicateHost: address incumbent_address
 EngineState: running role system_id timeline position mirror_attached mirror_flushed commits following promotable
 	not_promotable=text step=text replayed warning=text loss_bound needs_release serve_in watched databases
 	cert_warning run lacks lacks_more only_kept warnings server_version max_replicas replica_limit=text retain async
-	replicas_wait commit_wait history
+	replicas_wait commit_wait commit_rate commit_latency history
 Estimate: outage outage_open=text loss loss_open=text
 Event: sequence at kind pair pair_name revision epoch host procedure cause=detail by call from request=json based_on
 	outcome hash=secret procedure_kind reason
@@ -42,6 +42,7 @@ GetStatusResponse: node leader term commit_index applied_index generation pairs 
 Hello: host agent_id start version http_address reads_same incarnation address
 HookResult: sequence event epoch command=text ok detail=text took
 HostDrain: host campaign by reason=text since commits_released_until
+HostHealth: state disk
 HostState: host heard fresh age report agent arrival duplicate epoch_file_waived
 ListCampaignsResponse: campaigns drained free
 ListClustersResponse: clusters as_of next_page_token
@@ -58,7 +59,7 @@ Outcome: procedure done reason detail=text ended
 Pair: id name stage revision epoch primary mirror members right mode pause policy longest_lease procedure last
 	changed epoch_changed hosts failover_ready failover_blocked lease_left as_of labels shared estimate cost
 	shared_places drained drill drilled drill_done next_fault replicas site_standby site_failover_ready
-	site_failover_blocked next_spare spare_in commits_wait copies condition advice scheduled
+	site_failover_blocked next_spare spare_in commits_wait copies condition advice leave_sick_blocked scheduled
 PairReport: pair member file_known epoch epoch_primary revision longest_lease released released_everything
 	partner_released partner_released_everything ask_lease request request_revision request_cause promise hears_partner
 	serving serves_for unmanaged other_right fence_level complaint=text engine fence_note=text watchdog hooks shared
@@ -66,10 +67,10 @@ PairReport: pair member file_known epoch epoch_primary revision longest_lease re
 	partner_incarnation override partner_unknown challenge urgent hung_for knows_replicas sole commits_wait
 	epoch_mirror epoch_hosts followed primary_position lag stops_if_frozen site_request site_standby site_promise task
 	can_reclone can_upgrade delays gate_sessions marks lacks_mark keeps_commits only_marks_checked gate_address
-	sessions_cut starting risks examination checks_settings settings_check
+	sessions_cut starting risks examination checks_settings settings_check health
 PauseNote: by reason=text
 Policy: profile heartbeat lease guard mirror_timeout release_timeout promote_timeout rto rpo drills strict
-	spare_after site_failover preferred_primary failback_window sites
+	spare_after site_failover preferred_primary failback_window sites leave_sick mirror_lag_timeout
 Precondition: name ok reason detail=detail primary_loss
 Prediction: pair fate host outage reason detail=detail
 Procedure: id kind step epoch target timeout accept_loss host_off by reason=text started hosts_off
@@ -106,7 +107,7 @@ member: host instance
 members: host instance
 order: accept_loss at_once kind pairs program release_commits selector=section site_off stay to where
 policy: drills=section failback_window guard heartbeat lease mirror_timeout preferred_primary profile promote_timeout
-	release_timeout rpo rto site_failover sites spare_after strict
+	release_timeout rpo rto site_failover sites spare_after strict leave_sick mirror_lag_timeout
 replica: delay member=section spare
 scheduled: at order=section
 selector: patterns restart_pending

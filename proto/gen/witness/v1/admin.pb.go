@@ -275,6 +275,8 @@ type Pair struct {
 	Condition *Condition `protobuf:"bytes,51,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
 	// What an operator should do. Absent in a stale response, and from nodes before 0.5.0.
 	Advice *Advice `protobuf:"bytes,52,opt,name=advice,proto3,oneof" json:"advice,omitempty"`
+	// Why the witness does not leave the primary although its disk is sick and policy.leave_sick is set; else absent.
+	LeaveSickBlocked *Precondition `protobuf:"bytes,53,opt,name=leave_sick_blocked,json=leaveSickBlocked,proto3,oneof" json:"leave_sick_blocked,omitempty"`
 	// The switchover or restart that is scheduled for the pair, without its steps. Lists and watches omit it.
 	Scheduled     *Campaign `protobuf:"bytes,80,opt,name=scheduled,proto3,oneof" json:"scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -601,6 +603,13 @@ func (x *Pair) GetCondition() *Condition {
 func (x *Pair) GetAdvice() *Advice {
 	if x != nil {
 		return x.Advice
+	}
+	return nil
+}
+
+func (x *Pair) GetLeaveSickBlocked() *Precondition {
+	if x != nil {
+		return x.LeaveSickBlocked
 	}
 	return nil
 }
@@ -7186,7 +7195,7 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05stale\x18\x05 \x01(\bR\x05stale\x12+\n" +
 	"\x03age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12*\n" +
-	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x8c\x0f\n" +
+	"\x02at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xf0\x0f\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12'\n" +
@@ -7234,11 +7243,13 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\fcommits_wait\x18( \x01(\bR\vcommitsWait\x12-\n" +
 	"\x06copies\x182 \x03(\v2\x15.witness.v1.CopyStateR\x06copies\x128\n" +
 	"\tcondition\x183 \x01(\v2\x15.witness.v1.ConditionH\x00R\tcondition\x88\x01\x01\x12/\n" +
-	"\x06advice\x184 \x01(\v2\x12.witness.v1.AdviceH\x01R\x06advice\x88\x01\x01\x127\n" +
-	"\tscheduled\x18P \x01(\v2\x14.witness.v1.CampaignH\x02R\tscheduled\x88\x01\x01B\f\n" +
+	"\x06advice\x184 \x01(\v2\x12.witness.v1.AdviceH\x01R\x06advice\x88\x01\x01\x12K\n" +
+	"\x12leave_sick_blocked\x185 \x01(\v2\x18.witness.v1.PreconditionH\x02R\x10leaveSickBlocked\x88\x01\x01\x127\n" +
+	"\tscheduled\x18P \x01(\v2\x14.witness.v1.CampaignH\x03R\tscheduled\x88\x01\x01B\f\n" +
 	"\n" +
 	"_conditionB\t\n" +
-	"\a_adviceB\f\n" +
+	"\a_adviceB\x15\n" +
+	"\x13_leave_sick_blockedB\f\n" +
 	"\n" +
 	"_scheduled\"\xdd\x02\n" +
 	"\tCopyState\x12\x12\n" +
@@ -7957,199 +7968,200 @@ var file_witness_v1_admin_proto_depIdxs = []int32{
 	3,   // 27: witness.v1.Pair.copies:type_name -> witness.v1.CopyState
 	107, // 28: witness.v1.Pair.condition:type_name -> witness.v1.Condition
 	108, // 29: witness.v1.Pair.advice:type_name -> witness.v1.Advice
-	109, // 30: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
-	95,  // 31: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
-	95,  // 32: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
-	95,  // 33: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
-	110, // 34: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
-	96,  // 35: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
-	95,  // 36: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
-	95,  // 37: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
-	2,   // 38: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
-	95,  // 39: witness.v1.HostState.age:type_name -> google.protobuf.Duration
-	111, // 40: witness.v1.HostState.report:type_name -> witness.v1.PairReport
-	112, // 41: witness.v1.HostState.agent:type_name -> witness.v1.Hello
-	11,  // 42: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
-	10,  // 43: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
-	96,  // 44: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
-	96,  // 45: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
-	98,  // 46: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
-	100, // 47: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
-	101, // 48: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
-	2,   // 49: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 50: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
-	113, // 51: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
-	2,   // 52: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 53: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 54: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
-	1,   // 55: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
-	2,   // 56: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
-	22,  // 57: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
-	23,  // 58: witness.v1.ExplainPairResponse.mode_change:type_name -> witness.v1.Precondition
-	23,  // 59: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
-	26,  // 60: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
-	1,   // 61: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
-	26,  // 62: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
-	0,   // 63: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
-	95,  // 64: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
-	2,   // 65: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
-	2,   // 66: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
-	100, // 67: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
-	2,   // 68: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
-	2,   // 69: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
-	101, // 70: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
-	2,   // 71: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
-	114, // 72: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
-	2,   // 73: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
-	2,   // 74: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
-	98,  // 75: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
-	2,   // 76: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
-	2,   // 77: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
-	2,   // 78: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
-	115, // 79: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 80: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
-	22,  // 81: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
-	95,  // 82: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
-	95,  // 83: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
-	95,  // 84: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
-	115, // 85: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
-	2,   // 86: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
-	2,   // 87: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
-	57,  // 88: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	57,  // 89: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
-	102, // 90: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
-	103, // 91: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
-	1,   // 92: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
-	96,  // 93: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
-	110, // 94: witness.v1.Event.procedure_kind:type_name -> witness.v1.ProcedureKind
-	58,  // 95: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
-	1,   // 96: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
-	58,  // 97: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
-	116, // 98: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
-	9,   // 99: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
-	95,  // 100: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
-	23,  // 101: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
-	116, // 102: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
-	2,   // 103: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 104: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
-	2,   // 105: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
-	95,  // 106: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
-	95,  // 107: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
-	23,  // 108: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
-	2,   // 109: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
-	117, // 110: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
-	117, // 111: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	76,  // 112: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
-	1,   // 113: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
-	26,  // 114: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
-	117, // 115: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
-	1,   // 116: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
-	118, // 117: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
-	117, // 118: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
-	117, // 119: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
-	117, // 120: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
-	2,   // 121: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
-	2,   // 122: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
-	2,   // 123: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
-	2,   // 124: witness.v1.CancelOperationResponse.pair:type_name -> witness.v1.Pair
-	96,  // 125: witness.v1.ListSamplesRequest.after:type_name -> google.protobuf.Timestamp
-	1,   // 126: witness.v1.ListSamplesResponse.as_of:type_name -> witness.v1.AsOf
-	119, // 127: witness.v1.ListSamplesResponse.rounds:type_name -> witness.v1.SampleRound
-	12,  // 128: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
-	14,  // 129: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
-	16,  // 130: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
-	18,  // 131: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
-	20,  // 132: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
-	24,  // 133: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
-	93,  // 134: witness.v1.AdminService.ListSamples:input_type -> witness.v1.ListSamplesRequest
-	27,  // 135: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
-	29,  // 136: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
-	31,  // 137: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
-	33,  // 138: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
-	35,  // 139: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
-	37,  // 140: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
-	120, // 141: witness.v1.AdminService.ExplainConfigure:input_type -> witness.v1.ExplainConfigureRequest
-	39,  // 142: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
-	85,  // 143: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
-	87,  // 144: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
-	89,  // 145: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
-	91,  // 146: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
-	41,  // 147: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
-	64,  // 148: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
-	66,  // 149: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
-	68,  // 150: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
-	70,  // 151: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
-	43,  // 152: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
-	6,   // 153: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
-	45,  // 154: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
-	53,  // 155: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
-	55,  // 156: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
-	121, // 157: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
-	122, // 158: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
-	123, // 159: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
-	124, // 160: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
-	125, // 161: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
-	47,  // 162: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
-	49,  // 163: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
-	51,  // 164: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
-	72,  // 165: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
-	74,  // 166: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
-	77,  // 167: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
-	79,  // 168: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
-	81,  // 169: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
-	83,  // 170: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
-	59,  // 171: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
-	61,  // 172: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
-	13,  // 173: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
-	15,  // 174: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
-	17,  // 175: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
-	19,  // 176: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
-	21,  // 177: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
-	25,  // 178: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
-	94,  // 179: witness.v1.AdminService.ListSamples:output_type -> witness.v1.ListSamplesResponse
-	28,  // 180: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
-	30,  // 181: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
-	32,  // 182: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
-	34,  // 183: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
-	36,  // 184: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
-	38,  // 185: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
-	126, // 186: witness.v1.AdminService.ExplainConfigure:output_type -> witness.v1.ExplainConfigureResponse
-	40,  // 187: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
-	86,  // 188: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
-	88,  // 189: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
-	90,  // 190: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
-	92,  // 191: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
-	42,  // 192: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
-	65,  // 193: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
-	67,  // 194: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
-	69,  // 195: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
-	71,  // 196: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
-	44,  // 197: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
-	7,   // 198: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
-	46,  // 199: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
-	54,  // 200: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
-	56,  // 201: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
-	127, // 202: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
-	128, // 203: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
-	129, // 204: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
-	130, // 205: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
-	131, // 206: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
-	48,  // 207: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
-	50,  // 208: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
-	52,  // 209: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
-	73,  // 210: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
-	75,  // 211: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
-	78,  // 212: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
-	80,  // 213: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
-	82,  // 214: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
-	84,  // 215: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
-	60,  // 216: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
-	62,  // 217: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
-	173, // [173:218] is the sub-list for method output_type
-	128, // [128:173] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	23,  // 30: witness.v1.Pair.leave_sick_blocked:type_name -> witness.v1.Precondition
+	109, // 31: witness.v1.Pair.scheduled:type_name -> witness.v1.Campaign
+	95,  // 32: witness.v1.CopyState.replicated_ago:type_name -> google.protobuf.Duration
+	95,  // 33: witness.v1.Estimate.outage:type_name -> google.protobuf.Duration
+	95,  // 34: witness.v1.Estimate.loss:type_name -> google.protobuf.Duration
+	110, // 35: witness.v1.Cost.kind:type_name -> witness.v1.ProcedureKind
+	96,  // 36: witness.v1.Cost.at:type_name -> google.protobuf.Timestamp
+	95,  // 37: witness.v1.Cost.outage:type_name -> google.protobuf.Duration
+	95,  // 38: witness.v1.Cost.loss:type_name -> google.protobuf.Duration
+	2,   // 39: witness.v1.SetLabelsResponse.pair:type_name -> witness.v1.Pair
+	95,  // 40: witness.v1.HostState.age:type_name -> google.protobuf.Duration
+	111, // 41: witness.v1.HostState.report:type_name -> witness.v1.PairReport
+	112, // 42: witness.v1.HostState.agent:type_name -> witness.v1.Hello
+	11,  // 43: witness.v1.HostState.arrival:type_name -> witness.v1.Arrival
+	10,  // 44: witness.v1.HostState.duplicate:type_name -> witness.v1.DuplicateHost
+	96,  // 45: witness.v1.Arrival.certified:type_name -> google.protobuf.Timestamp
+	96,  // 46: witness.v1.Arrival.token_expires:type_name -> google.protobuf.Timestamp
+	98,  // 47: witness.v1.CreatePairRequest.members:type_name -> witness.v1.Member
+	100, // 48: witness.v1.CreatePairRequest.mode:type_name -> witness.v1.Mode
+	101, // 49: witness.v1.CreatePairRequest.policy:type_name -> witness.v1.Policy
+	2,   // 50: witness.v1.CreatePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 51: witness.v1.GetPairResponse.pair:type_name -> witness.v1.Pair
+	113, // 52: witness.v1.GetPairResponse.witness:type_name -> witness.v1.GetStatusResponse
+	2,   // 53: witness.v1.ListPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 54: witness.v1.ListPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 55: witness.v1.WatchPairsResponse.pairs:type_name -> witness.v1.Pair
+	1,   // 56: witness.v1.WatchPairsResponse.as_of:type_name -> witness.v1.AsOf
+	2,   // 57: witness.v1.ExplainPairResponse.pair:type_name -> witness.v1.Pair
+	22,  // 58: witness.v1.ExplainPairResponse.verdicts:type_name -> witness.v1.Verdict
+	23,  // 59: witness.v1.ExplainPairResponse.mode_change:type_name -> witness.v1.Precondition
+	23,  // 60: witness.v1.Verdict.preconditions:type_name -> witness.v1.Precondition
+	26,  // 61: witness.v1.ListPredictionsResponse.pairs:type_name -> witness.v1.Prediction
+	1,   // 62: witness.v1.ListPredictionsResponse.as_of:type_name -> witness.v1.AsOf
+	26,  // 63: witness.v1.ListPredictionsResponse.clusters:type_name -> witness.v1.Prediction
+	0,   // 64: witness.v1.Prediction.fate:type_name -> witness.v1.Fate
+	95,  // 65: witness.v1.Prediction.outage:type_name -> google.protobuf.Duration
+	2,   // 66: witness.v1.SwitchoverResponse.pair:type_name -> witness.v1.Pair
+	2,   // 67: witness.v1.ForceFailoverResponse.pair:type_name -> witness.v1.Pair
+	100, // 68: witness.v1.PauseRequest.mode:type_name -> witness.v1.Mode
+	2,   // 69: witness.v1.PauseResponse.pair:type_name -> witness.v1.Pair
+	2,   // 70: witness.v1.ResumeResponse.pair:type_name -> witness.v1.Pair
+	101, // 71: witness.v1.SetPolicyRequest.policy:type_name -> witness.v1.Policy
+	2,   // 72: witness.v1.SetPolicyResponse.pair:type_name -> witness.v1.Pair
+	114, // 73: witness.v1.ConfigureRequest.set:type_name -> witness.v1.Setting
+	2,   // 74: witness.v1.ConfigureResponse.pair:type_name -> witness.v1.Pair
+	2,   // 75: witness.v1.RestartResponse.pair:type_name -> witness.v1.Pair
+	98,  // 76: witness.v1.ReplaceMirrorRequest.member:type_name -> witness.v1.Member
+	2,   // 77: witness.v1.ReplaceMirrorResponse.pair:type_name -> witness.v1.Pair
+	2,   // 78: witness.v1.RemovePairResponse.pair:type_name -> witness.v1.Pair
+	2,   // 79: witness.v1.AdoptPairResponse.pair:type_name -> witness.v1.Pair
+	115, // 80: witness.v1.ExplainDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 81: witness.v1.ExplainDrillResponse.pair:type_name -> witness.v1.Pair
+	22,  // 82: witness.v1.ExplainDrillResponse.verdict:type_name -> witness.v1.Verdict
+	95,  // 83: witness.v1.ExplainDrillResponse.away:type_name -> google.protobuf.Duration
+	95,  // 84: witness.v1.ExplainDrillResponse.home:type_name -> google.protobuf.Duration
+	95,  // 85: witness.v1.ExplainDrillResponse.silence:type_name -> google.protobuf.Duration
+	115, // 86: witness.v1.StartDrillRequest.degree:type_name -> witness.v1.DrillDegree
+	2,   // 87: witness.v1.StartDrillResponse.pair:type_name -> witness.v1.Pair
+	2,   // 88: witness.v1.StopDrillResponse.pair:type_name -> witness.v1.Pair
+	57,  // 89: witness.v1.GetProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	57,  // 90: witness.v1.WatchProcedureResponse.state:type_name -> witness.v1.ProcedureState
+	102, // 91: witness.v1.ProcedureState.procedure:type_name -> witness.v1.Procedure
+	103, // 92: witness.v1.ProcedureState.outcome:type_name -> witness.v1.Outcome
+	1,   // 93: witness.v1.ProcedureState.as_of:type_name -> witness.v1.AsOf
+	96,  // 94: witness.v1.Event.at:type_name -> google.protobuf.Timestamp
+	110, // 95: witness.v1.Event.procedure_kind:type_name -> witness.v1.ProcedureKind
+	58,  // 96: witness.v1.ListEventsResponse.events:type_name -> witness.v1.Event
+	1,   // 97: witness.v1.ListEventsResponse.as_of:type_name -> witness.v1.AsOf
+	58,  // 98: witness.v1.WatchEventsResponse.events:type_name -> witness.v1.Event
+	116, // 99: witness.v1.ReplicaState.replica:type_name -> witness.v1.Replica
+	9,   // 100: witness.v1.ReplicaState.host:type_name -> witness.v1.HostState
+	95,  // 101: witness.v1.ReplicaState.lag:type_name -> google.protobuf.Duration
+	23,  // 102: witness.v1.ReplicaState.blocked:type_name -> witness.v1.Precondition
+	116, // 103: witness.v1.SetReplicaRequest.replica:type_name -> witness.v1.Replica
+	2,   // 104: witness.v1.SetReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 105: witness.v1.RemoveReplicaResponse.pair:type_name -> witness.v1.Pair
+	2,   // 106: witness.v1.ExplainPromotionResponse.pair:type_name -> witness.v1.Pair
+	95,  // 107: witness.v1.ExplainPromotionResponse.loss:type_name -> google.protobuf.Duration
+	95,  // 108: witness.v1.ExplainPromotionResponse.loss_limit:type_name -> google.protobuf.Duration
+	23,  // 109: witness.v1.ExplainPromotionResponse.blocked:type_name -> witness.v1.Precondition
+	2,   // 110: witness.v1.PromoteReplicaResponse.pair:type_name -> witness.v1.Pair
+	117, // 111: witness.v1.AddClusterNodeResponse.cluster:type_name -> witness.v1.Cluster
+	117, // 112: witness.v1.GetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	76,  // 113: witness.v1.GetClusterResponse.losses:type_name -> witness.v1.ClusterLoss
+	1,   // 114: witness.v1.GetClusterResponse.as_of:type_name -> witness.v1.AsOf
+	26,  // 115: witness.v1.ClusterLoss.prediction:type_name -> witness.v1.Prediction
+	117, // 116: witness.v1.ListClustersResponse.clusters:type_name -> witness.v1.Cluster
+	1,   // 117: witness.v1.ListClustersResponse.as_of:type_name -> witness.v1.AsOf
+	118, // 118: witness.v1.SetClusterRequest.handover:type_name -> witness.v1.Handover
+	117, // 119: witness.v1.SetClusterResponse.cluster:type_name -> witness.v1.Cluster
+	117, // 120: witness.v1.ForceClusterResponse.cluster:type_name -> witness.v1.Cluster
+	117, // 121: witness.v1.RemoveClusterResponse.cluster:type_name -> witness.v1.Cluster
+	2,   // 122: witness.v1.RecloneResponse.pair:type_name -> witness.v1.Pair
+	2,   // 123: witness.v1.UpgradeResponse.pair:type_name -> witness.v1.Pair
+	2,   // 124: witness.v1.DecideUpgradeResponse.pair:type_name -> witness.v1.Pair
+	2,   // 125: witness.v1.CancelOperationResponse.pair:type_name -> witness.v1.Pair
+	96,  // 126: witness.v1.ListSamplesRequest.after:type_name -> google.protobuf.Timestamp
+	1,   // 127: witness.v1.ListSamplesResponse.as_of:type_name -> witness.v1.AsOf
+	119, // 128: witness.v1.ListSamplesResponse.rounds:type_name -> witness.v1.SampleRound
+	12,  // 129: witness.v1.AdminService.CreatePair:input_type -> witness.v1.CreatePairRequest
+	14,  // 130: witness.v1.AdminService.GetPair:input_type -> witness.v1.GetPairRequest
+	16,  // 131: witness.v1.AdminService.ListPairs:input_type -> witness.v1.ListPairsRequest
+	18,  // 132: witness.v1.AdminService.WatchPairs:input_type -> witness.v1.WatchPairsRequest
+	20,  // 133: witness.v1.AdminService.ExplainPair:input_type -> witness.v1.ExplainPairRequest
+	24,  // 134: witness.v1.AdminService.ListPredictions:input_type -> witness.v1.ListPredictionsRequest
+	93,  // 135: witness.v1.AdminService.ListSamples:input_type -> witness.v1.ListSamplesRequest
+	27,  // 136: witness.v1.AdminService.Switchover:input_type -> witness.v1.SwitchoverRequest
+	29,  // 137: witness.v1.AdminService.ForceFailover:input_type -> witness.v1.ForceFailoverRequest
+	31,  // 138: witness.v1.AdminService.Pause:input_type -> witness.v1.PauseRequest
+	33,  // 139: witness.v1.AdminService.Resume:input_type -> witness.v1.ResumeRequest
+	35,  // 140: witness.v1.AdminService.SetPolicy:input_type -> witness.v1.SetPolicyRequest
+	37,  // 141: witness.v1.AdminService.Configure:input_type -> witness.v1.ConfigureRequest
+	120, // 142: witness.v1.AdminService.ExplainConfigure:input_type -> witness.v1.ExplainConfigureRequest
+	39,  // 143: witness.v1.AdminService.Restart:input_type -> witness.v1.RestartRequest
+	85,  // 144: witness.v1.AdminService.Reclone:input_type -> witness.v1.RecloneRequest
+	87,  // 145: witness.v1.AdminService.Upgrade:input_type -> witness.v1.UpgradeRequest
+	89,  // 146: witness.v1.AdminService.DecideUpgrade:input_type -> witness.v1.DecideUpgradeRequest
+	91,  // 147: witness.v1.AdminService.CancelOperation:input_type -> witness.v1.CancelOperationRequest
+	41,  // 148: witness.v1.AdminService.ReplaceMirror:input_type -> witness.v1.ReplaceMirrorRequest
+	64,  // 149: witness.v1.AdminService.SetReplica:input_type -> witness.v1.SetReplicaRequest
+	66,  // 150: witness.v1.AdminService.RemoveReplica:input_type -> witness.v1.RemoveReplicaRequest
+	68,  // 151: witness.v1.AdminService.ExplainPromotion:input_type -> witness.v1.ExplainPromotionRequest
+	70,  // 152: witness.v1.AdminService.PromoteReplica:input_type -> witness.v1.PromoteReplicaRequest
+	43,  // 153: witness.v1.AdminService.RemovePair:input_type -> witness.v1.RemovePairRequest
+	6,   // 154: witness.v1.AdminService.SetLabels:input_type -> witness.v1.SetLabelsRequest
+	45,  // 155: witness.v1.AdminService.AdoptPair:input_type -> witness.v1.AdoptPairRequest
+	53,  // 156: witness.v1.AdminService.GetProcedure:input_type -> witness.v1.GetProcedureRequest
+	55,  // 157: witness.v1.AdminService.WatchProcedure:input_type -> witness.v1.WatchProcedureRequest
+	121, // 158: witness.v1.AdminService.ExplainCampaign:input_type -> witness.v1.ExplainCampaignRequest
+	122, // 159: witness.v1.AdminService.StartCampaign:input_type -> witness.v1.StartCampaignRequest
+	123, // 160: witness.v1.AdminService.StopCampaign:input_type -> witness.v1.StopCampaignRequest
+	124, // 161: witness.v1.AdminService.ListCampaigns:input_type -> witness.v1.ListCampaignsRequest
+	125, // 162: witness.v1.AdminService.WatchCampaign:input_type -> witness.v1.WatchCampaignRequest
+	47,  // 163: witness.v1.AdminService.ExplainDrill:input_type -> witness.v1.ExplainDrillRequest
+	49,  // 164: witness.v1.AdminService.StartDrill:input_type -> witness.v1.StartDrillRequest
+	51,  // 165: witness.v1.AdminService.StopDrill:input_type -> witness.v1.StopDrillRequest
+	72,  // 166: witness.v1.AdminService.AddClusterNode:input_type -> witness.v1.AddClusterNodeRequest
+	74,  // 167: witness.v1.AdminService.GetCluster:input_type -> witness.v1.GetClusterRequest
+	77,  // 168: witness.v1.AdminService.ListClusters:input_type -> witness.v1.ListClustersRequest
+	79,  // 169: witness.v1.AdminService.SetCluster:input_type -> witness.v1.SetClusterRequest
+	81,  // 170: witness.v1.AdminService.ForceCluster:input_type -> witness.v1.ForceClusterRequest
+	83,  // 171: witness.v1.AdminService.RemoveCluster:input_type -> witness.v1.RemoveClusterRequest
+	59,  // 172: witness.v1.AdminService.ListEvents:input_type -> witness.v1.ListEventsRequest
+	61,  // 173: witness.v1.AdminService.WatchEvents:input_type -> witness.v1.WatchEventsRequest
+	13,  // 174: witness.v1.AdminService.CreatePair:output_type -> witness.v1.CreatePairResponse
+	15,  // 175: witness.v1.AdminService.GetPair:output_type -> witness.v1.GetPairResponse
+	17,  // 176: witness.v1.AdminService.ListPairs:output_type -> witness.v1.ListPairsResponse
+	19,  // 177: witness.v1.AdminService.WatchPairs:output_type -> witness.v1.WatchPairsResponse
+	21,  // 178: witness.v1.AdminService.ExplainPair:output_type -> witness.v1.ExplainPairResponse
+	25,  // 179: witness.v1.AdminService.ListPredictions:output_type -> witness.v1.ListPredictionsResponse
+	94,  // 180: witness.v1.AdminService.ListSamples:output_type -> witness.v1.ListSamplesResponse
+	28,  // 181: witness.v1.AdminService.Switchover:output_type -> witness.v1.SwitchoverResponse
+	30,  // 182: witness.v1.AdminService.ForceFailover:output_type -> witness.v1.ForceFailoverResponse
+	32,  // 183: witness.v1.AdminService.Pause:output_type -> witness.v1.PauseResponse
+	34,  // 184: witness.v1.AdminService.Resume:output_type -> witness.v1.ResumeResponse
+	36,  // 185: witness.v1.AdminService.SetPolicy:output_type -> witness.v1.SetPolicyResponse
+	38,  // 186: witness.v1.AdminService.Configure:output_type -> witness.v1.ConfigureResponse
+	126, // 187: witness.v1.AdminService.ExplainConfigure:output_type -> witness.v1.ExplainConfigureResponse
+	40,  // 188: witness.v1.AdminService.Restart:output_type -> witness.v1.RestartResponse
+	86,  // 189: witness.v1.AdminService.Reclone:output_type -> witness.v1.RecloneResponse
+	88,  // 190: witness.v1.AdminService.Upgrade:output_type -> witness.v1.UpgradeResponse
+	90,  // 191: witness.v1.AdminService.DecideUpgrade:output_type -> witness.v1.DecideUpgradeResponse
+	92,  // 192: witness.v1.AdminService.CancelOperation:output_type -> witness.v1.CancelOperationResponse
+	42,  // 193: witness.v1.AdminService.ReplaceMirror:output_type -> witness.v1.ReplaceMirrorResponse
+	65,  // 194: witness.v1.AdminService.SetReplica:output_type -> witness.v1.SetReplicaResponse
+	67,  // 195: witness.v1.AdminService.RemoveReplica:output_type -> witness.v1.RemoveReplicaResponse
+	69,  // 196: witness.v1.AdminService.ExplainPromotion:output_type -> witness.v1.ExplainPromotionResponse
+	71,  // 197: witness.v1.AdminService.PromoteReplica:output_type -> witness.v1.PromoteReplicaResponse
+	44,  // 198: witness.v1.AdminService.RemovePair:output_type -> witness.v1.RemovePairResponse
+	7,   // 199: witness.v1.AdminService.SetLabels:output_type -> witness.v1.SetLabelsResponse
+	46,  // 200: witness.v1.AdminService.AdoptPair:output_type -> witness.v1.AdoptPairResponse
+	54,  // 201: witness.v1.AdminService.GetProcedure:output_type -> witness.v1.GetProcedureResponse
+	56,  // 202: witness.v1.AdminService.WatchProcedure:output_type -> witness.v1.WatchProcedureResponse
+	127, // 203: witness.v1.AdminService.ExplainCampaign:output_type -> witness.v1.ExplainCampaignResponse
+	128, // 204: witness.v1.AdminService.StartCampaign:output_type -> witness.v1.StartCampaignResponse
+	129, // 205: witness.v1.AdminService.StopCampaign:output_type -> witness.v1.StopCampaignResponse
+	130, // 206: witness.v1.AdminService.ListCampaigns:output_type -> witness.v1.ListCampaignsResponse
+	131, // 207: witness.v1.AdminService.WatchCampaign:output_type -> witness.v1.WatchCampaignResponse
+	48,  // 208: witness.v1.AdminService.ExplainDrill:output_type -> witness.v1.ExplainDrillResponse
+	50,  // 209: witness.v1.AdminService.StartDrill:output_type -> witness.v1.StartDrillResponse
+	52,  // 210: witness.v1.AdminService.StopDrill:output_type -> witness.v1.StopDrillResponse
+	73,  // 211: witness.v1.AdminService.AddClusterNode:output_type -> witness.v1.AddClusterNodeResponse
+	75,  // 212: witness.v1.AdminService.GetCluster:output_type -> witness.v1.GetClusterResponse
+	78,  // 213: witness.v1.AdminService.ListClusters:output_type -> witness.v1.ListClustersResponse
+	80,  // 214: witness.v1.AdminService.SetCluster:output_type -> witness.v1.SetClusterResponse
+	82,  // 215: witness.v1.AdminService.ForceCluster:output_type -> witness.v1.ForceClusterResponse
+	84,  // 216: witness.v1.AdminService.RemoveCluster:output_type -> witness.v1.RemoveClusterResponse
+	60,  // 217: witness.v1.AdminService.ListEvents:output_type -> witness.v1.ListEventsResponse
+	62,  // 218: witness.v1.AdminService.WatchEvents:output_type -> witness.v1.WatchEventsResponse
+	174, // [174:219] is the sub-list for method output_type
+	129, // [129:174] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_admin_proto_init() }

@@ -1036,6 +1036,8 @@ type PairReport struct {
 	ChecksSettings bool `protobuf:"varint,85,opt,name=checks_settings,json=checksSettings,proto3" json:"checks_settings,omitempty"`
 	// The result of that check, for as long as the answers ask for it.
 	SettingsCheck *SettingsCheckResult `protobuf:"bytes,86,opt,name=settings_check,json=settingsCheck,proto3,oneof" json:"settings_check,omitempty"`
+	// The agent's verdict on its host; absent: it has none yet, or is older.
+	Health        *HostHealth `protobuf:"bytes,87,opt,name=health,proto3,oneof" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1563,6 +1565,13 @@ func (x *PairReport) GetChecksSettings() bool {
 func (x *PairReport) GetSettingsCheck() *SettingsCheckResult {
 	if x != nil {
 		return x.SettingsCheck
+	}
+	return nil
+}
+
+func (x *PairReport) GetHealth() *HostHealth {
+	if x != nil {
+		return x.Health
 	}
 	return nil
 }
@@ -2823,7 +2832,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\x90\x17\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xd0\x17\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2906,10 +2915,12 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\x05risks\x18S \x01(\v2\x11.witness.v1.RisksR\x05risks\x12>\n" +
 	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x01R\vexamination\x88\x01\x01\x12'\n" +
 	"\x0fchecks_settings\x18U \x01(\bR\x0echecksSettings\x12K\n" +
-	"\x0esettings_check\x18V \x01(\v2\x1f.witness.v1.SettingsCheckResultH\x02R\rsettingsCheck\x88\x01\x01B\x0f\n" +
+	"\x0esettings_check\x18V \x01(\v2\x1f.witness.v1.SettingsCheckResultH\x02R\rsettingsCheck\x88\x01\x01\x123\n" +
+	"\x06health\x18W \x01(\v2\x16.witness.v1.HostHealthH\x03R\x06health\x88\x01\x01B\x0f\n" +
 	"\r_sessions_cutB\x0e\n" +
 	"\f_examinationB\x11\n" +
-	"\x0f_settings_check\"8\n" +
+	"\x0f_settings_checkB\t\n" +
+	"\a_health\"8\n" +
 	"\x05Risks\x12/\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x13.witness.v1.WarningR\bwarnings\"h\n" +
 	"\vExamination\x12\x14\n" +
@@ -3089,16 +3100,17 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*Replica)(nil),             // 31: witness.v1.Replica
 	(*DataMarks)(nil),           // 32: witness.v1.DataMarks
 	(*SettingsCheckResult)(nil), // 33: witness.v1.SettingsCheckResult
-	(*Warning)(nil),             // 34: witness.v1.Warning
-	(*ClusterAnswer)(nil),       // 35: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 36: witness.v1.Stage
-	(Right)(0),                  // 37: witness.v1.Right
-	(Mode)(0),                   // 38: witness.v1.Mode
-	(*Policy)(nil),              // 39: witness.v1.Policy
-	(*Procedure)(nil),           // 40: witness.v1.Procedure
-	(*Shared)(nil),              // 41: witness.v1.Shared
-	(*DrillOrder)(nil),          // 42: witness.v1.DrillOrder
-	(*SettingsCheck)(nil),       // 43: witness.v1.SettingsCheck
+	(*HostHealth)(nil),          // 34: witness.v1.HostHealth
+	(*Warning)(nil),             // 35: witness.v1.Warning
+	(*ClusterAnswer)(nil),       // 36: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 37: witness.v1.Stage
+	(Right)(0),                  // 38: witness.v1.Right
+	(Mode)(0),                   // 39: witness.v1.Mode
+	(*Policy)(nil),              // 40: witness.v1.Policy
+	(*Procedure)(nil),           // 41: witness.v1.Procedure
+	(*Shared)(nil),              // 42: witness.v1.Shared
+	(*DrillOrder)(nil),          // 43: witness.v1.DrillOrder
+	(*SettingsCheck)(nil),       // 44: witness.v1.SettingsCheck
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
@@ -3135,40 +3147,41 @@ var file_witness_v1_agent_proto_depIdxs = []int32{
 	12, // 31: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
 	13, // 32: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
 	33, // 33: witness.v1.PairReport.settings_check:type_name -> witness.v1.SettingsCheckResult
-	34, // 34: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
-	16, // 35: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	25, // 36: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	21, // 37: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	25, // 38: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	35, // 39: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	36, // 40: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	37, // 41: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	38, // 42: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	39, // 43: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	25, // 44: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	40, // 45: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	27, // 46: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	25, // 47: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	41, // 48: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	42, // 49: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	16, // 50: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	25, // 51: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	31, // 52: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	23, // 53: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	32, // 54: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
-	43, // 55: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
-	25, // 56: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	25, // 57: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	25, // 58: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 59: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	23, // 60: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 61: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 62: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	62, // [62:63] is the sub-list for method output_type
-	61, // [61:62] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	34, // 34: witness.v1.PairReport.health:type_name -> witness.v1.HostHealth
+	35, // 35: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
+	16, // 36: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	25, // 37: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	21, // 38: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	25, // 39: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	36, // 40: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	37, // 41: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	38, // 42: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	39, // 43: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	40, // 44: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	25, // 45: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	41, // 46: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	27, // 47: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	25, // 48: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	42, // 49: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	43, // 50: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	16, // 51: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	25, // 52: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	31, // 53: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	23, // 54: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	32, // 55: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	44, // 56: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
+	25, // 57: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	25, // 58: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	25, // 59: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 60: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	23, // 61: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 62: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 63: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	63, // [63:64] is the sub-list for method output_type
+	62, // [62:63] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }

@@ -520,6 +520,14 @@ const (
 	Reason_REASON_TOO_MANY_CLUSTERS Reason = 110
 	// A host lacks acknowledged commits that it should have, as after the restore of a disk or snapshot.
 	Reason_REASON_OLDER_THAN_PAIR Reason = 120
+	// The host that would become the primary is sick.
+	Reason_REASON_HOST_SICK Reason = 130
+	// A sick primary is not left, because its mirror is not known to be well, or has too much to replay.
+	Reason_REASON_MIRROR_NOT_WELL Reason = 131
+	// A sick primary is not left, because the witness has tried that for this pair within the last hour.
+	Reason_REASON_LEFT_SICK_RECENTLY Reason = 132
+	// A sick primary is not left, because the disks of many hosts have turned sick together, or may have.
+	Reason_REASON_MANY_HOSTS_SICK Reason = 133
 )
 
 // Enum value maps for Reason.
@@ -639,6 +647,10 @@ var (
 		109: "REASON_INVALID_REPORT",
 		110: "REASON_TOO_MANY_CLUSTERS",
 		120: "REASON_OLDER_THAN_PAIR",
+		130: "REASON_HOST_SICK",
+		131: "REASON_MIRROR_NOT_WELL",
+		132: "REASON_LEFT_SICK_RECENTLY",
+		133: "REASON_MANY_HOSTS_SICK",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":                  0,
@@ -755,6 +767,10 @@ var (
 		"REASON_INVALID_REPORT":               109,
 		"REASON_TOO_MANY_CLUSTERS":            110,
 		"REASON_OLDER_THAN_PAIR":              120,
+		"REASON_HOST_SICK":                    130,
+		"REASON_MIRROR_NOT_WELL":              131,
+		"REASON_LEFT_SICK_RECENTLY":           132,
+		"REASON_MANY_HOSTS_SICK":              133,
 	}
 )
 
@@ -848,7 +864,7 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x19EVENT_KIND_CLUSTER_FORCED\x104\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_CHANGED\x105\x12\x1e\n" +
 	"\x1aEVENT_KIND_CLUSTER_REMOVED\x106\x12\x1b\n" +
-	"\x17EVENT_KIND_LOSS_CHECKED\x107*\xa2\x18\n" +
+	"\x17EVENT_KIND_LOSS_CHECKED\x107*\x93\x19\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_LEADER\x10\x01\x12\x15\n" +
@@ -964,7 +980,11 @@ const file_witness_v1_codes_proto_rawDesc = "" +
 	"\x10REASON_OUTRANKED\x10l\x12\x19\n" +
 	"\x15REASON_INVALID_REPORT\x10m\x12\x1c\n" +
 	"\x18REASON_TOO_MANY_CLUSTERS\x10n\x12\x1a\n" +
-	"\x16REASON_OLDER_THAN_PAIR\x10xB\xa2\x01\n" +
+	"\x16REASON_OLDER_THAN_PAIR\x10x\x12\x15\n" +
+	"\x10REASON_HOST_SICK\x10\x82\x01\x12\x1b\n" +
+	"\x16REASON_MIRROR_NOT_WELL\x10\x83\x01\x12\x1e\n" +
+	"\x19REASON_LEFT_SICK_RECENTLY\x10\x84\x01\x12\x1b\n" +
+	"\x16REASON_MANY_HOSTS_SICK\x10\x85\x01B\xa2\x01\n" +
 	"\x0ecom.witness.v1B\n" +
 	"CodesProtoP\x01Z;github.com/witnessd/witnessd/proto/gen/witness/v1;witnessv1\xa2\x02\x03WXX\xaa\x02\n" +
 	"Witness.V1\xca\x02\n" +

@@ -386,6 +386,128 @@ func (ProcedureStep) EnumDescriptor() ([]byte, []int) {
 	return file_witness_v1_pair_proto_rawDescGZIP(), []int{4}
 }
 
+// HealthState is the condition of a host.
+type HealthState int32
+
+const (
+	// Unknown, or the database is stopped.
+	HealthState_HEALTH_STATE_UNSPECIFIED HealthState = 0
+	// The database answers in time.
+	HealthState_HEALTH_STATE_WORKING HealthState = 1
+	// The database answers late or not at all, but gets work done.
+	HealthState_HEALTH_STATE_OVERLOADED HealthState = 2
+	// A disk, the replication link or the CPU delivers far less than it should.
+	HealthState_HEALTH_STATE_SICK HealthState = 3
+	// No work gets done.
+	HealthState_HEALTH_STATE_HUNG HealthState = 4
+)
+
+// Enum value maps for HealthState.
+var (
+	HealthState_name = map[int32]string{
+		0: "HEALTH_STATE_UNSPECIFIED",
+		1: "HEALTH_STATE_WORKING",
+		2: "HEALTH_STATE_OVERLOADED",
+		3: "HEALTH_STATE_SICK",
+		4: "HEALTH_STATE_HUNG",
+	}
+	HealthState_value = map[string]int32{
+		"HEALTH_STATE_UNSPECIFIED": 0,
+		"HEALTH_STATE_WORKING":     1,
+		"HEALTH_STATE_OVERLOADED":  2,
+		"HEALTH_STATE_SICK":        3,
+		"HEALTH_STATE_HUNG":        4,
+	}
+)
+
+func (x HealthState) Enum() *HealthState {
+	p := new(HealthState)
+	*p = x
+	return p
+}
+
+func (x HealthState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HealthState) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_pair_proto_enumTypes[5].Descriptor()
+}
+
+func (HealthState) Type() protoreflect.EnumType {
+	return &file_witness_v1_pair_proto_enumTypes[5]
+}
+
+func (x HealthState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HealthState.Descriptor instead.
+func (HealthState) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+}
+
+// DiskCondition is the condition of a disk.
+type DiskCondition int32
+
+const (
+	// Unknown.
+	DiskCondition_DISK_CONDITION_UNSPECIFIED DiskCondition = 0
+	// It works, and may be busy.
+	DiskCondition_DISK_CONDITION_WELL DiskCondition = 1
+	// It shows the signs of a sick disk, but has not shown them for long enough.
+	DiskCondition_DISK_CONDITION_SUSPECT DiskCondition = 2
+	// It is always busy and gets little done.
+	DiskCondition_DISK_CONDITION_SLOW DiskCondition = 3
+	// It completes nothing.
+	DiskCondition_DISK_CONDITION_HUNG DiskCondition = 4
+)
+
+// Enum value maps for DiskCondition.
+var (
+	DiskCondition_name = map[int32]string{
+		0: "DISK_CONDITION_UNSPECIFIED",
+		1: "DISK_CONDITION_WELL",
+		2: "DISK_CONDITION_SUSPECT",
+		3: "DISK_CONDITION_SLOW",
+		4: "DISK_CONDITION_HUNG",
+	}
+	DiskCondition_value = map[string]int32{
+		"DISK_CONDITION_UNSPECIFIED": 0,
+		"DISK_CONDITION_WELL":        1,
+		"DISK_CONDITION_SUSPECT":     2,
+		"DISK_CONDITION_SLOW":        3,
+		"DISK_CONDITION_HUNG":        4,
+	}
+)
+
+func (x DiskCondition) Enum() *DiskCondition {
+	p := new(DiskCondition)
+	*p = x
+	return p
+}
+
+func (x DiskCondition) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DiskCondition) Descriptor() protoreflect.EnumDescriptor {
+	return file_witness_v1_pair_proto_enumTypes[6].Descriptor()
+}
+
+func (DiskCondition) Type() protoreflect.EnumType {
+	return &file_witness_v1_pair_proto_enumTypes[6]
+}
+
+func (x DiskCondition) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DiskCondition.Descriptor instead.
+func (DiskCondition) EnumDescriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{6}
+}
+
 // Severity ranks warnings.
 type Severity int32
 
@@ -427,11 +549,11 @@ func (x Severity) String() string {
 }
 
 func (Severity) Descriptor() protoreflect.EnumDescriptor {
-	return file_witness_v1_pair_proto_enumTypes[5].Descriptor()
+	return file_witness_v1_pair_proto_enumTypes[7].Descriptor()
 }
 
 func (Severity) Type() protoreflect.EnumType {
-	return &file_witness_v1_pair_proto_enumTypes[5]
+	return &file_witness_v1_pair_proto_enumTypes[7]
 }
 
 func (x Severity) Number() protoreflect.EnumNumber {
@@ -440,7 +562,7 @@ func (x Severity) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Severity.Descriptor instead.
 func (Severity) EnumDescriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{7}
 }
 
 // Procedure is a multi-step operation on a pair, such as a failover.
@@ -708,9 +830,15 @@ type Policy struct {
 	FailbackWindow *string `protobuf:"bytes,25,opt,name=failback_window,json=failbackWindow,proto3,oneof" json:"failback_window,omitempty"`
 	// The sites in which primary and mirror should be: "north,south", or "north" for both. Empty in a request: accept the
 	// present sites. Absent in a response: none were declared; in a request: unchanged.
-	Sites         *string `protobuf:"bytes,26,opt,name=sites,proto3,oneof" json:"sites,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sites *string `protobuf:"bytes,26,opt,name=sites,proto3,oneof" json:"sites,omitempty"`
+	// The witness switches over from a primary whose disk is sick, if the mirror is well. Absent in a response: false; in
+	// a request: unchanged.
+	LeaveSick *bool `protobuf:"varint,27,opt,name=leave_sick,json=leaveSick,proto3,oneof" json:"leave_sick,omitempty"`
+	// How long commits wait for a mirror that is behind but advances; zero: 30 seconds. Absent in a response: zero; in a
+	// request: unchanged.
+	MirrorLagTimeout *durationpb.Duration `protobuf:"bytes,28,opt,name=mirror_lag_timeout,json=mirrorLagTimeout,proto3" json:"mirror_lag_timeout,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -853,6 +981,20 @@ func (x *Policy) GetSites() string {
 		return *x.Sites
 	}
 	return ""
+}
+
+func (x *Policy) GetLeaveSick() bool {
+	if x != nil && x.LeaveSick != nil {
+		return *x.LeaveSick
+	}
+	return false
+}
+
+func (x *Policy) GetMirrorLagTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.MirrorLagTimeout
+	}
+	return nil
 }
 
 // Member is one host's half of a pair.
@@ -1023,6 +1165,10 @@ type EngineState struct {
 	ReplicasWait bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
 	// Primary: how long the last commits waited for the mirror's acknowledgment, for display; absent: not measured.
 	CommitWait *durationpb.Duration `protobuf:"bytes,45,opt,name=commit_wait,json=commitWait,proto3" json:"commit_wait,omitempty"`
+	// Primary: its clients' commits per second, for display; absent: not measured.
+	CommitRate *float32 `protobuf:"fixed32,46,opt,name=commit_rate,json=commitRate,proto3,oneof" json:"commit_rate,omitempty"`
+	// Primary: how long a recent commit took, with the wait for the mirror, for display; absent: not measured.
+	CommitLatency *durationpb.Duration `protobuf:"bytes,47,opt,name=commit_latency,json=commitLatency,proto3" json:"commit_latency,omitempty"`
 	// What the copy holds, also while its server is stopped; absent: unknown.
 	History       *DataHistory `protobuf:"bytes,70,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1283,11 +1429,80 @@ func (x *EngineState) GetCommitWait() *durationpb.Duration {
 	return nil
 }
 
+func (x *EngineState) GetCommitRate() float32 {
+	if x != nil && x.CommitRate != nil {
+		return *x.CommitRate
+	}
+	return 0
+}
+
+func (x *EngineState) GetCommitLatency() *durationpb.Duration {
+	if x != nil {
+		return x.CommitLatency
+	}
+	return nil
+}
+
 func (x *EngineState) GetHistory() *DataHistory {
 	if x != nil {
 		return x.History
 	}
 	return nil
+}
+
+// HostHealth is an agent's verdict on its host.
+type HostHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether work gets done.
+	State HealthState `protobuf:"varint,1,opt,name=state,proto3,enum=witness.v1.HealthState" json:"state,omitempty"`
+	// The worst of the disks under the data, the WAL and the tablespaces.
+	Disk          DiskCondition `protobuf:"varint,2,opt,name=disk,proto3,enum=witness.v1.DiskCondition" json:"disk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostHealth) Reset() {
+	*x = HostHealth{}
+	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostHealth) ProtoMessage() {}
+
+func (x *HostHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostHealth.ProtoReflect.Descriptor instead.
+func (*HostHealth) Descriptor() ([]byte, []int) {
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *HostHealth) GetState() HealthState {
+	if x != nil {
+		return x.State
+	}
+	return HealthState_HEALTH_STATE_UNSPECIFIED
+}
+
+func (x *HostHealth) GetDisk() DiskCondition {
+	if x != nil {
+		return x.Disk
+	}
+	return DiskCondition_DISK_CONDITION_UNSPECIFIED
 }
 
 // Warning is one thing that an operator should fix. No warning prevents an automatic failover.
@@ -1319,7 +1534,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	mi := &file_witness_v1_pair_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1546,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[5]
+	mi := &file_witness_v1_pair_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1559,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{5}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Warning) GetCode() string {
@@ -1434,7 +1649,7 @@ type Shared struct {
 
 func (x *Shared) Reset() {
 	*x = Shared{}
-	mi := &file_witness_v1_pair_proto_msgTypes[6]
+	mi := &file_witness_v1_pair_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1661,7 @@ func (x *Shared) String() string {
 func (*Shared) ProtoMessage() {}
 
 func (x *Shared) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[6]
+	mi := &file_witness_v1_pair_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1674,7 @@ func (x *Shared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shared.ProtoReflect.Descriptor instead.
 func (*Shared) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{6}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Shared) GetRevision() uint64 {
@@ -1503,7 +1718,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_witness_v1_pair_proto_msgTypes[7]
+	mi := &file_witness_v1_pair_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1730,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[7]
+	mi := &file_witness_v1_pair_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1743,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{7}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Setting) GetName() string {
@@ -1562,7 +1777,7 @@ type SharedState struct {
 
 func (x *SharedState) Reset() {
 	*x = SharedState{}
-	mi := &file_witness_v1_pair_proto_msgTypes[8]
+	mi := &file_witness_v1_pair_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1789,7 @@ func (x *SharedState) String() string {
 func (*SharedState) ProtoMessage() {}
 
 func (x *SharedState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[8]
+	mi := &file_witness_v1_pair_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1802,7 @@ func (x *SharedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedState.ProtoReflect.Descriptor instead.
 func (*SharedState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{8}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SharedState) GetRevision() uint64 {
@@ -1637,7 +1852,7 @@ type DatabaseState struct {
 
 func (x *DatabaseState) Reset() {
 	*x = DatabaseState{}
-	mi := &file_witness_v1_pair_proto_msgTypes[9]
+	mi := &file_witness_v1_pair_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1864,7 @@ func (x *DatabaseState) String() string {
 func (*DatabaseState) ProtoMessage() {}
 
 func (x *DatabaseState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[9]
+	mi := &file_witness_v1_pair_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1877,7 @@ func (x *DatabaseState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseState.ProtoReflect.Descriptor instead.
 func (*DatabaseState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{9}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DatabaseState) GetName() string {
@@ -1715,7 +1930,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_witness_v1_pair_proto_msgTypes[10]
+	mi := &file_witness_v1_pair_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1942,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[10]
+	mi := &file_witness_v1_pair_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1955,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{10}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Replica) GetMember() *Member {
@@ -1787,7 +2002,7 @@ type DataHistory struct {
 
 func (x *DataHistory) Reset() {
 	*x = DataHistory{}
-	mi := &file_witness_v1_pair_proto_msgTypes[11]
+	mi := &file_witness_v1_pair_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +2014,7 @@ func (x *DataHistory) String() string {
 func (*DataHistory) ProtoMessage() {}
 
 func (x *DataHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[11]
+	mi := &file_witness_v1_pair_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +2027,7 @@ func (x *DataHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataHistory.ProtoReflect.Descriptor instead.
 func (*DataHistory) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DataHistory) GetSeries() uint64 {
@@ -1891,7 +2106,7 @@ type DataMarks struct {
 
 func (x *DataMarks) Reset() {
 	*x = DataMarks{}
-	mi := &file_witness_v1_pair_proto_msgTypes[12]
+	mi := &file_witness_v1_pair_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2118,7 @@ func (x *DataMarks) String() string {
 func (*DataMarks) ProtoMessage() {}
 
 func (x *DataMarks) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_pair_proto_msgTypes[12]
+	mi := &file_witness_v1_pair_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2131,7 @@ func (x *DataMarks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataMarks.ProtoReflect.Descriptor instead.
 func (*DataMarks) Descriptor() ([]byte, []int) {
-	return file_witness_v1_pair_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_pair_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DataMarks) GetSince() uint64 {
@@ -2008,7 +2223,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x120\n" +
-	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xe5\x06\n" +
+	"\x05ended\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\xe1\a\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x127\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\theartbeat\x12/\n" +
@@ -2026,11 +2241,15 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\rsite_failover\x18\x17 \x01(\v2\x19.google.protobuf.DurationR\fsiteFailover\x120\n" +
 	"\x11preferred_primary\x18\x18 \x01(\tH\x01R\x10preferredPrimary\x88\x01\x01\x12,\n" +
 	"\x0ffailback_window\x18\x19 \x01(\tH\x02R\x0efailbackWindow\x88\x01\x01\x12\x19\n" +
-	"\x05sites\x18\x1a \x01(\tH\x03R\x05sites\x88\x01\x01B\t\n" +
+	"\x05sites\x18\x1a \x01(\tH\x03R\x05sites\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"leave_sick\x18\x1b \x01(\bH\x04R\tleaveSick\x88\x01\x01\x12G\n" +
+	"\x12mirror_lag_timeout\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\x10mirrorLagTimeoutB\t\n" +
 	"\a_strictB\x14\n" +
 	"\x12_preferred_primaryB\x12\n" +
 	"\x10_failback_windowB\b\n" +
-	"\x06_sites\"\xcf\x01\n" +
+	"\x06_sitesB\r\n" +
+	"\v_leave_sick\"\xcf\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12!\n" +
@@ -2038,7 +2257,8 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\x95\t\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\x8d\n" +
+	"\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -2077,8 +2297,16 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x05async\x18$ \x01(\bR\x05async\x12#\n" +
 	"\rreplicas_wait\x18% \x01(\bR\freplicasWait\x12:\n" +
 	"\vcommit_wait\x18- \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"commitWait\x121\n" +
-	"\ahistory\x18F \x01(\v2\x17.witness.v1.DataHistoryR\ahistory\"\xbd\x02\n" +
+	"commitWait\x12$\n" +
+	"\vcommit_rate\x18. \x01(\x02H\x00R\n" +
+	"commitRate\x88\x01\x01\x12@\n" +
+	"\x0ecommit_latency\x18/ \x01(\v2\x19.google.protobuf.DurationR\rcommitLatency\x121\n" +
+	"\ahistory\x18F \x01(\v2\x17.witness.v1.DataHistoryR\ahistoryB\x0e\n" +
+	"\f_commit_rate\"j\n" +
+	"\n" +
+	"HostHealth\x12-\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x17.witness.v1.HealthStateR\x05state\x12-\n" +
+	"\x04disk\x18\x02 \x01(\x0e2\x19.witness.v1.DiskConditionR\x04disk\"\xbd\x02\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x120\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x14.witness.v1.SeverityR\bseverity\x12\x12\n" +
@@ -2178,7 +2406,19 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x13PROCEDURE_STEP_OPEN\x10\v\x12\x1b\n" +
 	"\x17PROCEDURE_STEP_ROLLBACK\x10\f\x12\x18\n" +
 	"\x14PROCEDURE_STEP_CLONE\x10\r\x12\x16\n" +
-	"\x12PROCEDURE_STEP_ARM\x10\x0e*f\n" +
+	"\x12PROCEDURE_STEP_ARM\x10\x0e*\x90\x01\n" +
+	"\vHealthState\x12\x1c\n" +
+	"\x18HEALTH_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14HEALTH_STATE_WORKING\x10\x01\x12\x1b\n" +
+	"\x17HEALTH_STATE_OVERLOADED\x10\x02\x12\x15\n" +
+	"\x11HEALTH_STATE_SICK\x10\x03\x12\x15\n" +
+	"\x11HEALTH_STATE_HUNG\x10\x04*\x96\x01\n" +
+	"\rDiskCondition\x12\x1e\n" +
+	"\x1aDISK_CONDITION_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13DISK_CONDITION_WELL\x10\x01\x12\x1a\n" +
+	"\x16DISK_CONDITION_SUSPECT\x10\x02\x12\x17\n" +
+	"\x13DISK_CONDITION_SLOW\x10\x03\x12\x17\n" +
+	"\x13DISK_CONDITION_HUNG\x10\x04*f\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSEVERITY_NOTICE\x10\x01\x12\x14\n" +
@@ -2200,66 +2440,73 @@ func file_witness_v1_pair_proto_rawDescGZIP() []byte {
 	return file_witness_v1_pair_proto_rawDescData
 }
 
-var file_witness_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_witness_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_witness_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_witness_v1_pair_proto_goTypes = []any{
 	(Right)(0),                    // 0: witness.v1.Right
 	(Mode)(0),                     // 1: witness.v1.Mode
 	(Stage)(0),                    // 2: witness.v1.Stage
 	(ProcedureKind)(0),            // 3: witness.v1.ProcedureKind
 	(ProcedureStep)(0),            // 4: witness.v1.ProcedureStep
-	(Severity)(0),                 // 5: witness.v1.Severity
-	(*Procedure)(nil),             // 6: witness.v1.Procedure
-	(*Outcome)(nil),               // 7: witness.v1.Outcome
-	(*Policy)(nil),                // 8: witness.v1.Policy
-	(*Member)(nil),                // 9: witness.v1.Member
-	(*EngineState)(nil),           // 10: witness.v1.EngineState
-	(*Warning)(nil),               // 11: witness.v1.Warning
-	(*Shared)(nil),                // 12: witness.v1.Shared
-	(*Setting)(nil),               // 13: witness.v1.Setting
-	(*SharedState)(nil),           // 14: witness.v1.SharedState
-	(*DatabaseState)(nil),         // 15: witness.v1.DatabaseState
-	(*Replica)(nil),               // 16: witness.v1.Replica
-	(*DataHistory)(nil),           // 17: witness.v1.DataHistory
-	(*DataMarks)(nil),             // 18: witness.v1.DataMarks
-	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(*DrillWindow)(nil),           // 21: witness.v1.DrillWindow
+	(HealthState)(0),              // 5: witness.v1.HealthState
+	(DiskCondition)(0),            // 6: witness.v1.DiskCondition
+	(Severity)(0),                 // 7: witness.v1.Severity
+	(*Procedure)(nil),             // 8: witness.v1.Procedure
+	(*Outcome)(nil),               // 9: witness.v1.Outcome
+	(*Policy)(nil),                // 10: witness.v1.Policy
+	(*Member)(nil),                // 11: witness.v1.Member
+	(*EngineState)(nil),           // 12: witness.v1.EngineState
+	(*HostHealth)(nil),            // 13: witness.v1.HostHealth
+	(*Warning)(nil),               // 14: witness.v1.Warning
+	(*Shared)(nil),                // 15: witness.v1.Shared
+	(*Setting)(nil),               // 16: witness.v1.Setting
+	(*SharedState)(nil),           // 17: witness.v1.SharedState
+	(*DatabaseState)(nil),         // 18: witness.v1.DatabaseState
+	(*Replica)(nil),               // 19: witness.v1.Replica
+	(*DataHistory)(nil),           // 20: witness.v1.DataHistory
+	(*DataMarks)(nil),             // 21: witness.v1.DataMarks
+	(*durationpb.Duration)(nil),   // 22: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*DrillWindow)(nil),           // 24: witness.v1.DrillWindow
 }
 var file_witness_v1_pair_proto_depIdxs = []int32{
 	3,  // 0: witness.v1.Procedure.kind:type_name -> witness.v1.ProcedureKind
 	4,  // 1: witness.v1.Procedure.step:type_name -> witness.v1.ProcedureStep
-	19, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
-	20, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
-	6,  // 4: witness.v1.Outcome.procedure:type_name -> witness.v1.Procedure
-	20, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
-	19, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
-	19, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
-	19, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
-	19, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
-	19, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
-	19, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
-	19, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
-	19, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
-	21, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
-	19, // 15: witness.v1.Policy.spare_after:type_name -> google.protobuf.Duration
-	19, // 16: witness.v1.Policy.site_failover:type_name -> google.protobuf.Duration
-	19, // 17: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
-	19, // 18: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
-	15, // 19: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
-	19, // 20: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
-	11, // 21: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
-	19, // 22: witness.v1.EngineState.commit_wait:type_name -> google.protobuf.Duration
-	17, // 23: witness.v1.EngineState.history:type_name -> witness.v1.DataHistory
-	5,  // 24: witness.v1.Warning.severity:type_name -> witness.v1.Severity
-	13, // 25: witness.v1.Shared.settings:type_name -> witness.v1.Setting
-	9,  // 26: witness.v1.Replica.member:type_name -> witness.v1.Member
-	19, // 27: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	22, // 2: witness.v1.Procedure.timeout:type_name -> google.protobuf.Duration
+	23, // 3: witness.v1.Procedure.started:type_name -> google.protobuf.Timestamp
+	8,  // 4: witness.v1.Outcome.procedure:type_name -> witness.v1.Procedure
+	23, // 5: witness.v1.Outcome.ended:type_name -> google.protobuf.Timestamp
+	22, // 6: witness.v1.Policy.heartbeat:type_name -> google.protobuf.Duration
+	22, // 7: witness.v1.Policy.lease:type_name -> google.protobuf.Duration
+	22, // 8: witness.v1.Policy.guard:type_name -> google.protobuf.Duration
+	22, // 9: witness.v1.Policy.mirror_timeout:type_name -> google.protobuf.Duration
+	22, // 10: witness.v1.Policy.release_timeout:type_name -> google.protobuf.Duration
+	22, // 11: witness.v1.Policy.promote_timeout:type_name -> google.protobuf.Duration
+	22, // 12: witness.v1.Policy.rto:type_name -> google.protobuf.Duration
+	22, // 13: witness.v1.Policy.rpo:type_name -> google.protobuf.Duration
+	24, // 14: witness.v1.Policy.drills:type_name -> witness.v1.DrillWindow
+	22, // 15: witness.v1.Policy.spare_after:type_name -> google.protobuf.Duration
+	22, // 16: witness.v1.Policy.site_failover:type_name -> google.protobuf.Duration
+	22, // 17: witness.v1.Policy.mirror_lag_timeout:type_name -> google.protobuf.Duration
+	22, // 18: witness.v1.EngineState.loss_bound:type_name -> google.protobuf.Duration
+	22, // 19: witness.v1.EngineState.serve_in:type_name -> google.protobuf.Duration
+	18, // 20: witness.v1.EngineState.databases:type_name -> witness.v1.DatabaseState
+	22, // 21: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
+	14, // 22: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
+	22, // 23: witness.v1.EngineState.commit_wait:type_name -> google.protobuf.Duration
+	22, // 24: witness.v1.EngineState.commit_latency:type_name -> google.protobuf.Duration
+	20, // 25: witness.v1.EngineState.history:type_name -> witness.v1.DataHistory
+	5,  // 26: witness.v1.HostHealth.state:type_name -> witness.v1.HealthState
+	6,  // 27: witness.v1.HostHealth.disk:type_name -> witness.v1.DiskCondition
+	7,  // 28: witness.v1.Warning.severity:type_name -> witness.v1.Severity
+	16, // 29: witness.v1.Shared.settings:type_name -> witness.v1.Setting
+	11, // 30: witness.v1.Replica.member:type_name -> witness.v1.Member
+	22, // 31: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_pair_proto_init() }
@@ -2269,13 +2516,14 @@ func file_witness_v1_pair_proto_init() {
 	}
 	file_witness_v1_drill_proto_init()
 	file_witness_v1_pair_proto_msgTypes[2].OneofWrappers = []any{}
+	file_witness_v1_pair_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_pair_proto_rawDesc), len(file_witness_v1_pair_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   13,
+			NumEnums:      8,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

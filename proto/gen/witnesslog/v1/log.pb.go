@@ -5461,8 +5461,12 @@ type Policy struct {
 	MirrorSite string `protobuf:"bytes,17,opt,name=mirror_site,json=mirrorSite,proto3" json:"mirror_site,omitempty"`
 	// An operator has named these sites, so they are kept when the pair is back in them. Since level 9.
 	SitesDeclared bool `protobuf:"varint,18,opt,name=sites_declared,json=sitesDeclared,proto3" json:"sites_declared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The witness switches over from a primary whose disk is sick. Since level 10.
+	LeaveSick bool `protobuf:"varint,19,opt,name=leave_sick,json=leaveSick,proto3" json:"leave_sick,omitempty"`
+	// How long commits wait for a mirror that is behind but advances. 0: 30 seconds. Since level 10.
+	MirrorLagTimeoutNs int64 `protobuf:"varint,20,opt,name=mirror_lag_timeout_ns,json=mirrorLagTimeoutNs,proto3" json:"mirror_lag_timeout_ns,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -5621,6 +5625,20 @@ func (x *Policy) GetSitesDeclared() bool {
 	return false
 }
 
+func (x *Policy) GetLeaveSick() bool {
+	if x != nil {
+		return x.LeaveSick
+	}
+	return false
+}
+
+func (x *Policy) GetMirrorLagTimeoutNs() int64 {
+	if x != nil {
+		return x.MirrorLagTimeoutNs
+	}
+	return 0
+}
+
 // Pause records who paused automatic failover, and why.
 type Pause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5721,6 +5739,8 @@ type Procedure struct {
 	UpgradeHold bool `protobuf:"varint,19,opt,name=upgrade_hold,json=upgradeHold,proto3" json:"upgrade_hold,omitempty"`
 	// Why the upgrade is being rolled back. Since level 8.
 	RollbackCause string `protobuf:"bytes,20,opt,name=rollback_cause,json=rollbackCause,proto3" json:"rollback_cause,omitempty"`
+	// The witness began this switchover because the primary's disk is sick. Since level 10.
+	LeavesSick    bool `protobuf:"varint,21,opt,name=leaves_sick,json=leavesSick,proto3" json:"leaves_sick,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5893,6 +5913,13 @@ func (x *Procedure) GetRollbackCause() string {
 		return x.RollbackCause
 	}
 	return ""
+}
+
+func (x *Procedure) GetLeavesSick() bool {
+	if x != nil {
+		return x.LeavesSick
+	}
+	return false
 }
 
 // Host is one host in a list.
@@ -6083,7 +6110,9 @@ type Pair struct {
 	// The revision that withdrew an order to clone the mirror, until the pair is armed again. Since level 8.
 	RecloneWithdrawn uint64 `protobuf:"varint,28,opt,name=reclone_withdrawn,json=recloneWithdrawn,proto3" json:"reclone_withdrawn,omitempty"`
 	// How far the pair got (level 9).
-	Marks         *Marks `protobuf:"bytes,29,opt,name=marks,proto3" json:"marks,omitempty"`
+	Marks *Marks `protobuf:"bytes,29,opt,name=marks,proto3" json:"marks,omitempty"`
+	// When the last such switchover began, so that a new leader does not begin another too soon. Since level 10.
+	LeftSickMs    int64 `protobuf:"varint,30,opt,name=left_sick_ms,json=leftSickMs,proto3" json:"left_sick_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6319,6 +6348,13 @@ func (x *Pair) GetMarks() *Marks {
 		return x.Marks
 	}
 	return nil
+}
+
+func (x *Pair) GetLeftSickMs() int64 {
+	if x != nil {
+		return x.LeftSickMs
+	}
+	return 0
 }
 
 // Event is one history entry. The history is stored so that it survives the loss of the leader.
@@ -7743,7 +7779,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x01(\tR\x05place\"\x88\x05\n" +
+	"\x05place\x18\a \x01(\tR\x05place\"\xda\x05\n" +
 	"\x06Policy\x12\x18\n" +
 	"\aprofile\x18\x01 \x01(\tR\aprofile\x12!\n" +
 	"\fheartbeat_ns\x18\x02 \x01(\x03R\vheartbeatNs\x12\x19\n" +
@@ -7764,10 +7800,13 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\fprimary_site\x18\x10 \x01(\tR\vprimarySite\x12\x1f\n" +
 	"\vmirror_site\x18\x11 \x01(\tR\n" +
 	"mirrorSite\x12%\n" +
-	"\x0esites_declared\x18\x12 \x01(\bR\rsitesDeclared\"/\n" +
+	"\x0esites_declared\x18\x12 \x01(\bR\rsitesDeclared\x12\x1d\n" +
+	"\n" +
+	"leave_sick\x18\x13 \x01(\bR\tleaveSick\x121\n" +
+	"\x15mirror_lag_timeout_ns\x18\x14 \x01(\x03R\x12mirrorLagTimeoutNs\"/\n" +
 	"\x05Pause\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x9e\x05\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbf\x05\n" +
 	"\tProcedure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.witnesslog.v1.ProcedureKindR\x04kind\x120\n" +
@@ -7792,7 +7831,9 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x0fupgrade_version\x18\x11 \x01(\rR\x0eupgradeVersion\x12,\n" +
 	"\x12upgrade_check_only\x18\x12 \x01(\bR\x10upgradeCheckOnly\x12!\n" +
 	"\fupgrade_hold\x18\x13 \x01(\bR\vupgradeHold\x12%\n" +
-	"\x0erollback_cause\x18\x14 \x01(\tR\rrollbackCause\"\x1a\n" +
+	"\x0erollback_cause\x18\x14 \x01(\tR\rrollbackCause\x12\x1f\n" +
+	"\vleaves_sick\x18\x15 \x01(\bR\n" +
+	"leavesSick\"\x1a\n" +
 	"\x04Host\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xa0\x01\n" +
 	"\aOutcome\x126\n" +
@@ -7800,7 +7841,7 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x19\n" +
-	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\xec\b\n" +
+	"\bended_ms\x18\x05 \x01(\x03R\aendedMs\"\x8e\t\n" +
 	"\x04Pair\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12*\n" +
@@ -7834,7 +7875,9 @@ const file_witnesslog_v1_log_proto_rawDesc = "" +
 	"\x10upgraded_version\x18\x1a \x01(\rR\x0fupgradedVersion\x12,\n" +
 	"\x12outdated_system_id\x18\x1b \x01(\tR\x10outdatedSystemId\x12+\n" +
 	"\x11reclone_withdrawn\x18\x1c \x01(\x04R\x10recloneWithdrawn\x12*\n" +
-	"\x05marks\x18\x1d \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\"\xa4\x03\n" +
+	"\x05marks\x18\x1d \x01(\v2\x14.witnesslog.v1.MarksR\x05marks\x12 \n" +
+	"\fleft_sick_ms\x18\x1e \x01(\x03R\n" +
+	"leftSickMs\"\xa4\x03\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +

@@ -420,6 +420,8 @@ func (s *Service) stalePairMessage(r pair.Record) *witnessv1.Pair {
 // checkPolicySupport refuses the settings of later format levels until every node can read them.
 func (s *Service) checkPolicySupport(p pair.Policy) *pair.Refusal {
 	switch {
+	case p.Health != (pair.HealthPolicy{}):
+		return apierr.RequireSupport(s.Ledger.SupportsHealthPolicy(), "settings for sick and lagging hosts")
 	case p.Sites != (pair.Sites{}):
 		return apierr.RequireSupport(s.Ledger.SupportsMarks(), "declared sites")
 	case p.Preference != (pair.Preference{}):

@@ -2,10 +2,12 @@ package convert
 
 import (
 	"cmp"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/internal/hosthealth/hosthealthpb"
 	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/reporting"
@@ -150,6 +152,9 @@ func sanitizeReport(m *witnessv1.PairReport) {
 	normalizeWarnings(m.GetEngine(), m.GetMember().GetHost())
 	normalizeRisks(m)
 	fillZeroDurations(m)
+	if rate := float64(m.GetEngine().GetCommitRate()); rate < 0 || math.IsNaN(rate) || math.IsInf(rate, 0) {
+		m.Engine.CommitRate = nil
+	}
 }
 
 // toReport converts and sanitizes a report. Host, start, sequence and term come later from the session and
@@ -194,6 +199,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		Engine:                    engine,
 		Shared:                    toSharedState(m.GetShared()),
 		Drill:                     toDrilled(m.GetDrill()),
+		Health:                    hosthealthpb.ToVerdict(m.GetHealth()),
 		Established:               m.GetEstablished(),
 		Duplicate:                 m.GetDuplicate(),
 		PartnerIncarnation:        m.GetPartnerIncarnation(),

@@ -28,21 +28,25 @@ func Timestamp(ms int64) *timestamppb.Timestamp {
 
 func fromPolicy(p pair.Policy) *witnessv1.Policy {
 	m := &witnessv1.Policy{
-		Profile:        p.Profile,
-		Heartbeat:      durationpb.New(p.Heartbeat),
-		Lease:          durationpb.New(p.Lease),
-		Guard:          durationpb.New(p.Guard),
-		MirrorTimeout:  durationpb.New(p.MirrorTimeout),
-		ReleaseTimeout: durationpb.New(p.ReleaseTimeout),
-		PromoteTimeout: durationpb.New(p.PromoteTimeout),
-		Rto:            durationpb.New(p.RTO),
-		Rpo:            durationpb.New(p.RPO),
-		Drills:         fromWindow(p.Drills),
-		SpareAfter:     optionalDuration(p.SpareAfter),
-		SiteFailover:   optionalDuration(p.SiteLimit),
+		Profile:          p.Profile,
+		Heartbeat:        durationpb.New(p.Heartbeat),
+		Lease:            durationpb.New(p.Lease),
+		Guard:            durationpb.New(p.Guard),
+		MirrorTimeout:    durationpb.New(p.MirrorTimeout),
+		ReleaseTimeout:   durationpb.New(p.ReleaseTimeout),
+		PromoteTimeout:   durationpb.New(p.PromoteTimeout),
+		Rto:              durationpb.New(p.RTO),
+		Rpo:              durationpb.New(p.RPO),
+		Drills:           fromWindow(p.Drills),
+		SpareAfter:       optionalDuration(p.SpareAfter),
+		SiteFailover:     optionalDuration(p.SiteLimit),
+		MirrorLagTimeout: optionalDuration(p.Health.MirrorLagTimeout),
 	}
 	if p.Strict {
 		m.Strict = new(true)
+	}
+	if p.Health.LeaveSick {
+		m.LeaveSick = new(true)
 	}
 	if p.Preference.Host != "" {
 		m.PreferredPrimary, m.FailbackWindow = new(string(p.Preference.Host)), new(p.Preference.Window)
@@ -63,10 +67,13 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 				Detail: fmt.Sprintf("there is no timing profile %q", limits.TruncateText(name))}
 		}
 		p.Targets, p.Drills, p.Protection, p.Preference = base.Targets, base.Drills, base.Protection, base.Preference
-		p.Sites = base.Sites
+		p.Sites, p.Health = base.Sites, base.Health
 	}
 	if m != nil && m.Strict != nil {
 		p.Strict = m.GetStrict()
+	}
+	if m != nil && m.LeaveSick != nil {
+		p.Health.LeaveSick = m.GetLeaveSick()
 	}
 	if w := m.GetDrills(); w != nil {
 		p.Drills = toWindow(w)
@@ -79,6 +86,7 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 		{&p.MirrorTimeout, m.GetMirrorTimeout()}, {&p.ReleaseTimeout, m.GetReleaseTimeout()},
 		{&p.PromoteTimeout, m.GetPromoteTimeout()}, {&p.RTO, m.GetRto()}, {&p.RPO, m.GetRpo()},
 		{&p.SpareAfter, m.GetSpareAfter()}, {&p.SiteLimit, m.GetSiteFailover()},
+		{&p.Health.MirrorLagTimeout, m.GetMirrorLagTimeout()},
 	} {
 		if field.is != nil {
 			*field.of = field.is.AsDuration()
@@ -86,6 +94,9 @@ func ToPolicy(base pair.Policy, m *witnessv1.Policy) (pair.Policy, *pair.Refusal
 	}
 	if p.SpareAfter < 0 {
 		p.SpareAfter = pair.SpareOff
+	}
+	if p.Health.MirrorLagTimeout == timing.DefaultMirrorLagTimeout {
+		p.Health.MirrorLagTimeout = 0 // which nodes of every release can store
 	}
 	p.Profile = CustomProfile
 	if name, known := pair.ProfileOf(p); known {

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/agent/hold"
-	"github.com/witnessd/witnessd/internal/hosthealth"
+	"github.com/witnessd/witnessd/internal/hosthealth/hosthealthpb"
 	"github.com/witnessd/witnessd/internal/lineage/lineagepb"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -47,8 +47,7 @@ func EncodePartnerPairs(list []hold.PartnerMessage) []*witnessv1.PartnerSays {
 			EngineAge:          EncodeDuration(s.EngineAge),
 			Resuming:           s.Resuming,
 			Marks:              lineagepb.FromMarks(s.Marks),
-			HostState:          uint32(s.Health.State),
-			DiskState:          uint32(s.Health.Disk),
+			Health:             hosthealthpb.FromVerdict(s.Health),
 		}
 	}
 	return out
@@ -89,21 +88,10 @@ func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.PartnerMessage {
 			EngineAge:          m.GetEngineAge().AsDuration(),
 			Resuming:           m.GetResuming(),
 			Marks:              lineagepb.ToMarks(m.GetMarks()),
-			Health:             decodePartnerHealth(m),
+			Health:             hosthealthpb.ToVerdict(m.GetHealth()),
 		}
 	}
 	return out
-}
-
-// decodePartnerHealth takes a later release's values for unknown, so that they make no host sick.
-func decodePartnerHealth(m *witnessv1.PartnerSays) (v hosthealth.Verdict) {
-	if m.GetHostState() <= uint32(hosthealth.Hung) {
-		v.State = hosthealth.State(m.GetHostState())
-	}
-	if m.GetDiskState() <= uint32(hosthealth.DiskHung) {
-		v.Disk = hosthealth.Disk(m.GetDiskState())
-	}
-	return v
 }
 
 // dropIfTooLong discards an oversized value. A partner's invalid gate address must not cost it its leases.

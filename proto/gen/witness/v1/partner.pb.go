@@ -241,10 +241,8 @@ type PartnerSays struct {
 	WitnessUnreachable bool `protobuf:"varint,71,opt,name=witness_unreachable,json=witnessUnreachable,proto3" json:"witness_unreachable,omitempty"`
 	// The sender may have paused PgBouncer, or is about to. If the sender is lost, the receiver resumes it.
 	PausesPoolers bool `protobuf:"varint,80,opt,name=pauses_poolers,json=pausesPoolers,proto3" json:"pauses_poolers,omitempty"`
-	// The sender's host: 1 working, 2 overloaded, 3 sick, 4 hung. Any other value is unknown, as from an older agent.
-	HostState uint32 `protobuf:"varint,81,opt,name=host_state,json=hostState,proto3" json:"host_state,omitempty"`
-	// The worst of its database's disks: 1 well, 2 slow, 3 hung. Any other value is unknown.
-	DiskState     uint32 `protobuf:"varint,82,opt,name=disk_state,json=diskState,proto3" json:"disk_state,omitempty"`
+	// The sender's verdict on its host; absent: it has none yet, or is older.
+	Health        *HostHealth `protobuf:"bytes,81,opt,name=health,proto3,oneof" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -489,18 +487,11 @@ func (x *PartnerSays) GetPausesPoolers() bool {
 	return false
 }
 
-func (x *PartnerSays) GetHostState() uint32 {
+func (x *PartnerSays) GetHealth() *HostHealth {
 	if x != nil {
-		return x.HostState
+		return x.Health
 	}
-	return 0
-}
-
-func (x *PartnerSays) GetDiskState() uint32 {
-	if x != nil {
-		return x.DiskState
-	}
-	return 0
+	return nil
 }
 
 // DescribeRequest requests the description of one pair's instance.
@@ -987,7 +978,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
 	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
-	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xb0\t\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xb2\t\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -1021,11 +1012,9 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\bresuming\x189 \x01(\bR\bresuming\x12+\n" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12/\n" +
 	"\x13witness_unreachable\x18G \x01(\bR\x12witnessUnreachable\x12%\n" +
-	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\x12\x1d\n" +
-	"\n" +
-	"host_state\x18Q \x01(\rR\thostState\x12\x1d\n" +
-	"\n" +
-	"disk_state\x18R \x01(\rR\tdiskState\";\n" +
+	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\x123\n" +
+	"\x06health\x18Q \x01(\v2\x16.witness.v1.HostHealthH\x00R\x06health\x88\x01\x01B\t\n" +
+	"\a_health\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\fR\x05known\"J\n" +
@@ -1090,6 +1079,7 @@ var file_witness_v1_partner_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),  // 12: google.protobuf.Duration
 	(*EngineState)(nil),          // 13: witness.v1.EngineState
 	(*DataMarks)(nil),            // 14: witness.v1.DataMarks
+	(*HostHealth)(nil),           // 15: witness.v1.HostHealth
 }
 var file_witness_v1_partner_proto_depIdxs = []int32{
 	2,  // 0: witness.v1.LinkRequest.pairs:type_name -> witness.v1.PartnerSays
@@ -1101,22 +1091,23 @@ var file_witness_v1_partner_proto_depIdxs = []int32{
 	12, // 6: witness.v1.PartnerSays.site_lease:type_name -> google.protobuf.Duration
 	12, // 7: witness.v1.PartnerSays.engine_age:type_name -> google.protobuf.Duration
 	14, // 8: witness.v1.PartnerSays.marks:type_name -> witness.v1.DataMarks
-	11, // 9: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
-	0,  // 10: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
-	3,  // 11: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
-	5,  // 12: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
-	7,  // 13: witness.v1.PartnerService.ReadCatalog:input_type -> witness.v1.ReadCatalogRequest
-	9,  // 14: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
-	1,  // 15: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
-	4,  // 16: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
-	6,  // 17: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
-	8,  // 18: witness.v1.PartnerService.ReadCatalog:output_type -> witness.v1.ReadCatalogResponse
-	10, // 19: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	15, // 9: witness.v1.PartnerSays.health:type_name -> witness.v1.HostHealth
+	11, // 10: witness.v1.WatchClientsResponse.clients:type_name -> witness.v1.ClientConnections
+	0,  // 11: witness.v1.PartnerService.Link:input_type -> witness.v1.LinkRequest
+	3,  // 12: witness.v1.PartnerService.Describe:input_type -> witness.v1.DescribeRequest
+	5,  // 13: witness.v1.PartnerService.Password:input_type -> witness.v1.PasswordRequest
+	7,  // 14: witness.v1.PartnerService.ReadCatalog:input_type -> witness.v1.ReadCatalogRequest
+	9,  // 15: witness.v1.PartnerService.WatchClients:input_type -> witness.v1.WatchClientsRequest
+	1,  // 16: witness.v1.PartnerService.Link:output_type -> witness.v1.LinkResponse
+	4,  // 17: witness.v1.PartnerService.Describe:output_type -> witness.v1.DescribeResponse
+	6,  // 18: witness.v1.PartnerService.Password:output_type -> witness.v1.PasswordResponse
+	8,  // 19: witness.v1.PartnerService.ReadCatalog:output_type -> witness.v1.ReadCatalogResponse
+	10, // 20: witness.v1.PartnerService.WatchClients:output_type -> witness.v1.WatchClientsResponse
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_partner_proto_init() }
@@ -1125,6 +1116,7 @@ func file_witness_v1_partner_proto_init() {
 		return
 	}
 	file_witness_v1_pair_proto_init()
+	file_witness_v1_partner_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

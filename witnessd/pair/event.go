@@ -88,6 +88,7 @@ type SwitchoverRequest struct {
 	Reason   string
 	// AcceptWarnings waives the precondition that the mirror has no critical warning.
 	AcceptWarnings bool
+	LeavesSick     bool // see Procedure
 }
 
 // ForcedFailoverRequest asks for a forced failover (rule R14).

@@ -32,6 +32,7 @@ func (req SwitchoverRequest) plan(r Record, w Watch, now Instant) (Body, *Refusa
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindSwitchover, Step: StepRelease, Epoch: r.Epoch, Target: target,
 		Timeout: r.Policy.ReleaseTimeout, Campaign: req.Campaign, By: req.By, Reason: req.Reason,
+		LeavesSick: req.LeavesSick,
 	}}, nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
+	"unsafe"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
@@ -14,6 +16,8 @@ import (
 const (
 	diagSize, diagIDAt, diagSendQueueAt        = 72, 4, 60
 	idSize, idDestPortAt, idSourceAt, idDestAt = 48, 2, 4, 20
+	// A request selects optional attributes with one bit each. infoAttribute is INET_DIAG_INFO.
+	requestExtensionsAt, infoAttribute = 2, 2
 	// sendingStates are the TCP states in which a socket can have data to send.
 	sendingStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_FIN_WAIT1 | 1<<unix.BPF_TCP_CLOSE_WAIT |
 		1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING
@@ -23,6 +27,8 @@ const (
 type Socket struct {
 	Local, Remote netip.AddrPort
 	SendQueue     uint32 // bytes that the peer has not acknowledged
+	// Info is set only by ListWithInfo. The fields that an older kernel lacks are zero.
+	Info *unix.TCPInfo
 
 	family byte
 	id     [idSize]byte
@@ -45,20 +51,32 @@ func (c Conn) Close() error { return c.netlink.Close() }
 
 // List returns the sockets with that local port whose peer may still be waiting for data. It needs no privilege.
 func (c Conn) List(port uint16) ([]Socket, error) {
+	sockets, err := c.list(port, 0, false)
+	return slices.DeleteFunc(sockets, func(s Socket) bool { return s.Local.Port() != port }), err
+}
+
+// ListWithInfo is List with each socket's statistics. It selects by local and remote port; 0: any.
+func (c Conn) ListWithInfo(localPort, remotePort uint16) ([]Socket, error) {
+	return c.list(localPort, remotePort, true)
+}
+
+func (c Conn) list(localPort, remotePort uint16, withInfo bool) ([]Socket, error) {
 	var sockets []Socket
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		filter := Socket{family: family}
-		binary.BigEndian.PutUint16(filter.id[:], port)
-		messages, err := c.netlink.Execute(filter.encodeRequest(unix.SOCK_DIAG_BY_FAMILY, netlink.Dump))
+		binary.BigEndian.PutUint16(filter.id[:], localPort)
+		binary.BigEndian.PutUint16(filter.id[idDestPortAt:], remotePort)
+		request := filter.encodeRequest(unix.SOCK_DIAG_BY_FAMILY, netlink.Dump)
+		if withInfo {
+			request.Data[requestExtensionsAt] = 1 << (infoAttribute - 1)
+		}
+		messages, err := c.netlink.Execute(request)
 		if err != nil {
 			return nil, fmt.Errorf("list the sockets: %w", err)
 		}
 		for _, m := range messages {
-			if len(m.Data) < diagSize {
-				continue
-			}
-			if s := decodeSocket(m.Data); s.Local.Port() == port {
-				sockets = append(sockets, s)
+			if len(m.Data) >= diagSize {
+				sockets = append(sockets, decodeSocket(m.Data))
 			}
 		}
 	}
@@ -94,5 +112,19 @@ func decodeSocket(diag []byte) Socket {
 		return netip.AddrPortFrom(address, binary.BigEndian.Uint16(s.id[portAt:]))
 	}
 	s.Local, s.Remote = endpoint(idSourceAt, 0), endpoint(idDestAt, idDestPortAt)
+	s.Info = decodeInfo(diag[diagSize:])
 	return s
+}
+
+func decodeInfo(attributes []byte) *unix.TCPInfo {
+	decoder, err := netlink.NewAttributeDecoder(attributes)
+	for err == nil && decoder.Next() {
+		if decoder.Type() != infoAttribute {
+			continue
+		}
+		info := new(unix.TCPInfo)
+		copy(unsafe.Slice((*byte)(unsafe.Pointer(info)), unsafe.Sizeof(*info)), decoder.Bytes())
+		return info
+	}
+	return nil
 }

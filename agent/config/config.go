@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hook"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/textfile"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -32,6 +33,8 @@ type Config struct {
 	Log      Log            `yaml:"log"`
 	Fence    Fence          `yaml:"fence"`
 	Hooks    []hook.Hook    `yaml:"hooks"`
+	// Sick has the limits beyond which this host is reported as sick.
+	Sick hosthealth.Limits `yaml:"sick"`
 	// Programs are the scripts that the witness may ask this host to run, by name.
 	Programs  map[string]Program `yaml:"programs"`
 	Instances []Instance         `yaml:"instances"`
@@ -85,6 +88,7 @@ func Default() Config {
 		HTTP:  HTTP{Listen: "127.0.0.1:7413"},
 		Log:   Log{Level: "info", Format: "text"},
 		Fence: Fence{Level: FenceAuto, Table: "witness_agent", MirrorReads: true, WithholdAnswers: true},
+		Sick:  hosthealth.DefaultLimits(),
 	}
 }
 
@@ -159,6 +163,7 @@ func (c Config) Validate() []string {
 		"log.level (%q) must be debug, info, warn or error", c.Log.Level)
 	check(slices.Contains(logFormats(), c.Log.Format), "log.format (%q) must be text or json", c.Log.Format)
 	c.Fence.validate(check)
+	validateSick(c.Sick, check)
 	for i, h := range c.Hooks {
 		validateHook(h, i, check)
 	}
@@ -190,6 +195,15 @@ func (c Config) Validate() []string {
 		}
 	}
 	return bad
+}
+
+func validateSick(l hosthealth.Limits, check checker) {
+	const minDiskTimeout = 5 * time.Second // Healthy disks pause for a few seconds.
+	check(l.DiskMinIOPS >= 0, "sick.disk_min_iops (%v) must not be negative", l.DiskMinIOPS)
+	check(l.DiskMinMBPerSecond >= 0, "sick.disk_min_mb_per_second (%v) must not be negative", l.DiskMinMBPerSecond)
+	check(l.DiskTimeout == 0 || l.DiskTimeout >= minDiskTimeout, "sick.disk_timeout (%v) must be at least %v",
+		l.DiskTimeout, minDiskTimeout)
+	check(l.MinCPUPercent >= 0, "sick.min_cpu_percent (%v) must not be negative", l.MinCPUPercent)
 }
 
 // CheckCertificateHost fails if the certificate belongs to another host, in which case the witness would reject

@@ -47,6 +47,17 @@ log:
   level: info # debug, info, warn, error
   format: text # text, json
 
+# When this host is reported as sick; see docs/guides/busy-and-sick-hosts.md. 0 selects the default. The defaults for
+# disks come from emulated disks, not from failing hardware.
+sick:
+  # A disk is slow if it stays below both of these in the time that it is busy.
+  disk_min_iops: 50
+  disk_min_mb_per_second: 5
+  # How long a disk must be slow or hung; at least 5s. Set it above the time that your storage takes to change paths.
+  disk_timeout: 10s
+  # A database that uses up a cgroup quota below this share of one CPU is starved. With a larger one it is only busy.
+  min_cpu_percent: 50
+
 fence:
   # How clients are cut off when the write lease expires. auto uses the strongest level that works on this host.
   #   kernel  nftables closes the database port, even if the agent is dead or frozen

@@ -2,7 +2,11 @@
 
 package mariadb
 
-import "github.com/witnessd/witnessd/agent/engine"
+import (
+	"context"
+
+	"github.com/witnessd/witnessd/agent/engine"
+)
 
 // Placement implements [engine.Placer].
 func (e *Engine) Placement() (engine.Placement, bool) {
@@ -11,4 +15,10 @@ func (e *Engine) Placement() (engine.Placement, bool) {
 		return engine.Placement{}, false
 	}
 	return engine.Placement{PID: r.PID, Dirs: []string{e.cfg.DataDir}}, true
+}
+
+// ListDirs implements [engine.DirLister].
+func (e *Engine) ListDirs(ctx context.Context) engine.Dirs {
+	l, _ := e.inst.ReadLayout(ctx) // Without the option files, the data directory is still known.
+	return engine.Dirs{Essential: l.Dirs(), Tablespaces: l.TablespaceDirs()}
 }

@@ -3,7 +3,13 @@
 package postgres
 
 import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
 // Placement implements [engine.Placer].
@@ -15,4 +21,17 @@ func (e *Engine) Placement() (engine.Placement, bool) {
 		return engine.Placement{}, false
 	}
 	return engine.Placement{PID: r.PID, Dirs: e.inst.DataDirs()}, true
+}
+
+// ListDirs implements [engine.DirLister].
+func (e *Engine) ListDirs(context.Context) engine.Dirs {
+	wal := e.inst.Path("pg_wal") // It may also be a mount point.
+	dirs := engine.Dirs{Essential: []string{e.cfg.DataDir, cmp.Or(instance.LinkTarget(wal), wal)}}
+	links, _ := instance.OwnTablespaces(e.cfg.DataDir) // A damaged copy is reported elsewhere.
+	for _, oid := range slices.Sorted(maps.Keys(links)) {
+		if target := instance.LinkTarget(e.inst.Path("pg_tblspc/" + oid)); target != "" {
+			dirs.Tablespaces = append(dirs.Tablespaces, target)
+		}
+	}
+	return dirs
 }

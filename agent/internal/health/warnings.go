@@ -28,6 +28,7 @@ type hostWarnings struct {
 	list        []hold.Warning
 	fence       []hold.Warning
 	repair      []hold.Warning
+	sick        []hold.Warning
 	risks       []hold.Warning // see riskFilter; withWarnings leaves them out
 	healthError string         // of the latest health check, if it failed
 	logged      []hold.Warning // all warnings, as of the last change that was logged
@@ -40,6 +41,7 @@ func (h *hostWarnings) refreshWarnings(
 ) bool {
 	h.list = append(h.reach.currentWarnings(), ProcessWarnings(h.certificate, h.log)...)
 	if managed {
+		h.list = append(h.list, h.sick...) // They explain the failed checks that follow.
 		h.list = append(h.list, h.healthWarnings(ctx, now.Sub(max(seen.Began, started)))...)
 		h.list = append(h.list, h.stateDisk.pollWarnings(ctx)...)
 		h.list = append(h.list, h.fence...)

@@ -211,6 +211,24 @@ func readRemotePath(path string) string {
 	return ""
 }
 
+// TablespaceDirs returns the directories of the databases, which may be links or mount points, and of the tables with a
+// DATA DIRECTORY.
+func (l Layout) TablespaceDirs() (dirs []string) {
+	for _, dir := range listDir(l.DataDir) {
+		files := listDir(dir)
+		if slices.ContainsFunc(files, func(path string) bool { return filepath.Ext(path) == ".frm" }) {
+			dirs = append(dirs, dir)
+		}
+		for _, path := range files {
+			if remote := readRemotePath(path); remote != "" {
+				dirs = append(dirs, filepath.Dir(remote))
+			}
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
+}
+
 // LinkedDatabases returns the names of the links to outside directories that hold a database, or could receive one.
 func (l Layout) LinkedDatabases() (names []string) {
 	for _, path := range listDir(l.DataDir) {

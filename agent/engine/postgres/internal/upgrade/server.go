@@ -19,6 +19,7 @@ import (
 type Server interface {
 	engine.Engine
 	engine.Comparer
+	engine.DirLister
 	engine.Driller
 	engine.PairAware
 	engine.PasswordProvider
@@ -188,6 +189,9 @@ func (e *Engine) DrillAt(address, drill string) engine.DrillTable {
 
 // Password implements [engine.PasswordProvider].
 func (e *Engine) Password(partner string) string { return e.server().Password(partner) }
+
+// ListDirs implements [engine.DirLister].
+func (e *Engine) ListDirs(ctx context.Context) engine.Dirs { return e.server().ListDirs(ctx) }
 
 // Placement implements [engine.Placer].
 func (e *Engine) Placement() (engine.Placement, bool) { return e.server().Placement() }

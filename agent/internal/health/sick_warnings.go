@@ -1,0 +1,85 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/hosthealth"
+)
+
+// listWarnings words the latest findings for this host's role. It is called by the loop.
+func (s *hostSampler) listWarnings(st *hold.State) (list []hold.Warning) {
+	f := s.findings.Load()
+	if f.disk.state.IsSick() {
+		list = append(list, describeDisk(f.disk, st))
+	}
+	effect := "commits are slow"
+	if st.IsReplica() {
+		effect = "this replica falls behind"
+	}
+	if f.isLinkLossy {
+		list = append(list, warning.LinkLossy.If(st.IsReplica()).With(
+			fmt.Sprintf("the network link to %s loses packets, so %s", st.File.Peer.Host, effect),
+			"look for errors and drops on both hosts (ip -s link) and on the switches between them"))
+	}
+	steal := warning.CPUSteal.If(st.IsReplica())
+	switch {
+	case f.quota.CPUs > 0:
+		list = append(list, steal.With(
+			fmt.Sprintf("a cgroup quota leaves the database %.2g of a CPU, so %s", f.quota.CPUs, effect),
+			"raise the quota of "+f.quota.Dir+offerSwitchover(st)))
+	case f.isStolen:
+		list = append(list, steal.With("the hypervisor steals much of this host's CPU time, so "+effect,
+			"check the virtual machine's CPU credits and its neighbors"+offerSwitchover(st)))
+	}
+	return list
+}
+
+func isPrimary(st *hold.State) bool { return st.File.Primary == st.Self }
+
+func offerSwitchover(st *hold.State) string {
+	if !isPrimary(st) {
+		return ""
+	}
+	return ", or move the primary with witnessctl pair switchover " + st.File.Name
+}
+
+func describeDisk(f diskFinding, st *hold.State) hold.Warning {
+	disk := "a disk under the database"
+	if f.dir != "" {
+		disk = "the disk under " + f.dir
+	}
+	if f.device != "" {
+		disk += " (" + f.device + ")"
+	}
+	kind, fault, remedy := warning.DiskSlow, "is slow", "repair or replace that disk"
+	switch {
+	case f.state == hosthealth.DiskHung:
+		kind, fault = warning.DiskHung, "hangs"
+	case f.isCapped:
+		fault, remedy = "is throttled by the database's cgroup", "raise the cgroup's I/O limit"
+	}
+	if isPrimary(st) {
+		remedy = fmt.Sprintf("move the primary with witnessctl pair switchover %s, then %s; witnessctl pair set %[1]s "+
+			"--leave-sick makes the move automatic", st.File.Name, remedy)
+	}
+	return kind.If(!isPrimary(st)).With(fmt.Sprintf("%s %s, so %s", disk, fault, describeDiskEffect(f, st)), remedy)
+}
+
+func describeDiskEffect(f diskFinding, st *hold.State) string {
+	isHung := f.state == hosthealth.DiskHung
+	switch {
+	case st.IsReplica():
+		return "this replica falls behind"
+	case !isPrimary(st) && isHung:
+		return "this host can neither replicate nor take over"
+	case !isPrimary(st):
+		return "commits are slow whenever they wait for this host"
+	case isHung && f.isEssential:
+		return "clients' queries and commits hang"
+	case isHung:
+		return "the queries that need it hang"
+	}
+	return "clients' queries and commits are slow"
+}

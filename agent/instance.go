@@ -119,7 +119,7 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	}, file)
 	i.health = health.New(health.Options{
 		Engine: i.engine, Clock: a.clock, Log: i.log, Certificate: a.cert, StateDir: a.config.StateDir, File: i.file,
-		Dial: a.opts.Dial, Password: password, Post: post, OnChange: reportNow,
+		Limits: a.config.Sick, Dial: a.opts.Dial, Password: password, Post: post, OnChange: reportNow,
 	})
 	i.operations = operations.New(operations.Options{
 		Host: a.config.Host, Instance: i.name, Engine: i.engine, Observer: i.health, Store: a.store, Clock: a.clock,

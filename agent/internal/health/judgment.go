@@ -66,6 +66,7 @@ func (j *hostJudge) swapVerdict(v hosthealth.Verdict) bool {
 func (m *Monitor) judgeHost(ctx context.Context) {
 	now := m.o.Clock()
 	e := m.judge.collectEvidence(m.WithTimeouts(ctx), now)
+	m.host.Sample(ctx, now, &e)
 	if v := hosthealth.Judge(e); m.judge.swapVerdict(v) {
 		m.o.Post(hold.HealthJudged{Verdict: v})
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 )
 
 // Options are what the checks of one database depend on.
@@ -23,6 +24,7 @@ type Options struct {
 	Certificate *certificate.Own
 	StateDir    string
 	File        state.EpochFile
+	Limits      hosthealth.Limits
 	// Dial opens a connection to the partner's database. If it is nil, TCP is used.
 	Dial dialFunc
 	// Password fetches the replication password from a partner's agent.
@@ -51,6 +53,7 @@ type Monitor struct {
 	paired   chan struct{} // triggers a health check when the instance joins a pair
 	disk     *stateDisk
 	reach    *partnerProbe
+	host     *hostSampler
 
 	lastResult atomic.Pointer[error] // of the latest operation
 
@@ -65,7 +68,7 @@ type Monitor struct {
 func New(o Options) *Monitor {
 	m := &Monitor{
 		o: o, beats: make(chan struct{}, 1), paired: make(chan struct{}, 1),
-		reach: newPartnerProbe(o.Engine, o.Dial, o.Password, o.OnChange),
+		reach: newPartnerProbe(o.Engine, o.Dial, o.Password, o.OnChange), host: newHostSampler(o, o.Limits),
 	}
 	m.disk = &stateDisk{
 		dir: o.StateDir, checkSave: o.File.CheckSave, checkSync: o.File.CheckSync, spawn: m.running.Go, clock: o.Clock,
@@ -76,7 +79,10 @@ func New(o Options) *Monitor {
 
 // Start runs the checks until ctx is canceled.
 func (m *Monitor) Start(ctx context.Context) {
-	m.running.Go(func() { m.runHealthChecks(ctx) })
+	m.running.Go(func() {
+		defer m.host.close()
+		m.runHealthChecks(ctx)
+	})
 	m.running.Go(func() { m.reach.run(ctx) })
 }
 
@@ -159,6 +165,8 @@ type UpdateInput struct {
 func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in UpdateInput, now hold.Instant) bool {
 	m.reach.setTarget(m.chooseReachTarget(&s.File, st, in.PartnerServes))
 	m.warnings.fence, m.warnings.repair = in.Fence, m.findRepairWarnings(s, in.PartnerServes)
+	m.host.setPartner(s.File.Peer.ServiceAddress)
+	m.warnings.sick = m.host.listWarnings(s)
 	m.warnings.risks = m.risks.selectLasting(in.Findings, s.File.Timing.Scale(riskDelay), now)
 	return m.warnings.refreshWarnings(m.WithTimeouts(ctx), s.File.Pair != "", &m.lastSeen, s.Started, now)
 }

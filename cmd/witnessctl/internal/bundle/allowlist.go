@@ -40,7 +40,7 @@ func parseAllowlist(source string) allowlist {
 const configAllowlist = `
 config: api=section authority=section backup=section cluster=section data_dir fence=section fencing=section
 	hooks=section host http=section instances=section join link=section log=section node nodes=section place=section
-	programs=section raft=section run_dir state_dir tls=section webhooks=section witness=section
+	programs=section raft=section run_dir sick=section state_dir tls=section webhooks=section witness=section
 api: advertise listen
 authority: cert days key
 backup: dir interval keep
@@ -73,6 +73,7 @@ rejoin: allow_clone allow_rewind clone_command=secret clone_rate keep_diverged
 replication_tls: ca cert key sslcert sslcrl sslkey sslmode sslrootcert
 rescue: patience return_after spares witness
 service: command=secret output unit windows_service
+sick: disk_min_iops disk_min_mb_per_second disk_timeout min_cpu_percent
 sets: *
 settings: *=setting
 sqlserver: advertise certificate configuration_replica configuration_replica_tls=section connect=secret databases

@@ -18,6 +18,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/lineage"
+	"github.com/witnessd/witnessd/internal/task"
 )
 
 // Instance state that is shared with package hold.
@@ -157,6 +158,8 @@ type Peer struct {
 	// Switchover tells HandOver to call BeforeStop only after the mirror has applied a recent commit, and to fail with the
 	// cause if that takes too long. Clients could not write until the mirror has applied everything.
 	Switchover bool
+	// OnCheckpoint, if not nil, receives the progress of the checkpoints before a handover, and zero when they end.
+	OnCheckpoint func(task.Checkpoint)
 
 	// KeepReleased tells Promote that the running primary only gets another mirror. Commits should not wait for any
 	// host afterwards, and no client should notice. An engine that ignores it pauses commits until ReleaseCommits.

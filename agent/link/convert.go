@@ -99,6 +99,9 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		Starting:                  p.Starting,
 		Health:                    hosthealthpb.FromVerdict(p.Health),
 	}
+	if c := p.Checkpoint; c.IsRunning() {
+		m.Checkpoint = &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: wire.LimitText(c.Detail)}
+	}
 	addDisplayFields(m, &p)
 	return m
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/settingscheck"
+	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -79,6 +80,7 @@ type PairReport struct {
 
 	GateAddress string // where clients reach the gate; empty if there is none
 	SessionsCut SessionsCut
+	Checkpoint  task.Checkpoint
 
 	Starting    bool           // the agent has yet to find out what the database is doing
 	Risks       []hold.Warning // what a guarantee needs and the host lacks; no operation is refused for them

@@ -189,6 +189,7 @@ type Report struct {
 	Marks            lineage.Marks
 	Examination      lineage.Examination
 
+	Checkpoint             task.Checkpoint // primary: before its handover
 	Task                   task.Result
 	CanReclone, CanUpgrade bool // the agent and its engine support these procedures
 

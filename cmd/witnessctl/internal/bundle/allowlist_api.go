@@ -14,6 +14,7 @@ Campaign: id kind title hosts program at_once by reason=text started steps outco
 CampaignLoss: time log engine
 CampaignOutcome: done reason detail=text ended
 CampaignStep: pair host state reason detail=text do=text loss replica
+CheckpointProgress: advances detail=text
 Cluster: id name labels handover revision epoch since holder state ready nodes warnings timeout
 ClusterNode: host node_id report age reporting reason detail=text remedy=text
 ClusterReport: cluster_name node_id timeout preferred configured ring members heuristics quorate qdevice vote
@@ -67,7 +68,7 @@ PairReport: pair member file_known epoch epoch_primary revision longest_lease re
 	partner_incarnation override partner_unknown challenge urgent hung_for knows_replicas sole commits_wait
 	epoch_mirror epoch_hosts followed primary_position lag stops_if_frozen site_request site_standby site_promise task
 	can_reclone can_upgrade delays gate_sessions marks lacks_mark keeps_commits only_marks_checked gate_address
-	sessions_cut starting risks examination checks_settings settings_check health
+	checkpoint sessions_cut starting risks examination checks_settings settings_check health
 PauseNote: by reason=text
 Policy: profile heartbeat lease guard mirror_timeout release_timeout promote_timeout rto rpo drills strict
 	spare_after site_failover preferred_primary failback_window sites leave_sick mirror_lag_timeout

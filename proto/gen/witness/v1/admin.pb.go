@@ -4460,7 +4460,9 @@ type ProcedureState struct {
 	// While it is in progress: what it waits for, for display.
 	WaitsFor string `protobuf:"bytes,5,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	// Source and freshness of the response.
-	AsOf          *AsOf `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	AsOf *AsOf `protobuf:"bytes,6,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
+	// While it is in progress: as Activity.step. That is "checkpoint" while a primary prepares its handover.
+	Step          string `protobuf:"bytes,7,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4535,6 +4537,13 @@ func (x *ProcedureState) GetAsOf() *AsOf {
 		return x.AsOf
 	}
 	return nil
+}
+
+func (x *ProcedureState) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
 }
 
 // Event is one history entry.
@@ -7522,14 +7531,15 @@ const file_witness_v1_admin_proto_rawDesc = "" +
 	"\x15WatchProcedureRequest\x12\x1c\n" +
 	"\tprocedure\x18\x01 \x01(\tR\tprocedure\"J\n" +
 	"\x16WatchProcedureResponse\x120\n" +
-	"\x05state\x18\x01 \x01(\v2\x1a.witness.v1.ProcedureStateR\x05state\"\xe9\x01\n" +
+	"\x05state\x18\x01 \x01(\v2\x1a.witness.v1.ProcedureStateR\x05state\"\xfd\x01\n" +
 	"\x0eProcedureState\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x1b\n" +
 	"\tpair_name\x18\x02 \x01(\tR\bpairName\x123\n" +
 	"\tprocedure\x18\x03 \x01(\v2\x15.witness.v1.ProcedureR\tprocedure\x12-\n" +
 	"\aoutcome\x18\x04 \x01(\v2\x13.witness.v1.OutcomeR\aoutcome\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x01(\tR\bwaitsFor\x12%\n" +
-	"\x05as_of\x18\x06 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\"\xab\x04\n" +
+	"\x05as_of\x18\x06 \x01(\v2\x10.witness.v1.AsOfR\x04asOf\x12\x12\n" +
+	"\x04step\x18\a \x01(\tR\x04step\"\xab\x04\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +

@@ -1024,6 +1024,8 @@ type PairReport struct {
 	GateAddress string `protobuf:"bytes,80,opt,name=gate_address,json=gateAddress,proto3" json:"gate_address,omitempty"`
 	// What this agent's last handover cut; absent: there was none, or the sessions could not be counted.
 	SessionsCut *SessionsCut `protobuf:"bytes,81,opt,name=sessions_cut,json=sessionsCut,proto3,oneof" json:"sessions_cut,omitempty"`
+	// Primary: the checkpoint before its handover; absent: there is none, it takes only a moment, or the agent is older.
+	Checkpoint *CheckpointProgress `protobuf:"bytes,100,opt,name=checkpoint,proto3,oneof" json:"checkpoint,omitempty"`
 	// The agent has just started, and has yet to check its database or to confirm that a primary still accepts writes.
 	// What serving and engine deny is then unknown.
 	Starting bool `protobuf:"varint,82,opt,name=starting,proto3" json:"starting,omitempty"`
@@ -1534,6 +1536,13 @@ func (x *PairReport) GetSessionsCut() *SessionsCut {
 	return nil
 }
 
+func (x *PairReport) GetCheckpoint() *CheckpointProgress {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
 func (x *PairReport) GetStarting() bool {
 	if x != nil {
 		return x.Starting
@@ -1687,6 +1696,61 @@ func (x *Examination) GetFollowed() uint64 {
 	return 0
 }
 
+// CheckpointProgress describes a checkpoint that a primary writes while it accepts writes.
+type CheckpointProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Starts at 1, and changes whenever the checkpoint was seen to get work done.
+	Advances uint64 `protobuf:"varint,1,opt,name=advances,proto3" json:"advances,omitempty"`
+	// How much it has written, for display.
+	Detail        string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointProgress) Reset() {
+	*x = CheckpointProgress{}
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointProgress) ProtoMessage() {}
+
+func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
+func (*CheckpointProgress) Descriptor() ([]byte, []int) {
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CheckpointProgress) GetAdvances() uint64 {
+	if x != nil {
+		return x.Advances
+	}
+	return 0
+}
+
+func (x *CheckpointProgress) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // SessionsCut counts the client sessions that were open just before a primary stopped for a handover.
 type SessionsCut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1702,7 +1766,7 @@ type SessionsCut struct {
 
 func (x *SessionsCut) Reset() {
 	*x = SessionsCut{}
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1778,7 @@ func (x *SessionsCut) String() string {
 func (*SessionsCut) ProtoMessage() {}
 
 func (x *SessionsCut) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[11]
+	mi := &file_witness_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1791,7 @@ func (x *SessionsCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsCut.ProtoReflect.Descriptor instead.
 func (*SessionsCut) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SessionsCut) GetEpoch() uint64 {
@@ -1768,7 +1832,7 @@ type Delays struct {
 
 func (x *Delays) Reset() {
 	*x = Delays{}
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1844,7 @@ func (x *Delays) String() string {
 func (*Delays) ProtoMessage() {}
 
 func (x *Delays) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[12]
+	mi := &file_witness_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1857,7 @@ func (x *Delays) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delays.ProtoReflect.Descriptor instead.
 func (*Delays) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Delays) GetWitnessMs() uint32 {
@@ -1837,7 +1901,7 @@ type ProgramOrder struct {
 
 func (x *ProgramOrder) Reset() {
 	*x = ProgramOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1913,7 @@ func (x *ProgramOrder) String() string {
 func (*ProgramOrder) ProtoMessage() {}
 
 func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[13]
+	mi := &file_witness_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1926,7 @@ func (x *ProgramOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramOrder.ProtoReflect.Descriptor instead.
 func (*ProgramOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ProgramOrder) GetCampaign() string {
@@ -1896,7 +1960,7 @@ type ProgramState struct {
 
 func (x *ProgramState) Reset() {
 	*x = ProgramState{}
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1972,7 @@ func (x *ProgramState) String() string {
 func (*ProgramState) ProtoMessage() {}
 
 func (x *ProgramState) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[14]
+	mi := &file_witness_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +1985,7 @@ func (x *ProgramState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramState.ProtoReflect.Descriptor instead.
 func (*ProgramState) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ProgramState) GetOrder() *ProgramOrder {
@@ -1967,7 +2031,7 @@ type VirtualAddress struct {
 
 func (x *VirtualAddress) Reset() {
 	*x = VirtualAddress{}
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2043,7 @@ func (x *VirtualAddress) String() string {
 func (*VirtualAddress) ProtoMessage() {}
 
 func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[15]
+	mi := &file_witness_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2056,7 @@ func (x *VirtualAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualAddress.ProtoReflect.Descriptor instead.
 func (*VirtualAddress) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *VirtualAddress) GetAddress() string {
@@ -2040,7 +2104,7 @@ type HookResult struct {
 
 func (x *HookResult) Reset() {
 	*x = HookResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2116,7 @@ func (x *HookResult) String() string {
 func (*HookResult) ProtoMessage() {}
 
 func (x *HookResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[16]
+	mi := &file_witness_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2129,7 @@ func (x *HookResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HookResult.ProtoReflect.Descriptor instead.
 func (*HookResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HookResult) GetSequence() uint64 {
@@ -2151,7 +2215,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2227,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[17]
+	mi := &file_witness_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2240,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Answer) GetSequence() uint64 {
@@ -2333,7 +2397,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2409,7 @@ func (x *PairAnswer) String() string {
 func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[18]
+	mi := &file_witness_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2422,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PairAnswer) GetPair() string {
@@ -2607,7 +2671,7 @@ type ReplicaLag struct {
 
 func (x *ReplicaLag) Reset() {
 	*x = ReplicaLag{}
-	mi := &file_witness_v1_agent_proto_msgTypes[19]
+	mi := &file_witness_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2683,7 @@ func (x *ReplicaLag) String() string {
 func (*ReplicaLag) ProtoMessage() {}
 
 func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[19]
+	mi := &file_witness_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2696,7 @@ func (x *ReplicaLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaLag.ProtoReflect.Descriptor instead.
 func (*ReplicaLag) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReplicaLag) GetReplayed() *durationpb.Duration {
@@ -2671,7 +2735,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_witness_v1_agent_proto_msgTypes[20]
+	mi := &file_witness_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2747,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[20]
+	mi := &file_witness_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2760,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskOrder) GetKind() TaskKind {
@@ -2733,7 +2797,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_witness_v1_agent_proto_msgTypes[21]
+	mi := &file_witness_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2809,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_witness_v1_agent_proto_msgTypes[21]
+	mi := &file_witness_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2822,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_witness_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_witness_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskResult) GetOrder() *TaskOrder {
@@ -2832,7 +2896,7 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"serves_for\x18\x02 \x01(\x12R\tservesFor\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12%\n" +
 	"\x0emirror_flushed\x18\x04 \x01(\x04R\rmirrorFlushed\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xd0\x17\n" +
+	"\breplayed\x18\x05 \x01(\x04R\breplayed\"\xa4\x18\n" +
 	"\n" +
 	"PairReport\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12*\n" +
@@ -2910,14 +2974,18 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\rkeeps_commits\x18H \x01(\bR\fkeepsCommits\x12,\n" +
 	"\x12only_marks_checked\x18I \x01(\bR\x10onlyMarksChecked\x12!\n" +
 	"\fgate_address\x18P \x01(\tR\vgateAddress\x12?\n" +
-	"\fsessions_cut\x18Q \x01(\v2\x17.witness.v1.SessionsCutH\x00R\vsessionsCut\x88\x01\x01\x12\x1a\n" +
+	"\fsessions_cut\x18Q \x01(\v2\x17.witness.v1.SessionsCutH\x00R\vsessionsCut\x88\x01\x01\x12C\n" +
+	"\n" +
+	"checkpoint\x18d \x01(\v2\x1e.witness.v1.CheckpointProgressH\x01R\n" +
+	"checkpoint\x88\x01\x01\x12\x1a\n" +
 	"\bstarting\x18R \x01(\bR\bstarting\x12'\n" +
 	"\x05risks\x18S \x01(\v2\x11.witness.v1.RisksR\x05risks\x12>\n" +
-	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x01R\vexamination\x88\x01\x01\x12'\n" +
+	"\vexamination\x18T \x01(\v2\x17.witness.v1.ExaminationH\x02R\vexamination\x88\x01\x01\x12'\n" +
 	"\x0fchecks_settings\x18U \x01(\bR\x0echecksSettings\x12K\n" +
-	"\x0esettings_check\x18V \x01(\v2\x1f.witness.v1.SettingsCheckResultH\x02R\rsettingsCheck\x88\x01\x01\x123\n" +
-	"\x06health\x18W \x01(\v2\x16.witness.v1.HostHealthH\x03R\x06health\x88\x01\x01B\x0f\n" +
-	"\r_sessions_cutB\x0e\n" +
+	"\x0esettings_check\x18V \x01(\v2\x1f.witness.v1.SettingsCheckResultH\x03R\rsettingsCheck\x88\x01\x01\x123\n" +
+	"\x06health\x18W \x01(\v2\x16.witness.v1.HostHealthH\x04R\x06health\x88\x01\x01B\x0f\n" +
+	"\r_sessions_cutB\r\n" +
+	"\v_checkpointB\x0e\n" +
 	"\f_examinationB\x11\n" +
 	"\x0f_settings_checkB\t\n" +
 	"\a_health\"8\n" +
@@ -2926,7 +2994,10 @@ const file_witness_v1_agent_proto_rawDesc = "" +
 	"\vExamination\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12'\n" +
 	"\x0fwaiting_commits\x18\x02 \x01(\x04R\x0ewaitingCommits\x12\x1a\n" +
-	"\bfollowed\x18\x03 \x01(\x04R\bfollowed\"S\n" +
+	"\bfollowed\x18\x03 \x01(\x04R\bfollowed\"H\n" +
+	"\x12CheckpointProgress\x12\x1a\n" +
+	"\badvances\x18\x01 \x01(\x04R\badvances\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\"S\n" +
 	"\vSessionsCut\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\rR\bsessions\x12\x12\n" +
@@ -3064,7 +3135,7 @@ func file_witness_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_witness_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_witness_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_witness_v1_agent_proto_goTypes = []any{
 	(Request)(0),                // 0: witness.v1.Request
 	(SiteRequest)(0),            // 1: witness.v1.SiteRequest
@@ -3080,108 +3151,110 @@ var file_witness_v1_agent_proto_goTypes = []any{
 	(*PairReport)(nil),          // 11: witness.v1.PairReport
 	(*Risks)(nil),               // 12: witness.v1.Risks
 	(*Examination)(nil),         // 13: witness.v1.Examination
-	(*SessionsCut)(nil),         // 14: witness.v1.SessionsCut
-	(*Delays)(nil),              // 15: witness.v1.Delays
-	(*ProgramOrder)(nil),        // 16: witness.v1.ProgramOrder
-	(*ProgramState)(nil),        // 17: witness.v1.ProgramState
-	(*VirtualAddress)(nil),      // 18: witness.v1.VirtualAddress
-	(*HookResult)(nil),          // 19: witness.v1.HookResult
-	(*Answer)(nil),              // 20: witness.v1.Answer
-	(*PairAnswer)(nil),          // 21: witness.v1.PairAnswer
-	(*ReplicaLag)(nil),          // 22: witness.v1.ReplicaLag
-	(*TaskOrder)(nil),           // 23: witness.v1.TaskOrder
-	(*TaskResult)(nil),          // 24: witness.v1.TaskResult
-	(*durationpb.Duration)(nil), // 25: google.protobuf.Duration
-	(*ClusterReport)(nil),       // 26: witness.v1.ClusterReport
-	(*Member)(nil),              // 27: witness.v1.Member
-	(*EngineState)(nil),         // 28: witness.v1.EngineState
-	(*SharedState)(nil),         // 29: witness.v1.SharedState
-	(*DrillState)(nil),          // 30: witness.v1.DrillState
-	(*Replica)(nil),             // 31: witness.v1.Replica
-	(*DataMarks)(nil),           // 32: witness.v1.DataMarks
-	(*SettingsCheckResult)(nil), // 33: witness.v1.SettingsCheckResult
-	(*HostHealth)(nil),          // 34: witness.v1.HostHealth
-	(*Warning)(nil),             // 35: witness.v1.Warning
-	(*ClusterAnswer)(nil),       // 36: witness.v1.ClusterAnswer
-	(Stage)(0),                  // 37: witness.v1.Stage
-	(Right)(0),                  // 38: witness.v1.Right
-	(Mode)(0),                   // 39: witness.v1.Mode
-	(*Policy)(nil),              // 40: witness.v1.Policy
-	(*Procedure)(nil),           // 41: witness.v1.Procedure
-	(*Shared)(nil),              // 42: witness.v1.Shared
-	(*DrillOrder)(nil),          // 43: witness.v1.DrillOrder
-	(*SettingsCheck)(nil),       // 44: witness.v1.SettingsCheck
+	(*CheckpointProgress)(nil),  // 14: witness.v1.CheckpointProgress
+	(*SessionsCut)(nil),         // 15: witness.v1.SessionsCut
+	(*Delays)(nil),              // 16: witness.v1.Delays
+	(*ProgramOrder)(nil),        // 17: witness.v1.ProgramOrder
+	(*ProgramState)(nil),        // 18: witness.v1.ProgramState
+	(*VirtualAddress)(nil),      // 19: witness.v1.VirtualAddress
+	(*HookResult)(nil),          // 20: witness.v1.HookResult
+	(*Answer)(nil),              // 21: witness.v1.Answer
+	(*PairAnswer)(nil),          // 22: witness.v1.PairAnswer
+	(*ReplicaLag)(nil),          // 23: witness.v1.ReplicaLag
+	(*TaskOrder)(nil),           // 24: witness.v1.TaskOrder
+	(*TaskResult)(nil),          // 25: witness.v1.TaskResult
+	(*durationpb.Duration)(nil), // 26: google.protobuf.Duration
+	(*ClusterReport)(nil),       // 27: witness.v1.ClusterReport
+	(*Member)(nil),              // 28: witness.v1.Member
+	(*EngineState)(nil),         // 29: witness.v1.EngineState
+	(*SharedState)(nil),         // 30: witness.v1.SharedState
+	(*DrillState)(nil),          // 31: witness.v1.DrillState
+	(*Replica)(nil),             // 32: witness.v1.Replica
+	(*DataMarks)(nil),           // 33: witness.v1.DataMarks
+	(*SettingsCheckResult)(nil), // 34: witness.v1.SettingsCheckResult
+	(*HostHealth)(nil),          // 35: witness.v1.HostHealth
+	(*Warning)(nil),             // 36: witness.v1.Warning
+	(*ClusterAnswer)(nil),       // 37: witness.v1.ClusterAnswer
+	(Stage)(0),                  // 38: witness.v1.Stage
+	(Right)(0),                  // 39: witness.v1.Right
+	(Mode)(0),                   // 40: witness.v1.Mode
+	(*Policy)(nil),              // 41: witness.v1.Policy
+	(*Procedure)(nil),           // 42: witness.v1.Procedure
+	(*Shared)(nil),              // 43: witness.v1.Shared
+	(*DrillOrder)(nil),          // 44: witness.v1.DrillOrder
+	(*SettingsCheck)(nil),       // 45: witness.v1.SettingsCheck
 }
 var file_witness_v1_agent_proto_depIdxs = []int32{
 	5,  // 0: witness.v1.SessionRequest.hello:type_name -> witness.v1.Hello
 	9,  // 1: witness.v1.SessionRequest.heartbeat:type_name -> witness.v1.Heartbeat
 	6,  // 2: witness.v1.SessionResponse.welcome:type_name -> witness.v1.Welcome
-	20, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
+	21, // 3: witness.v1.SessionResponse.answer:type_name -> witness.v1.Answer
 	8,  // 4: witness.v1.SessionResponse.nudge:type_name -> witness.v1.Nudge
 	7,  // 5: witness.v1.Welcome.nodes:type_name -> witness.v1.WitnessNode
-	25, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
+	26, // 6: witness.v1.Welcome.report_interval:type_name -> google.protobuf.Duration
 	11, // 7: witness.v1.Heartbeat.pairs:type_name -> witness.v1.PairReport
 	10, // 8: witness.v1.Heartbeat.same:type_name -> witness.v1.Pulse
-	25, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
-	26, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
-	27, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
-	25, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
+	26, // 9: witness.v1.Heartbeat.report_interval:type_name -> google.protobuf.Duration
+	27, // 10: witness.v1.Heartbeat.cluster:type_name -> witness.v1.ClusterReport
+	28, // 11: witness.v1.PairReport.member:type_name -> witness.v1.Member
+	26, // 12: witness.v1.PairReport.longest_lease:type_name -> google.protobuf.Duration
 	0,  // 13: witness.v1.PairReport.request:type_name -> witness.v1.Request
-	25, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
-	25, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
-	28, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
-	19, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
-	29, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
-	18, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
-	30, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
-	17, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
-	25, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
-	31, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
-	22, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
+	26, // 14: witness.v1.PairReport.promise:type_name -> google.protobuf.Duration
+	26, // 15: witness.v1.PairReport.serves_for:type_name -> google.protobuf.Duration
+	29, // 16: witness.v1.PairReport.engine:type_name -> witness.v1.EngineState
+	20, // 17: witness.v1.PairReport.hooks:type_name -> witness.v1.HookResult
+	30, // 18: witness.v1.PairReport.shared:type_name -> witness.v1.SharedState
+	19, // 19: witness.v1.PairReport.addresses:type_name -> witness.v1.VirtualAddress
+	31, // 20: witness.v1.PairReport.drill:type_name -> witness.v1.DrillState
+	18, // 21: witness.v1.PairReport.program:type_name -> witness.v1.ProgramState
+	26, // 22: witness.v1.PairReport.hung_for:type_name -> google.protobuf.Duration
+	32, // 23: witness.v1.PairReport.epoch_hosts:type_name -> witness.v1.Replica
+	23, // 24: witness.v1.PairReport.lag:type_name -> witness.v1.ReplicaLag
 	1,  // 25: witness.v1.PairReport.site_request:type_name -> witness.v1.SiteRequest
-	25, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
-	24, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
-	15, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
-	32, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
-	14, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
-	12, // 31: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
-	13, // 32: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
-	33, // 33: witness.v1.PairReport.settings_check:type_name -> witness.v1.SettingsCheckResult
-	34, // 34: witness.v1.PairReport.health:type_name -> witness.v1.HostHealth
-	35, // 35: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
-	16, // 36: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
-	25, // 37: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
-	21, // 38: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
-	25, // 39: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
-	36, // 40: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
-	37, // 41: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
-	38, // 42: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
-	39, // 43: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
-	40, // 44: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
-	25, // 45: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
-	41, // 46: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
-	27, // 47: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
-	25, // 48: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
-	42, // 49: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
-	43, // 50: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
-	16, // 51: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
-	25, // 52: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
-	31, // 53: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
-	23, // 54: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
-	32, // 55: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
-	44, // 56: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
-	25, // 57: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
-	25, // 58: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
-	25, // 59: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
-	2,  // 60: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
-	23, // 61: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
-	3,  // 62: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
-	4,  // 63: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
-	63, // [63:64] is the sub-list for method output_type
-	62, // [62:63] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	26, // 26: witness.v1.PairReport.site_promise:type_name -> google.protobuf.Duration
+	25, // 27: witness.v1.PairReport.task:type_name -> witness.v1.TaskResult
+	16, // 28: witness.v1.PairReport.delays:type_name -> witness.v1.Delays
+	33, // 29: witness.v1.PairReport.marks:type_name -> witness.v1.DataMarks
+	15, // 30: witness.v1.PairReport.sessions_cut:type_name -> witness.v1.SessionsCut
+	14, // 31: witness.v1.PairReport.checkpoint:type_name -> witness.v1.CheckpointProgress
+	12, // 32: witness.v1.PairReport.risks:type_name -> witness.v1.Risks
+	13, // 33: witness.v1.PairReport.examination:type_name -> witness.v1.Examination
+	34, // 34: witness.v1.PairReport.settings_check:type_name -> witness.v1.SettingsCheckResult
+	35, // 35: witness.v1.PairReport.health:type_name -> witness.v1.HostHealth
+	36, // 36: witness.v1.Risks.warnings:type_name -> witness.v1.Warning
+	17, // 37: witness.v1.ProgramState.order:type_name -> witness.v1.ProgramOrder
+	26, // 38: witness.v1.HookResult.took:type_name -> google.protobuf.Duration
+	22, // 39: witness.v1.Answer.pairs:type_name -> witness.v1.PairAnswer
+	26, // 40: witness.v1.Answer.report_interval:type_name -> google.protobuf.Duration
+	37, // 41: witness.v1.Answer.cluster:type_name -> witness.v1.ClusterAnswer
+	38, // 42: witness.v1.PairAnswer.stage:type_name -> witness.v1.Stage
+	39, // 43: witness.v1.PairAnswer.right:type_name -> witness.v1.Right
+	40, // 44: witness.v1.PairAnswer.mode:type_name -> witness.v1.Mode
+	41, // 45: witness.v1.PairAnswer.policy:type_name -> witness.v1.Policy
+	26, // 46: witness.v1.PairAnswer.longest_lease:type_name -> google.protobuf.Duration
+	42, // 47: witness.v1.PairAnswer.procedure:type_name -> witness.v1.Procedure
+	28, // 48: witness.v1.PairAnswer.partner:type_name -> witness.v1.Member
+	26, // 49: witness.v1.PairAnswer.lease:type_name -> google.protobuf.Duration
+	43, // 50: witness.v1.PairAnswer.shared:type_name -> witness.v1.Shared
+	44, // 51: witness.v1.PairAnswer.drill:type_name -> witness.v1.DrillOrder
+	17, // 52: witness.v1.PairAnswer.run:type_name -> witness.v1.ProgramOrder
+	26, // 53: witness.v1.PairAnswer.incumbent_age:type_name -> google.protobuf.Duration
+	32, // 54: witness.v1.PairAnswer.hosts:type_name -> witness.v1.Replica
+	24, // 55: witness.v1.PairAnswer.task:type_name -> witness.v1.TaskOrder
+	33, // 56: witness.v1.PairAnswer.marks:type_name -> witness.v1.DataMarks
+	45, // 57: witness.v1.PairAnswer.settings_check:type_name -> witness.v1.SettingsCheck
+	26, // 58: witness.v1.ReplicaLag.replayed:type_name -> google.protobuf.Duration
+	26, // 59: witness.v1.ReplicaLag.missing:type_name -> google.protobuf.Duration
+	26, // 60: witness.v1.ReplicaLag.contact:type_name -> google.protobuf.Duration
+	2,  // 61: witness.v1.TaskOrder.kind:type_name -> witness.v1.TaskKind
+	24, // 62: witness.v1.TaskResult.order:type_name -> witness.v1.TaskOrder
+	3,  // 63: witness.v1.AgentService.Session:input_type -> witness.v1.SessionRequest
+	4,  // 64: witness.v1.AgentService.Session:output_type -> witness.v1.SessionResponse
+	64, // [64:65] is the sub-list for method output_type
+	63, // [63:64] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_agent_proto_init() }
@@ -3210,7 +3283,7 @@ func file_witness_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_witness_v1_agent_proto_rawDesc), len(file_witness_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -228,6 +228,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		LacksMark:                 m.GetLacksMark(),
 		KeepsCommits:              m.GetKeepsCommits(),
 		OnlyMarksChecked:          m.GetOnlyMarksChecked(),
+		Checkpoint:                toCheckpoint(m.GetCheckpoint()),
 		Shown:                     m,
 	}}, nil
 }
@@ -252,6 +253,10 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		Critical:          firstWarning(m, isCritical),
 		Durability:        judgeDurability(m),
 	}
+}
+
+func toCheckpoint(m *witnessv1.CheckpointProgress) task.Checkpoint {
+	return task.Checkpoint{Advances: m.GetAdvances(), Detail: m.GetDetail()}
 }
 
 func toTaskResult(m *witnessv1.TaskResult) task.Result {

@@ -65,7 +65,7 @@ func Step(s State, ev Event, now Instant) (State, []Action) {
 	case ObservationFailed:
 		s.handleObservationFailed(e, now)
 	case HealthJudged:
-		s.handleHealthJudged(e, now)
+		s.health = e.Verdict
 	case EngineExited:
 		s.handleEngineExited(e, now, o)
 	case EngineDone:

@@ -68,11 +68,12 @@ func (s *State) considerRelease(now Instant, o *out) {
 
 // stopUnresponsive stops the hung database of a primary that needs a lease, if that leads to a failover or a restart.
 func (s *State) stopUnresponsive(why string, now Instant, o *out) {
+	bothHang := mayHang(s.health) && mayHang(s.peer.health) // as on shared storage
 	switch {
 	case s.restartEndsReads() && (!s.hasWitnessLease(now) || !s.partnerIsReady(now) || s.mayBeExposed()):
-	case s.hasWitnessLease(now) && s.partnerCanTakeOver(now) && !s.bothDisksHang():
+	case s.hasWitnessLease(now) && s.partnerCanTakeOver(now) && !bothHang:
 		s.beginRelease(false, why, o)
-	case !s.diskHangs():
+	case !mayHang(s.health):
 		s.fenceNow(why, now, o) // the database is then restarted in place
 	}
 }

@@ -1,10 +1,6 @@
 package hold
 
-import (
-	"time"
-
-	"github.com/witnessd/witnessd/internal/hosthealth"
-)
+import "github.com/witnessd/witnessd/internal/hosthealth"
 
 // A primary leaves a sick disk as it would after a crash, because a checkpoint or a clean shutdown would have to wait for
 // that disk (rule R33). It fences and stops asking for leases. The mirror then takes over when the release is saved, or
@@ -13,24 +9,13 @@ import (
 // A wrong verdict loses no commit: the witness promotes such a mirror only if its own record is armed (rule R5). The
 // conditions here keep a primary from stopping when no failover would follow.
 
-// sharedStorageDelay is how long a mirror gets to report that its disk hangs too, as it does on shared storage.
-const sharedStorageDelay = 3 * time.Second
-
-// handleHealthJudged stores the verdict on this host.
-func (s *State) handleHealthJudged(e HealthJudged, now Instant) {
-	if !s.diskHangs() {
-		s.diskHungAt = now
-	}
-	s.health = e.Verdict
-}
-
-// diskHangs reports whether a disk under the data, the WAL or a tablespace hangs. A database that is killed then cannot
-// start again, whereas one that keeps running resumes when the disk returns.
+// diskHangs reports whether a disk under the data, the WAL or a tablespace hangs.
 func (s *State) diskHangs() bool { return s.health.Disk == hosthealth.DiskHung }
 
-// bothDisksHang reports whether a failover would only move clients from one hung disk to another.
-func (s *State) bothDisksHang() bool {
-	return s.diskHangs() && s.peer.health.Disk == hosthealth.DiskHung
+// mayHang reports whether a host's disk hangs, or may be found to within seconds. A database that is killed there cannot
+// start again, whereas one that keeps running resumes when the disk returns.
+func mayHang(v hosthealth.Verdict) bool {
+	return v.Disk == hosthealth.DiskHung || v.Disk == hosthealth.DiskSuspect
 }
 
 // mayBeExposed reports whether a record that is still being saved may have ended the arming.
@@ -51,7 +36,7 @@ func (s *State) reasonToYield(now Instant) string {
 		return ""
 	}
 	noWork := s.health.State == hosthealth.Hung && s.diskHangs()
-	mirrorIsWell := !s.peer.health.Disk.IsSick() && s.peer.seen.Sub(s.diskHungAt) >= sharedStorageDelay
+	mirrorIsWell := s.peer.health.Disk < hosthealth.DiskSuspect // on shared storage, it turns sick moments later
 	switch {
 	case noWork && mirrorIsWell && s.commitsAlwaysWait():
 		return "the database's disk hangs"

@@ -73,7 +73,7 @@ func TestUnsavedOrderStopsOnlyASickPrimary(t *testing.T) {
 }
 
 func TestUnresponsiveServerOnHungDiskIsStoppedOnlyForAFailover(t *testing.T) {
-	hung := func(e *hold.PartnerResponse) { e.Says.Health.Disk = hosthealth.DiskHung }
+	hung := func(e *hold.PartnerResponse) { e.Says.Health.Disk = hosthealth.DiskSuspect }
 	for name, respond := range map[string]func(*agent){
 		"ready":          func(a *agent) { a.witnessResponds(); a.partnerGrants(a.now, promotable) },
 		"exposed":        func(a *agent) { a.witnessResponds(withSoleRight, nextRevision) },
@@ -81,10 +81,15 @@ func TestUnresponsiveServerOnHungDiskIsStoppedOnlyForAFailover(t *testing.T) {
 		"shared storage": func(a *agent) { a.witnessResponds(); a.partnerGrants(a.now, promotable, hung) },
 	} {
 		a := leasedPrimary(t)
-		a.judge(hosthealth.Hung, hosthealth.DiskHung)
-		stopped := a.everySecond(time.Minute, func(time.Duration) { respond(a); a.step(hold.ObservationFailed{}) })
+		a.judge(hosthealth.Working, hosthealth.DiskSuspect)
+		stopped := a.everySecond(time.Minute, func(d time.Duration) {
+			if respond(a); d == 15*time.Second {
+				a.judge(hosthealth.Hung, hosthealth.DiskHung)
+			}
+			a.step(hold.ObservationFailed{})
+		})
 		if stopped != (name == "ready") {
-			t.Errorf("%s: stopped: %v", name, stopped)
+			t.Errorf("%s: stopped: %v; log: %q", name, stopped, a.notes)
 		}
 	}
 }

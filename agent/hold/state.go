@@ -72,7 +72,6 @@ type State struct {
 	// primaryRebooted is set on a replica until OpFollow has compared it with its primary's new incarnation.
 	primaryRebooted bool
 	hung            hungState
-	diskHungAt      Instant // since when health has shown a hung disk, if it does
 	data            dataState
 
 	// The running operation, and the one that failed last.

@@ -66,6 +66,8 @@ type Engine struct {
 	gating sync.RWMutex
 	// filling is held while the gate's files are written, which a deferred step may do beside another call.
 	filling sync.Mutex
+	// confirmingGate holds a token while Fence checks the restart gate.
+	confirmingGate chan struct{}
 	// trying is set while tryGate works on a server that the agent did not start. Settings that override the agent's are
 	// then reported, and the include line is not moved.
 	trying atomic.Bool
@@ -166,6 +168,7 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	}
 	e.observeConn, e.actionConn, e.warningConn, e.writeConn = instance.NewSession(e.inst), instance.NewSession(e.inst),
 		instance.NewSession(e.inst), instance.NewSession(e.inst)
+	e.confirmingGate = make(chan struct{}, 1)
 	e.checkConn = instance.NewSession(e.inst)
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.
 	e.observeConn.Quiet, e.warningConn.Quiet, e.writeConn.Quiet, e.checkConn.Quiet = true, true, true, true

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -20,7 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 )
 
-// fence fences the host and checks that no process is left. On a busy machine Fence may time out, so it is
+// fence fences the host and checks that no process is left that can run. On a busy machine Fence may time out, so it is
 // retried, as the agent does.
 func (h *host) fence() (took time.Duration) {
 	h.t.Helper()
@@ -31,7 +32,7 @@ func (h *host) fence() (took time.Duration) {
 	})
 	took = time.Since(began)
 	h.t.Logf("fenced in %v", took)
-	if left := h.serverProcesses(); len(left) > 0 {
+	if left := slices.DeleteFunc(h.serverProcesses(), process.Process.Uninterruptible); len(left) > 0 {
 		h.t.Errorf("processes left: %+v", left)
 	}
 	if !fsutil.Exists(h.inst.Path(pgconf.StandbySignal)) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +26,8 @@ const (
 	// fenceGrace is how long the server may take for an immediate shutdown, which informs its clients, before it is
 	// killed.
 	fenceGrace = 30 * time.Millisecond
+	// minGateTimeout is left for the restart gate if the processes have used up fenceTimeout.
+	minGateTimeout = 30 * time.Millisecond
 )
 
 // Fence cuts clients off immediately. When it returns nil, no process is left that could acknowledge a commit. It
@@ -46,28 +49,52 @@ func (e *Engine) Fence(ctx context.Context) error {
 		}
 	}
 	// A caller that gave up must not leave a half-fenced server behind.
-	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), fenceTimeout, errStillThere)
+	ctx = context.WithoutCancel(ctx)
+	killing, cancel := context.WithTimeoutCause(ctx, fenceTimeout, errStillThere)
 	defer cancel()
-	if err := process.WithRealtimePriority(func() error { return e.killServer(ctx, fenceGrace) }); err != nil {
+	err := process.WithRealtimePriority(func() error { return e.killServer(killing, fenceGrace) })
+	if errors.Is(err, errKilledButStuck) {
+		e.log.WarnContext(ctx, "the server is killed, but has not exited; its disk may hang", slog.Any("error", err))
+	} else if err != nil {
 		return fmt.Errorf("fence: %w", err)
 	}
-	// The gate already exists unless a promotion was interrupted, but checking it may hang on the disk.
-	done := make(chan error, 1)
-	go func() { done <- e.gateIfData() }()
-	select {
-	case err := <-done:
-		if err != nil {
-			return fmt.Errorf("fence: the server is dead, but a manual start may come up as primary: %w", err)
-		}
-	case <-ctx.Done():
-		return errors.New("fence: the server is dead, but its disk is unresponsive, so a manual start is not guaranteed " +
-			"to come up as a standby")
+	if err := e.confirmGate(max(fenceTimeout-clock.Since(began), minGateTimeout)); err != nil {
+		return fmt.Errorf("fence: the server is dead, but a manual start may come up as primary: %w", err)
 	}
 	e.log.InfoContext(ctx, "fenced", slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return nil
 }
 
-var errStillThere = errors.New("server processes did not exit")
+// confirmGate is gateIfData with a timeout. The gate already exists unless a promotion was interrupted, but checking it
+// may hang on the disk. A failed fence is retried indefinitely, so only one check runs at a time.
+func (e *Engine) confirmGate(timeout time.Duration) error {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case e.confirmingGate <- struct{}{}:
+	case <-timer.C:
+		return errDiskHangs
+	}
+	done := make(chan error, 1)
+	go func() {
+		done <- e.gateIfData()
+		<-e.confirmingGate
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-timer.C:
+		return errDiskHangs
+	}
+}
+
+var (
+	errStillThere = errors.New("server processes did not exit")
+	// errKilledButStuck means that every remaining process has been sent SIGKILL, and waits for a disk. It cannot exit
+	// until that answers, but it runs no further instruction either.
+	errKilledButStuck = errors.New("SIGKILL is pending")
+	errDiskHangs      = errors.New("its disk is unresponsive")
+)
 
 // gateIfData installs the restart gate if the data directory holds a database.
 func (e *Engine) gateIfData() error {
@@ -85,7 +112,8 @@ func (e *Engine) gateIfData() error {
 func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 	graceEnds := time.NewTimer(grace)
 	defer graceEnds.Stop()
-	force := grace == 0
+	force, killed := grace == 0, map[int]uint64{} // the start time of each PID that was sent SIGKILL
+	mayRun := func(p process.Process) bool { return killed[p.PID] != p.Started || !p.Uninterruptible() }
 	for {
 		left, err := postmaster.ServerProcesses(e.cfg.DataDir)
 		if err != nil {
@@ -97,7 +125,11 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("kill %d processes of the server: %w", len(all), context.Cause(ctx))
+			cause := context.Cause(ctx)
+			if !slices.ContainsFunc(all, mayRun) {
+				cause = fmt.Errorf("%w: %w", cause, errKilledButStuck)
+			}
+			return fmt.Errorf("kill %d processes of the server: %w", len(all), cause)
 		case <-graceEnds.C:
 			force = true
 		default:
@@ -110,6 +142,9 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 		for _, p := range whom {
 			if err := p.Signal(signal); err != nil {
 				return err
+			}
+			if force {
+				killed[p.PID] = p.Started
 			}
 		}
 		if err := process.AwaitExit(all, killInterval); err != nil {

@@ -36,6 +36,9 @@ func IsExiting(pid int) bool {
 // Suspended is true for a process that was suspended by a signal or a debugger.
 func (p Process) Suspended() bool { return p.State == 'T' || p.State == 't' }
 
+// Uninterruptible is true for a process that not even SIGKILL wakes, usually because it waits for a disk.
+func (p Process) Uninterruptible() bool { return p.State == 'D' }
+
 // readStat returns the fields of /proc/PID/stat behind the program's name.
 func readStat(pid int) ([]string, error) {
 	text, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -61,6 +62,8 @@ func allActions() []action {
 		{"force", operation, basic, 3, askForced},
 
 		{"freeze-database", fault, engines, 4, hangDatabase},
+		{"slow-disk", fault, engines, 3, sickenDisk(hosthealth.DiskSlow)},
+		{"hang-disk", fault, engines, 3, sickenDisk(hosthealth.DiskHung)},
 		{"repair-database", repair, engines, 10, repairDatabase},
 		{"stall-replication", fault, engines, 4, stallStandby(5000)},
 		{"fail-operation", fault, engines, 8, failOperation},

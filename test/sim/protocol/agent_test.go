@@ -203,7 +203,7 @@ func (a *agent) observeLoop(start int) {
 	}
 	if !a.frozen {
 		for _, h := range a.parts {
-			if h.db.hung {
+			if h.judgeHealth(); h.db.hung {
 				h.step(hold.ObservationFailed{})
 				continue
 			}

@@ -44,6 +44,7 @@ type database struct {
 
 	damagedAt time.Duration // when it was last wiped or reverted
 
+	disk disk
 	earlyAcks
 	replication
 	maintenance
@@ -129,7 +130,7 @@ func (d *database) cutOff() { d.done, d.opened = len(d.log), false }
 
 // write tries one write.
 func (d *database) write() {
-	if d.isOpen() && !d.draining && !d.hung {
+	if d.isOpen() && !d.draining && !d.hung && !d.disk.hangs() {
 		d.appendWrite()
 		if d.h.w.now < d.loweredUntil {
 			d.ackEarly(d.h.w.wrote)
@@ -186,6 +187,9 @@ func (d *database) wipe() {
 
 // opBlocked reports whether an operation cannot finish yet, like a call to a real engine that does not return.
 func (d *database) opBlocked(op hold.Op, peer string) bool {
+	if d.disk.blocks(op) {
+		return true
+	}
 	switch op {
 	case hold.OpHold, hold.OpReleaseCommits, hold.OpPromote:
 		return d.hung && d.running

@@ -202,7 +202,7 @@ func hangDatabase(s *schedule, r *rand.Rand) {
 
 func repairDatabase(s *schedule, r *rand.Rand) {
 	h := s.anyPart(r)
-	h.db.hung, h.hang, h.slow = false, map[hold.Op]bool{}, 1
+	h.db.hung, h.db.disk, h.hang, h.slow = false, disk{}, map[hold.Op]bool{}, 1
 }
 
 func stallStandby(maxMillis int) func(*schedule, *rand.Rand) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 	"github.com/witnessd/witnessd/test/wire"
@@ -42,6 +43,7 @@ type host struct {
 	promisedAt time.Duration
 	part       part
 	meter      lagMeter
+	verdict    hosthealth.Verdict // the last that the agent was given
 	mirrorLag  hold.LagTracker
 	settings   pair.Revision // of the shared settings that it has applied
 	idleUntil  hold.Instant  // see checkNext
@@ -91,7 +93,7 @@ func (h *host) handleAgentStart() {
 		h.state = h.state.Answered()
 	}
 	h.state.Incarnation, h.meter, h.idleUntil = h.incarnation(), lagMeter{}, 0
-	h.mirrorLag, h.foundNoLoss = hold.LagTracker{}, false
+	h.mirrorLag, h.foundNoLoss, h.verdict = hold.LagTracker{}, false, hosthealth.Verdict{}
 	h.witnessAnswered, h.partnerAnswered = -time.Hour, -time.Hour
 }
 
@@ -101,6 +103,7 @@ func (h *host) id() pair.HostID { return pair.HostID(h.name) }
 func (h *host) adoptPair() {
 	h.state = hold.New(h.name, hold.File{Pair: string(h.w.record.ID)}, false, hold.Mark{}, h.now())
 	h.state.Incarnation, h.managed, h.letGo = h.incarnation(), true, false
+	h.verdict = hosthealth.Verdict{}
 }
 
 // loseFile loses the epoch file; the agent notices at its next start.
@@ -290,6 +293,7 @@ func (h *host) startOp(do hold.Do) {
 		h.step(h.finishOp(do))
 	}
 	length := time.Duration(h.slow * h.w.engineTime() * float64(opDuration(do.Op)))
+	length += h.db.disk.delay(do.Op)
 	h.w.after(length/2, func() {
 		if current() {
 			h.db.beginOp(do)

@@ -152,7 +152,7 @@ func (s *schedule) endTransientFaults() {
 		w.fences = nil
 		for _, h := range w.parts {
 			h.fail, h.hang, h.slow, h.late = map[hold.Op]int{}, map[hold.Op]bool{}, 1, nil
-			h.db.hung, h.db.stalled = false, 0
+			h.db.hung, h.db.stalled, h.db.disk = false, 0, disk{}
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 )
 
 // hostStep returns a step that changes something on a host. say is its transcript line, formatted with the host's
@@ -82,6 +83,8 @@ func databaseFaults() []step {
 			running(func(h *host) { h.crash() })),
 		hostStep("hang database HOST", "the database's process runs, but neither answers nor commits",
 			"database of %s hangs", running(func(h *host) { h.db.hung = true })),
+		hostStep("hang disk HOST", "no client gets work done, but the database answers its agent",
+			"data disk of %s hangs", running(func(h *host) { h.sicken(hosthealth.DiskHung, detectionDelay) })),
 		hostStep("stall mirror HOST", "the mirror stays connected and takes no changes in",
 			"mirror on %s takes no changes in", running(func(h *host) { h.db.stalled = h.w.now + 1000*time.Hour })),
 		hostStep("spoil data HOST", "the copy on this host is lost; what is left cannot be promoted",
@@ -94,7 +97,7 @@ func databaseFaults() []step {
 			}},
 		hostStep("repair HOST", "databases that hung, stalled or failed an operation work again", "%s is repaired",
 			func(_ *script, h *host) error {
-				h.db.hung, h.db.stalled, h.fail = false, 0, map[hold.Op]int{}
+				h.db.hung, h.db.stalled, h.db.disk, h.fail = false, 0, disk{}, map[hold.Op]int{}
 				return nil
 			}),
 	}

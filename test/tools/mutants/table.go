@@ -30,6 +30,7 @@ const (
 	partnerFile   = "agent/hold/partner.go"
 	commitsFile   = "agent/hold/commits.go"
 	releaseFile   = "agent/hold/release.go"
+	sickDiskFile  = "agent/hold/sick_disk.go"
 	operateFile   = "agent/hold/operate.go"
 )
 

@@ -19,6 +19,12 @@ func releaseMutants() []mutant {
 		{"stop-implies-replicated", "R9", "A database that shut down cleanly has sent every commit.",
 			oneEdit(operateFile, "s.epoch.release.everything = e.Everything", "s.epoch.release.everything = true"),
 			[]command{scenario("TestForcedFailover")}},
+		{"handover-skipped-unarmed", "R33", "The mirror is replicating, so it has every commit.",
+			oneEdit(sickDiskFile, "armed := s.epoch.right == RightLeased && ", "armed := "),
+			[]command{scenario("TestSickDisk")}},
+		{"hung-disk-left-for-a-sick-one", "R33", "Any mirror is better than a hung disk.",
+			oneEdit(sickDiskFile, "mirrorIsWell := s.peer.health.Disk < hosthealth.DiskSuspect", "mirrorIsWell := true"),
+			[]command{scenario("TestSickDisk")}},
 		{"release-of-other-epoch-accepted", "R9", "A reported release can only refer to the current epoch.",
 			oneEdit(stepFile, `	if epoch != r.Epoch || epoch == 0 {
 `, `	if epoch == 0 {

@@ -51,11 +51,16 @@ func (h *Host) Query(ctx context.Context, sql string) (rows [][]string, err erro
 	return rows, poll.Want(err == nil, "%s: %s: %w", h.Name, sql, err)
 }
 
+// Connect opens a session of the workload's owner, without a timeout. It needs engine postgres or mariadb.
+func (h *Host) Connect(ctx context.Context) (workload.Session, error) {
+	return h.engine.(queryKit).openOwnerSession(ctx)
+}
+
 // asOwner calls do with a session of the workload's owner.
 func (h *Host) asOwner(ctx context.Context, do func(workload.Session) error) error {
 	ctx, cancel := context.WithTimeout(ctx, multiHostTimeout)
 	defer cancel()
-	s, err := h.engine.(queryKit).openOwnerSession(ctx)
+	s, err := h.Connect(ctx)
 	if err != nil {
 		return err
 	}

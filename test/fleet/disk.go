@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -14,14 +13,16 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/test/internal/blockdev"
 	"github.com/witnessd/witnessd/test/internal/poll"
 )
 
 // disk is a file system of its own, in a file.
 type disk struct {
-	image string
-	at    string // where it is mounted
-	full  *filler
+	image  string
+	at     string // where it is mounted
+	full   *filler
+	device *blockdev.Device // nil: it is as fast as the machine's
 
 	failedUntil atomic.Int64 // the end of the last injected fault, in Unix nanoseconds
 }
@@ -31,6 +32,15 @@ const diskPrefix = "wfl-disk-"
 
 // newDisk creates a file system of size million bytes and mounts it.
 func newDisk(dir, name, at string, size int) (*disk, error) {
+	d, err := formatDisk(dir, name, at, size, "nodiscard")
+	if err != nil {
+		return nil, err
+	}
+	return d, d.mount()
+}
+
+// formatDisk creates an image with extended options of mkfs.ext4, and its mount point.
+func formatDisk(dir, name, at string, size int, options string) (*disk, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("hosts with disks of their own need root: run this as root")
 	}
@@ -46,10 +56,10 @@ func newDisk(dir, name, at string, size int) (*disk, error) {
 		return nil, fmt.Errorf("create disk %s: %w", name, err)
 	}
 	// -m 0: no blocks are reserved for root, which fills the disk.
-	if err := run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "nodiscard", d.image); err != nil {
+	if err := run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", options, d.image); err != nil {
 		return nil, fmt.Errorf("create disk %s: %w", name, err)
 	}
-	return d, d.mount()
+	return d, nil
 }
 
 // mount attaches a loop device, which is released on unmount.
@@ -177,10 +187,14 @@ func (d *disk) repair() error {
 
 // close unmounts the disk. The image is removed with the fleet's directory.
 func (d *disk) close() error {
-	if d == nil {
+	switch {
+	case d == nil:
 		return nil
+	case d.device == nil:
+		return d.unmount()
 	}
-	return d.unmount()
+	d.liftLimits()
+	return errors.Join(d.unmount(), d.device.Close())
 }
 
 // removeLeftDisks unmounts the disks of fleets whose process has died.
@@ -195,10 +209,7 @@ func removeLeftDisks() error {
 			continue // it was removed in the meantime
 		}
 		image := filepath.Base(strings.TrimSuffix(strings.TrimSpace(string(raw)), " (deleted)"))
-		rest, ours := strings.CutPrefix(image, diskPrefix)
-		owner, _, _ := strings.Cut(rest, "-")
-		pid, err := strconv.Atoi(owner)
-		if !ours || err != nil || !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+		if !isLeftover(image, diskPrefix) {
 			continue
 		}
 		device := "/dev/" + filepath.Base(filepath.Dir(filepath.Dir(file)))

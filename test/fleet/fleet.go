@@ -76,6 +76,10 @@ type Options struct {
 	// synced, a host boots with a new boot ID, and it can be reverted to a snapshot. It needs namespaces, and excludes
 	// Clocks, RunInMemory and all other disks.
 	MachineDisks bool
+	// EmulatedDisks enables SetDiskSpeed on all hosts. It needs namespaces and FUSE, and excludes all other disks.
+	EmulatedDisks bool
+	// Cgroups keeps a busy host from starving others, and enables SetCPUQuota. It needs namespaces.
+	Cgroups bool
 }
 
 func (o Options) sqlServer() bool { return strings.HasPrefix(o.Engine, "sqlserver") }
@@ -109,6 +113,7 @@ type Fleet struct {
 	names        *nameServers // nil: machines have only addresses
 	certs        *certificates
 	clockLibrary string // to be loaded before PostgreSQL, if clocks step
+	diskServer   string // the program behind emulated disks
 
 	version  string   // of the database
 	releases sync.Map // the arguments of SetPrograms
@@ -182,7 +187,7 @@ func startFleet(ctx context.Context, spec Spec) (*Fleet, error) {
 }
 
 func (f *Fleet) start(ctx context.Context) error {
-	if err := f.buildPrograms(ctx); err != nil {
+	if err := errors.Join(f.buildPrograms(ctx), f.buildDiskServer(ctx)); err != nil {
 		return err
 	}
 	if err := f.linkPrograms(); err != nil {
@@ -473,8 +478,8 @@ func (f *Fleet) Finish() error {
 	f.names.close()
 	f.network.close()
 	for _, h := range f.hosts {
-		if err := h.closeDisks(); err != nil {
-			f.logf("disks of %s: %v", h.Name, err)
+		if err := errors.Join(h.cpu.close(), h.closeDisks()); err != nil {
+			f.logf("cgroups and disks of %s: %v", h.Name, err)
 		}
 	}
 	crashes := f.TakeCrashes(nil)

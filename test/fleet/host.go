@@ -45,6 +45,7 @@ type Host struct {
 	clock      *steppedClock // nil: the machine's
 	disk, wal  *disk         // for data and WAL; nil: the fleet's
 	system     *machineDisk  // for all its files; nil: the fleet's
+	cpu        *hostCPU      // nil: the fleet's
 	around     *Surroundings // nil: the machine's
 	cutErr     error         // of the last power cut
 	fleet      *Fleet
@@ -72,7 +73,7 @@ func (f *Fleet) newHost(name string, made Setup) (*Host, error) {
 		return nil, err
 	}
 	f.hosts = append(f.hosts, h)
-	if err := h.addDisks(); err != nil {
+	if err := errors.Join(h.addCgroups(), h.addDisks()); err != nil {
 		return nil, err
 	}
 	if err := h.makeSeparateDirs(); err != nil {
@@ -159,6 +160,7 @@ func (h *Host) agentProgram(args ...string) program {
 	if h.rebooted && h.space != nil {
 		p.before = append(withOwnFile(h.bootIDFile(), "/proc/sys/kernel/random/boot_id"), p.before...)
 	}
+	p.before = append(h.cpu.wrapper(agentGroup), p.before...)
 	return h.around.surround(p)
 }
 
@@ -245,6 +247,7 @@ func (h *Host) powerCut() {
 		return
 	}
 	h.poweredOff = true
+	defer h.disk.liftLimits()()
 	if h.supervisor != nil {
 		h.supervisor.updateState(func(s *supervisor) { s.off, s.skipStopPost = true, true })
 	}

@@ -53,6 +53,10 @@ func (h *Host) addDisks() error {
 			return fmt.Errorf("mount a tmpfs on %s: %w", dir, err)
 		}
 	}
+	if opts.EmulatedDisks {
+		h.disk, err = h.fleet.newEmulatedDisk(h.Name+"-data", h.dataDir())
+		return err
+	}
 	if opts.DiskMB == 0 && opts.WalMB == 0 {
 		return nil
 	}

@@ -256,10 +256,7 @@ func removeLeftovers() error {
 		return fmt.Errorf("look for namespaces of dead fleets: %w", err)
 	}
 	for _, e := range entries {
-		rest, ours := strings.CutPrefix(e.Name(), namespacePrefix)
-		owner, _, named := strings.Cut(rest, "-")
-		pid, err := strconv.Atoi(owner)
-		if !ours || !named || err != nil || !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+		if !isLeftover(e.Name(), namespacePrefix) {
 			continue
 		}
 		s := &namespace{name: e.Name()}
@@ -272,7 +269,15 @@ func removeLeftovers() error {
 			return fmt.Errorf("clean up after a dead fleet: %w", err)
 		}
 	}
-	return removeLeftDisks()
+	return errors.Join(removeLeftCgroups(), removeLeftDisks())
+}
+
+// isLeftover reports whether a name begins with the prefix and the PID of a process that has ended.
+func isLeftover(name, prefix string) bool {
+	rest, ours := strings.CutPrefix(name, prefix)
+	owner, _, named := strings.Cut(rest, "-")
+	pid, err := strconv.Atoi(owner)
+	return ours && named && err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
 }
 
 // dialTimeout bounds a connection attempt. On a dead link the kernel would retry for minutes.

@@ -25,6 +25,8 @@ const usage = `Examples:
   go run ./test/e2e/explore -steps 'crash@both 5s'      a plan of your own; -list names the actions
   go run ./test/e2e/explore -actions damage -seeds 60   damaged standbys, and settings that differ
   go run ./test/e2e/explore -actions surroundings       name servers, logs, disks, clocks and certificates that fail
+  go run ./test/e2e/explore -actions load               heavy loads on healthy hosts, which must raise no alarm
+  go run ./test/e2e/explore -actions sick               slow and hung disks, lossy links and CPU quotas
   go run ./test/e2e/explore -run crash,host -runs 5     rows of the failure matrix
   go run ./test/e2e/explore -demo -engine demo          a demonstration on loopback
 

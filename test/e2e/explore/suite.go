@@ -240,11 +240,12 @@ func (w row) judgeLimits(runs []report.Record, slack int) []report.Record {
 
 // printCoverage names the first few pairs of actions that never overlapped, beginning with those that are drawn most.
 func printCoverage(records []report.Record) {
-	if len(records) < 2 || slices.ContainsFunc(records, func(r report.Record) bool { return r.Ending != "" }) {
+	if len(records) < 2 || slices.ContainsFunc(records, func(r report.Record) bool { return r.Ending != "" }) ||
+		!slices.ContainsFunc(records, func(r report.Record) bool { return len(r.Notes) > 0 }) {
 		return
 	}
 	all := slices.DeleteFunc(action.All(), func(a action.Action) bool {
-		return a.Form == "" || a.Kind == action.State || a.Kind == action.Damage || a.Kind == action.Surroundings
+		return a.Form == "" || a.Kind != action.Fault && a.Kind != action.Command
 	})
 	var seen, missing []string
 	for _, r := range records {

@@ -31,6 +31,8 @@ const (
 	Control Kind = "control" // waits or asserts, and changes nothing
 
 	Surroundings Kind = "surroundings" // a fault of what nodes and agents depend on; prove-failover judges it
+	Load         Kind = "load"         // heavy work for a healthy host; prove-no-alarm judges it
+	Sick         Kind = "sick"         // a host delivers far less than it should; prove-sick judges it
 )
 
 // Action is a fault, an operator's command, or another word of a plan.
@@ -89,6 +91,8 @@ func buildCatalog() (all []Action) {
 	add(State, setupStates(), fileStates(), leftoverStates(), liveStates())
 	add(Damage, damages())
 	add(Surroundings, impairments())
+	add(Load, loads())
+	add(Sick, sicknesses())
 	add(Control, controls())
 	return all
 }

@@ -44,12 +44,14 @@ func TestEveryChangingRPCHasAction(t *testing.T) {
 func TestSchedule(t *testing.T) {
 	need.Time(t)
 	drawn, plans := map[string]bool{}, map[string]bool{}
-	for seed := range uint64(1100) {
+	for seed := range uint64(1160) {
 		g, only := generator{engine: "postgres"}, [][]string{nil, nil, {"state"}}[seed%3]
 		if seed%3 == 0 {
 			g.engine = "mariadb"
 		}
 		switch {
+		case seed >= 1100:
+			only = [][]string{{"load"}, {"sick"}}[seed%2]
 		case seed >= 1000:
 			g.engine, only = "demo", [][]string{nil, {"surroundings"}, {"surroundings"}}[seed%3]
 		case seed >= 900:
@@ -73,7 +75,7 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("%s is never drawn", a.Name)
 		}
 	}
-	if len(plans) < 1060 {
+	if len(plans) < 1100 {
 		t.Errorf("only %d plans differ", len(plans))
 	}
 }

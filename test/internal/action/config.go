@@ -97,6 +97,8 @@ func features() []Action {
 			}
 		}),
 		with("+one-disk", func(c *Config) { c.DiskMB = 1500 }), // for the data and the WAL
+		with("+hardware", addHardware),
+		with("+state-on-disk", func(c *Config) { c.StateOnDisk = true }),
 		with("+gates", func(c *Config) { c.Gates = true }),
 		with("+vip", func(c *Config) { c.Address = true }),
 		with("+pgbouncer", func(c *Config) { c.Address, c.Bouncer = true, true }),
@@ -125,7 +127,7 @@ func features() []Action {
 			name, value, _ := strings.Cut(arg, "=")
 			c.Setup.Settings[name] = value
 		}},
-		policy("profile"), policy("strict"), policy("spare-after"), policy("site-failover"),
+		policy("profile"), policy("strict"), policy("spare-after"), policy("site-failover"), policy("leave-sick"),
 	}
 }
 

@@ -52,6 +52,8 @@ func controls() []Action {
 		{Name: "cold-data", Start: addColdData},
 		{Name: "prove-standby", Start: proveStandby, Can: func(c *Call) bool { return c.incident != nil }},
 		{Name: "prove-failover", Start: proveFailover, Fits: hasSurroundings},
+		{Name: "prove-no-alarm", Start: proveNoAlarm, Can: func(c *Call) bool { return c.hasLoadTables }},
+		{Name: "prove-sick", Start: proveSick, Can: followsSickness},
 		{Name: "lose-if-ready", Start: loseIfReady, Can: func(c *Call) bool { return len(c.calls) > 0 }},
 	}
 }
@@ -118,7 +120,8 @@ func (r *Run) isCalm() bool {
 func (c *Call) findClaim() *check.Claim {
 	earlier := c.calls[:len(c.calls)-1]
 	if len(c.Hosts) != 1 || len(c.Nodes) > 0 || slices.ContainsFunc(earlier, func(other *Call) bool {
-		harmless := other.Kind == State || other.Uses == partReplay || other.Kind == Command && other.undo == nil
+		harmless := other.Kind == State || other.Kind == Load || other.Uses == partReplay ||
+			other.Kind == Command && other.undo == nil
 		return other.ended.IsZero() && (!harmless || other.returned.IsZero())
 	}) {
 		return nil

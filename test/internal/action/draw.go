@@ -47,13 +47,17 @@ func Draw(engine string, seed uint64, only []string) (string, error) {
 			return "", fmt.Errorf("%q is no action or kind that can be drawn", name)
 		}
 	}
-	for _, kind := range []Kind{Damage, Surroundings} { // Each has a form of plan and a rule of its own.
+	for _, kind := range []Kind{Damage, Surroundings, Load, Sick} { // Each has a form of plan and a rule of its own.
 		switch n := len(filterKind(pool, kind)); {
 		case only == nil || n == 0:
 		case n < len(pool):
 			return "", fmt.Errorf("%s cannot be drawn together with other kinds of actions", kind)
 		case kind == Damage:
 			return g.drawIncident(pool), nil
+		case kind == Load:
+			return g.drawLoads(pool), nil
+		case kind == Sick:
+			return g.drawSickness(pool), nil
 		default:
 			return g.drawImpairment(pool), nil
 		}

@@ -13,7 +13,10 @@ import (
 )
 
 // The values of Action.Uses.
-const partProcess, partLink, partDisk, partReplay, partClock = "process", "link", "disk", "replay", "clock"
+const (
+	partProcess, partLink, partDisk = "process", "link", "disk"
+	partReplay, partClock, partCPU  = "replay", "clock", "cpu"
+)
 
 const (
 	anyHost      = "@{primary|primary|mirror|replica}"
@@ -278,6 +281,11 @@ func degradeLines(c *Call) {
 		"narrow": {Loss: 0.03, Delay: 20 * ms}, "jitter": {Loss: 0.002, Delay: 5 * ms, Jitter: 5 * ms},
 	}[c.Arg]
 	c.Must(poll.Want(ok, "step %s: unknown line", c.Text))
+	c.setLines(line)
+}
+
+// setLines degrades the links of the target until the repair.
+func (c *Call) setLines(line fleet.Line) {
 	if c.Config.Drawn || len(without(c.Hosts, c.resolve("replicas").Hosts...)) > 0 { // No row promotes a slow replica.
 		c.Clients.Record(func(h *check.History) { h.SlowLinks = true })
 	}

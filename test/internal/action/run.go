@@ -56,6 +56,8 @@ type Run struct {
 	backup   string
 	incident *incident // set by cold-data
 
+	hasLoadTables bool
+
 	impaired   *Call             // the last fault of the surroundings
 	doubleLoss *check.DoubleLoss // what the lab has observed since it began
 }
@@ -391,7 +393,9 @@ const aftermath = time.Second
 
 // ListOverlaps returns the pairs of faults and commands that were going on together. Refused commands do not count.
 func (r *Run) ListOverlaps() (pairs []string) {
-	calls := slices.DeleteFunc(slices.Clone(r.calls), func(c *Call) bool { return c.Kind == State || c.wasRefused() })
+	calls := slices.DeleteFunc(slices.Clone(r.calls), func(c *Call) bool {
+		return c.Kind == State || c.Kind == Load || c.wasRefused()
+	})
 	for i, a := range calls {
 		for _, b := range calls[i+1:] {
 			if a.Name != b.Name && b.began.Before(a.ended.Add(aftermath)) {

@@ -1,7 +1,8 @@
 // Command bench takes measurements in the lab. They need a quiet machine. Each has its own -h:
 //
 //	go run ./test/bench drain     write downtime while a host with many primaries is drained
-//	go run ./test/bench idle      CPU and memory of an idle pair
+//	go run ./test/bench idle      CPU and memory of an idle pair, also beside another release
+//	go run ./test/bench sick      throughput with a slow or hung disk on the primary, beside Patroni
 //	go run ./test/bench speed     write downtime, in turns with another release or a large database
 package main
 
@@ -14,13 +15,14 @@ import (
 
 	"github.com/witnessd/witnessd/test/bench/internal/drain"
 	"github.com/witnessd/witnessd/test/bench/internal/idle"
+	"github.com/witnessd/witnessd/test/bench/internal/sick"
 	"github.com/witnessd/witnessd/test/bench/internal/speed"
 	"github.com/witnessd/witnessd/test/internal/report"
 )
 
 func main() {
 	measurements := map[string]func(context.Context, []string) error{
-		"drain": drain.Run, "idle": idle.Run, "speed": speed.Run,
+		"drain": drain.Run, "idle": idle.Run, "sick": sick.Run, "speed": speed.Run,
 	}
 	if len(os.Args) < 2 || measurements[os.Args[1]] == nil {
 		fmt.Fprintln(os.Stderr, "bench: name one of", slices.Sorted(maps.Keys(measurements)))

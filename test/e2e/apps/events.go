@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"path/filepath"
 
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/patroni"
@@ -94,11 +93,6 @@ func (witness) powerOn(_ context.Context, h *fleet.Host) error { return h.Start(
 
 type patroniManager struct{ patroni.Cluster }
 
-func (p patroniManager) startMember(ctx context.Context, h *fleet.Host) error {
-	return program.StartService(ctx, h.Machine(), filepath.Join(p.Lab.Dir(), h.Name+"-patroni.log"),
-		"setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "--reset-env", "patroni", p.ConfigPath(h))
-}
-
 // awaitReady also asks the leader's server, because Patroni's own view lags behind.
 func (p patroniManager) awaitReady(ctx context.Context) (leader *fleet.Host, err error) {
 	err = poll.Until(ctx, stepTimeout, func() (err error) {
@@ -120,5 +114,5 @@ func (p patroniManager) switchOver(ctx context.Context, from *fleet.Host) error 
 func (patroniManager) powerOff(h *fleet.Host) error { return h.Machine().PowerOff() }
 
 func (p patroniManager) powerOn(ctx context.Context, h *fleet.Host) error {
-	return errors.Join(h.Machine().PowerOn(), p.startMember(ctx, h))
+	return errors.Join(h.Machine().PowerOn(), p.StartMember(ctx, h))
 }

@@ -74,7 +74,7 @@ func startLab(ctx context.Context, o options, system, profile string) (*lab, err
 	steps := []func(context.Context) error{l.createTables, l.startRoutes, l.startPools, l.prepareBenchmarks}
 	if system == underPatroni {
 		m := patroniManager{patroni.Cluster{Lab: f}}
-		l.manager, err = m, m.Start(ctx, m.startMember)
+		l.manager, err = m, m.Start(ctx, m.StartMember)
 	}
 	for ; err == nil && len(steps) > 0; steps = steps[1:] {
 		err = steps[0](ctx)

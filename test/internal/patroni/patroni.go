@@ -55,6 +55,12 @@ func (c Cluster) Start(ctx context.Context, startMember func(context.Context, *f
 	return err
 }
 
+// StartMember runs Patroni on a host until ctx ends.
+func (c Cluster) StartMember(ctx context.Context, h *fleet.Host) error {
+	return program.StartService(ctx, h.Machine(), filepath.Join(c.Lab.Dir(), h.Name+"-patroni.log"),
+		"setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "--reset-env", "patroni", c.ConfigPath(h))
+}
+
 // startEtcd returns the members' addresses for clients.
 func (c Cluster) startEtcd(ctx context.Context) (string, error) {
 	var peers, clients []string

@@ -1,6 +1,7 @@
 // Package idle measures the CPU and memory use of an idle pair.
 //
 //	go run ./test/bench idle -for 2m
+//	go run ./test/bench idle -for 5m -against DIR
 //
 // Each host and node is a network namespace. CPU time is read from /proc and printed as a share of one core.
 package idle
@@ -25,48 +26,71 @@ func Run(ctx context.Context, args []string) error {
 	settle := flags.Duration("settle", 30*time.Second, "delay before measuring")
 	programs := flags.String("programs", "", "directory of the programs to run; empty: those of this module are built")
 	engine := flags.String("engine", "postgres", "postgres or mariadb")
+	against := flags.String("against", "", "directory of another release's programs, whose pair idles at the same time")
 	_ = flags.Parse(args) // exits on error
-	return measure(ctx, *engine, *settle, *length, *programs)
+	releases := []string{*programs}
+	if *against != "" {
+		releases = append(releases, *against)
+	}
+	used, err := measure(ctx, *engine, *settle, *length, releases)
+	if err != nil {
+		return err
+	}
+	table := formatTable(*engine, *length, used)
+	fmt.Print(table)
+	return report.SaveTable(table)
 }
 
-func measure(ctx context.Context, engine string, settle, length time.Duration, programs string) error {
-	f, err := fleet.StartLab(ctx, fleet.Spec{Options: fleet.Options{
-		Engine: engine, Namespaces: true, Programs: programs, Log: os.Stderr,
-	}})
-	if err != nil {
-		return err
+// measure returns what the primary and the mirror of each release have used, in that order.
+func measure(ctx context.Context, engine string, settle, length time.Duration, dirs []string) ([]fleet.Usage, error) {
+	var hosts []*fleet.Host
+	for _, programs := range dirs {
+		f, err := fleet.StartLab(ctx, fleet.Spec{Options: fleet.Options{
+			Engine: engine, Namespaces: true, Programs: programs, Log: os.Stderr,
+		}})
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		primary, mirror, err := f.Pair.Primary()
+		if err != nil {
+			return nil, err
+		}
+		hosts = append(hosts, primary, mirror)
 	}
-	defer f.Close()
-	if err := clock.Sleep(ctx, settle); err != nil {
-		return err
-	}
-	primary, mirror, err := f.Pair.Primary()
-	if err != nil {
-		return err
-	}
-	hosts := map[string]*fleet.Host{"primary": primary, "mirror": mirror}
-	before, began := map[string]fleet.Usage{}, time.Now()
-	for role, h := range hosts {
-		if before[role], err = h.Usage(); err != nil {
-			return err
+	used := make([]fleet.Usage, len(hosts))
+	for _, delay := range []time.Duration{settle, length} {
+		if err := clock.Sleep(ctx, delay); err != nil {
+			return nil, err
+		}
+		for i, h := range hosts {
+			now, err := h.Usage()
+			if err != nil {
+				return nil, err
+			}
+			used[i] = fleet.Usage{
+				Agent: now.Agent - used[i].Agent, Children: now.Children - used[i].Children,
+				Database: now.Database - used[i].Database, Resident: now.Resident,
+			}
 		}
 	}
-	if err := clock.Sleep(ctx, length); err != nil {
-		return err
-	}
+	return used, nil
+}
+
+func formatTable(engine string, length time.Duration, used []fleet.Usage) string {
+	roles := []string{"primary", "mirror", "other release's primary", "other release's mirror"}
+	share := func(d time.Duration) float64 { return 100 * d.Seconds() / length.Seconds() }
 	var table strings.Builder
 	fmt.Fprintf(&table, "One run of %.0f s.\n\n%s", length.Seconds(),
 		report.FormatHeader("host", "agent", "programs it runs", engine, "agent's memory"))
-	for _, role := range []string{"primary", "mirror"} {
-		now, err := hosts[role].Usage()
-		if err != nil {
-			return err
-		}
-		share := func(now, before time.Duration) float64 { return 100 * float64(now-before) / float64(time.Since(began)) }
-		was := before[role]
-		fmt.Fprintf(&table, "| %s | %.2f %% | %.2f %% | %.2f %% | %.1f MB |\n", role, share(now.Agent, was.Agent),
-			share(now.Children, was.Children), share(now.Database, was.Database), float64(now.Resident)/1e6)
+	for i, u := range used {
+		fmt.Fprintf(&table, "| %s | %.2f %% | %.2f %% | %.2f %% | %.1f MB |\n", roles[i], share(u.Agent), share(u.Children),
+			share(u.Database), float64(u.Resident)/1e6)
 	}
-	fmt.Print(&table)
-	return report.SaveTable(table.String())
+	if len(used) == len(roles) {
+		ratio := func(a, b fleet.Usage) float64 { return share(a.Agent+a.Children) / share(b.Agent+b.Children) }
+		fmt.Fprintf(&table, "\nThe agent and its programs use %.2f times the other release's CPU on the primary, "+
+			"and %.2f times on the mirror.\n", ratio(used[0], used[2]), ratio(used[1], used[3]))
+	}
+	return table.String()
 }

@@ -1,0 +1,29 @@
+package sick
+
+import (
+	"testing"
+	"time"
+)
+
+func TestFindRecovery(t *testing.T) {
+	for name, c := range map[string]struct {
+		rates []int // commits a second, for 5 s each
+		want  time.Duration
+	}{
+		"failover":           {[]int{10, 10, 0, 100, 100, 100}, 15500 * time.Millisecond},
+		"stays slow":         {[]int{40, 40, 40, 40, 40, 40}, never},
+		"burst":              {[]int{10, 100, 0, 0, 100, 100}, 20500 * time.Millisecond},
+		"slows down again":   {[]int{0, 100, 100, 100, 100, 10}, never},
+		"was never affected": {[]int{100, 100, 100, 100, 100, 100}, time.Second},
+	} {
+		var times commits
+		for i, rate := range c.rates {
+			for n := range 5 * rate {
+				times = append(times, time.Duration(5*i)*time.Second+time.Duration(n)*time.Second/time.Duration(rate))
+			}
+		}
+		if got := times.findRecovery(50, 30*time.Second); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -51,6 +51,7 @@ var e2eJobs = []job{
 	{"faults", 20 * minute, sideBySide, explore + "-run short"},
 	{"explore", 20 * minute, sideBySide, explore + "-seed $SEED -seeds 1"},
 	{"damage-sample", 10 * minute, postgres, explore + "-actions damage -seed 2"},
+	{"sick-sample", 10 * minute, postgres, explore + "-steps '+hardware +leave-sick hang-disk@mirror prove-sick'"},
 	{"layout", 10 * minute, sideBySide, layouts},
 	{"site", 10 * minute, postgres, explore + "-run site-forced"},
 	{"demo", 10 * minute, [][]string{{"demo"}}, "make demo"},
@@ -61,7 +62,7 @@ var e2eJobs = []job{
 	{"engine", 35 * minute, inTurn, e2e + "./agent/engine/$ENGINE"},
 }
 
-// nightlyJobs are sized for about seven hours on two cores, and a budget is about twice what its job should take.
+// nightlyJobs are sized for about nine hours on two cores, and a budget is about twice what its job should take.
 // They write nothing that git tracks: results resume only while the checkout is unchanged.
 var nightlyJobs = []job{
 	{"exploration", 80 * minute, sideBySide,
@@ -74,6 +75,8 @@ var nightlyJobs = []job{
 	{"matrix-soaks", 25 * minute, sideBySide, explore + "-run soaks -soak 5m"},
 	{"damage", 60 * minute, sideBySide, explore + "-actions damage -seed $SEED -seeds 60"},
 	{"surroundings", 45 * minute, [][]string{{"demo"}}, explore + "-actions surroundings -seed $SEED -for 30m"},
+	{"false-alarms", 75 * minute, inTurn, explore + "-actions load -seed $SEED -seeds 8"}, // 32 minutes of load
+	{"sick-hosts", 50 * minute, inTurn, explore + "-actions sick -seed $SEED -seeds 12"},
 	{"clusters", 50 * minute, once, `run e2e/corosync -seed $SEED -random 40 -json "$OUT.jsonl" -logs "$OUT-logs"`},
 	{"sweep", 25 * minute, inTurn, sweep + `-seed $SEED -results "$OUT.jsonl"`},
 	{"layouts", 30 * minute, sideBySide, layouts + "-seeds 30"},
@@ -103,6 +106,7 @@ var nightlyJobs = []job{
 	{"scale-rest", 20 * minute, once, "GOGC=100 run bench/scale -agents 10000 -steady 2m " +
 		"-without return,screens,storm,storm-kill,site,site-kill,return-kill"},
 	{"idle", 5 * minute, inTurn, "run bench idle -engine $ENGINE -for 40s"},
+	{"sick-disk", 60 * minute, once, `run bench sick -logs "$OUT-logs"`},
 	{"armed-cost", 70 * minute, once, "run e2e/movein -throughput -runs 230 -seconds 3"},
 
 	{"model", 50 * minute, once, "run sim/model"},

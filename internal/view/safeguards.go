@@ -37,6 +37,7 @@ func siteLimit(p *witnessv1.Pair) time.Duration { return p.GetPolicy().GetSiteFa
 func Safeguards(p *witnessv1.Pair) []Fact {
 	var rows factList
 	rows.addCell("strict", strictStatus(p))
+	rows.addCell("sick primary", leaveSickStatus(p))
 	rows.addCell("spare", spareStatus(p))
 	rows.addCell("site failover", siteStatus(p))
 	rows.addCell("preferred", preferenceStatus(p))
@@ -52,6 +53,13 @@ func strictStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "COMMITS WAIT until a mirror acknowledges them", Style: table.Bad}
 	case p.GetPolicy().GetStrict():
 		return table.Cell{Text: "on: writes would stop without a mirror"}
+	}
+	return table.Cell{}
+}
+
+func leaveSickStatus(p *witnessv1.Pair) table.Cell {
+	if blocked := p.GetLeaveSickBlocked(); blocked != nil {
+		return table.Cell{Text: p.GetPrimary() + " is NOT being left: " + blockedText(blocked), Style: table.Warn}
 	}
 	return table.Cell{}
 }
@@ -122,6 +130,12 @@ func siteStatus(p *witnessv1.Pair) table.Cell {
 
 // safeguardSettings continues a policy's text with the settings that are in use or differ from their defaults.
 func safeguardSettings(p *witnessv1.Pair) (text string) {
+	if d := p.GetPolicy().GetMirrorLagTimeout(); d != nil {
+		text += ", mirror lag timeout " + formatSetting(d)
+	}
+	if p.GetPolicy().GetLeaveSick() {
+		text += ", leaves a sick primary"
+	}
 	if p.GetPolicy().GetStrict() {
 		text += ", strict"
 	}

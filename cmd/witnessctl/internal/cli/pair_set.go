@@ -32,6 +32,12 @@ switches back to it in that window, once the pair has been armed and unchanged f
 --sites names the site of the primary and then that of the mirror; pair show warns while they are elsewhere.
 With auto, the default, the pair accepts its present sites and warns once it has left them.
 
+--leave-sick makes the witness switch over from a primary whose disk is slow or hung, if the pair is armed and the
+mirror is well. It does so at most once an hour, and not when the disks of many hosts turn sick together.
+
+--mirror-lag-timeout is how long commits wait for a mirror that is behind but advances, as during a large
+transaction. A value below --mirror-timeout has no effect.
+
 --spare-after is how long the mirror may be gone before a spare (see "witnessctl replica") replaces it.
 
 --strict never acknowledges a commit that the mirror lacks. The price: without a mirror, also after a
@@ -53,6 +59,7 @@ func (r *runner) pairSet() *cobra.Command {
 		Example: `  witnessctl pair set sales --rto 1m --rpo 10s
   witnessctl pair set sales --drill-window "sat 02:00-04:00" --drill-degree pull-plug
   witnessctl pair set sales --prefer db1 --failback "daily 02:00-04:00"
+  witnessctl pair set sales --leave-sick
   witnessctl pair set sales --strict --spare-after 30s
   witnessctl pair set sales --site-failover 30s`,
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,

@@ -18,10 +18,13 @@ import (
 type policyFlags struct {
 	profile   string
 	durations map[string]*time.Duration
+	leaveSick bool
+	flags     *pflag.FlagSet
 }
 
 func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
+	t.flags = flags
 	flags.StringVar(&t.profile, "profile", "", "timing `profile`: "+timing.ProfileNames)
 	t.durations = map[string]*time.Duration{}
 	for _, f := range []struct{ name, usage string }{
@@ -29,6 +32,7 @@ func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 		{"lease", "length of the primary's write lease"},
 		{"guard", "safety margin: how long before its lease expires the primary stops"},
 		{"mirror-timeout", "how long commits wait for an unresponsive mirror"},
+		{"mirror-lag-timeout", "how long commits wait for a mirror that is behind but advances (30s for a new pair)"},
 		{"release-timeout", "how long a procedure waits for the primary to step down"},
 		{"promote-timeout", "how long a procedure waits for the new primary to accept writes"},
 		{"rto", "alert threshold for write downtime (5m for a new pair)"},
@@ -36,6 +40,8 @@ func (t *policyFlags) defineFlags(cmd *cobra.Command) {
 	} {
 		t.durations[f.name] = flags.Duration(f.name, 0, f.usage)
 	}
+	flags.BoolVar(&t.leaveSick, "leave-sick", false, "switch over from a primary whose disk is slow or hung; "+
+		"--leave-sick=false undoes it")
 	registerCompletion(cmd, "profile", cobra.FixedCompletions([]string{
 		"lan\tlease 0.8 s, for one data center", "fast\tlease 1 s",
 		"default\tlease 3 s", "patient\tlease 12 s, for slow hosts",
@@ -48,8 +54,12 @@ func (t *policyFlags) toPolicy() *witnessv1.Policy {
 		Profile: t.profile, Heartbeat: t.duration("heartbeat"), Lease: t.duration("lease"), Guard: t.duration("guard"),
 		MirrorTimeout: t.duration("mirror-timeout"), ReleaseTimeout: t.duration("release-timeout"),
 		PromoteTimeout: t.duration("promote-timeout"), Rto: t.duration("rto"), Rpo: t.duration("rpo"),
+		MirrorLagTimeout: t.duration("mirror-lag-timeout"),
 	}
-	given := t.profile != ""
+	if t.flags.Changed("leave-sick") {
+		p.LeaveSick = &t.leaveSick
+	}
+	given := t.profile != "" || p.LeaveSick != nil
 	for _, d := range t.durations {
 		given = given || *d != 0
 	}
@@ -123,6 +133,12 @@ func (s *safeguardFlags) addToPolicy(p *witnessv1.Policy) *witnessv1.Policy {
 
 // checkSafeguardsSet detects a leader of an earlier release, which ignores unknown settings and reports success.
 func checkSafeguardsSet(want, got *witnessv1.Policy) error {
+	lag := want.GetMirrorLagTimeout().AsDuration()
+	ignoredLag := lag != 0 && lag != timing.DefaultMirrorLagTimeout && got.GetMirrorLagTimeout() == nil
+	if ignoredLag || want.GetLeaveSick() && !got.GetLeaveSick() {
+		return errors.New("the witness is too old for --leave-sick and --mirror-lag-timeout, and has ignored them: " +
+			"upgrade all nodes, and set them with witnessctl pair set")
+	}
 	if want.GetSites() != "" && got.GetSites() == "" {
 		return errors.New("the witness is too old for --sites, and has ignored it: upgrade all nodes, and repeat the command")
 	}

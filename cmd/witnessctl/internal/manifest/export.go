@@ -19,6 +19,8 @@ defaults:
     profile: default
     rto: 5m
     rpo: 5m
+    mirror_lag_timeout: 30s
+    leave_sick: false
     strict: false
     spare_after: 5m
     site_failover: off

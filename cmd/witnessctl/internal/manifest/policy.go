@@ -16,7 +16,7 @@ import (
 // policy is a pair's policy in a comparable form, with all defaults filled in.
 type policy struct {
 	timing.Timeouts
-	strict                  bool
+	strict, leaveSick       bool
 	sites, prefer, failback string
 	drills                  drills
 }
@@ -34,12 +34,13 @@ func toPolicy(m *witnessv1.Policy) policy {
 			Heartbeat: m.GetHeartbeat().AsDuration(), Lease: m.GetLease().AsDuration(), Guard: m.GetGuard().AsDuration(),
 			MirrorTimeout: m.GetMirrorTimeout().AsDuration(), ReleaseTimeout: m.GetReleaseTimeout().AsDuration(),
 			PromoteTimeout: m.GetPromoteTimeout().AsDuration(), SiteLimit: m.GetSiteFailover().AsDuration(),
-			RTO:        cmp.Or(m.GetRto().AsDuration(), timing.DefaultTarget),
-			RPO:        cmp.Or(m.GetRpo().AsDuration(), timing.DefaultTarget),
-			SpareAfter: cmp.Or(m.GetSpareAfter().AsDuration(), timing.DefaultSpareAfter),
+			RTO:              cmp.Or(m.GetRto().AsDuration(), timing.DefaultTarget),
+			RPO:              cmp.Or(m.GetRpo().AsDuration(), timing.DefaultTarget),
+			SpareAfter:       cmp.Or(m.GetSpareAfter().AsDuration(), timing.DefaultSpareAfter),
+			MirrorLagTimeout: cmp.Or(m.GetMirrorLagTimeout().AsDuration(), timing.DefaultMirrorLagTimeout),
 		},
 		strict: m.GetStrict(), sites: m.GetSites(), prefer: m.GetPreferredPrimary(),
-		failback: normalizeWindow(m.GetFailbackWindow()),
+		failback: normalizeWindow(m.GetFailbackWindow()), leaveSick: m.GetLeaveSick(),
 	}
 	if w := m.GetDrills(); w.GetDay() != 0 {
 		p.drills = drills{w.GetDay(), w.GetFrom(), w.GetTo(), w.GetDegree() == witnessv1.DrillDegree_DRILL_DEGREE_PLUG}
@@ -61,6 +62,7 @@ func encodeDifference(from, to policy) *witnessv1.Policy {
 		Lease:            duration(from.Lease, to.Lease),
 		Guard:            duration(from.Guard, to.Guard),
 		MirrorTimeout:    duration(from.MirrorTimeout, to.MirrorTimeout),
+		MirrorLagTimeout: duration(from.MirrorLagTimeout, to.MirrorLagTimeout),
 		ReleaseTimeout:   duration(from.ReleaseTimeout, to.ReleaseTimeout),
 		PromoteTimeout:   duration(from.PromoteTimeout, to.PromoteTimeout),
 		Rto:              duration(from.RTO, to.RTO),
@@ -68,6 +70,7 @@ func encodeDifference(from, to policy) *witnessv1.Policy {
 		SpareAfter:       duration(from.SpareAfter, to.SpareAfter),
 		SiteFailover:     duration(from.SiteLimit, to.SiteLimit),
 		Strict:           ifChanged(from.strict, to.strict),
+		LeaveSick:        ifChanged(from.leaveSick, to.leaveSick),
 		Sites:            ifChanged(from.sites, to.sites),
 		PreferredPrimary: ifChanged(from.prefer, to.prefer),
 		FailbackWindow:   ifChanged(from.failback, to.failback),

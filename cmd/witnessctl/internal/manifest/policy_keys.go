@@ -40,7 +40,9 @@ func (p *policy) keys() []policyKey {
 		durationKey("promote_timeout", &p.PromoteTimeout),
 		durationKey("rto", &p.RTO),
 		durationKey("rpo", &p.RPO),
-		{"strict", func() string { return strconv.FormatBool(p.strict) }, p.setStrict},
+		durationKey("mirror_lag_timeout", &p.MirrorLagTimeout),
+		boolKey("leave_sick", &p.leaveSick),
+		boolKey("strict", &p.strict),
 		withOff(durationKey("spare_after", &p.SpareAfter), off, &p.SpareAfter, timing.SpareOff),
 		withOff(durationKey("site_failover", &p.SiteLimit), off, &p.SiteLimit, 0),
 		withOff(policyKey{"sites", func() string { return p.sites }, p.setSites}, "auto", &p.sites, ""),
@@ -79,6 +81,13 @@ func durationKey(name string, d *time.Duration) policyKey {
 		if *d, err = textfile.ParseValue[time.Duration](text); err == nil && *d <= 0 {
 			return errors.New("must be a positive duration")
 		}
+		return err
+	}}
+}
+
+func boolKey(name string, b *bool) policyKey {
+	return policyKey{name, func() string { return strconv.FormatBool(*b) }, func(text string) (err error) {
+		*b, err = textfile.ParseValue[bool](text)
 		return err
 	}}
 }
@@ -130,11 +139,6 @@ func (p *policy) setProfile(name string) error {
 		}
 	}
 	return errors.New("must be " + timing.ProfileNames)
-}
-
-func (p *policy) setStrict(text string) (err error) {
-	p.strict, err = textfile.ParseValue[bool](text)
-	return err
 }
 
 func (p *policy) setSites(text string) error {

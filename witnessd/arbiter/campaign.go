@@ -93,8 +93,7 @@ func (t *Term) proposeCampaignEntry(c campaign.Campaign, entry []byte) {
 
 // observeCampaign collects the current state of the pairs, clusters and hosts that a campaign affects.
 func (t *Term) observeCampaign(c campaign.Campaign) campaign.FleetView {
-	v := t.observeFleet(nil)
-	v.Drain = t.findDrainOrScript
+	v := t.observeFleetUnattended()
 	s := campaign.FleetView{Now: v.Now, Wall: v.Wall, Programs: map[pair.HostID]campaign.Program{}}
 	s.Pairs = make([]campaign.Pair, 0, len(c.Steps))
 	seen, clusters := map[pair.ID]bool{}, map[*clusterState]bool{}

@@ -15,7 +15,15 @@ func (t *Term) observeFleet(limits []string) fleet.View {
 	return fleet.View{
 		Now: t.now, Wall: t.Wall(), Campaigns: t.Ledger.Campaigns(), Drain: t.findDrain, RunsScript: t.runsScript,
 		Drilled: t.yieldDrilled, Boot: t.hashBoot, Access: fleet.NewAccess(limits, t.Ledger.HasLabels),
+		PairedHosts: t.pairedHosts,
 	}
+}
+
+// observeFleetUnattended is observeFleet for the work that the witness starts by itself.
+func (t *Term) observeFleetUnattended() fleet.View {
+	v := t.observeFleet(nil)
+	v.Drain = t.findDrainOrScript
+	return v
 }
 
 // findDrain is the ledger's Drain, but a script counts from the moment at which its start is proposed. Until that is
@@ -134,8 +142,8 @@ func (t *Term) listDuePairs() (due []*campaign.Pair) {
 }
 
 func (t *Term) startDue(due []*campaign.Pair, nodeProblem *pair.Refusal) {
-	v := t.observeFleet(nil)
-	v.NodeProblem, v.Drain = nodeProblem, t.findDrainOrScript
+	v := t.observeFleetUnattended()
+	v.NodeProblem = nodeProblem
 	next, acts, obstacles := fleet.Due(v, t.schedule, due)
 	t.schedule = next
 	for _, act := range acts {

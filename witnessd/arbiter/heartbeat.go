@@ -104,6 +104,9 @@ func (t *Term) applyReport(ps *pairState, report pair.Report, r *Report, receipt
 	changes := report.Request == pair.RequestArm || report.Member != known
 	stored, _, _ := ps.watch.SeenOf(*ps.record, report.Host, t.now)
 	admitted := stored.Start == report.Start
+	if admitted {
+		t.sick.Track(report.Host, report.Health.Disk, t.now)
+	}
 	if withinQuota && admitted && len(r.Hooks) > 0 && r.Pair == ps.record.ID {
 		t.stepPair(ps, pair.HooksReported{Host: report.Host, Start: report.Start, Hooks: r.Hooks})
 		changes = true

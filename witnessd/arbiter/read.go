@@ -21,6 +21,8 @@ type PairSnapshot struct {
 	Scripted []pair.HostID
 	// Nodes are the witness's nodes, shared by the snapshots of all pairs. A snapshot of one pair has none.
 	Nodes []pair.Node
+	// LeaveSickBlocked is why a sick primary is not being left although the policy calls for that; else nil.
+	LeaveSickBlocked *pair.Refusal
 }
 
 // Look returns the pair with this name or id, or all pairs sorted by name if nameOrID is empty. The result
@@ -103,7 +105,7 @@ func (t *Term) snapshotAllPairs() []PairSnapshot {
 }
 
 func (t *Term) snapshotPair(ps *pairState) PairSnapshot {
-	l := PairSnapshot{Record: *ps.record, Watch: ps.watch, Now: t.now}
+	l := PairSnapshot{Record: *ps.record, Watch: ps.watch, Now: t.now, LeaveSickBlocked: t.explainSickPrimary(ps)}
 	for i, m := range ps.record.Members {
 		l.Agents[i] = t.connectedAgent(m.Host)
 		if t.runsScript(m.Host) {

@@ -81,6 +81,7 @@ type Term struct {
 	creating    map[string]*adminCall
 	campaigns   campaigns
 	schedule    fleet.Schedule
+	sick        *fleet.SickHosts
 	clusters    clusters
 	markLog     markLog
 	swept       pair.Instant
@@ -121,6 +122,7 @@ func newTerm(ctx context.Context, options Options, number pair.Term, steps *atom
 	t.loadClusters()
 	t.loadPauseTimes()
 	t.schedule = fleet.NewSchedule(t.now)
+	t.sick = fleet.NewSickHosts()
 	return t
 }
 

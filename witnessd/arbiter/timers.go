@@ -78,6 +78,9 @@ func (t *Term) tick() error {
 	if t.now >= t.schedule.Next {
 		t.scanWindows()
 	}
+	if t.now >= t.sick.Next {
+		t.leaveSickPrimaries()
+	}
 	if t.now >= t.swept+sweepInterval {
 		t.swept = t.now
 		t.forgetIdleHosts(t.now)
@@ -89,7 +92,7 @@ func (t *Term) tick() error {
 // nextWakeup returns when the loop must wake up if no event arrives.
 func (t *Term) nextWakeup() pair.Instant {
 	next := min(t.now+maxSleepInterval, t.campaigns.nextCheck, t.schedule.Next, t.clusters.nextCheck,
-		t.markLog.nextDeadline())
+		t.sick.Next, t.markLog.nextDeadline())
 	if len(t.timers) > 0 {
 		next = min(next, t.timers[0].at)
 	}

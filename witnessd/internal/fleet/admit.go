@@ -1,11 +1,12 @@
 // Package fleet holds the rules that reach beyond one pair. Operators' requests, the steps of campaigns, drills,
-// failbacks and their dry runs all pass [Admit] before the pair applies its own rules. The package is pure.
+// failbacks, moves off a sick disk and their dry runs all pass [Admit] before the pair applies its own rules. The
+// package is pure.
 //
 // It guarantees that:
 //
 //   - no planned change moves a primary to a drained host;
 //   - no planned change makes a pair, a cluster or the witness depend on a drained machine that may be switched off;
-//   - nothing unattended starts in a paused pair;
+//   - nothing unattended starts in a paused pair, or moves a primary to a sick host;
 //   - a site has one drill at a time.
 //
 // Failovers do not pass through it, and it refuses no operator's repair. Both may use a drained host.
@@ -36,6 +37,7 @@ type View struct {
 	// NodeProblem is set if a probe has found an unhealthy node.
 	NodeProblem *pair.Refusal
 	Access      Access
+	PairedHosts int // how many hosts are in a pair
 }
 
 // WithCampaigns returns the view as it would be with these campaigns and their drains.
@@ -52,7 +54,7 @@ func (v View) WithCampaigns(all []campaign.Campaign) View {
 type Request struct {
 	Wish      pair.AdminRequest
 	Campaign  *campaign.Campaign // of which it is a step
-	Automatic bool               // a window has opened; see [Due]
+	Automatic bool               // a window has opened, or the primary is sick; see [Due] and [SickHosts.Scan]
 }
 
 // Check is the result of one rule.
@@ -110,8 +112,14 @@ func Admit(v View, p campaign.Pair, req Request) Decision {
 	if drained.Refusal == nil && !effect.Repairs {
 		d = append(d, Check{Name: "drained hosts stay safe", Refusal: v.checkDrainsStaySafe(r, effect.After)})
 	}
+	if drill || req.Automatic || req.Campaign != nil {
+		d = append(d, Check{Name: "no primary moves to a sick host", Refusal: checkNotSick(&p, effect.Targets, v.Now)})
+	}
 	if drill {
 		d = append(d, Check{"no other drill in the site", "there is none", v.checkOtherDrills(r)})
+	}
+	if s, ok := req.Wish.(pair.SwitchoverRequest); ok && s.LeavesSick {
+		return d // Clients suffer, so this does not wait until all is well.
 	}
 	if drill || req.Automatic {
 		d = append(d, Check{"witness is healthy", "every node is reachable", v.NodeProblem})

@@ -245,6 +245,11 @@ func FromLive(l arbiter.PairSnapshot, asOf *witnessv1.AsOf) *witnessv1.Pair {
 	if m.FailoverReady = blocked == nil; blocked != nil {
 		m.FailoverBlocked = fromPrecondition(*blocked)
 	}
+	if bad := l.LeaveSickBlocked; bad != nil {
+		m.LeaveSickBlocked = fromPrecondition(pair.Precondition{
+			Name: "sick primary can be left", Reason: bad.Reason, Detail: bad.Detail,
+		})
+	}
 	m.NextFault = FromPrediction(l.Record, condition.NextFault)
 	if l.Record.Stage == pair.StageReady {
 		m.Estimate = fromEstimate(condition.Estimate)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/reporting"
 	"github.com/witnessd/witnessd/internal/timing"
 )
@@ -43,6 +44,23 @@ func TestOutageIsNoRoundTrip(t *testing.T) {
 func TestDelaysCauseNoEarlyReport(t *testing.T) {
 	if !sameState(link.PairReport{}, link.PairReport{Delays: timing.Delays{Stall: time.Second}}) {
 		t.Error("a new measurement counts as a change")
+	}
+}
+
+func TestOnlySicknessCausesAnEarlyReport(t *testing.T) {
+	var before link.PairReport
+	before.Health = hosthealth.Verdict{State: hosthealth.Working, Disk: hosthealth.DiskWell}
+	for v, early := range map[hosthealth.Verdict]bool{
+		{State: hosthealth.Overloaded, Disk: hosthealth.DiskWell}: false,
+		{State: hosthealth.Working, Disk: hosthealth.DiskSuspect}: true,
+		{State: hosthealth.Sick, Disk: hosthealth.DiskWell}:       true,
+		{State: hosthealth.Hung, Disk: hosthealth.DiskHung}:       true,
+	} {
+		after := before
+		after.Health, after.Engine.CommitRate, after.Engine.CommitLatency = v, new(float32(7)), time.Second
+		if sameState(before, after) == early {
+			t.Errorf("%+v: want an early report: %t", v, early)
+		}
 	}
 }
 

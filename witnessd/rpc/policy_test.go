@@ -111,3 +111,19 @@ func TestReplicasNeedEveryNode(t *testing.T) {
 		}
 	}
 }
+
+func TestHealthPolicyNeedsEveryNode(t *testing.T) {
+	b := newBench(t)
+	for _, policy := range []*witnessv1.Policy{{LeaveSick: new(true)}, {MirrorLagTimeout: durationpb.New(time.Minute)}} {
+		const method = "/witness.v1.AdminService/SetPolicy"
+		request := &witnessv1.SetPolicyRequest{Pair: "sales", Policy: policy}
+		b.reset(t)
+		if err := b.call(method, request); apierr.ReasonOf(err) != apierr.ReasonNodeBehind {
+			t.Errorf("%v before the upgrade: %v", policy, err)
+		}
+		b.term.raiseLevel()
+		if err := b.call(method, request); err != nil {
+			t.Errorf("%v after the upgrade: %v", policy, err)
+		}
+	}
+}

@@ -257,6 +257,8 @@ func fillMessage(m protoreflect.Message) {
 			v = protoreflect.ValueOfUint32(5)
 		case f.Kind() == protoreflect.Int64Kind:
 			v = protoreflect.ValueOfInt64(5)
+		case f.Kind() == protoreflect.FloatKind:
+			v = protoreflect.ValueOfFloat32(5)
 		default:
 			v = protoreflect.ValueOfUint64(5)
 		}
@@ -358,6 +360,8 @@ func TestPolicy(t *testing.T) {
 	protected.Protection = pair.Protection{Strict: true, SpareAfter: time.Minute, SiteLimit: time.Minute}
 	protectedFast := fast
 	protectedFast.Protection, spareOff.SpareAfter = protected.Protection, pair.SpareOff
+	protected.Health = pair.HealthPolicy{LeaveSick: true, MirrorLagTimeout: time.Minute}
+	protectedFast.Health = protected.Health
 	seconds := func(n int) *durationpb.Duration { return durationpb.New(time.Duration(n) * time.Second) }
 	for name, tt := range map[string]struct {
 		base pair.Policy
@@ -373,7 +377,10 @@ func TestPolicy(t *testing.T) {
 		"explicitly custom":       {custom, &witnessv1.Policy{Profile: "custom", Guard: seconds(1)}, guarded},
 		"protection stays":        {protected, &witnessv1.Policy{Profile: "fast"}, protectedFast},
 		"protection off": {
-			protectedFast, &witnessv1.Policy{Strict: new(false), SpareAfter: seconds(-1), SiteFailover: seconds(0)}, spareOff,
+			protectedFast, &witnessv1.Policy{
+				Strict: new(false), SpareAfter: seconds(-1), SiteFailover: seconds(0), LeaveSick: new(false),
+				MirrorLagTimeout: seconds(30),
+			}, spareOff,
 		},
 	} {
 		if got, bad := ToPolicy(tt.base, tt.is); bad != nil || got != tt.want {

@@ -221,6 +221,9 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		a.background.Go(func() { control.serveControl(ctx) })
 	}
 	a.background.Go(func() { a.watchVMGeneration(ctx) })
+	if manager, ok := systemd.Find(); ok && !a.config.ClusterOnly() {
+		a.background.Go(func() { manager.SeparateDatabases(ctx, a.log) })
+	}
 	a.warnIfInsecure(ctx)
 	a.background.Go(func() { a.cert.Keep(ctx) })
 	a.keepListeners(ctx)

@@ -79,6 +79,7 @@ func Examine(ctx context.Context, c config.Config, options Options) []Finding {
 		found = append(found, h.checkPoolers(ctx, i)...)
 	}
 	found = append(found, checkWatchdog(c.Fence))
+	found = append(found, checkCgroups(ctx)...)
 	found = append(found, h.checkPeers(ctx)...)
 	return append(found, instances...)
 }

@@ -1,5 +1,5 @@
 // Package systemd distinguishes a host shutdown from an agent restart, sets the stop order of the agent's unit,
-// and keeps files open across a restart.
+// moves the databases out of its cgroup, and keeps files open across a restart.
 //
 // It runs systemctl and systemd-run instead of using D-Bus. They ship with systemd, and as root they work without
 // the bus, which a shutdown may already have stopped.
@@ -17,19 +17,32 @@ import (
 	"strings"
 )
 
-// Manager is the service manager that has started this process.
+// Manager is the service manager that has started the agent.
 type Manager struct {
-	unit string // of this process
+	unit string // of the agent
+	pid  int    // of the agent
+	root string // holds /proc and /sys
 	run  func(ctx context.Context, program string, args ...string) (string, error)
 }
 
 // Find returns the manager; ok is false unless this process is the main process of a system service.
 func Find() (m Manager, ok bool) {
-	if _, err := os.Stat("/run/systemd/system"); err != nil || os.Getppid() != 1 {
+	if !isBooted() || os.Getppid() != 1 {
 		return Manager{}, false
 	}
 	unit, err := UnitOf(os.Getpid())
-	return Manager{unit: unit, run: run}, err == nil && strings.HasSuffix(unit, ".service")
+	return Manager{unit: unit, pid: os.Getpid(), root: "/", run: run}, err == nil && strings.HasSuffix(unit, ".service")
+}
+
+// isBooted reports whether systemd is the host's init system.
+func isBooted() bool {
+	_, err := os.Stat("/run/systemd/system")
+	return err == nil
+}
+
+// unitPrefix begins the names of the transient units that belong to the agent's.
+func (m Manager) unitPrefix() string {
+	return strings.TrimSuffix(strings.ReplaceAll(m.unit, "@", "-"), ".service")
 }
 
 // run returns the standard output, even on error.
@@ -102,8 +115,7 @@ func (m Manager) StopFirst(ctx context.Context, unit string, dirs []string) erro
 		properties = append(properties, "After="+unit)
 	}
 	sum := sha256.Sum256([]byte(strings.Join(properties, "\n")))
-	prefix := strings.TrimSuffix(strings.ReplaceAll(m.unit, "@", "-"), ".service")
-	name := fmt.Sprintf("%s-order-%x.service", prefix, sum[:4])
+	name := fmt.Sprintf("%s-order-%x.service", m.unitPrefix(), sum[:4])
 	if state, _ := m.run(ctx, "systemctl", "is-active", name); state == "active" {
 		return nil
 	}

@@ -73,11 +73,7 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 	}
 	// Do this rarely: it runs a program and reads every configuration file.
 	if err == nil && len(state.RestartPending) > 0 {
-		var raised []pgconf.Setting
-		raised, err = s.engine.inst.RaisedSettings(ctx)
-		state.RestartPending = slices.DeleteFunc(state.RestartPending, func(name string) bool {
-			return slices.ContainsFunc(raised, func(s pgconf.Setting) bool { return s.Name == name })
-		})
+		err = s.reportRaised(ctx, want, &state)
 	}
 	if err != nil {
 		return state, fmt.Errorf("read the settings in effect: %w", err)
@@ -86,6 +82,25 @@ func (s *sharing) Apply(ctx context.Context, want *engine.Shared) (state engine.
 		state.RestartPending = append(state.RestartPending, "updated binaries")
 	}
 	return state, nil
+}
+
+// reportRaised corrects the state for the standby limits that are configured lower than the next start will set them.
+// A restart is not pending for those, because it would change nothing.
+func (s *sharing) reportRaised(ctx context.Context, want *engine.Shared, state *engine.SharedState) error {
+	raised, err := s.engine.inst.RaisedSettings(ctx)
+	for _, limit := range raised {
+		at := slices.Index(state.RestartPending, limit.Name)
+		if at < 0 {
+			continue
+		}
+		state.RestartPending = slices.Delete(state.RestartPending, at, at+1)
+		isLimit := func(one engine.Setting) bool { return strings.EqualFold(one.Name, limit.Name) }
+		if want != nil && slices.ContainsFunc(want.Settings, isLimit) {
+			state.WithoutEffect = append(state.WithoutEffect, fmt.Sprintf("%s is %s even after a restart, as WAL replay "+
+				"requires; to lower it, see docs/guides/change-settings.md", limit.Name, limit.Value))
+		}
+	}
+	return err
 }
 
 // Check implements [settingscheck.Checker].

@@ -29,8 +29,8 @@ restarts first. Then the pair switches over, and the former primary restarts as 
 swapped roles afterwards.
 
 If the mirror cannot take over, nothing is restarted unless you pass --interrupt, which restarts the primary
-in place, with downtime. Use --interrupt also to lower a setting that must not be lower on the mirror than on
-the primary, such as max_connections.
+in place, with downtime. No restart lowers PostgreSQL's max_connections or another setting that must not be
+lower on a standby than on the primary: see docs/guides/change-settings.md.
 
 Replicas restart before the mirror, one at a time; a failure there is only a warning. This command drives that
 part, and waits for it regardless of --wait. --interrupt restarts no replica.`,

@@ -15,7 +15,8 @@ import (
 //   - A database that answers reads and could not start again is stopped only for a failover (restartEndsReads).
 //
 // The time is summed over failed health checks instead of being read from the clock, so that a frozen or starved
-// agent does not blame the database. Checks that fail during a promotion or a task never count.
+// agent does not blame the database. Checks that fail during a promotion or a task never count. The sum starts anew
+// whenever a late database is seen to work: it is overloaded, and the load would follow a failover.
 
 const (
 	// hungLeases is how long a leased primary may be unresponsive before it is treated as dead, in leases.
@@ -60,6 +61,11 @@ func (s *State) handleObservationFailed(e ObservationFailed, now Instant) {
 	lasted := min(now.Sub(max(s.engine.Began, s.Started, h.silentAt)), s.File.Timing.Scale(maxCheckInterval))
 	h.silentAt = now
 	if s.op == OpPromote || s.op == OpTask {
+		return
+	}
+	if e.Working {
+		h.resetSilence(min(h.silence, s.engine.Stalled)) // Other work does not disprove a stalled probe.
+		h.silentAt = now
 		return
 	}
 	h.failing += lasted

@@ -16,6 +16,8 @@ const (
 	witnessReplyTimeout = 125 * time.Millisecond
 	// recheckDelay lets a stalled agent read the responses that are already queued. It is part of WithholdDelay.
 	recheckDelay = 25 * time.Millisecond
+	// maxRechecks is how often an agent that keeps waking up late waits for those responses.
+	maxRechecks = 4
 )
 
 // Answers is what happens to the data that a primary sends to its clients.
@@ -43,7 +45,8 @@ type Withholder struct {
 	mirrorHeard, heard Instant // the last contact with the mirror, and with mirror or witness
 	// The first requests after mirrorHeard and heard; any earlier value means none.
 	mirrorAsked, witnessAsked Instant
-	overdueAt                 Instant // when the contact was found overdue; 0: it is not
+	recheckAt                 Instant // when overdue contact counts as lost; 0: it is not overdue
+	rechecks                  int     // how often recheckAt was set since the contact became overdue
 
 	latest      positionSample
 	confirmedAt Instant // the mirror has everything that the primary had written by then
@@ -136,7 +139,7 @@ func (w *Withholder) Decide(s *State, last LastRequests, now Instant) WithholdDe
 		w.withholding = d.Answers == AnswersWithheld
 	}
 	if !allowed || !running || sole {
-		w.mirrorHeard, w.heard, w.overdueAt = now, now, 0 // silence counts from when the host can be replaced
+		w.mirrorHeard, w.heard, w.recheckAt = now, now, 0 // silence counts from when the host can be replaced
 		return d
 	}
 	if w.mirrorAsked <= w.mirrorHeard {
@@ -155,26 +158,34 @@ func (w *Withholder) Decide(s *State, last LastRequests, now Instant) WithholdDe
 		return d
 	}
 	if d.Recheck = w.updateDeadline(now); now >= d.Recheck {
-		w.withholding, w.run, w.contactFrom, w.overdueAt = true, s.engine.Run, now, 0
+		w.withholding, w.run, w.contactFrom, w.recheckAt = true, s.engine.Run, now, 0
 		d.Answers, d.Recheck = AnswersWithheld, Never
 	}
 	return d
 }
 
 // updateDeadline returns the next step toward withholding, which begins if the result is not in the future.
+//
+// An agent that wakes up late is short of CPU time. Its requests may not have left yet, or their responses may be
+// unread, so it waits once more for as long as it was late.
 func (w *Withholder) updateDeadline(now Instant) Instant {
 	due := Never
 	if w.witnessAsked > w.heard {
 		due = max(w.heard.Add(WithholdDelay-recheckDelay), w.witnessAsked.Add(witnessReplyTimeout))
 	}
+	late := now.Sub(max(due, w.recheckAt))
 	switch {
 	case now < due:
-		w.overdueAt = 0
+		w.recheckAt = 0
 		return due
-	case w.overdueAt == 0:
-		w.overdueAt = now
+	case w.recheckAt == 0:
+		w.rechecks = 0
+	case late <= recheckDelay || w.rechecks == maxRechecks:
+		return w.recheckAt
 	}
-	return w.overdueAt.Add(recheckDelay)
+	w.rechecks++
+	w.recheckAt = now.Add(min(max(late, recheckDelay), witnessReplyTimeout))
+	return w.recheckAt
 }
 
 // reviewWithheld decides about answers that are withheld. Contact alone delivers none: the link may fail again before
@@ -190,7 +201,7 @@ func (w *Withholder) reviewWithheld(s *State, serving, sole bool, now Instant) A
 		return AnswersDelivered
 	case now.Sub(w.heard) >= WithholdDelay:
 		return AnswersWithheld
-	case w.confirmedAt >= w.contactFrom && now.Sub(w.confirmedAt) < WithholdDelay:
+	case w.confirmedAt >= w.contactFrom: // However late the health check was, contact has lasted since it began.
 		return AnswersDelivered
 	case now.Sub(w.contactFrom) >= t.MirrorTimeout+t.Lease:
 		// The lease is renewed, but no proof comes, as when the agent cannot log in. Readers must not wait forever.

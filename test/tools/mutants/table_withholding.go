@@ -9,7 +9,7 @@ func withholdingMutants() []mutant {
 			oneEdit(withholdFile, "last.Partner.Add(contactInterval)", "last.Partner.Add(s.File.Timing.Heartbeat)"),
 			[]command{singleTest(agentSuite, "TestWithholdsWhenIsolated")}},
 		{"contact-delivers-withheld-answers", "R30", "The link is back, so no failover will lose the commits.",
-			oneEdit(withholdFile, "w.confirmedAt >= w.contactFrom && now.Sub(w.confirmedAt) < WithholdDelay", "true"),
+			oneEdit(withholdFile, "w.confirmedAt >= w.contactFrom", "true"),
 			[]command{singleTest(agentSuite, "TestWithholdsUntilSafe")}},
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/task"
 )
@@ -106,10 +107,10 @@ type State struct {
 	// the wait for the mirror), or a new connection on any instance. It counts only observed time, and is 0 below
 	// one second.
 	Stalled time.Duration
-	// Refused explains why a running instance rejects the agent's login (password, access rule, connection limit) and
-	// how to fix it. A rejection proves that the server is alive, so it is never a reason to step down, stop the
-	// instance or start another. Role then comes from the files, Commits, Mirror and Following are unknown, and
-	// Promotable is false.
+	// Refused explains why a running instance rejects the agent's login (password, access rule, connection limit) or
+	// makes its query wait for a lock, and how to fix it. A rejection proves that the server is alive, so it is never a
+	// reason to step down, stop the instance or start another. Role then comes from the files, Commits, Mirror and
+	// Following are unknown, and Promotable is false.
 	Refused string
 	// LossBound is the longest period of acknowledged commits that the mirror may lack if the primary fails without proof
 	// to the contrary. It is 0 if commits wait until the witness's record allows otherwise. An engine with a bound
@@ -317,6 +318,14 @@ type Engine interface {
 	LetGo(ctx context.Context) error
 	// Close releases the engine's resources and leaves the database running, as an agent upgrade requires.
 	Close() error
+}
+
+// ProgressReader is an engine that can tell whether its instance gets work done, without a session.
+type ProgressReader interface {
+	// ReadProgress returns what the instance has done since the previous call, apart from the agents' own commits. An
+	// instance that accepts no connections makes no progress. For one that is gone or suspended, it returns ErrHung.
+	// It may wait for a disk. Calls do not overlap each other, but run beside any other call.
+	ReadProgress(ctx context.Context) (hosthealth.Progress, error)
 }
 
 // TimedFence is an optional interface for a database that can fence itself when the agent stops renewing its lease.

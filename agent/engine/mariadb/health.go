@@ -53,7 +53,14 @@ type health struct {
 	large          largeCommit
 	write, connect engine.Trial
 
-	own ownChecks // not guarded by mu
+	acceptor       process.Acceptor
+	connectChecked time.Time
+	lockHolders    string // see describeLockHolders
+	holdersRead    time.Time
+
+	// These are not guarded by mu.
+	own    ownChecks
+	growth binlogGrowth
 }
 
 // warnAboutTrial reports a trial that hangs or has failed.
@@ -72,10 +79,31 @@ const healthMark = "/* witness: does the disk take commits */ " +
 // lockWarningDelay is how long a lock must have blocked commits to be worth a warning.
 const lockWarningDelay = 3 * time.Second
 
+const lockRemedy = "wait for the backup, or terminate its session"
+
+// readLockHoldersLocked searches for a lock's holders in the background, and returns the last result.
+func (e *Engine) readLockHoldersLocked(ctx context.Context, r *process.Run) string {
+	h := &e.health
+	if since := clock.Since(h.holdersRead); since >= lockWarningDelay {
+		if h.holdersRead = clock.Now(); since >= 2*lockWarningDelay {
+			h.lockHolders = "" // They held an earlier lock.
+		}
+		e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
+			holders := e.describeLockHolders(ctx, e.healthConn, r) // Its commits wait for no lock.
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.lockHolders = holders
+		})
+	}
+	return cmp.Or(h.lockHolders, "a lock of another session")
+}
+
 // tryCommit makes a test commit, and records whether a lock blocks it.
 func (e *Engine) tryCommit(ctx context.Context) error {
-	err := e.healthConn.TouchRow(ctx, sqlconn.RowHealth, healthMark)
 	h := &e.health
+	h.growth.testCommits.Add(1)
+	err := e.healthConn.TouchRow(ctx, sqlconn.RowHealth, healthMark)
+	h.growth.testCommits.Add(1)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
@@ -89,17 +117,22 @@ func (e *Engine) tryCommit(ctx context.Context) error {
 	return err
 }
 
+// beginRunLocked forgets the probes of an earlier run.
+func (h *health) beginRunLocked(r *process.Run, at time.Time) {
+	if h.run != r.ID {
+		h.run, h.moved, h.checked = r.ID, at, at
+		h.write, h.connect = engine.Trial{}, engine.Trial{}
+		h.locked, h.unserved, h.rejectsAll, h.refusal, h.large = time.Time{}, 0, false, nil, largeCommit{}
+	}
+}
+
 // observeHealth starts the probes that are due and reports stalls and failures.
 func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engine.State) {
 	h := &e.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at := clock.Now()
-	if h.run != r.ID {
-		h.run, h.end, h.moved, h.checked = r.ID, state.Position.Offset, at, at
-		h.write, h.connect = engine.Trial{}, engine.Trial{}
-		h.locked, h.unserved, h.rejectsAll, h.refusal, h.large = time.Time{}, 0, false, nil, largeCommit{}
-	}
+	h.beginRunLocked(r, at)
 	passed := at.Sub(h.checked)
 	h.checked = at
 	if state.Position.Offset != h.end {
@@ -108,15 +141,14 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	}
 	// Commits in another GTID domain or with another server ID do not count, because they advance no mark.
 	if end := state.History.End(); end != h.branchEnd {
-		h.branchEnd, h.moved = end, at
+		h.branchEnd, h.moved, h.write.Waited = end, at, 0 // Any synced commit proves that the disk works.
 	}
 	// Without a mirror the commit would only wait, and this host may be about to lose its write lease.
 	due := state.Role == engine.RolePrimary && at.Sub(h.write.Ended) >= testCommitInterval &&
 		(at.Sub(h.moved) >= testCommitInterval || h.write.Failed != "" || !h.locked.IsZero()) &&
 		(state.Commits == engine.CommitsAlone || state.Mirror.Attached)
 	h.write.Wait(passed, due, func() bool { return e.startTrial(ctx, r, &h.write, e.tryCommit) })
-	due = at.Sub(h.connect.Ended) >= h.connectIntervalLocked()
-	h.connect.Wait(passed, due, func() bool { return e.startTrial(ctx, r, &h.connect, e.tryConnect) })
+	e.advanceConnectTrialLocked(ctx, r, at)
 	if h.write.Stall() > 0 {
 		switch full, waits := e.commitWaitCause(ctx); {
 		case !full && (waits || e.writesLargeCommitLocked(ctx, r, at)):
@@ -133,7 +165,8 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	if state.Role == engine.RolePrimary {
 		warnAboutTrial(&h.write, state, warning.CommitSlow, warning.TestCommitFailed, "the agent's test commit")
 		if !h.locked.IsZero() && at.Sub(h.locked) >= lockWarningDelay {
-			warn(state, warning.CommitsLocked.With(errLocked.Error(), "wait for the backup, or terminate its session"))
+			warn(state, warning.CommitsLocked.With(errLocked.Error(), lockRemedy))
+			warn(state, warning.LockWait.With("the agent's test commit waits for "+e.readLockHoldersLocked(ctx, r), lockRemedy))
 		}
 	}
 	warnAboutTrial(&h.connect, state, warning.ConnectionSlow, warning.ConnectionFailed, "a new connection to the server")
@@ -142,6 +175,32 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 	} else {
 		state.Warnings = append(state.Warnings, e.ownWarnings(ctx, r, state)...)
 	}
+}
+
+// advanceConnectTrialLocked starts a test connection if one is due. Time in which the server was only short of CPUs
+// does not count as a stall.
+func (e *Engine) advanceConnectTrialLocked(ctx context.Context, r *process.Run, at time.Time) {
+	h := &e.health
+	h.connect.Wait(at.Sub(h.connectChecked), at.Sub(h.connect.Ended) >= h.connectIntervalLocked(), func() bool {
+		h.acceptor.Begin(r.PID)
+		return e.startTrial(ctx, r, &h.connect, e.tryConnect)
+	})
+	h.connectChecked = at
+	if stall := h.connect.Stall(); stall > 0 && h.acceptor.Excuses(r.PID, stall) {
+		h.connect.Waited = 0
+	}
+}
+
+// isConnectStalled keeps the test connections going while no health check ends.
+func (e *Engine) isConnectStalled(ctx context.Context, r *process.Run) bool {
+	h := &e.health
+	if !h.mu.TryLock() {
+		return false // The health check has got as far as the probes, and will report a stall itself.
+	}
+	defer h.mu.Unlock()
+	h.beginRunLocked(r, clock.Now())
+	e.advanceConnectTrialLocked(ctx, r, clock.Now())
+	return h.connect.Stall() > 0
 }
 
 func (h *health) connectIntervalLocked() time.Duration {

@@ -118,13 +118,7 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	case errors.Is(err, sqlconn.ErrRefused):
 		state.Refused = fmt.Sprintf("%v; allow %s to log in over the socket %s", err, e.cfg.User, e.cfg.Socket)
 		warn(state, e.newRefusalWarning("the readiness checks cannot run", err))
-		e.observeFiles(ctx, state)
-		switch e.inst.ReadMeta().Role {
-		case instance.WasPrimary:
-			state.Role = engine.RolePrimary
-		case instance.WasMirror:
-			state.Role = engine.RoleMirror
-		}
+		e.observeWithoutSession(ctx, state)
 		return nil
 	case errors.Is(err, sqlconn.ErrNotReady), err != nil && r.Asked.Load() && ctx.Err() == nil:
 		if state.NotPromotable == "" {
@@ -139,7 +133,14 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	e.addresses.Store(conf.BoundAddresses(found["bound"]))
 	e.inst.SetLogError(found["log_error"])
 	if state.SystemID = e.inst.ReadMeta().SystemID; state.SystemID == "" {
-		if state.SystemID, err = e.pollConn.SystemID(ctx); err != nil {
+		state.SystemID, err = e.pollConn.SystemIDWithoutWaiting(ctx)
+		if sqlconn.HasCode(err, sqlconn.CodeLockTimeout) {
+			state.Refused = "the agent's health check waits for " + e.describeLockHolders(ctx, e.pollConn, r)
+			warn(state, warning.LockWait.If(true).With(state.Refused, lockRemedy))
+			e.observeWithoutSession(ctx, state)
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 		state.SystemID = cmp.Or(state.SystemID, e.inst.InitialSystemID())
@@ -162,7 +163,19 @@ func (e *Engine) observeServer(ctx context.Context, r *process.Run, state *engin
 	return nil
 }
 
-// replicaStatusTimeout bounds SHOW SLAVE STATUS, which blocks while the mirror's disk is full.
+// observeWithoutSession fills in what the files show about a running server.
+func (e *Engine) observeWithoutSession(ctx context.Context, state *engine.State) {
+	e.observeFiles(ctx, state)
+	switch e.inst.ReadMeta().Role {
+	case instance.WasPrimary:
+		state.Role = engine.RolePrimary
+	case instance.WasMirror:
+		state.Role = engine.RoleMirror
+	}
+}
+
+// replicaStatusTimeout bounds SHOW SLAVE STATUS, which blocks while the mirror's disk is full. A saturated server
+// gets as long as the health check, or its mirror would seem to have stopped replicating.
 const replicaStatusTimeout = 500 * time.Millisecond
 
 func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlconn.Row, state *engine.State) error {
@@ -172,8 +185,13 @@ func (e *Engine) observeMirror(ctx context.Context, r *process.Run, found sqlcon
 		return err
 	}
 	state.Position, state.Replayed = applied.ToEngine(), applied.ToEngine()
-	asking, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, replicaStatusTimeout))
+	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer time.AfterFunc(timeouts.Scale(ctx, replicaStatusTimeout), func() {
+		if !process.IsSaturated(r.PID) {
+			cancel()
+		}
+	}).Stop()
 	at, err := e.pollConn.PollReplica(asking, &e.lastAcknowledging)
 	if err != nil {
 		if asking.Err() == nil {

@@ -172,6 +172,8 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.checkConn = instance.NewSession(e.inst)
 	e.checkConn.Inherits = "synchronous_commit" // It never commits.
 	e.observeConn.Quiet, e.warningConn.Quiet, e.writeConn.Quiet, e.checkConn.Quiet = true, true, true, true
+	e.observeConn.LockTimeout, e.writeConn.LockTimeout = instance.PollLockTimeout, instance.PollLockTimeout
+	e.actionConn.LockTimeout = actionLockTimeout
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
 	e.canceled.File, e.canceled.DataDir, e.canceled.Boot = inst.StateFile(".canceled"), inst.Cfg.DataDir, clock.BootID()

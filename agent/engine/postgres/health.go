@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
@@ -56,7 +57,10 @@ type health struct {
 	probeState
 	preAuthDelay time.Duration // pre_auth_delay, which does not count as a hang
 
-	rewind rewindProbe // not guarded by mu
+	// These are not guarded by mu.
+	rewind      rewindProbe
+	progress    progressState
+	checkLocked bool // the last refusal of a health check was a lock wait
 }
 
 func (h *health) expireLogin() {
@@ -84,6 +88,12 @@ type probeState struct {
 	rulesLoaded    string        // when the server last loaded a pg_hba.conf that admits the local replication login
 	replicationErr error         // of that login, if it is refused
 	unusable       time.Duration // how long new sessions have been failing
+
+	acceptor         process.Acceptor
+	connectCheckedAt time.Time
+
+	writeLocked, loginLocked bool // the last such probe has waited for a lock
+	lock                     *lockWait
 }
 
 // checkHealth returns the probe results and starts the probes that are due. Calls must not overlap. flushed is a
@@ -106,13 +116,13 @@ func (e *Engine) checkHealth(
 		h.flushed, h.flushedAt, h.write.Waited, h.write.Failed = flushed, at, 0, ""
 	}
 	primary := flushed != 0
-	h.write.Wait(passed, primary && !alone && at.Sub(h.flushedAt) >= writeProbeInterval &&
-		at.Sub(h.write.Ended) >= writeProbeInterval,
+	isIdle := at.Sub(h.flushedAt) >= writeProbeInterval
+	h.writeLocked = h.writeLocked && primary && !alone // Otherwise no test commit would clear it.
+	h.write.Wait(passed, primary && !alone && (isIdle || h.writeLocked) && at.Sub(h.write.Ended) >= writeProbeInterval,
 		func() bool { return e.startProbe(ctx, r, &h.write, e.probeCommit) })
-	h.connect.Wait(passed, min(at.Sub(h.connect.Ended), at.Sub(h.loggedInAt)) >= connectProbeInterval,
-		func() bool { return e.startProbe(ctx, r, &h.connect, e.probeConnect) })
+	connectStall := e.advanceConnectProbeLocked(ctx, r, at)
 	pause := loginProbeInterval
-	if h.loginErr != nil {
+	if h.loginErr != nil || h.loginLocked {
 		pause = loginRetryDelay
 	}
 	h.login.Wait(passed, h.loginDue || at.Sub(h.login.Ended) >= pause,
@@ -122,11 +132,38 @@ func (e *Engine) checkHealth(
 	} else {
 		h.unusable = 0
 	}
-	stalled := max(h.write.Stall(), h.connect.Stall()-h.preAuthDelay)
+	stalled := max(h.write.Stall(), connectStall)
 	if h.unusable >= engine.StallThreshold {
 		stalled = max(stalled, h.unusable)
 	}
 	return stalled, h.warningsLocked(primary, timeouts.Scale(ctx, probeStallTimeout))
+}
+
+// advanceConnectProbeLocked starts a connect probe if one is due, and returns how long the postmaster has left it
+// unanswered. Time in which the server was only short of CPUs does not count.
+func (e *Engine) advanceConnectProbeLocked(ctx context.Context, r *postmaster.Run, at time.Time) time.Duration {
+	h := &e.health
+	due := min(at.Sub(h.connect.Ended), at.Sub(h.loggedInAt)) >= connectProbeInterval
+	h.connect.Wait(at.Sub(h.connectCheckedAt), due, func() bool {
+		h.acceptor.Begin(r.PID)
+		return e.startProbe(ctx, r, &h.connect, e.probeConnect)
+	})
+	h.connectCheckedAt = at
+	if stall := h.connect.Stall(); stall > 0 && h.acceptor.Excuses(r.PID, stall) {
+		h.connect.Waited = 0
+	}
+	return h.connect.Stall() - h.preAuthDelay
+}
+
+// isConnectStalled keeps the connect probe going while no health check ends.
+func (e *Engine) isConnectStalled(ctx context.Context, r *postmaster.Run) bool {
+	h := &e.health
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.run != r.ID {
+		h.probeState = probeState{run: r.ID, checkedAt: clock.Now()}
+	}
+	return e.advanceConnectProbeLocked(ctx, r, clock.Now()) > 0
 }
 
 // observeHealth adds stalls and warnings to the state of a server that has answered.
@@ -142,7 +179,12 @@ func (e *Engine) observeHealth(ctx context.Context, r *postmaster.Run, state *en
 	if state.Stalled = stalled; stalled >= timeouts.Scale(ctx, probeStallTimeout) {
 		found = append(found, e.hungDiskWarnings()...)
 	}
-	state.Warnings = slices.Concat(state.Warnings, found, e.applied.warnings(r.ID), e.cachedWarnings(ctx, r))
+	blocked := state.Refused != "" && e.health.checkLocked
+	state.Warnings = slices.Concat(state.Warnings, e.lockWarnings(ctx, r, blocked), found, e.applied.warnings(r.ID),
+		e.cachedWarnings(ctx, r))
+	if blocked {
+		return
+	}
 	if state.Refused == "" {
 		state.Warnings = append(state.Warnings, e.readinessWarnings(ctx, r, state)...)
 	} else if !slices.ContainsFunc(found, func(w engine.Warning) bool { return w.Code == warning.LoginRefused.Code }) {
@@ -205,8 +247,13 @@ func (e *Engine) startProbe(
 		if errors.Is(err, context.Canceled) {
 			err = nil
 		}
-		if t == &h.login {
-			if h.loginErr = err; err == nil {
+		switch locked := errors.Is(err, sqlconn.ErrLocked); {
+		case t == &h.write:
+			h.writeLocked = locked
+		case t == &h.login && locked:
+			h.loginErr, h.loginLocked = nil, true
+		case t == &h.login:
+			if h.loginErr, h.loginLocked = err, false; err == nil {
 				h.loggedInAt = clock.Now()
 			}
 		}

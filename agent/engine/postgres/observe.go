@@ -119,6 +119,10 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 
 func (e *Engine) observePaired(ctx context.Context, r *postmaster.Run, state *engine.State) error {
 	err := e.observeServer(ctx, r, state)
+	if errors.Is(err, sqlconn.ErrLocked) { // A later query of the check has waited.
+		*state = engine.State{Running: true, Run: r.ID, Data: state.Data, Shown: state.Shown}
+		err = e.observeRefused(ctx, err, state)
+	}
 	if err == nil && state.Role != engine.RoleNone {
 		e.observeHealth(ctx, r, state)
 	}
@@ -192,6 +196,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 		return err
 	}
 	wal := e.newWALSample(r, row[19:])
+	e.health.progress.segmentSize.Store(wal.Dir.SegmentSize)
 	state.SystemID, state.ServerVersion = wal.SystemID, row.Text(16)
 	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
 	if wal.Timeline, err = e.timelineOf(ctx, r, row[2], at); err != nil {
@@ -295,7 +300,7 @@ func (e *Engine) observeStandby(
 
 // observeRefused fills in what the files show about a server that rejects the agent's login.
 func (e *Engine) observeRefused(ctx context.Context, refused error, state *engine.State) error {
-	state.Refused = refused.Error()
+	state.Refused, e.health.checkLocked = refused.Error(), errors.Is(refused, sqlconn.ErrLocked)
 	if state.NotPromotable == "" {
 		state.NotPromotable = state.Refused
 	}

@@ -23,8 +23,15 @@ func (s *Session) TouchRow(ctx context.Context, id int, prefix string) error {
 }
 
 // SystemID returns the database's ID, or "" if no agent has assigned one.
-func (s *Session) SystemID(ctx context.Context) (string, error) {
-	found, err := s.QueryRow(ctx, "select system_id from "+Schema+".pair where id = 1")
+func (s *Session) SystemID(ctx context.Context) (string, error) { return s.querySystemID(ctx, "") }
+
+// SystemIDWithoutWaiting is SystemID, but fails with CodeLockTimeout if another session has locked the table.
+func (s *Session) SystemIDWithoutWaiting(ctx context.Context) (string, error) {
+	return s.querySystemID(ctx, "set statement lock_wait_timeout = 0 for ")
+}
+
+func (s *Session) querySystemID(ctx context.Context, prefix string) (string, error) {
+	found, err := s.QueryRow(ctx, prefix+"select system_id from "+Schema+".pair where id = 1")
 	if HasCode(err, CodeNoTable, CodeNoDatabase, CodeTableDenied, CodeDatabaseDenied) {
 		return "", nil
 	}

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -35,6 +36,8 @@ type Instance struct {
 	HBALock sync.Mutex
 
 	configs background.Reader[*pgconn.Config] // by connection string; see parseConfig
+
+	lockedLogin atomic.Pointer[string] // the process ID of a login that waits; see connectUnlessLocked
 
 	mu           sync.Mutex    // guards the fields below; never held while waiting
 	Bin          string        // directory of the binaries that were chosen last

@@ -37,7 +37,10 @@ func (in *Instance) DialLocalWith(
 	if err != nil {
 		return nil, err
 	}
-	conn, err := pgconn.ConnectConfig(ctx, cfg)
+	conn, err := in.connectUnlessLocked(ctx, r, cfg)
+	if errors.Is(err, sqlconn.ErrLocked) {
+		return nil, err
+	}
 	if sqlconn.HasCode(err, sqlconn.CodeNoDatabase) || sqlconn.HasCode(err, sqlconn.CodeClosedDatabase) ||
 		sqlconn.ServerFault(err) {
 		conn, err = connectOtherDatabase(ctx, cfg, err)

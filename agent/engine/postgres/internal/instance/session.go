@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -37,6 +38,9 @@ type Session struct {
 	Inherits string
 	// Quiet keeps a session that only polls out of the statement log and statistics.
 	Quiet bool
+	// LockTimeout, unless 0, is how long a statement waits for a lock before it fails with sqlconn.ErrLocked.
+	LockTimeout time.Duration
+
 	turn  chan struct{}
 	run   string
 	conn  *pgconn.PgConn
@@ -76,6 +80,7 @@ func (s *Session) Query(ctx context.Context, r *postmaster.Run, sql string, args
 			s.closeLocked(ctx)
 			settings := sqlconn.LocalSessionSettings(MajorOf(s.inst.Major()))
 			delete(settings, s.Inherits)
+			settings["lock_timeout"] = strconv.FormatInt(s.LockTimeout.Milliseconds(), 10)
 			if s.Quiet {
 				maps.Copy(settings, sqlconn.QuietSettings())
 			}
@@ -88,6 +93,8 @@ func (s *Session) Query(ctx context.Context, r *postmaster.Run, sql string, args
 		rows, err := s.execCached(ctx, sql, args)
 		var refused *pgconn.PgError
 		switch {
+		case sqlconn.HasCode(err, sqlconn.CodeLockTimeout):
+			return nil, sqlconn.ErrLocked
 		case err == nil, errors.As(err, &refused) && refused.SeverityUnlocalized == "ERROR":
 			return rows, err
 		case kept && ctx.Err() == nil:

@@ -42,8 +42,9 @@ type reader struct {
 	file     *os.File
 	fileAt   LSN
 	page     [pageSize]byte
-	pageAt   LSN // 0: none is loaded
-	previous LSN // where the last record began; 0: unknown
+	pageAt   LSN                // 0: none is loaded
+	previous LSN                // where the last record began; 0: unknown
+	header   [recordHeader]byte // of that record
 }
 
 func (r *reader) close() {
@@ -145,8 +146,8 @@ func (r *reader) readRecord(at LSN) (LSN, error) {
 		!r.follows(LSN(binary.NativeEndian.Uint64(header[recordPreviousOffset:])), begin) {
 		return 0, errEndOfWAL
 	}
-	r.previous = begin
-	if header[recordManagerOffset] == 0 && header[recordInfoOffset]&0xF0 == infoSwitch {
+	r.previous, r.header = begin, header
+	if header[recordManagerOffset] == managerXLOG && header[recordInfoOffset]&0xF0 == infoSwitch {
 		return roundUp(at, LSN(r.SegmentSize)), nil
 	}
 	return roundUp(at, recordAlignment), nil

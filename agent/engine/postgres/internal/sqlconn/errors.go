@@ -21,6 +21,18 @@ var ErrNotReady = errors.New("the server does not accept connections now")
 // ErrRefused means that the server is alive but rejects the agent's login. The wrapping error names the fix.
 var ErrRefused = errors.New("the server is running but refuses the agent's login")
 
+// ErrLocked means that a login or a statement has waited for another session's lock. The server is alive, and the
+// agent must do without the session, so it counts as ErrRefused.
+var ErrLocked error = lockedError{}
+
+type lockedError struct{}
+
+func (lockedError) Error() string {
+	return "the server is running, but the agent's session waits for a lock on a system catalog"
+}
+
+func (lockedError) Is(target error) bool { return target == ErrRefused }
+
 // UnusableError is a server that runs but cannot start any session, for example because its shared memory segments were
 // deleted. It counts as a hang: a failover or a restart is the only way to serve new clients.
 type UnusableError struct{ Cause *pgconn.PgError }
@@ -105,6 +117,7 @@ const (
 	CodeDuplicate     = "42710" // duplicate_object
 	CodeUndefined     = "42704" // undefined_object
 	CodeInUse         = "55006" // object_in_use
+	CodeLockTimeout   = "55P03" // lock_not_available
 	CodeNoSlotLeft    = "53400" // configuration_limit_exceeded
 	CodeUndefinedFile = "58P01" // undefined_file: a segment of the WAL is gone
 )

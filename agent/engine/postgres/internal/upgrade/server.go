@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/internal/settingscheck"
 )
 
@@ -25,6 +26,7 @@ type Server interface {
 	engine.PasswordProvider
 	engine.Placer
 	engine.Prober
+	engine.ProgressReader
 	engine.Recloner
 	engine.Replicator
 	engine.Retirer
@@ -199,6 +201,11 @@ func (e *Engine) Placement() (engine.Placement, bool) { return e.server().Placem
 // ProbePartner implements [engine.Prober].
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	return e.server().ProbePartner(ctx, peer)
+}
+
+// ReadProgress implements [engine.ProgressReader].
+func (e *Engine) ReadProgress(ctx context.Context) (hosthealth.Progress, error) {
+	return e.server().ReadProgress(ctx)
 }
 
 // ListSessions implements [engine.SessionLister].

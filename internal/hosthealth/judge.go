@@ -46,10 +46,12 @@ const (
 
 // Evidence is what is known about a host.
 type Evidence struct {
-	Running  bool // the database's process exists
-	Answers  bool // recent health checks were answered in time, and no probe has stalled
-	Overdue  bool // a probe has stalled, or neither an answer nor progress was seen, for longer than a healthy pause
-	Progress Progress
+	Running bool // the database's process exists
+	Answers bool // the last health check was answered, and no probe has stalled
+	Overdue bool // a probe has stalled, or neither an answer nor progress was seen, for longer than a healthy pause
+	// WorksLate is set if several recent health checks were late while the database made progress.
+	WorksLate bool
+	Progress  Progress // it is read only while a check is late or the data disk hangs
 
 	Disk      Disk // the worst of the disks under the data, the WAL and the tablespaces
 	DataHung  bool // the disk under the data directory or the WAL is hung
@@ -74,10 +76,10 @@ func Judge(e Evidence) Verdict {
 	case e.Disk.IsSick() || e.LossyLink || e.CPUSteal:
 		v.State = Sick
 	case !e.Running:
+	case e.WorksLate:
+		v.State = Overloaded
 	case e.Answers:
 		v.State = Working
-	case e.Progress != NoProgress:
-		v.State = Overloaded
 	}
 	return v
 }

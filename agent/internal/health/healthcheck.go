@@ -13,13 +13,14 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/internal/hosthealth"
 )
 
 // probeInterval is the health check interval. The kernel reports a database's exit immediately
 // (docs/reference/timing.md).
 const probeInterval = 200 * time.Millisecond
 
-// CheckTimeout bounds one health check in the default profile. A check that times out yields no observation.
+// CheckTimeout is when a health check is late in the default profile.
 const CheckTimeout = time.Second
 
 // checkOrder gives health checks distinct start times on a coarse clock. Otherwise a check from before a
@@ -128,14 +129,10 @@ func (m *Monitor) postExit(exit engine.Exit) {
 
 // checkHealth posts and returns one observation. It returns the zero value if the check fails.
 func (m *Monitor) checkHealth(ctx context.Context) hold.Observation {
-	seen, err := m.Observe(ctx)
+	seen, err := m.awaitObservation(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
-			m.judge.recordSilence(m.o.Clock())
-			m.judgeHost(ctx)
-			m.o.Log.DebugContext(ctx, "health check failed", "error", err)
-			hangs := errors.Is(err, engine.ErrHung) || errors.Is(err, context.DeadlineExceeded)
-			m.o.Post(hold.ObservationFailed{Answered: !hangs, Err: engine.OneLine(err.Error())})
+			m.postFailure(ctx, err)
 		}
 		return hold.Observation{}
 	}
@@ -152,6 +149,16 @@ func (m *Monitor) checkHealth(ctx context.Context) hold.Observation {
 	return seen
 }
 
+// postFailure reports a health check that has failed or is late.
+func (m *Monitor) postFailure(ctx context.Context, err error) {
+	m.o.Log.DebugContext(ctx, "health check failed", "error", err)
+	now, hangs, isLate := m.o.Clock(), errors.Is(err, engine.ErrHung), errors.Is(err, context.DeadlineExceeded)
+	working := isLate && !hangs && m.judge.readProgress(now) != hosthealth.NoProgress
+	m.judge.recordFailure(working, now)
+	m.judgeHost(ctx)
+	m.o.Post(hold.ObservationFailed{Answered: !hangs && !isLate, Working: working, Err: engine.OneLine(err.Error())})
+}
+
 // WithTimeouts makes the limits of checks follow the pair's timing profile. It is safe for concurrent use.
 func (m *Monitor) WithTimeouts(ctx context.Context) context.Context {
 	return timeouts.WithLease(ctx, time.Duration(m.lease.Load()))
@@ -159,9 +166,19 @@ func (m *Monitor) WithTimeouts(ctx context.Context) context.Context {
 
 // Observe runs one health check, and posts nothing. It is safe for concurrent use.
 func (m *Monitor) Observe(ctx context.Context) (hold.Observation, error) {
+	m.otherChecks.Add(1)
+	defer m.otherChecks.Add(-1)
+	timeout := CheckTimeout
+	if m.judge.readProgress(m.o.Clock()) != hosthealth.NoProgress {
+		timeout = lateCheckTimeout
+	}
 	ctx = m.WithTimeouts(ctx)
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, CheckTimeout))
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, timeout))
 	defer cancel()
+	return m.observe(ctx)
+}
+
+func (m *Monitor) observe(ctx context.Context) (hold.Observation, error) {
 	began := m.checks.nextStart(m.o.Clock())
 	st, err := m.o.Engine.Observe(ctx)
 	if err != nil {

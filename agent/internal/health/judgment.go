@@ -7,12 +7,26 @@ import (
 
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/hosthealth"
 )
 
-// overdueTimeout is how long a database may neither answer nor work before it is called hung, in the default profile.
-// It is no shorter than the limit at which hold steps down.
-const overdueTimeout = 9 * time.Second
+const (
+	// overdueTimeout is how long a database may neither answer nor work before it is called hung, in the default
+	// profile. It is no shorter than the limit at which hold steps down.
+	overdueTimeout = 9 * time.Second
+
+	// A host is overloaded from this many reports of a late check of a working database, until there has been none for
+	// overloadResetDelay. So a single slow answer raises nothing, and the warning does not come and go.
+	minOverloadReports = 2
+	overloadResetDelay = 10 * time.Second
+
+	// The time between two readings of the progress. After a longer gap, a reading only sets the baseline.
+	minReadingInterval = 500 * time.Millisecond
+	maxReadingInterval = 3 * time.Second
+	// hungDataDelay is how long clients get to show a commit before a hung data disk makes the host hung.
+	hungDataDelay = 2 * time.Second
+)
 
 // hostJudge holds the evidence about the database, and the last verdict. It is safe for concurrent use.
 type hostJudge struct {
@@ -20,8 +34,16 @@ type hostJudge struct {
 	running     bool
 	stalled     time.Duration // as in the last answer
 	silentSince hold.Instant  // the first failed check since the last answer or progress; 0: none
-	progress    hosthealth.ProgressTracker
-	verdict     hosthealth.Verdict
+
+	overloadReports int
+	overloadedAt    hold.Instant // the last of them
+
+	progress  hosthealth.ProgressTracker
+	isReading bool
+	readAt    hold.Instant // when the last reading began or ended
+
+	dataHungSince hold.Instant // 0: it is not; used only by judgeHost
+	verdict       hosthealth.Verdict
 }
 
 func (j *hostJudge) recordAnswer(e *hold.Observation, now hold.Instant) {
@@ -31,12 +53,51 @@ func (j *hostJudge) recordAnswer(e *hold.Observation, now hold.Instant) {
 	j.progress.AddAnswer(now.Sub(0))
 }
 
-func (j *hostJudge) recordSilence(now hold.Instant) {
+// recordFailure records a health check that has failed or is late. working is as in [hold.ObservationFailed].
+func (j *hostJudge) recordFailure(working bool, now hold.Instant) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.silentSince == 0 {
+	if j.silentSince == 0 || working {
 		j.silentSince = now
 	}
+	if !working {
+		return
+	}
+	if now.Sub(j.overloadedAt) >= overloadResetDelay {
+		j.overloadReports = 0
+	}
+	j.running, j.overloadedAt = true, now
+	j.overloadReports++
+}
+
+// beginReading reports whether a reading of the progress may start, and whether it is the first of a series.
+func (j *hostJudge) beginReading(now hold.Instant) (started, isFirst bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	since := now.Sub(j.readAt)
+	if j.isReading || since < minReadingInterval {
+		return false, false
+	}
+	isFirst = j.readAt == 0 || since > maxReadingInterval
+	j.isReading, j.readAt = true, now
+	return true, isFirst
+}
+
+func (j *hostJudge) endReading(p hosthealth.Progress, stopped bool, now hold.Instant) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.isReading, j.readAt = false, now
+	if stopped {
+		j.progress, j.overloadReports = hosthealth.ProgressTracker{}, 0
+		return
+	}
+	j.progress.AddReading(p, now.Sub(0))
+}
+
+func (j *hostJudge) readProgress(now hold.Instant) hosthealth.Progress {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.progress.Progress(now.Sub(0))
 }
 
 func (j *hostJudge) collectEvidence(ctx context.Context, now hold.Instant) hosthealth.Evidence {
@@ -49,6 +110,7 @@ func (j *hostJudge) collectEvidence(ctx context.Context, now hold.Instant) hosth
 	return hosthealth.Evidence{
 		Running: j.running, Answers: j.silentSince == 0 && j.stalled == 0,
 		Overdue: unresponsive > timeouts.Scale(ctx, overdueTimeout), Progress: j.progress.Progress(now.Sub(0)),
+		WorksLate: j.overloadReports >= minOverloadReports && now.Sub(j.overloadedAt) < overloadResetDelay,
 	}
 }
 
@@ -61,13 +123,41 @@ func (j *hostJudge) swapVerdict(v hosthealth.Verdict) bool {
 	return changed
 }
 
-// judgeHost posts the verdict on this host if it has changed. It runs when a health check ends or times out, so it needs
+func (j *hostJudge) listWarnings() []hold.Warning {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.verdict.State != hosthealth.Overloaded {
+		return nil
+	}
+	return []hold.Warning{warning.Overloaded.With(
+		"the database is overloaded: it works, but is slow to answer. It keeps running, because the load would follow "+
+			"a failover",
+		"reduce the number of active sessions, and check the host's CPU and memory")}
+}
+
+// judgeHost posts the verdict on this host if it has changed. It runs when a health check ends or is late, so it needs
 // no wakeup of its own. Calls do not overlap, and must not wait for a disk.
 func (m *Monitor) judgeHost(ctx context.Context) {
 	now := m.o.Clock()
 	e := m.judge.collectEvidence(m.WithTimeouts(ctx), now)
 	m.host.Sample(ctx, now, &e)
+	e.DataHung = m.confirmDataHung(ctx, e.DataHung, now)
 	if v := hosthealth.Judge(e); m.judge.swapVerdict(v) {
 		m.o.Post(hold.HealthJudged{Verdict: v})
 	}
+}
+
+// confirmDataHung watches for clients' commits while the data disk hangs, and reports the hang once they have had time
+// to show. Health checks may be on time meanwhile, because they read no page.
+func (m *Monitor) confirmDataHung(ctx context.Context, isHung bool, now hold.Instant) bool {
+	j := &m.judge
+	if !isHung || m.progress == nil {
+		j.dataHungSince = 0
+		return isHung
+	}
+	if j.dataHungSince == 0 {
+		j.dataHungSince = now
+	}
+	m.startProgressReading(ctx)
+	return now.Sub(j.dataHungSince) >= hungDataDelay
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,9 @@ type Monitor struct {
 	reach    *partnerProbe
 	host     *hostSampler
 
+	progress    engine.ProgressReader // nil if the engine is none
+	otherChecks atomic.Int32          // calls of Observe in progress
+
 	lastResult atomic.Pointer[error] // of the latest operation
 
 	lastSeen hold.Observation
@@ -73,6 +77,7 @@ func New(o Options) *Monitor {
 	m.disk = &stateDisk{
 		dir: o.StateDir, checkSave: o.File.CheckSave, checkSync: o.File.CheckSync, spawn: m.running.Go, clock: o.Clock,
 	}
+	m.progress, _ = o.Engine.(engine.ProgressReader)
 	m.warnings = hostWarnings{log: o.Log, reach: m.reach, certificate: o.Certificate, stateDisk: m.disk}
 	return m
 }
@@ -94,6 +99,7 @@ func (m *Monitor) SetLease(lease time.Duration) { m.lease.Store(int64(lease)) }
 
 // SetPaired tells an [engine.PairAware] engine whether the instance is in a pair. Without one, it is polled less often.
 func (m *Monitor) SetPaired(paired bool) {
+	m.judge.swapVerdict(hosthealth.Verdict{}) // A new pair's state has no verdict yet.
 	if !paired {
 		m.replay = replayLag{}
 	}
@@ -166,7 +172,7 @@ func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in 
 	m.reach.setTarget(m.chooseReachTarget(&s.File, st, in.PartnerServes))
 	m.warnings.fence, m.warnings.repair = in.Fence, m.findRepairWarnings(s, in.PartnerServes)
 	m.host.setPartner(s.File.Peer.ServiceAddress)
-	m.warnings.sick = m.host.listWarnings(s)
+	m.warnings.sick = slices.Concat(m.host.listWarnings(s), m.judge.listWarnings())
 	m.warnings.risks = m.risks.selectLasting(in.Findings, s.File.Timing.Scale(riskDelay), now)
 	return m.warnings.refreshWarnings(m.WithTimeouts(ctx), s.File.Pair != "", &m.lastSeen, s.Started, now)
 }

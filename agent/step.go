@@ -18,6 +18,8 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	case hold.EngineObserved:
 		i.health.RecordObservation(e.Engine)
 		i.upkeep.RecordObservation(e.Engine)
+		e.Engine.AnswersWithheld = i.fences.Answers() == hold.AnswersWithheld
+		ev = e
 	case hold.ObservationFailed:
 		i.health.RecordFailure(e.Err)
 	case hold.Fenced:

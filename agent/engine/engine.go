@@ -68,6 +68,10 @@ type MirrorStatus struct {
 	// a crash of either server must keep it, so it is never inside a WAL record or transaction.
 	Confirmed lineage.Point
 	Flushed   Position // what the mirror has confirmed to have on disk, on the primary's timeline
+	// Receiving is for an engine whose positions count transactions. It is true if the mirror has received more of one
+	// since the last check, or if the primary is still writing it. Such a mirror is not silent.
+	Receiving bool
+	Backlog   uint64 // bytes that the mirror has not confirmed, for display; 0: none or unknown
 	// CommitWait is how long recent commits waited for the mirror's acknowledgment, for display. It is zero if the engine
 	// does not measure it, or if there was no recent commit.
 	CommitWait time.Duration

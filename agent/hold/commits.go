@@ -1,9 +1,6 @@
 package hold
 
-import (
-	"fmt"
-	"time"
-)
+import "fmt"
 
 // syncProof tracks the proof that rule R8 requires before arming. First commits are observed to wait for the
 // mirror, then a baseline position is read, and then the mirror is observed to have flushed up to that position.
@@ -54,22 +51,20 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	s.trackContinuity(&former, &e)
 	if e.Role != RolePrimary {
 		s.epoch.proof, s.mirrorAdvancedAt = syncProof{notUntil: s.epoch.proof.notUntil}, now
+		s.epoch.mirrorLag = mirrorLag{}
 		return
 	}
 	h := &s.epoch.proof
-	switch keeps := e.MirrorAttached && former.Run == e.Run && e.MirrorFlushed >= former.Position; {
-	case e.Refused != "":
-		// Without a login the proof cannot advance, but it stays valid.
-		s.mirrorAdvancedAt, h.keepsUp = max(s.mirrorAdvancedAt, s.peer.followsAt), 0
-		return
-	case keeps:
-		s.mirrorAdvancedAt = e.Began
+	if s.trackMirror(&former, &e) {
 		h.keepsUp++
-	default:
-		// Time without observations does not count against the mirror.
-		unseen := e.Began.Sub(max(former.Began, s.Started)) - s.File.Timing.Scale(maxCheckInterval)
-		s.mirrorAdvancedAt = min(e.Began, s.mirrorAdvancedAt.Add(max(0, unseen)))
+	} else {
 		h.keepsUp = 0
+	}
+	if former.Commits == CommitsHeld && e.Commits == CommitsAlone {
+		s.countSickDrop(now)
+	}
+	if e.Refused != "" {
+		return // Without a login the proof cannot advance, but it stays valid.
 	}
 	switch {
 	case e.Commits != CommitsHeld || e.Run != h.run || !e.MirrorAttached:
@@ -80,12 +75,6 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	if h.based && e.MirrorFlushed >= h.baseline {
 		h.synced = true
 	}
-}
-
-// mirrorLost reports whether the mirror has lagged for the mirror timeout. It measures up to the latest
-// observation, not up to now, because nothing is known about the mirror in between.
-func (s *State) mirrorLost() bool {
-	return s.engine.Began.Sub(s.mirrorAdvancedAt) >= s.File.Timing.MirrorTimeout
 }
 
 // updateRequest decides whether to request arming or exposure (rule R8).
@@ -137,8 +126,7 @@ func (s *State) chooseRequest(now Instant) Request {
 		s.epoch.requestWhy = "the engine switched to asynchronous replication by itself"
 		return RequestExpose
 	case s.engine.Role == RolePrimary && s.mirrorLost():
-		s.epoch.requestWhy = fmt.Sprintf("mirror has confirmed nothing for %v",
-			s.engine.Began.Sub(s.mirrorAdvancedAt).Round(100*time.Millisecond))
+		s.epoch.requestWhy = s.explainMirrorLoss()
 		return RequestExpose
 	}
 	return RequestNone
@@ -171,15 +159,15 @@ func (s *State) wantHeld(now Instant) bool {
 	case s.epoch.proof.run == s.engine.Run && s.engine.Commits == CommitsHeld:
 		return !s.mirrorLost()
 	default:
-		return s.epoch.proof.keepsUp >= keepUpObservations && now >= s.epoch.proof.notUntil
+		return s.epoch.proof.keepsUp >= keepUpObservations && now >= s.epoch.proof.notUntil && s.mayBeginToHold(now)
 	}
 }
 
 // commitsAreStuck reports whether commits still wait for a lost mirror a lease after they should have been released.
 func (s *State) commitsAreStuck() bool {
-	e, t := &s.engine, s.File.Timing
+	e := &s.engine
 	agentReleases := !s.strict && s.allowed && !s.epoch.unmanaged && e.LossBound == 0
-	overdue := e.Began.Sub(s.mirrorAdvancedAt) >= t.MirrorTimeout+t.Lease
+	overdue := s.mirrorOverdue() >= s.File.Timing.Lease
 	return agentReleases && overdue && e.Commits == CommitsHeld
 }
 

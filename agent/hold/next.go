@@ -16,7 +16,7 @@ func (s *State) Next(now Instant) Instant {
 		s.run.mark.Until, s.promise, s.epoch.witnessLease, s.epoch.partnerLease, s.leaseEnd().Add(-s.File.Timing.Heartbeat),
 		s.nextShutdownDeadline(now), s.epoch.crashWaitUntil, s.partnerLeaseOverdue(),
 		s.epoch.proof.notUntil, s.claim.blocked, s.overrideAt, s.epoch.retryAt, s.followSeen.Add(reattachTimeout),
-		s.site.promise, s.site.lease, s.siteDisarmDue(),
+		s.site.promise, s.site.lease, s.siteDisarmDue(), s.peer.sickDisk.until, s.Started.Add(s.File.Longest),
 		// These stay valid for one lease, inclusive.
 		s.epoch.orderAt.Add(lease + 1), s.peer.seen.Add(lease + 1), s.termSent.Add(lease + 1),
 	} {

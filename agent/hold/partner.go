@@ -104,6 +104,7 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.peer.notReady = slices.ContainsFunc(msg.Engine.Warnings, failsPromotion)
 	s.peer.damaged = slices.ContainsFunc(msg.Engine.Warnings, func(w Warning) bool { return w.Code == "standby_damaged" })
 	s.peer.plans, s.peer.health = plansOf(msg), msg.Health
+	s.notePartnerDisk(msg.Health.Disk, now)
 	if msg.Engine.Following {
 		s.peer.followsAt = now
 	}

@@ -111,6 +111,7 @@ type epochState struct {
 	exposeNow  bool // just promoted: expose without waiting for the mirror timeout
 	holdTried  bool // an OpHold was started
 	proof      syncProof
+	mirrorLag  mirrorLag
 
 	failures int     // failures of OpPromote
 	retryAt  Instant // earliest time to retry State.failedOp
@@ -138,6 +139,8 @@ type peerState struct {
 	lacksWitness bool // WitnessUnreachable; only responses carry it
 	plans        peerPlans
 	health       hosthealth.Verdict
+
+	sickDisk sickDisk
 
 	followsAt Instant // when it last reported that it is replicating
 	aliveAt   Instant // send time of the latest request that this incarnation answered; 0: none

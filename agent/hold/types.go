@@ -201,6 +201,13 @@ type Observation struct {
 	Following      bool
 	Writable       bool // mirror: clients must not reach it, not even to read
 	Promotable     bool
+	// MirrorReceiving is set if the mirror is not to blame for an unchanged MirrorFlushed, as in the middle of a large
+	// transaction where positions count transactions.
+	MirrorReceiving bool
+	// MirrorBacklog is how many bytes the mirror has not confirmed, for display; 0: none or unknown.
+	MirrorBacklog uint64
+	// AnswersWithheld is set while the agent withholds the database's answers to clients (rule R30).
+	AnswersWithheld bool
 	// Refused is set if the running database rejects the agent's login. It gives the reason and a remedy. Fields
 	// that need a login are then unknown.
 	Refused string

@@ -40,6 +40,7 @@ type dumpWatch struct {
 	run      string
 	logged   binlog.Position // the end of the primary's binlog at the last poll
 	recorded time.Time       // when the run was first seen, or recordLogged last wrote
+	readTo   string          // the mirror's place in the binlog at the last poll
 	progress string
 	since    time.Time // when progress last changed, or no commit waited
 }

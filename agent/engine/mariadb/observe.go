@@ -318,6 +318,7 @@ func (e *Engine) observeReceivers(
 		warn(state, warning.MirrorNotConfirming.With(
 			"commits wait for a mirror that is connected but receives nothing, as after RESET MASTER", ""))
 	}
+	e.observeMirrorProgress(at, all, state)
 	if at.LastError != "" {
 		warn(state, warning.MirrorPositionUnknown.With(
 			"the mirror's position could not be read: "+at.LastError, ""))

@@ -255,6 +255,7 @@ func (e *Engine) observePrimary(
 			return err
 		}
 		state.Mirror.Flushed = pgwal.Point{Timeline: wal.Timeline, At: flushed}.Position()
+		state.Mirror.Backlog = uint64(wal.Flushed - min(wal.Flushed, flushed))
 	}
 	return nil
 }

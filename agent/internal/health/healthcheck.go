@@ -217,7 +217,7 @@ func toObservation(st engine.State, began hold.Instant) hold.Observation {
 		UsedTimeline: st.UsedTimeline,
 	}
 	e.Warnings, e.Warning, e.OnlyKept = engineWarnings(st), "", false
-	e.CommitWait = st.Mirror.CommitWait
+	e.CommitWait, e.MirrorReceiving, e.MirrorBacklog = st.Mirror.CommitWait, st.Mirror.Receiving, st.Mirror.Backlog
 	e.Databases = slices.Clone(st.Databases)
 	for n := range e.Databases {
 		e.Databases[n].Detail = engine.OneLine(e.Databases[n].Detail)

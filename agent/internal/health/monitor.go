@@ -174,6 +174,7 @@ func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in 
 	m.host.setPartner(s.File.Peer.ServiceAddress)
 	m.warnings.sick = slices.Concat(m.host.listWarnings(s), m.judge.listWarnings())
 	m.warnings.risks = m.risks.selectLasting(in.Findings, s.File.Timing.Scale(riskDelay), now)
+	m.warnings.mirror = findMirrorWarnings(s, now)
 	return m.warnings.refreshWarnings(m.WithTimeouts(ctx), s.File.Pair != "", &m.lastSeen, s.Started, now)
 }
 

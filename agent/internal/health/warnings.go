@@ -26,6 +26,7 @@ type hostWarnings struct {
 	stateDisk   *stateDisk
 
 	list        []hold.Warning
+	mirror      []hold.Warning
 	fence       []hold.Warning
 	repair      []hold.Warning
 	sick        []hold.Warning
@@ -46,6 +47,7 @@ func (h *hostWarnings) refreshWarnings(
 		h.list = append(h.list, h.stateDisk.pollWarnings(ctx)...)
 		h.list = append(h.list, h.fence...)
 		h.list = append(h.list, h.repair...)
+		h.list = append(h.list, h.mirror...)
 	}
 
 	all := h.withRisks(*seen).Warnings

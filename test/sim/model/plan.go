@@ -52,6 +52,7 @@ var horizons = map[string]horizon{
 	"epochState.witnessLease": gone, "epochState.partnerLease": gone, "State.promise": gone, "epochState.retryAt": gone,
 	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
 	"peerState.seen": oneLease, "epochState.orderAt": oneLease, "State.mirrorAdvancedAt": oneLease,
+	"mirrorLag.since": oneLease, "mirrorLag.goalAt": oneLease, "sickDisk.until": gone,
 	"siteState.promise": gone, "siteState.lease": gone, "Watch.mirrorFollowed": oneLease,
 	"State.Started":    oneLease,
 	"State.followSeen": message, "State.termSent": message, "runState.gateClosedAt": message, "syncProof.since": message,
@@ -191,7 +192,7 @@ func measureOf(t reflect.Type, name string) measure {
 		return revision
 	case "Challenge", "challenge":
 		return instant
-	case "Position", "MirrorFlushed", "baseline", "position", "PrimaryPosition", "primaryPosition":
+	case "Position", "MirrorFlushed", "baseline", "goal", "position", "PrimaryPosition", "primaryPosition":
 		return position
 	case "keepsUp", "failures":
 		return few

@@ -57,7 +57,7 @@ func TestOnlySicknessCausesAnEarlyReport(t *testing.T) {
 		{State: hosthealth.Hung, Disk: hosthealth.DiskHung}:       true,
 	} {
 		after := before
-		after.Health, after.Engine.CommitRate, after.Engine.CommitLatency = v, new(float32(7)), time.Second
+		after.Health, after.Engine.CommitRate, after.Engine.CommitWait = v, new(float32(7)), time.Second
 		if sameState(before, after) == early {
 			t.Errorf("%+v: want an early report: %t", v, early)
 		}

@@ -258,8 +258,6 @@ type Shown struct {
 	CommitWait time.Duration
 	// CommitRate is a primary's commits per second; nil: not measured. The value is never changed in place.
 	CommitRate *float32
-	// CommitLatency is how long a recent commit took on a primary, with the wait for the mirror; 0: not measured.
-	CommitLatency time.Duration
 	// Databases lists, in order, the instance's databases that fail over together. It is empty for engines that
 	// replicate the whole instance.
 	Databases []Database

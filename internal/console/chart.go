@@ -77,12 +77,25 @@ func secondsUnit() unit {
 			}
 			return fmt.Sprintf("%.3gms", v*1000)
 		},
-		roundUp: func(v float64) float64 {
-			v = max(v, time.Millisecond.Seconds())
-			step := math.Pow(10, math.Floor(math.Log10(v)))
-			return math.Ceil(v/step) * step
-		},
+		roundUp: func(v float64) float64 { return roundUpToOneDigit(max(v, time.Millisecond.Seconds())) },
 	}
+}
+
+func rateUnit() unit {
+	return unit{
+		format: func(v float64) string {
+			if v < 10 {
+				return fmt.Sprintf("%.2g/s", v)
+			}
+			return fmt.Sprintf("%.0f/s", v)
+		},
+		roundUp: func(v float64) float64 { return roundUpToOneDigit(max(v, 10)) },
+	}
+}
+
+func roundUpToOneDigit(v float64) float64 {
+	step := math.Pow(10, math.Floor(math.Log10(v)))
+	return math.Ceil(v/step) * step
 }
 
 func (u unit) formatSample(v float64) string {
@@ -108,11 +121,14 @@ func (c *Console) drawCharts(p *witnessv1.Pair, w sampleWindow, events []*witnes
 	flush := newLine("flush", func(s *witnessv1.PairSample) *float32 { return s.FlushLag })
 	replay := newLine("replay", func(s *witnessv1.PairSample) *float32 { return s.ReplayLag })
 	wait := newLine("wait", func(s *witnessv1.PairSample) *float32 { return s.CommitWaitSeconds })
+	rate := newLine("commits", func(s *witnessv1.PairSample) *float32 { return s.CommitRate })
 	h.Charts = []chart{
+		chart{Title: "Commit rate", About: "Write transactions per second on the primary"}.
+			withLines(rateUnit(), times, rate),
+		chart{Title: "Commit latency", About: "Only the wait for the mirror, not the primary's own disk"}.
+			withLines(secondsUnit(), times, wait),
 		chart{Title: "Mirror lag", About: "Not yet on its disk (flush), or not applied (replay)"}.
 			withLines(distanceUnit(p), times, flush, replay),
-		chart{Title: "Commit wait", About: "How long synchronous commits wait for the mirror"}.
-			withLines(secondsUnit(), times, wait),
 	}
 	var replicas []line
 	for _, r := range p.GetReplicas() {

@@ -33,6 +33,7 @@ func TestCharts(t *testing.T) {
 	p := nodetest.Pair("till")
 	e := p.GetHosts()[0].GetReport().GetEngine()
 	e.MirrorFlushed, e.CommitWait = e.GetPosition()-2048, durationpb.New(1500*time.Microsecond)
+	e.CommitRate = new(float32(1234.4))
 	history := &witnessv1.ListSamplesResponse{}
 	for ago := 15 * time.Minute; ago > 0; ago -= time.Minute {
 		if ago > 10*time.Minute || ago <= 5*time.Minute {
@@ -46,6 +47,7 @@ func TestCharts(t *testing.T) {
 		b.Say("ListSamples", history)
 		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: "PROMOTED", At: nodetest.Ago(55 * time.Second)})
 		page := b.expectPage("/pairs/till", "11:47:00 UTC\nflush: 2.0 kB", "11:52:00 UTC\nflush: no data",
+			"11:47:00 UTC\ncommits: 1234/s", "<span>2000/s</span>", "11:52:00 UTC\ncommits: no data",
 			"11:57:00 UTC\nwait: 1.5ms", "<span>11:45</span>", "State: healthy from 11:45:00 UTC; unknown from 11:50:00 UTC; "+
 				"healthy from 11:55:00 UTC; down from 11:59:00 UTC; healthy from 11:59:10 UTC;")
 		if path := regexp.MustCompile(`class="line" d="[^"]+`).FindString(page); strings.Count(path, "M") != 2 {

@@ -38,6 +38,9 @@ func Measure(p *witnessv1.Pair) *witnessv1.PairSample {
 	if wait, known := view.CommitWait(p); known {
 		s.CommitWaitSeconds = new(float32(wait.Seconds()))
 	}
+	if rate, known := view.CommitRate(p); known {
+		s.CommitRate = &rate
+	}
 	for _, c := range p.GetReplicas() {
 		if c.GetHost().GetFresh() && c.GetLag() != nil {
 			lag := max(0, c.GetLag().AsDuration()-c.GetReplica().GetDelay().AsDuration())

@@ -22,10 +22,11 @@ type Store struct {
 
 // history holds a pair's rings. They contain no pointers, so the garbage collector does not scan them.
 type history struct {
-	replicaLag                      map[string]*ring // by host
-	newest                          Bucket
-	health                          [Count]uint8 // 0: the pair did not exist
-	flushLag, replayLag, commitWait ring
+	replicaLag             map[string]*ring // by host
+	newest                 Bucket
+	health                 [Count]uint8 // 0: the pair did not exist
+	flushLag, replayLag    ring
+	commitWait, commitRate ring
 }
 
 // ring holds one figure, which is never negative, by slot.
@@ -82,6 +83,7 @@ func (h *history) add(b Bucket, s *witnessv1.PairSample) {
 	h.flushLag.set(slot, s.FlushLag)
 	h.replayLag.set(slot, s.ReplayLag)
 	h.commitWait.set(slot, s.CommitWaitSeconds)
+	h.commitRate.set(slot, s.CommitRate)
 	for host, r := range h.replicaLag {
 		r[slot] = absent
 		if _, reported := s.GetReplicaLagSeconds()[host]; !reported && slices.Max(r[:]) == absent {
@@ -100,6 +102,7 @@ func (h *history) sampleAt(id string, slot Bucket) *witnessv1.PairSample {
 	s := &witnessv1.PairSample{
 		Pair: id, Health: witnessv1.PairHealth(h.health[slot]),
 		FlushLag: h.flushLag.get(slot), ReplayLag: h.replayLag.get(slot), CommitWaitSeconds: h.commitWait.get(slot),
+		CommitRate: h.commitRate.get(slot),
 	}
 	for host, r := range h.replicaLag {
 		if r[slot] != absent {

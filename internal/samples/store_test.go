@@ -35,7 +35,8 @@ func expectBuckets(t *testing.T, s *Store, after Bucket, want ...Bucket) {
 
 func TestUnknownFiguresStayAbsent(t *testing.T) {
 	up, down := nodetest.Pair("a", nodetest.Replicas), nodetest.Pair("a", nodetest.Silent("db1", time.Minute))
-	if Measure(up).FlushLag == nil || len(Measure(up).GetReplicaLagSeconds()) == 0 || Measure(down).FlushLag != nil {
+	up.GetHosts()[0].GetReport().GetEngine().CommitRate = new(float32(0)) // unlike an absent one, it is a figure
+	if Measure(up).CommitRate == nil || Measure(up).FlushLag == nil || len(Measure(up).GetReplicaLagSeconds()) == 0 || Measure(down).FlushLag != nil {
 		t.Fatalf("up: %v\ndown: %v", Measure(up), Measure(down))
 	}
 	var s Store

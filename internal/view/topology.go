@@ -2,6 +2,7 @@ package view
 
 import (
 	"cmp"
+	"math"
 	"strings"
 	"time"
 
@@ -86,6 +87,13 @@ func CommitWait(p *witnessv1.Pair) (wait time.Duration, known bool) {
 	e := currentEngine(p, p.GetPrimary())
 	wait = e.GetCommitWait().AsDuration()
 	return wait, wait > 0 && e.GetMirrorAttached() && e.GetCommits() == commitsHeld
+}
+
+// CommitRate returns the primary's write transactions per second.
+func CommitRate(p *witnessv1.Pair) (rate float32, known bool) {
+	e := currentEngine(p, p.GetPrimary())
+	rate = e.GetCommitRate()
+	return rate, e != nil && e.CommitRate != nil && rate >= 0 && rate <= math.MaxFloat32
 }
 
 // Distance formats a difference between replication positions in the unit of a pair's engine.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/commitrate"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/internal/turn"
@@ -82,6 +83,7 @@ type Engine struct {
 	backlog           backlog                // used only by Observe
 	lastAcknowledging time.Time              // used only by Observe; see PollReplica
 	lastSemiSync      sqlconn.SemiSyncStatus // used only by Observe
+	commitRate        commitrate.Meter       // likewise
 	relay             relayKeeper
 	killed            killedWaits
 	refusal           refusal // used by the call that holds the turn

@@ -21,6 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Observe returns the instance's state without changing its role or data.
@@ -243,6 +244,7 @@ func (e *Engine) observePrimary(
 		state.Commits = e.commitMode(r, found, sqlconn.SemiSyncStatus{})
 		return nil
 	}
+	state.CommitRate = e.commitRate.Add(term, state.Position.Offset, clock.Now()) // Positions count transactions.
 	e.detectBinlogReset(ctx, r, uint32(term), last, all)
 	e.observeAdmission(ctx, r, state)
 	if slices.ContainsFunc(all, func(s sqlconn.Row) bool { return strings.Contains(s["info"], backup.RequestMark) }) {

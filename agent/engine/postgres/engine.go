@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/commitrate"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
@@ -104,7 +105,8 @@ type Engine struct {
 	copyCheck  copyCheck
 	highWater  highWaterState
 	canceled   canceledWaits
-	commitWait recentWait // used only by health checks
+	commitWait recentWait       // used only by health checks
+	commitRate commitrate.Meter // likewise
 
 	drift    *drift.Detector // compares this instance with the partner's
 	replicas *replicas.Keeper

@@ -49,6 +49,7 @@ select r.recovering,
 	split_part(current_setting('server_version'), ' ', 1),
 	current_setting('recovery_min_apply_delay') <> '0',
 	(select (extract(epoch from flush_lag) * 1e6)::bigint from pg_stat_get_wal_senders() s where s.pid = m.pid),
+	pg_snapshot_xmax(pg_current_snapshot()),
 	` + walSQL + `,
 	` + replicasSQL + `
 from (select pg_is_in_recovery() as recovering offset 0) r
@@ -195,7 +196,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if err != nil {
 		return err
 	}
-	wal := e.newWALSample(r, row[19:])
+	wal := e.newWALSample(r, row[20:])
 	e.health.progress.segmentSize.Store(wal.Dir.SegmentSize)
 	state.SystemID, state.ServerVersion = wal.SystemID, row.Text(16)
 	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
@@ -208,7 +209,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if state.Role = engine.RolePrimary; row.Bool(0) {
 		state.Role = engine.RoleMirror
 	}
-	e.observeReplicas(ctx, r, row[22:], state)
+	e.observeReplicas(ctx, r, row[23:], state)
 	if state.Role == engine.RoleMirror {
 		return e.observeStandby(ctx, r, row, wal, state)
 	}
@@ -241,6 +242,10 @@ func (e *Engine) observePrimary(
 	e.highWater.primary = r
 	state.Mirror.Attached = row.Bool(6)
 	state.Mirror.CommitWait = e.commitWait.addSample(time.Duration(pgconf.WholeNumber(row.Text(18))) * time.Microsecond)
+	// Transaction IDs are current and need no catalog, unlike the statistics, which also count reads.
+	if ended, err := strconv.ParseUint(row.Text(19), 10, 64); err == nil {
+		state.CommitRate = e.commitRate.Add(uint64(wal.Timeline), ended, clock.Now())
+	}
 	if row[7] == nil {
 		e.applied = applyTracker{} // A mirror that reconnects gets a fresh timeout.
 	} else {

@@ -26,6 +26,7 @@ func salesPair(ago time.Duration) *witnessv1.Pair {
 	primary, mirror := p.GetHosts()[0].GetReport().GetEngine(), p.GetHosts()[1].GetReport().GetEngine()
 	primary.MirrorFlushed -= uint64(5000 * load())
 	primary.CommitWait = durationpb.New(time.Duration(7e5 * load()))
+	primary.CommitRate = new(float32(300 * load()))
 	mirror.Replayed = mirror.GetPosition() - uint64(14000*load())
 	for i, c := range p.GetReplicas() {
 		c.Lag = durationpb.New(time.Duration(float64(3-i) * 6e7 * load()))

@@ -33,7 +33,7 @@ DuplicateHost: address incumbent_address
 EngineState: running role system_id timeline position mirror_attached mirror_flushed commits following promotable
 	not_promotable=text step=text replayed warning=text loss_bound needs_release serve_in watched databases
 	cert_warning run lacks lacks_more only_kept warnings server_version max_replicas replica_limit=text retain async
-	replicas_wait commit_wait commit_rate commit_latency history
+	replicas_wait commit_wait commit_rate history
 Estimate: outage outage_open=text loss loss_open=text
 Event: sequence at kind pair pair_name revision epoch host procedure cause=detail by call from request=json based_on
 	outcome hash=secret procedure_kind reason

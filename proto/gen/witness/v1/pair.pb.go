@@ -1165,10 +1165,8 @@ type EngineState struct {
 	ReplicasWait bool `protobuf:"varint,37,opt,name=replicas_wait,json=replicasWait,proto3" json:"replicas_wait,omitempty"`
 	// Primary: how long the last commits waited for the mirror's acknowledgment, for display; absent: not measured.
 	CommitWait *durationpb.Duration `protobuf:"bytes,45,opt,name=commit_wait,json=commitWait,proto3" json:"commit_wait,omitempty"`
-	// Primary: its clients' commits per second, for display; absent: not measured.
+	// Primary: write transactions per second over the last 5 to 10 s, for display; absent: not measured.
 	CommitRate *float32 `protobuf:"fixed32,46,opt,name=commit_rate,json=commitRate,proto3,oneof" json:"commit_rate,omitempty"`
-	// Primary: how long a recent commit took, with the wait for the mirror, for display; absent: not measured.
-	CommitLatency *durationpb.Duration `protobuf:"bytes,47,opt,name=commit_latency,json=commitLatency,proto3" json:"commit_latency,omitempty"`
 	// What the copy holds, also while its server is stopped; absent: unknown.
 	History       *DataHistory `protobuf:"bytes,70,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1434,13 +1432,6 @@ func (x *EngineState) GetCommitRate() float32 {
 		return *x.CommitRate
 	}
 	return 0
-}
-
-func (x *EngineState) GetCommitLatency() *durationpb.Duration {
-	if x != nil {
-		return x.CommitLatency
-	}
-	return nil
 }
 
 func (x *EngineState) GetHistory() *DataHistory {
@@ -2257,8 +2248,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\x0fservice_address\x18\x04 \x01(\tR\x0eserviceAddress\x12\x16\n" +
 	"\x06engine\x18\x05 \x01(\tR\x06engine\x12\x1b\n" +
 	"\tsystem_id\x18\x06 \x01(\tR\bsystemId\x12\x14\n" +
-	"\x05place\x18\a \x03(\tR\x05place\"\x8d\n" +
-	"\n" +
+	"\x05place\x18\a \x03(\tR\x05place\"\xcb\t\n" +
 	"\vEngineState\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1b\n" +
@@ -2299,8 +2289,7 @@ const file_witness_v1_pair_proto_rawDesc = "" +
 	"\vcommit_wait\x18- \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"commitWait\x12$\n" +
 	"\vcommit_rate\x18. \x01(\x02H\x00R\n" +
-	"commitRate\x88\x01\x01\x12@\n" +
-	"\x0ecommit_latency\x18/ \x01(\v2\x19.google.protobuf.DurationR\rcommitLatency\x121\n" +
+	"commitRate\x88\x01\x01\x121\n" +
 	"\ahistory\x18F \x01(\v2\x17.witness.v1.DataHistoryR\ahistoryB\x0e\n" +
 	"\f_commit_rate\"j\n" +
 	"\n" +
@@ -2494,19 +2483,18 @@ var file_witness_v1_pair_proto_depIdxs = []int32{
 	22, // 21: witness.v1.EngineState.lacks:type_name -> google.protobuf.Duration
 	14, // 22: witness.v1.EngineState.warnings:type_name -> witness.v1.Warning
 	22, // 23: witness.v1.EngineState.commit_wait:type_name -> google.protobuf.Duration
-	22, // 24: witness.v1.EngineState.commit_latency:type_name -> google.protobuf.Duration
-	20, // 25: witness.v1.EngineState.history:type_name -> witness.v1.DataHistory
-	5,  // 26: witness.v1.HostHealth.state:type_name -> witness.v1.HealthState
-	6,  // 27: witness.v1.HostHealth.disk:type_name -> witness.v1.DiskCondition
-	7,  // 28: witness.v1.Warning.severity:type_name -> witness.v1.Severity
-	16, // 29: witness.v1.Shared.settings:type_name -> witness.v1.Setting
-	11, // 30: witness.v1.Replica.member:type_name -> witness.v1.Member
-	22, // 31: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	20, // 24: witness.v1.EngineState.history:type_name -> witness.v1.DataHistory
+	5,  // 25: witness.v1.HostHealth.state:type_name -> witness.v1.HealthState
+	6,  // 26: witness.v1.HostHealth.disk:type_name -> witness.v1.DiskCondition
+	7,  // 27: witness.v1.Warning.severity:type_name -> witness.v1.Severity
+	16, // 28: witness.v1.Shared.settings:type_name -> witness.v1.Setting
+	11, // 29: witness.v1.Replica.member:type_name -> witness.v1.Member
+	22, // 30: witness.v1.Replica.delay:type_name -> google.protobuf.Duration
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_witness_v1_pair_proto_init() }

@@ -167,8 +167,10 @@ type PairSample struct {
 	CommitWaitSeconds *float32 `protobuf:"fixed32,5,opt,name=commit_wait_seconds,json=commitWaitSeconds,proto3,oneof" json:"commit_wait_seconds,omitempty"`
 	// The age of each replica's data beyond its configured delay, by host.
 	ReplicaLagSeconds map[string]float32 `protobuf:"bytes,6,rep,name=replica_lag_seconds,json=replicaLagSeconds,proto3" json:"replica_lag_seconds,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed32,2,opt,name=value"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As EngineState.commit_rate of the primary.
+	CommitRate    *float32 `protobuf:"fixed32,7,opt,name=commit_rate,json=commitRate,proto3,oneof" json:"commit_rate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PairSample) Reset() {
@@ -243,6 +245,13 @@ func (x *PairSample) GetReplicaLagSeconds() map[string]float32 {
 	return nil
 }
 
+func (x *PairSample) GetCommitRate() float32 {
+	if x != nil && x.CommitRate != nil {
+		return *x.CommitRate
+	}
+	return 0
+}
+
 var File_witness_v1_samples_proto protoreflect.FileDescriptor
 
 const file_witness_v1_samples_proto_rawDesc = "" +
@@ -252,7 +261,7 @@ const file_witness_v1_samples_proto_rawDesc = "" +
 	"\vSampleRound\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12,\n" +
 	"\x05pairs\x18\x02 \x03(\v2\x16.witness.v1.PairSampleR\x05pairs\x121\n" +
-	"\x06period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06period\"\xa5\x03\n" +
+	"\x06period\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06period\"\xdb\x03\n" +
 	"\n" +
 	"PairSample\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12.\n" +
@@ -261,14 +270,17 @@ const file_witness_v1_samples_proto_rawDesc = "" +
 	"\n" +
 	"replay_lag\x18\x04 \x01(\x02H\x01R\treplayLag\x88\x01\x01\x123\n" +
 	"\x13commit_wait_seconds\x18\x05 \x01(\x02H\x02R\x11commitWaitSeconds\x88\x01\x01\x12]\n" +
-	"\x13replica_lag_seconds\x18\x06 \x03(\v2-.witness.v1.PairSample.ReplicaLagSecondsEntryR\x11replicaLagSeconds\x1aD\n" +
+	"\x13replica_lag_seconds\x18\x06 \x03(\v2-.witness.v1.PairSample.ReplicaLagSecondsEntryR\x11replicaLagSeconds\x12$\n" +
+	"\vcommit_rate\x18\a \x01(\x02H\x03R\n" +
+	"commitRate\x88\x01\x01\x1aD\n" +
 	"\x16ReplicaLagSecondsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x02R\x05value:\x028\x01B\f\n" +
 	"\n" +
 	"_flush_lagB\r\n" +
 	"\v_replay_lagB\x16\n" +
-	"\x14_commit_wait_seconds*\xa3\x01\n" +
+	"\x14_commit_wait_secondsB\x0e\n" +
+	"\f_commit_rate*\xa3\x01\n" +
 	"\n" +
 	"PairHealth\x12\x1b\n" +
 	"\x17PAIR_HEALTH_UNSPECIFIED\x10\x00\x12\x14\n" +

@@ -1,0 +1,34 @@
+// Package commitrate turns a primary's count of transactions into a rate, for display.
+package commitrate
+
+import "time"
+
+// window is the least time over which a rate is averaged. The most is about twice that, the interval of the charts.
+const window = 5 * time.Second
+
+type reading struct {
+	count uint64
+	at    time.Time
+}
+
+// Meter averages over the last few seconds. The zero value is ready. Calls must not overlap.
+type Meter struct {
+	timeline     uint64
+	older, newer reading
+}
+
+// Add records the count, and returns transactions per second, or nil until a window has passed. A count from another
+// timeline or a lower one begins anew.
+func (m *Meter) Add(timeline, count uint64, at time.Time) *float32 {
+	now := reading{count, at}
+	switch {
+	case m.newer.at.IsZero() || timeline != m.timeline || count < m.newer.count:
+		*m = Meter{timeline: timeline, newer: now}
+	case at.Sub(m.newer.at) >= window:
+		m.older, m.newer = m.newer, now
+	}
+	if m.older.at.IsZero() {
+		return nil
+	}
+	return new(float32(float64(count-m.older.count) / at.Sub(m.older.at).Seconds()))
+}

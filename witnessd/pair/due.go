@@ -51,8 +51,12 @@ func Due(r Record, w Watch, now Instant) Instant {
 
 // stepDeadline returns when the procedure's current step times out; 0: no procedure is running.
 func (w *Watch) stepDeadline(r Record) Instant {
-	if r.Procedure == nil {
+	switch c := &w.step.checkpoint; {
+	case r.Procedure == nil:
 		return 0
+	case c.progress.IsRunning():
+		return c.advancedAt.Add(r.Procedure.Timeout)
+	default:
+		return max(w.step.Since, c.releaseSince).Add(r.Procedure.Timeout)
 	}
-	return w.step.Since.Add(r.Procedure.Timeout)
 }

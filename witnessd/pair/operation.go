@@ -201,12 +201,12 @@ type CancelRequest struct {
 
 func (CancelRequest) claim(*Record) claim { return claim{ignoresReports: true} }
 
-func (req CancelRequest) plan(r Record, _ Watch, _ Instant) (Body, *Refusal) {
+func (req CancelRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
 	running := slices.DeleteFunc(r.runningOperations(), func(op operation) bool {
 		return req.ID != "" && op.describeActivity(r).ID != req.ID
 	})
 	for _, op := range running {
-		if op.yields&needCancel != 0 {
+		if op.yields&needCancel != 0 || op.promotesTarget && w.mayCancelCheckpoint(&r, now) {
 			why := fmt.Sprintf("canceled by %s: %s", cmp.Or(req.By, "an operator"), orNone(req.Reason))
 			return op.abortFor(r, needCancel, &Refusal{Reason: ReasonAborted, Detail: why}), nil
 		}

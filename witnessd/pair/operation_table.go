@@ -82,7 +82,8 @@ func upgradeOperations() []operation {
 	}}
 }
 
-// roleOperations change the primary. None can be canceled, because the primary may already have stopped.
+// roleOperations change the primary. None can be canceled, because the primary may already have stopped, except a
+// switchover during its checkpoint (checkpoint.go).
 func roleOperations() []operation {
 	return []operation{{
 		name:      "promotion",

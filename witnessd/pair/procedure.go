@@ -133,6 +133,9 @@ func trackProcedureStep(r Record, w Watch, now Instant) Watch {
 		w.step = stepClock{ID: p.ID, Step: p.Step, Since: now}
 		w.fence = fenceProgress{}
 	}
+	if p.waitsForCheckpoints() {
+		w.step.checkpoint.track(w.lastKnown(r, r.Primary).Report.Checkpoint, now)
+	}
 	return w
 }
 
@@ -148,8 +151,7 @@ func advanceProcedure(r Record, w Watch, op *operation, now Instant) (Watch, []A
 			return proposeEnd(r, w, false, bad.Reason, bad.Detail)
 		}
 	}
-	late := now.Sub(w.step.Since) >= p.Timeout
-	return op.advance(r, w, now, late)
+	return op.advance(r, w, now, now >= w.stepDeadline(r))
 }
 
 // advanceRelease handles a switchover or a forced failover until the mirror may be promoted.
@@ -178,15 +180,35 @@ func advanceRelease(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 			return forceWithoutRelease(r, w)
 		}
 	}
-	if primary := w.Host(&r, r.Primary, now); late && primary.Serves() && primary.Current().Complaint != "" {
-		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("step %v took longer than %v; %s still accepts writes: %s",
-			p.Step, p.Timeout, r.Primary, primary.Current().Complaint))
-	}
 	if late {
-		v := FailoverVerdict(r, w, now)
-		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("step %v took longer than %v (%v)", p.Step, p.Timeout, v))
+		return proposeEnd(r, w, false, ReasonTimedOut, explainTimeout(r, w, now))
 	}
 	return w, nil
+}
+
+// explainTimeout names what a step of advanceRelease has waited for in vain.
+func explainTimeout(r Record, w Watch, now Instant) string {
+	p, primary := r.Procedure, w.Host(&r, r.Primary, now)
+	if p.Step != StepRelease {
+		return fmt.Sprintf("step %v took longer than %v (%v)", p.Step, p.Timeout, FailoverVerdict(r, w, now))
+	}
+	limit := fmt.Sprintf("%v (pair set --release-timeout)", p.Timeout)
+	if w.isCheckpointing(&r, now) {
+		return fmt.Sprintf("step %s made no progress for %s; %s still accepts writes; check its disks and its server log",
+			checkpointStep, limit, r.Primary)
+	}
+	var cause string
+	switch complaint := primary.Current().Complaint; {
+	case w.epochReleased(r):
+		cause = fmt.Sprintf("%s has stopped, but %s was not promoted (%v)", r.Primary, r.Mirror, FailoverVerdict(r, w, now))
+	case primary.Contact != Reporting:
+		cause = w.reportAgeText(r, r.Primary, now)
+	case primary.Serves():
+		cause = fmt.Sprintf("%s still accepts writes: %s", r.Primary, cmp.Or(complaint, "see the log of its agent"))
+	default:
+		cause = fmt.Sprintf("%s has not finished its shutdown: %s", r.Primary, cmp.Or(complaint, "see its server log"))
+	}
+	return fmt.Sprintf("step %v took longer than %s; %s", p.Step, limit, cause)
 }
 
 // promotionBlockedAfterRelease returns why a release will not lead to a promotion, or "" if it still may.
@@ -227,8 +249,8 @@ func advancePromotion(r Record, w Watch, now Instant, late bool) (Watch, []Actio
 		return proposeEnd(r, w, false, ReasonPrimarySilent, fmt.Sprintf("%s became unreachable before it accepted writes",
 			r.Primary))
 	case late:
-		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf("%s did not accept writes within %v",
-			r.Primary, r.Procedure.Timeout))
+		return proposeEnd(r, w, false, ReasonTimedOut, fmt.Sprintf(
+			"%s did not accept writes within %v (pair set --promote-timeout)", r.Primary, r.Procedure.Timeout))
 	}
 	return w, nil
 }
@@ -244,7 +266,7 @@ func advanceRemoval(r Record, w Watch, _ Instant, late bool) (Watch, []Action) {
 		return propose(r, w, Remove{Cause: fmt.Sprintf("%s stated that %s is off", r.Procedure.By, r.Primary)}, 0, nil)
 	case late:
 		return proposeEnd(r, w, false, ReasonPrimarySilent,
-			fmt.Sprintf("%s did not confirm within %v", r.Primary, r.Procedure.Timeout))
+			fmt.Sprintf("%s did not confirm within %v (pair set --release-timeout)", r.Primary, r.Procedure.Timeout))
 	}
 	return w, nil
 }

@@ -76,7 +76,7 @@ func advanceRestart(r Record, w Watch, now Instant, late bool) (Watch, []Action)
 		return proposeEnd(r, w, false, ReasonCheckFailed, fmt.Sprintf("%s: %s", p.Target, s.Report.Engine.SwitchoverBlocked))
 	case late:
 		return proposeEnd(r, w, false, ReasonTimedOut,
-			fmt.Sprintf("the database of %s did not restart within %v", p.Target, p.Timeout))
+			fmt.Sprintf("the database of %s did not restart within %v (pair set --promote-timeout)", p.Target, p.Timeout))
 	}
 	return w, nil
 }

@@ -63,6 +63,8 @@ type stepClock struct {
 	ID    string
 	Step  ProcedureStep
 	Since Instant
+
+	checkpoint checkpointClock
 }
 
 // fenceProgress tracks the fencing command of a procedure's StepFence.

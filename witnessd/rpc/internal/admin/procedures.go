@@ -89,7 +89,7 @@ func (s *Service) readProcedure(ctx context.Context, id string) (*witnessv1.Proc
 		if p := live.Record.Procedure; p != nil && p.ID == id {
 			m.Procedure = convert.FromProcedure(p) // consistent with WaitsFor
 		}
-		m.WaitsFor = waitsFor(live, id)
+		m.Step, m.WaitsFor = describeStep(live, id)
 	case record.Last != nil && record.Last.Procedure.ID == id:
 		m.Outcome = convert.FromOutcome(record.Last)
 		m.Procedure = m.Outcome.GetProcedure()
@@ -124,16 +124,16 @@ func (s *Service) procedureOf(id string) (record pair.Record, ended ledger.Event
 	return record, ended
 }
 
-// waitsFor describes what a procedure is waiting for, with the progress of a clone.
-func waitsFor(l arbiter.PairSnapshot, id string) string {
+// describeStep returns a procedure's step and what that waits for, with the progress of a clone.
+func describeStep(l arbiter.PairSnapshot, id string) (step, waitsFor string) {
 	p := l.Record.Procedure
 	if p == nil || p.ID != id {
-		return ""
+		return "", ""
 	}
-	a := l.Record.Activities()[0]
+	a := pair.ConditionOf(l.Record, l.Watch, l.Now, nil).Activities[0]
 	if p.Step != pair.StepClone {
-		return a.WaitsFor
+		return a.Step, a.WaitsFor
 	}
 	shown, _ := l.Watch.Host(&l.Record, a.Host, l.Now).Current().Shown.(*witnessv1.PairReport)
-	return strings.TrimSuffix(a.WaitsFor+": "+shown.GetEngine().GetStep(), ": ")
+	return a.Step, strings.TrimSuffix(a.WaitsFor+": "+shown.GetEngine().GetStep(), ": ")
 }

@@ -45,11 +45,12 @@ type transactionFinisher interface {
 const finishTimeout = 250 * time.Millisecond
 
 // finishTransactions lets the sessions that drainClients has counted finish their transactions, unless a pooler has
-// already given them time. The handover must be past the point where it can be aborted.
+// already given them time. If all are idle, closing them first would only add to the downtime. The handover must be
+// past the point where it can be aborted.
 func (r *Router) finishTransactions(ctx context.Context) {
 	database, ok := r.o.Engine.(transactionFinisher)
 	cut := r.sessionsCut()
-	if !ok || cut.Sessions == 0 || len(r.o.Config.PgBouncer.Consoles) > 0 {
+	if !ok || cut.Busy == 0 || len(r.o.Config.PgBouncer.Consoles) > 0 {
 		return
 	}
 	switch busy, err := database.FinishTransactions(ctx, finishTimeout); {

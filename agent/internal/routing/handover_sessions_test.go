@@ -28,6 +28,27 @@ func (s fixedSessions) ListSessions(context.Context) ([]engine.ClientSession, er
 
 func (fixedSessions) FinishTransactions(context.Context, time.Duration) (int, error) { return 0, nil }
 
+// unfinishedSessions is an engine that must not be asked to wait.
+type unfinishedSessions struct {
+	fixedSessions
+	t *testing.T
+}
+
+func (s unfinishedSessions) FinishTransactions(context.Context, time.Duration) (int, error) {
+	s.t.Error("waited although no transaction runs")
+	return 0, nil
+}
+
+func TestIdleSessionsAreNotAwaited(t *testing.T) {
+	r := newRouter(t, config.Instance{}, nil)
+	r.o.Engine = unfinishedSessions{fixedSessions{sessions: []engine.ClientSession{{}}}, t}
+	err := r.drainClients(t.Context(), handover{peer: engine.Peer{Switchover: true}})
+	r.finishTransactions(t.Context())
+	if err != nil || r.sessionsCut().Sessions != 1 {
+		t.Errorf("got %+v, %v", r.sessionsCut(), err)
+	}
+}
+
 // newPooledRouter returns a router whose PgBouncer is down.
 func newPooledRouter(t *testing.T, drain bool) *Router {
 	pools := pooler.Config{Consoles: []string{"host=" + t.TempDir()}, Databases: []string{"app"}, Wait: time.Second, Drain: drain}

@@ -240,12 +240,16 @@ func (f *follower) baseBackup(ctx context.Context, dir string, s cloneLayout) er
 		}
 		args = append(args, "--tablespace-mapping="+escapeMapping(t.source)+"="+escapeMapping(t.workDir()))
 	}
-	f.reportProgress(engine.Progress{Step: "clone", Detail: "waiting for a checkpoint on the primary"})
+	endCheckpoint := f.reportPrimaryCheckpoint(ctx, "clone")
+	defer endCheckpoint()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	fits := s.size > 0
 	err = f.inst.StreamTool(ctx, func(line string) {
 		p, ok := f.toolLine("clone", line)
+		if ok {
+			endCheckpoint()
+		}
 		if ok && !fits && p.Total > 0 {
 			fits = true
 			if err := f.stillFits(p, s); err != nil {

@@ -89,23 +89,21 @@ const progressInterval = time.Second
 
 // reportPeriodically reports progress every progressInterval until the returned function is called.
 func (f *follower) reportPeriodically(ctx context.Context, what func() engine.Progress) (stop func()) {
+	return repeatUntilStopped(ctx, progressInterval, func(context.Context) { f.reportProgress(what()) })
+}
+
+// repeatUntilStopped calls work after each interval. stop waits for a running call, and may be called again.
+func repeatUntilStopped(ctx context.Context, interval time.Duration, work func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var teller sync.WaitGroup
-	teller.Go(func() {
-		ticker := time.NewTicker(progressInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
-				f.reportProgress(what())
-			}
+	var running sync.WaitGroup
+	running.Go(func() {
+		for clock.Sleep(ctx, interval) == nil {
+			work(ctx)
 		}
 	})
 	return func() {
 		cancel()
-		teller.Wait()
+		running.Wait()
 	}
 }
 

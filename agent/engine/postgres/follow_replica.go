@@ -204,12 +204,14 @@ func (f *follower) dropAbandonedWAL(
 }
 
 // stopAtReplayEnd stops a standby so that pg_control has the end of replay as its minimum recovery point, where
-// pg_rewind looks for it. A shutdown is sure to advance that point only if no restartpoint is due.
+// pg_rewind looks for it. A shutdown is sure to advance that point only if no restartpoint is due. A large one would
+// also outlast the shutdown's time limit, and a server that was killed cannot be rewound.
 func (f *follower) stopAtReplayEnd(ctx context.Context, r *postmaster.Run) error {
-	if f.hasReplicas() {
-		if _, err := f.actionConn.Query(ctx, r, "checkpoint"); err != nil {
-			return fmt.Errorf("write a restartpoint: %w", err)
-		}
+	stop := f.reportCheckpoint(ctx, "rewind", "writing a restartpoint", f.sampleCheckpointer)
+	_, err := f.actionConn.Query(ctx, r, "checkpoint")
+	stop()
+	if err != nil {
+		return fmt.Errorf("write a restartpoint: %w", err)
 	}
 	return f.stopServer(ctx, r)
 }

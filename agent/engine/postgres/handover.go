@@ -200,20 +200,8 @@ func (e *Engine) checkpointAndStop(
 	if err := e.awaitMirrorReplay(ctx, r, peer); err != nil {
 		return nil, err
 	}
-	for range maxCheckpoints {
-		began := clock.Now()
-		_, err := e.actionConn.Query(ctx, r, "checkpoint")
-		if ctx.Err() != nil {
-			return nil, fmt.Errorf("write a checkpoint: %w", context.Cause(ctx))
-		}
-		if err != nil {
-			e.log.WarnContext(ctx, "checkpoint failed; the shutdown will take longer", slog.Any("error", err))
-			break
-		}
-		// Clients dirty more pages during a long checkpoint; the next one writes only those.
-		if clock.Now().Sub(began) < quickCheckpoint {
-			break
-		}
+	if err := e.shortenShutdown(ctx, r, peer); err != nil {
+		return nil, err
 	}
 	if clock.Since(sampled) > recentCommitAge {
 		if err := e.awaitMirrorReplay(ctx, r, peer); err != nil {
@@ -235,14 +223,8 @@ func (e *Engine) checkpointAndStop(
 	return mirror, nil
 }
 
-const (
-	// quickCheckpoint is the acceptable duration of the shutdown checkpoint.
-	quickCheckpoint = 200 * time.Millisecond
-	// maxCheckpoints limits the attempts on a slow disk.
-	maxCheckpoints = 3
-	// earlyDialTimeout bounds the dial before the shutdown: if the mirror is gone, commits wait all that time.
-	earlyDialTimeout = 2 * time.Second
-)
+// earlyDialTimeout bounds the dial before the shutdown: if the mirror is gone, commits wait all that time.
+const earlyDialTimeout = 2 * time.Second
 
 // finalEnd returns the end of a cleanly stopped primary's WAL, which is the end of its shutdown checkpoint.
 func (e *Engine) finalEnd(ctx context.Context) (pgwal.Point, error) {

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
@@ -47,7 +49,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 	}
 	f.reportProgress(engine.Progress{Step: "rewind", Detail: "prepares"})
 	if err := f.preparePartner(ctx, c); err != nil {
-		return copyFault{error: fmt.Errorf("prepare the rewind: %w", err)}
+		return err
 	}
 	// pg_rewind needs a cleanly stopped target.
 	if err := f.stopAtReplayEnd(ctx, r); err != nil {
@@ -148,18 +150,26 @@ func (f *follower) classifyRewindError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", errNoRewind, err)
 }
 
-// preparePartner checkpoints the partner, because pg_rewind reads the timeline from its pg_control, and rejects cases
-// that pg_rewind would get wrong.
+// preparePartner checks the partner and has it write a checkpoint. A checkpoint that fails is no fault of this copy,
+// and no reason for a clone, which would need one too.
 func (f *follower) preparePartner(ctx context.Context, own pgwal.Control) error {
 	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
 	if sqlconn.HasCode(err, sqlconn.CodeTooMany) && !f.peer.Async && f.partnerHoldsCommits(ctx) {
 		// No connection will be free until this mirror streams. A clone needs only WAL senders.
-		return fmt.Errorf("%w: commits that wait for this mirror use all connections: %w", errNoRewind, err)
+		err = fmt.Errorf("%w: commits that wait for this mirror use all connections: %w", errNoRewind, err)
+	}
+	if err == nil {
+		defer sqlconn.CloseConn(ctx, conn)
+		err = f.checkPartner(ctx, conn, own)
 	}
 	if err != nil {
-		return err
+		return copyFault{error: fmt.Errorf("prepare the rewind: %w", err)}
 	}
-	defer sqlconn.CloseConn(ctx, conn)
+	return f.checkpointPartner(ctx, conn)
+}
+
+// checkPartner rejects cases that pg_rewind would get wrong.
+func (f *follower) checkPartner(ctx context.Context, conn *pgconn.PgConn, own pgwal.Control) error {
 	// pg_rewind installs the partner's pg_control over this host's pages, without comparing the two.
 	rows, err := sqlconn.Query(ctx, conn, `select current_setting('data_checksums') <> 'off',
 		pg_size_bytes(current_setting('wal_segment_size'))`)
@@ -175,16 +185,19 @@ func (f *follower) preparePartner(ctx context.Context, own pgwal.Control) error 
 	if err != nil {
 		return err
 	}
-	if err := f.checkRewind(ctx, conn); err != nil {
-		return err
-	}
-	if _, err := sqlconn.Query(ctx, conn, "checkpoint"); err != nil {
-		err = fmt.Errorf("checkpoint at %s (as the primary, grant pg_checkpoint to %s): %w",
-			f.peer.Host, f.cfg.ReplicationUser, err)
-		if sqlconn.HasCode(err, sqlconn.CodeForbidden) {
-			return fmt.Errorf("%w: %w", errNoRewind, err)
-		}
-		return err
+	return f.checkRewind(ctx, conn)
+}
+
+// checkpointPartner waits for a checkpoint on the partner, because pg_rewind reads the timeline from its pg_control.
+func (f *follower) checkpointPartner(ctx context.Context, conn *pgconn.PgConn) error {
+	defer f.reportPrimaryCheckpoint(ctx, "rewind")()
+	_, err := sqlconn.Query(ctx, conn, "checkpoint")
+	switch {
+	case sqlconn.HasCode(err, sqlconn.CodeForbidden):
+		return fmt.Errorf("prepare the rewind: %w: checkpoint at %s (as the primary, grant pg_checkpoint to %s): %w",
+			errNoRewind, f.peer.Host, f.cfg.ReplicationUser, err)
+	case err != nil:
+		return fmt.Errorf("prepare the rewind: checkpoint at %s (see its server log): %w", f.peer.Host, err)
 	}
 	return nil
 }

@@ -98,6 +98,21 @@ func (r *Runner) runOperation(op operation) hold.EngineDone {
 
 func (r *Runner) setProgress(p engine.Progress) { r.o.Observer.SetStep(p.String()) }
 
+// setCheckpoint reports a handover's checkpoint at once, because the witness waits only while it advances. Nodes of
+// earlier releases show the step.
+func (r *Runner) setCheckpoint(c task.Checkpoint) {
+	before := r.checkpoint.Swap(&c)
+	switch {
+	case c.IsRunning():
+		r.setProgress(engine.Progress{Step: "checkpoint", Detail: c.Detail})
+	case before != nil && before.IsRunning():
+		r.o.Observer.SetStep("")
+	default:
+		return
+	}
+	r.o.OnChange()
+}
+
 // Begin cancels the running operation, if any, and queues the next. It does not wait.
 func (r *Runner) Begin(ctx context.Context, s *hold.State, do hold.Do, handOver HandOverFunc) {
 	if r.cancel != nil {
@@ -122,9 +137,9 @@ func (r *Runner) Begin(ctx context.Context, s *hold.State, do hold.Do, handOver 
 		Pair: pair, Mirror: mirror, Host: do.Peer.Host, Address: do.Peer.ServiceAddress, SystemID: do.Peer.SystemID,
 		Alone: do.Alone, KeepReleased: do.KeepReleased, Async: do.Async, Delay: do.Delay, Verify: do.Verify,
 		Mark: do.Mark, UsedTimeline: do.UsedTimeline, Keep: do.Keep[:], Joined: do.Joined, LossAccepted: do.LossAccepted,
-		Switchover: do.Switchover,
-		Lease:      max(s.File.Longest, s.File.Timing.Lease),
-		Password:   func(ctx context.Context) (string, error) { return r.o.Password(ctx, do.Peer.Host, pair) },
+		Switchover: do.Switchover, OnCheckpoint: r.setCheckpoint,
+		Lease:    max(s.File.Longest, s.File.Timing.Lease),
+		Password: func(ctx context.Context) (string, error) { return r.o.Password(ctx, do.Peer.Host, pair) },
 		ReadCatalog: func(ctx context.Context, request []byte) ([]byte, error) {
 			return r.o.ReadCatalog(ctx, do.Peer.Host, pair, request)
 		},

@@ -26,6 +26,9 @@ func (r *Runner) ConfirmResults(sequence uint64) {
 // AddToReport fills in what a heartbeat says about orders. pair is empty if the instance is in none.
 func (r *Runner) AddToReport(report *link.PairReport, pair string) {
 	report.Drill = r.drill.State()
+	if c := r.checkpoint.Load(); c != nil {
+		report.Checkpoint = *c
+	}
 	if pair != "" {
 		unconfirmed := r.o.Results.Unconfirmed(r.o.Instance, maxHookResults)
 		report.Hooks = slices.DeleteFunc(unconfirmed, func(result hook.Result) bool {

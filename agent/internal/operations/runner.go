@@ -4,12 +4,14 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/witnessd/witnessd/agent/drill"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/agent/hook"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/task"
 )
 
 // Observer checks the database. All its methods must be safe for concurrent use.
@@ -57,6 +59,8 @@ type Runner struct {
 	examiner examiner
 	upgrade  upgradeCheck
 	drill    drillParticipant
+
+	checkpoint atomic.Pointer[task.Checkpoint] // of the running handover; may be nil
 }
 
 // New returns a runner that does nothing before Start.

@@ -64,8 +64,13 @@ func (r *Router) BeginOperation(do hold.Do, file *hold.File) func(context.Contex
 	}
 }
 
-// handOver notifies clients and hands the database over to the partner. Hooks and checkpoints may outlast the
-// witness's timeout. If the switchover was aborted before the database stops, the database keeps running.
+// checkpointer is an engine whose clean stop must first write its dirty buffers.
+type checkpointer interface {
+	Checkpoint(ctx context.Context, peer engine.Peer) error
+}
+
+// handOver notifies clients and hands the database over to the partner. If the switchover is canceled or times out
+// before the database stops, the database keeps running.
 func (r *Router) handOver(ctx context.Context, op handover) (everything bool, err error) {
 	if op.inPlace { // a paused PgBouncer would have no new primary to wait for
 		h, err := r.o.Engine.HandOver(ctx, op.peer)
@@ -74,6 +79,12 @@ func (r *Router) handOver(ctx context.Context, op handover) (everything bool, er
 	r.stage.Store(int32(announced)) // an aborted handover may have advanced it
 	r.cut.Store(nil)
 	r.o.Post(hold.HandOverProgress{ID: op.id})
+	if database, ok := r.o.Engine.(checkpointer); ok && op.peer.Switchover {
+		// Before the hooks, which may turn clients away: it can take many minutes.
+		if err := database.Checkpoint(ctx, op.peer); err != nil {
+			return false, err
+		}
+	}
 	op.notice(ctx)
 	stops := func() error {
 		// The loop cancels the outer ctx; the engine's derived context may be canceled slightly later.

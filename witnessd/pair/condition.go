@@ -79,6 +79,7 @@ func RecordedCondition(r *Record) Condition {
 // ConditionOf returns a pair's condition on the leader. Without nodes, none is taken to run on a database host.
 func ConditionOf(r Record, w Watch, now Instant, nodes []Node) Condition {
 	c := RecordedCondition(&r)
+	w.describeCheckpoint(&r, c.Activities, now)
 	c.Service, c.SecondWriter = w.classifyService(&r, now)
 	c.Warnings = r.checkSites(func(h HostID) string { return w.findMoveObstacle(r, h, now) })
 	c.Warnings = append(c.Warnings, r.checkSharedMachine(nodes)...)

@@ -98,7 +98,7 @@ func foregroundProcedure(p *witnessv1.Pair) *witnessv1.Activity {
 // activityState names a procedure. A kind without a state word of its own is described in the witness's words.
 func activityState(p *witnessv1.Pair, a *witnessv1.Activity) State {
 	if word := procedureState(a.GetKind()); word != "" {
-		return State{word, Attention, stepText(p.GetProcedure())}
+		return State{word, Attention, stepText(p)}
 	}
 	return State{"changing", Attention, a.GetName() + ": step " + a.GetStep()}
 }

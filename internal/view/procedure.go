@@ -55,12 +55,31 @@ func ProcedureOf(s *witnessv1.ProcedureState) *witnessv1.Procedure {
 	return s.GetProcedure()
 }
 
+// stepCheckpoint is a step that only the leader knows of. The record is then at the step that demotes the primary.
+const stepCheckpoint = "checkpoint"
+
+// StepName names a procedure's current step.
+func StepName(s *witnessv1.ProcedureState) string {
+	if s.GetStep() == stepCheckpoint {
+		return stepCheckpoint
+	}
+	return stepName(s.GetProcedure().GetStep())
+}
+
+// formatLimit describes the time limit of a step that has one.
+func formatLimit(q *witnessv1.Procedure, step string) string {
+	if step == stepCheckpoint {
+		return "no limit while it advances"
+	}
+	return "limit " + formatSetting(q.GetTimeout())
+}
+
 // StepLine describes a procedure's current step.
 func StepLine(s *witnessv1.ProcedureState) string {
 	q := s.GetProcedure()
-	text := stepName(q.GetStep()) + ": " + cmp.Or(oldtext.Plain(s.GetWaitsFor()), stepMeaning(s))
+	text := StepName(s) + ": " + cmp.Or(oldtext.Plain(s.GetWaitsFor()), stepMeaning(s))
 	if q.GetTimeout() != nil {
-		text += " (limit " + formatSetting(q.GetTimeout()) + ")"
+		text += " (" + formatLimit(q, s.GetStep()) + ")"
 	}
 	return table.Clean(text)
 }

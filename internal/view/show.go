@@ -155,11 +155,11 @@ func (v View) runningProcedureText(p *witnessv1.Pair) string {
 	if q == nil {
 		return "none in progress"
 	}
-	limit := "limit " + formatSetting(q.GetTimeout())
+	limit := formatLimit(q, runningProcedure(p).GetStep())
 	if q.GetTimeout() == nil {
 		limit = "no limit, but waits only " + formatSetting(p.GetPolicy().GetPromoteTimeout()) + " for a lost host"
 	}
-	return fmt.Sprintf("%s (%s, %s), started %s%s", stepText(q), q.GetId(), limit,
+	return fmt.Sprintf("%s (%s, %s), started %s%s", stepText(p), q.GetId(), limit,
 		v.formatTimeAgo(q.GetStarted(), now), requestedBy(q.GetBy(), q.GetReason()))
 }
 

@@ -216,11 +216,13 @@ func procedureState(k witnessv1.ProcedureKind) string {
 	}
 }
 
-func stepText(q *witnessv1.Procedure) string {
+func stepText(p *witnessv1.Pair) string {
+	q := p.GetProcedure()
 	if q.GetStep() == witnessv1.ProcedureStep_PROCEDURE_STEP_CONFIRM {
 		return procedureTitle(q) + " on hold, clients cannot write"
 	}
-	return procedureTitle(q) + ": step " + stepName(q.GetStep())
+	return procedureTitle(q) + ": step " +
+		StepName(&witnessv1.ProcedureState{Procedure: q, Step: runningProcedure(p).GetStep()})
 }
 
 func pausedBy(p *witnessv1.Pair) string {

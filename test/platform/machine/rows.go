@@ -43,6 +43,7 @@ var rows = slices.Concat(
 
 var otherRows = []row{
 	{name: "units", gap: unnoticed, quiet: true, do: checkUnits},
+	{name: "cgroups", gap: hostLost, engine: "postgres", do: checkCgroups},
 	{name: "restart", gap: unnoticed, quiet: true, do: restartAgents},
 	{name: "gate", gap: unnoticed, quiet: true, engine: "postgres", do: restartGates},
 	{name: "watchdog", gap: startAgain, do: freezeAgent},

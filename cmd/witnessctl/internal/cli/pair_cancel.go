@@ -15,7 +15,8 @@ func (r *runner) pairCancel() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cancel NAME", Short: "end a running reclone, restart, exchange, upgrade or drill",
 		Long: `Cancel the pair's running operation. An unfinished reclone leaves the old data in place. An upgrade rolls
-back, unless the new version may have accepted writes. A change of primary cannot be canceled.
+back, unless the new version may have accepted writes. A switchover can be canceled during its checkpoint, and no
+other change of primary at all.
 
 The command returns once the witness has recorded the request; pair show reports what the hosts still do.
 If an operation is scheduled for the pair, the output gives the command that cancels it.`,

@@ -23,8 +23,8 @@ const (
 type procedureWatcher struct {
 	run     *runner
 	what    string
-	start   time.Time // when the procedure started, on this machine's clock
-	step    witnessv1.ProcedureStep
+	start   time.Time               // when the procedure started, on this machine's clock
+	step    string                  // the name of the last step that was printed
 	until   witnessv1.ProcedureStep // ends the watch, unless it is unspecified
 	shown   bool
 	status  atomic.Pointer[string] // text of the progress line
@@ -100,11 +100,11 @@ func (w *procedureWatcher) handleUpdate(m *witnessv1.WatchProcedureResponse) (do
 	line := view.StepLine(s)
 	now := w.what + " is at " + line
 	w.status.Store(&now)
-	if w.shown && w.step == s.GetProcedure().GetStep() {
+	if w.shown && w.step == view.StepName(s) {
 		return false, nil
 	}
-	w.shown, w.step = true, s.GetProcedure().GetStep()
-	return w.until != 0 && w.step == w.until, w.run.printInfo("%s  %s\n", elapsed, line)
+	w.shown, w.step = true, view.StepName(s)
+	return w.until != 0 && s.GetProcedure().GetStep() == w.until, w.run.printInfo("%s  %s\n", elapsed, line)
 }
 
 // printResult prints the final message as JSON or YAML, or else the pair's new state. Failing to read the pair is not

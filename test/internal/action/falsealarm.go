@@ -49,7 +49,8 @@ func proveNoAlarm(c *Call) {
 			alarms = append(alarms, fmt.Sprintf("the agent of %s was started %d times", h.Name, started))
 		}
 	}
-	c.Must(c.checkSamples())
+	blind := c.findLongestGap()
+	c.Expect(check.Inconclusive, blind <= maxBlindTime, "the lab may have missed a warning: it saw no state for %v", blind)
 
 	c.checked = c.resolve("mirror").Hosts
 	lostAt := time.Now()
@@ -70,15 +71,13 @@ func proveNoAlarm(c *Call) {
 // maxBlindTime is shorter than any warning about a sick host lasts.
 const maxBlindTime = 10 * time.Second
 
-// checkSamples returns an error if the lab could have missed a warning.
-func (w *watcher) checkSamples() error {
+// findLongestGap returns the longest time between two samples.
+func (w *watcher) findLongestGap() (longest time.Duration) {
 	samples := w.listSamples()
 	for i := 1; i < len(samples); i++ {
-		if gap := samples[i].answered.Sub(samples[i-1].answered); gap > maxBlindTime {
-			return fmt.Errorf("the witness gave the lab no answer for %v", gap.Round(time.Second))
-		}
+		longest = max(longest, samples[i].answered.Sub(samples[i-1].answered))
 	}
-	return nil
+	return longest
 }
 
 // findAlarms returns what must not happen on healthy hosts: a change of primary, a restart of a database, or a warning

@@ -26,7 +26,7 @@ func TestFindAlarms(t *testing.T) {
 		for report := range strings.FieldsSeq(c.reports) {
 			run, code, _ := strings.Cut(report, ":")
 			engine := &witnessv1.EngineState{Run: run, Warnings: []*witnessv1.Warning{{Code: code}}}
-			host := &witnessv1.HostState{Host: "db1", Report: &witnessv1.Report{Engine: engine}}
+			host := &witnessv1.HostState{Host: "db1", Report: &witnessv1.PairReport{Engine: engine}}
 			samples = append(samples, sample{Pair: &witnessv1.Pair{Hosts: []*witnessv1.HostState{host}}})
 		}
 		var events []*witnessv1.Event

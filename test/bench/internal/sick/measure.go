@@ -88,22 +88,24 @@ func injectFault(ctx context.Context, lab *fleet.Lab, fault blockdev.Speed, leng
 		return one, errors.New("the healthy pair has acknowledged no commit")
 	}
 	one.recovery = times.findRecovery(one.before/2, length)
-	if err := awaitRepair(ctx, lab, clients); err != nil {
-		return one, err
-	}
-	one.checked = clients.Check(ctx)
-	return one, nil
+	one.checked, err = checkCommits(ctx, lab, clients)
+	return one, err
 }
 
-// awaitRepair waits until the pair could fail over again, so that the checker can read both copies.
-func awaitRepair(ctx context.Context, lab *fleet.Lab, clients *fleet.Clients) error {
+// checkCommits waits until the pair could fail over again, and judges the run. The checker needs the witness's events,
+// so under Patroni the lost commits are only counted.
+func checkCommits(ctx context.Context, lab *fleet.Lab, clients *fleet.Clients) (result check.Result, err error) {
 	if !lab.Spec.Unmanaged {
-		_, err := lab.WaitHealthy(ctx, recoveryTimeout)
-		return err
+		if _, err := lab.WaitHealthy(ctx, recoveryTimeout); err != nil {
+			return result, err
+		}
+		return clients.Check(ctx), nil
 	}
 	leader, err := patroni.Cluster{Lab: lab}.AwaitReady(ctx)
-	if err == nil && leader != lab.Pair.Hosts[0] { // The witness has no event for this promotion.
-		clients.Record(func(h *check.History) { h.Primaries = append(h.Primaries, leader.Name) })
+	if err != nil {
+		return result, err
 	}
-	return err
+	clients.Stop()
+	result.Lost, err = clients.Lost(ctx, leader)
+	return result, err
 }

@@ -61,6 +61,8 @@ const (
 	FixReplication  Code = "fix_replication"   // Host does not replicate, and reports no error
 	RemoveDuplicate Code = "remove_duplicate"  // a second machine runs under the name of Host
 	EndDrain        Code = "end_drain"         // Host is drained
+	RepairDisk      Code = "repair_disk"       // a disk of Host is slow or hung
+	DrainSickMirror Code = "drain_sick_mirror" // likewise, and commits wait for Host
 )
 
 // The steps of kind [Request].
@@ -78,6 +80,8 @@ const (
 	KeepOlderPrimary  Code = "keep_older_primary" // let Host open without the commits that it lacks
 	RecloneKeeper     Code = "reclone_keeper"     // give up the commits that Host keeps and the primary lacks
 	PromoteKeeper     Code = "promote_keeper"     // keep those, and give up what the primary has committed since
+	LeaveSickPrimary  Code = "leave_sick_primary" // switch over from Host, whose disk is slow or hung, to Other
+	EnableLeaveSick   Code = "enable_leave_sick"  // let the witness do that by itself
 )
 
 // Step is one thing that an operator can do.

@@ -105,7 +105,7 @@ func describeClients(p *witnessv1.Pair) string {
 	case CommitsWait(p):
 		return "hang: their commits wait for a synchronous standby"
 	case Serves(p):
-		return "can write to " + primary + describeRisk(p)
+		return cmp.Or(describeSickService(p), "can write to "+primary+describeRisk(p))
 	case p.GetStage() != witnessv1.Stage_STAGE_READY:
 		return "unknown: the witness is not in control of this pair, and would not fail it over"
 	case c.GetService() == serviceDown:

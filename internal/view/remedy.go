@@ -217,6 +217,11 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	case advice.RemoveDuplicate:
 		return NextStep{Command: "witnessctl host list",
 			Text: "shut down the copy of " + host + ", or give it a name and a certificate of its own; to check"}
+	case advice.RepairDisk:
+		return agentStep(p, host, "status", "repair or replace the sick disk of "+host+", which its agent names")
+	case advice.DrainSickMirror:
+		return NextStep{Text: "until then, let commits go on without " + host + ", and so without automatic failover",
+			Command: "witnessctl host drain " + shell.Quote(host)}
 	case advice.EndDrain:
 		return NextStep{Text: "once the work on " + host + " is finished and it is up, end its drain",
 			Command: "witnessctl host undrain " + shell.Quote(host)}

@@ -31,6 +31,12 @@ func wordRequest(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 		return NextStep{Command: pairCommand(p, "set", "--strict=false"),
 			Text: "commit without a synchronous standby, so that new commits may exist only on " + p.GetPrimary() +
 				" (set --strict again later)"}
+	case advice.LeaveSickPrimary:
+		return NextStep{Command: pairCommand(p, "switchover"),
+			Text: "move the primary to " + s.GetOther() + ", which loses nothing; then repair the disk of " + host}
+	case advice.EnableLeaveSick:
+		return NextStep{Command: pairCommand(p, "set", "--leave-sick"),
+			Text: "let the witness leave a sick primary by itself, now and in future"}
 	case advice.AddHost:
 		return NextStep{Command: "witnessctl replica add " + shell.Quote(p.GetName()) + " --host " +
 			shell.Quote(host+"="+s.GetInstance()),

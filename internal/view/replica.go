@@ -113,7 +113,7 @@ func replicaStatus(p *witnessv1.Pair, c *witnessv1.ReplicaState) (state table.Ce
 	if text := hostError(h); text != "" {
 		detail = joinClauses(detail, "error: "+text)
 	}
-	return state, detail
+	return state, joinClauses(detail, findSickness(h).GetText())
 }
 
 // replicaLag formats what a replica has yet to apply, and the age of the data that its readers see.

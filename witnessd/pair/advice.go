@@ -74,6 +74,10 @@ func (a *adviser) advisePair() {
 	case !a.failsOver():
 		a.adviseMirror()
 		a.adviseExchange()
+	case a.hasSickDisk(r.Primary):
+		a.adviseSickPrimary()
+	case a.hasSickDisk(r.Mirror):
+		a.adviseSickMirror()
 	}
 }
 
@@ -252,6 +256,8 @@ func (a *adviser) adviseMirror() {
 		a.add(advice.Wait, advice.AwaitReports, h)
 	case mirror.Contact == Unreachable:
 		a.add(advice.BringBack, advice.BringBackStandby, h)
+	case a.hasSickDisk(h):
+		a.add(advice.Fix, advice.RepairDisk, h)
 	case mirror.Current().Complaint != "" && (a.isWorking(h) || !mirror.Follows()):
 		a.add(advice.Fix, advice.FixError, h)
 	case a.isOlder(h):
@@ -288,7 +294,7 @@ func (a *adviser) adviseExchange() {
 	}
 }
 
-// adviseRoutine adds a step for each host that is duplicated, unreachable, failing or drained.
+// adviseRoutine adds a step for each host that is duplicated, unreachable, sick, failing or drained.
 func (a *adviser) adviseRoutine() {
 	for _, m := range a.r.Hosts() {
 		h := m.Host
@@ -298,6 +304,8 @@ func (a *adviser) adviseRoutine() {
 			a.add(advice.Fix, advice.RemoveDuplicate, h).Routine = true
 		case view.Contact == Unreachable:
 			a.add(advice.BringBack, advice.BringBackStandby, h).Routine = true
+		case a.hasSickDisk(h):
+			a.add(advice.Fix, advice.RepairDisk, h).Routine = true
 		case view.Current().Complaint != "" && !view.Current().Starting:
 			a.add(advice.Fix, advice.FixError, h).Routine = true
 		}

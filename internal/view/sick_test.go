@@ -1,0 +1,42 @@
+package view_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
+	"github.com/witnessd/witnessd/internal/view"
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+)
+
+func makeSick(h *witnessv1.HostState, code string) {
+	e := h.GetReport().GetEngine()
+	e.Warning, e.Warnings = "it is sick", []*witnessv1.Warning{{
+		Code: code, Severity: witnessv1.Severity_SEVERITY_CRITICAL, Host: h.GetHost(), Text: "it is sick",
+	}}
+}
+
+func TestSickHostTellsItsEffect(t *testing.T) {
+	for _, tt := range []struct {
+		host       int
+		code, want string
+	}{
+		{0, "disk_slow", "can write to db1, but their commits are slow"},
+		{0, "disk_hung", "hang whenever they need the hung disk of db1"},
+		{0, "cpu_steal", "can write to db1, but their commits are slow"},
+		{1, "link_lossy", "can write to db1, but their commits are slow"},
+	} {
+		d := view.Diagnose(nodetest.Pair("sales", func(p *witnessv1.Pair) { makeSick(p.Hosts[tt.host], tt.code) }), nil)
+		if d.Healthy() || d.Clients != tt.want {
+			t.Errorf("%s: got %+v, want that clients %s", tt.code, d, tt.want)
+		}
+	}
+}
+
+func TestSickReplicaNeedsAttention(t *testing.T) {
+	p := withReplicas()
+	makeSick(p.GetReplicas()[0].GetHost(), "disk_slow")
+	if s := view.StateOf(p); s.Level != view.Attention || !strings.Contains(s.Note, "it is sick") {
+		t.Errorf("got %+v, want a note about the replica", s)
+	}
+}

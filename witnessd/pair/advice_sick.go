@@ -1,0 +1,28 @@
+package pair
+
+import "github.com/witnessd/witnessd/internal/advice"
+
+func (a *adviser) hasSickDisk(h HostID) bool { return a.host(h).Current().Health.Disk.IsSick() }
+
+// adviseSickPrimary offers a switchover unless the pair would refuse it, as it does if the mirror's disk is sick too.
+func (a *adviser) adviseSickPrimary() {
+	r := a.r
+	leave := advice.Step{Code: advice.LeaveSickPrimary, Host: string(r.Primary), Other: string(r.Mirror), Lossless: true}
+	if a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{}) {
+		a.add(advice.Fix, advice.RepairDisk, r.Primary)
+		return
+	}
+	if policy := r.Policy; !policy.Health.LeaveSick {
+		policy.Health.LeaveSick = true
+		step := advice.Step{Code: advice.EnableLeaveSick, Lossless: true}
+		a.addRequest(step, CommandRequest{Body: SetPolicy{Policy: policy}})
+	}
+}
+
+// adviseSickMirror is for a synchronous mirror. A strict pair's commits would wait for it even if it were drained.
+func (a *adviser) adviseSickMirror() {
+	a.add(advice.Fix, advice.RepairDisk, a.r.Mirror)
+	if !a.r.Policy.Strict {
+		a.add(advice.Fix, advice.DrainSickMirror, a.r.Mirror)
+	}
+}

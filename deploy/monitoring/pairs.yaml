@@ -43,12 +43,31 @@ groups:
         # A pair that is not ready has its own alert, and so have the codes that are left out.
         expr: >-
           max by (job, pair, host, code) (max_over_time(witnessd_pair_host_warning_info{severity="critical",
-          code!~"fence_fallback|agent_unreachable|primary_hook_failed|virtual_ip_failed|saved_data|diverged_data_kept"}[1m]))
+          code!~"fence_fallback|agent_unreachable|primary_hook_failed|virtual_ip_failed|saved_data|diverged_data_kept",
+          code!~"disk_slow|disk_hung|link_lossy|cpu_steal"}[1m]))
           and on (job, pair) max_over_time(witnessd_pair_failover_ready[1m]) == 1
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "A failover of pair {{ $labels.pair }} would lose rows or lock clients out: {{ $labels.code }} on {{ $labels.host }}"
+          do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
+      - alert: WitnessHostSick
+        expr: >-
+          max by (job, pair, host, code)
+          (max_over_time(witnessd_pair_host_warning_info{code=~"disk_slow|disk_hung|link_lossy|cpu_steal"}[30s]))
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Host {{ $labels.host }} of pair {{ $labels.pair }} is sick, so commits are slow or unprotected: {{ $labels.code }}"
+          do: "witnessctl pair show {{ $labels.pair }} names the fault and the next command."
+      - alert: WitnessReplicaSick
+        expr: >-
+          max by (job, pair, host, code)
+          (max_over_time(witnessd_pair_replica_warning_info{code=~"disk_slow|disk_hung|link_lossy|cpu_steal"}[1m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} is sick, and may fall behind: {{ $labels.code }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessHostNotFenced
         expr: max by (job, pair, host) (max_over_time(witnessd_pair_host_warning_info{code="fence_fallback"}[1m]))

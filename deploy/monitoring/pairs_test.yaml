@@ -88,6 +88,24 @@ tests:
           - {labels: '{alertname="WitnessHostProblem", host="a", code="name_unresolved"}', value: 1}
           - {labels: '{alertname="WitnessHostProblem", host="c", code="log_blocked"}', value: 1}
 
+  - name: a sick host has one alert, which a short episode does not fire
+    interval: 15s
+    input_series:
+      - {series: 'witnessd_leader{job="w", instance="n1"}', values: "1x60"}
+      - {series: 'witnessd_pair_failover_ready{job="w", instance="n1", pair="sales"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="a", code="disk_slow", severity="critical"}', values: "1x60"}
+      - {series: 'witnessd_pair_host_warning_info{job="w", pair="sales", host="b", code="cpu_steal", severity="critical"}', values: "1 1 stale"}
+      - {series: 'witnessd_pair_replica_warning_info{job="w", pair="sales", host="c", code="link_lossy", severity="warning"}', values: "1x60"}
+    promql_expr_test:
+      - expr: 'sum by (alertname, host, code) (ALERTS{alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{labels: '{alertname="WitnessHostSick", host="a", code="disk_slow"}', value: 1}]
+      - expr: 'sum by (alertname, host, code) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="WitnessHostSick", host="a", code="disk_slow"}', value: 1}
+          - {labels: '{alertname="WitnessReplicaSick", host="c", code="link_lossy"}', value: 1}
+
   - name: a hook that succeeds at a retry fires nothing, and a stopped agent is no broken link
     interval: 15s
     input_series:

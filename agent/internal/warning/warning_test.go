@@ -46,7 +46,7 @@ func TestReference(t *testing.T) {
 	var page strings.Builder
 	page.WriteString(header)
 	sorted := slices.SortedStableFunc(slices.Values(catalog), func(a, b *Kind) int { return cmp.Compare(a.Code, b.Code) })
-	for _, s := range []section{agent, sick, risk, postgres, mariadb, sqlserver, corosync} {
+	for _, s := range []section{agent, busy, sick, risk, postgres, mariadb, sqlserver, corosync} {
 		fmt.Fprintf(&page, "\n## %s\n\n| code | cause | severity and effects |\n|---|---|---|\n", s)
 		for _, k := range sorted {
 			if k.section == s {

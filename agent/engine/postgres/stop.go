@@ -53,13 +53,15 @@ func (e *Engine) Fence(ctx context.Context) error {
 	killing, cancel := context.WithTimeoutCause(ctx, fenceTimeout, errStillThere)
 	defer cancel()
 	err := process.WithRealtimePriority(func() error { return e.killServer(killing, fenceGrace) })
-	if errors.Is(err, errKilledButStuck) {
-		e.log.WarnContext(ctx, "the server is killed, but has not exited; its disk may hang", slog.Any("error", err))
-	} else if err != nil {
+	stuck := errors.Is(err, errKilledButStuck)
+	if err != nil && !stuck {
 		return fmt.Errorf("fence: %w", err)
 	}
 	if err := e.confirmGate(max(fenceTimeout-clock.Since(began), minGateTimeout)); err != nil {
 		return fmt.Errorf("fence: the server is dead, but a manual start may come up as primary: %w", err)
+	}
+	if stuck {
+		e.log.WarnContext(ctx, "the server is killed, but has not exited; its disk may hang", slog.Any("error", err))
 	}
 	e.log.InfoContext(ctx, "fenced", slog.Duration("took", clock.Since(began).Round(logPrecision)))
 	return nil
@@ -135,6 +137,10 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 		default:
 			force = force || len(left.Masters) == 0 // No postmaster is left to signal.
 		}
+		interval := killInterval
+		if !slices.ContainsFunc(all, mayRun) {
+			interval = stuckInterval
+		}
 		signal, whom := unix.SIGQUIT, left.Masters
 		if force {
 			signal, whom = unix.SIGKILL, all
@@ -147,14 +153,18 @@ func (e *Engine) killServer(ctx context.Context, grace time.Duration) error {
 				killed[p.PID] = p.Started
 			}
 		}
-		if err := process.AwaitExit(all, killInterval); err != nil {
+		if err := process.AwaitExit(all, interval); err != nil {
 			return err
 		}
 	}
 }
 
-// killInterval is the time between killServer's scans for remaining processes.
-const killInterval = 10 * time.Millisecond
+const (
+	// killInterval is the time between killServer's scans for remaining processes.
+	killInterval = 10 * time.Millisecond
+	// stuckInterval replaces it while they all wait for a disk, which can last for hours.
+	stuckInterval = 50 * time.Millisecond
+)
 
 // reapOrphans kills processes that outlived their postmaster and waits until they are gone. A new server cannot start
 // beside them, because both would write the same files.

@@ -79,7 +79,8 @@ func (e *Engine) writeCheckpoints(
 	ctx context.Context, r *postmaster.Run, peer engine.Peer, again func(took time.Duration) bool,
 ) error {
 	if peer.OnCheckpoint != nil {
-		meter := newCheckpointMeter(ctx, e.sampleCheckpointer)
+		meter := newCheckpointMeter(e.sampleCheckpointer)
+		meter.measure(ctx)
 		defer peer.OnCheckpoint(task.Checkpoint{})
 		defer repeatUntilStopped(ctx, checkpointReportInterval, func(ctx context.Context) {
 			peer.OnCheckpoint(meter.measure(ctx))
@@ -112,14 +113,12 @@ type checkpointMeter struct {
 	began, advancedAt time.Time
 }
 
-func newCheckpointMeter(ctx context.Context, sample checkpointSampler) *checkpointMeter {
+func newCheckpointMeter(sample checkpointSampler) *checkpointMeter {
 	now := clock.Now()
-	m := &checkpointMeter{sample: sample, advances: 1, began: now, advancedAt: now}
-	m.last, _ = sample(ctx) // After an error, the next sample is the baseline.
-	return m
+	return &checkpointMeter{sample: sample, advances: 1, began: now, advancedAt: now}
 }
 
-// measure takes a sample. A checkpointer that cannot be sampled does not advance.
+// measure takes a sample. The first is the baseline. A checkpointer that cannot be sampled does not advance.
 func (m *checkpointMeter) measure(ctx context.Context) task.Checkpoint {
 	const noticeableStall = 5 * time.Second
 	s, err := m.sample(ctx)
@@ -163,7 +162,8 @@ func (f *follower) samplePrimaryCheckpointer(ctx context.Context) (s postmaster.
 	if f.peer.ReadCatalog == nil {
 		return s, errors.ErrUnsupported
 	}
-	ctx, cancel := context.WithTimeout(ctx, progressInterval)
+	const sampleTimeout = 10 * time.Second // The primary is busy.
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	response, err := f.peer.ReadCatalog(ctx, []byte(checkpointerRequest))
 	if err == nil {
@@ -175,7 +175,7 @@ func (f *follower) samplePrimaryCheckpointer(ctx context.Context) (s postmaster.
 // reportCheckpoint shows the progress of a checkpoint as part of a step, until the returned function is called.
 func (f *follower) reportCheckpoint(ctx context.Context, step, what string, sample checkpointSampler) (stop func()) {
 	f.reportProgress(engine.Progress{Step: step, Detail: what})
-	meter := newCheckpointMeter(ctx, sample)
+	meter := newCheckpointMeter(sample) // The first sample comes later, so that a silent partner delays nothing.
 	return repeatUntilStopped(ctx, progressInterval, func(ctx context.Context) {
 		f.reportProgress(engine.Progress{Step: step, Detail: what + ": " + meter.measure(ctx).Detail})
 	})

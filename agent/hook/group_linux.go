@@ -7,11 +7,12 @@ import (
 	"math"
 	"os"
 	"os/exec"
-	"strconv"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // newCommand prepares a command in its own process group, so that its children can be killed with it and signals
@@ -42,7 +43,7 @@ func setCloseOnExec() { _ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_
 // waitOrKill waits for a command and kills it at its timeout. cut is the reason for the kill, or empty.
 func (r *Runner) waitOrKill(ctx context.Context, cmd *exec.Cmd, limit time.Duration) (cut string, err error) {
 	pid := cmd.Process.Pid
-	resetPriority(pid)
+	priority.Drop(pid)
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
@@ -85,11 +86,4 @@ func waitExited(pid int) {
 			return
 		}
 	}
-}
-
-// resetPriority undoes the CPU priority and OOM protection inherited from the agent's unit. Best effort: children
-// that were started immediately may keep the OOM protection.
-func resetPriority(pid int) {
-	_ = syscall.Setpriority(syscall.PRIO_PGRP, pid, 0)
-	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte("0"), 0)
 }

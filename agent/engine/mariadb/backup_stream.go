@@ -29,6 +29,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // mariadb-backup must run on the primary's host, but the backup is needed on the mirror's. The two engines
@@ -137,7 +138,7 @@ func (f *rejoin) extractBackup(ctx context.Context, conn io.Reader, size int64, 
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
+	if err := priority.Start(cmd); err != nil {
 		return err
 	}
 	var meter engine.Meter
@@ -229,7 +230,7 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
+	if err := priority.Start(cmd); err != nil {
 		return err
 	}
 	sent := backup.Send(ctx, watchedWriter{conn, t}, out, wanted.Rate)

@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,6 +24,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // clone copies the primary into a sibling of the data directory, which stays untouched until the copy is complete.
@@ -166,8 +168,10 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 		return err
 	}
 	defer instance.KillWithAgent(cmd)()
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("prepare the backup: %w: %s", err, instance.LastLines(string(output)))
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	if err := priority.Run(cmd); err != nil {
+		return fmt.Errorf("prepare the backup: %w: %s", err, instance.LastLines(output.String()))
 	}
 	begin, err := f.backupPosition(ctx, dir)
 	if err != nil {

@@ -28,6 +28,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // startServer starts the server read-only. With truncate, it removes uncommitted transactions from the binlog, which a
@@ -91,8 +92,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
-	// The server must not inherit the agent's raised CPU priority. Best effort.
-	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
+	priority.Reset(cmd.Process.Pid)
 	e.logFrom.Store(began.Size())
 	e.watchRun(r)
 	e.log.InfoContext(ctx, "server started", slog.String("run", r.ID), slog.Bool("unfinished_commits_cut", truncate))

@@ -17,13 +17,12 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // startStandby starts the server as a standby that holds all commits, and returns once its process runs. Every start
@@ -110,9 +109,7 @@ func (e *Engine) launchServer(
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
-	// The database must not inherit the agent's raised CPU priority. This is best effort, and its children inherit the
-	// result.
-	_ = unix.Setpriority(unix.PRIO_PROCESS, cmd.Process.Pid, 0)
+	priority.Reset(cmd.Process.Pid)
 	prepare(r)
 	e.registerRun(r)
 	e.inst.SaveMounts()

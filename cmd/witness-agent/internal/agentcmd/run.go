@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/logqueue"
+	"github.com/witnessd/witnessd/internal/priority"
 	"github.com/witnessd/witnessd/internal/version"
 )
 
@@ -76,6 +77,7 @@ func runAgent(ctx context.Context, path string, insecure bool, logs *logqueue.Qu
 		return cmdio.UsageError(err)
 	}
 	raiseProcsForGates(c)
+	priority.Raise()
 	a, err := agent.New(c, agent.Options{
 		Logger: log, Version: version.Current().String(), StartGuard: guardStarter(path), Control: true,
 	})

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // errorTailLines is how many lines of a failed program's output its error includes.
@@ -107,7 +108,7 @@ func streamOutput(ctx context.Context, cmd *exec.Cmd, program string, line func(
 		read <- scanner.Err()
 		_, _ = io.Copy(io.Discard, reader) // A process that still writes must neither block nor get SIGPIPE.
 	}()
-	err = cmd.Run()
+	err = priority.Run(cmd)
 	_, errEnd := writer.WriteString(endOfOutput + "\n")
 	_ = writer.Close()
 	err = cmp.Or(<-read, err, errEnd)

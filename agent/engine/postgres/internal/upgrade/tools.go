@@ -21,6 +21,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/priority"
 )
 
 // marker is in the environment of the job's tools and their children, by which a restarted agent finds them.
@@ -33,13 +34,7 @@ func (j *job) runTool(ctx context.Context, program string, args ...string) (outp
 	cmd := j.next.Command(ctx, program, args...)
 	var out bytes.Buffer
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = j.workDir(), append(cmd.Env, j.marker()), &out, &out
-	if err := cmd.Start(); err != nil {
-		return "", err
-	}
-	// Best effort: the agent's priority and OOM protection are for fencing, and a schema dump can exhaust the memory.
-	_ = unix.Setpriority(unix.PRIO_PGRP, cmd.Process.Pid, 0)
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("0"), 0)
-	if err = cmd.Wait(); err != nil {
+	if err = priority.Run(cmd); err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 	}
 	return out.String(), err

@@ -1,0 +1,58 @@
+package priority
+
+import (
+	"os"
+	"os/exec"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+const highest = -20
+
+// Raise gives this process the highest priority, if it may. Linux keeps a nice value for each thread, which new threads
+// inherit.
+func Raise() {
+	for range 2 { // The second pass finds the threads that were started during the first.
+		setThreads("self", highest)
+	}
+}
+
+// Reset gives a new child process the ordinary priority, which its own children then inherit.
+func Reset(pid int) {
+	_ = unix.Setpriority(unix.PRIO_PROCESS, pid, 0)
+	_ = unix.Setpriority(unix.PRIO_PGRP, pid, 0) // If it leads a group, this includes what it has started already.
+	setThreads(strconv.Itoa(pid), 0)
+}
+
+// Drop is [Reset] for a tool or hook, which also loses the agent's protection from the OOM killer.
+func Drop(pid int) {
+	Reset(pid)
+	_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte("0"), 0)
+}
+
+// Start starts a tool, and calls [Drop].
+func Start(cmd *exec.Cmd) error {
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	Drop(cmd.Process.Pid)
+	return nil
+}
+
+// Run is [Start], and waits for the command.
+func Run(cmd *exec.Cmd) error {
+	if err := Start(cmd); err != nil {
+		return err
+	}
+	return cmd.Wait()
+}
+
+func setThreads(process string, nice int) {
+	threads, _ := os.ReadDir("/proc/" + process + "/task")
+	for _, thread := range threads {
+		if tid, err := strconv.Atoi(thread.Name()); err == nil {
+			_ = unix.Setpriority(unix.PRIO_PROCESS, tid, nice)
+		}
+	}
+}

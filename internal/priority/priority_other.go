@@ -1,0 +1,6 @@
+//go:build !linux
+
+package priority
+
+// Raise has no effect on this system.
+func Raise() {}

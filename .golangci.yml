@@ -66,7 +66,8 @@ linters:
             hash/crc32$, github.com/witnessd/witnessd/internal/window$,
             github.com/witnessd/witnessd/internal/reporting$, github.com/witnessd/witnessd/internal/task$,
             github.com/witnessd/witnessd/internal/timing$, github.com/witnessd/witnessd/internal/lineage$,
-            github.com/witnessd/witnessd/internal/advice$, github.com/witnessd/witnessd/internal/durability$]
+            github.com/witnessd/witnessd/internal/advice$, github.com/witnessd/witnessd/internal/durability$,
+            github.com/witnessd/witnessd/internal/hosthealth$]
         witness:
           files: ["${config-path}/witnessd/**/*.go", "${config-path}/raftstore/*.go", "!$test"]
           deny:

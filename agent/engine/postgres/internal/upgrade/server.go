@@ -19,6 +19,7 @@ import (
 // Server is the engine for one major version. Its paths, and what it caches about its database, never change.
 type Server interface {
 	engine.Engine
+	engine.CatalogReader
 	engine.Comparer
 	engine.DirLister
 	engine.Driller
@@ -34,6 +35,7 @@ type Server interface {
 	engine.Sharer
 	engine.UnitOverrider
 	ListenAddresses() []netip.Addr
+	Checkpoint(ctx context.Context, peer engine.Peer) error
 	FinishTransactions(ctx context.Context, timeout time.Duration) (busy int, err error)
 }
 
@@ -165,6 +167,11 @@ func (e *Engine) HoldCommits(ctx context.Context, peer engine.Peer) error {
 // ReleaseCommits implements [engine.Engine].
 func (e *Engine) ReleaseCommits(ctx context.Context) error { return e.server().ReleaseCommits(ctx) }
 
+// Checkpoint writes the dirty buffers of a primary that is about to hand over.
+func (e *Engine) Checkpoint(ctx context.Context, peer engine.Peer) error {
+	return e.server().Checkpoint(ctx, peer)
+}
+
 // HandOver implements [engine.Engine].
 func (e *Engine) HandOver(ctx context.Context, peer engine.Peer) (engine.Handover, error) {
 	return e.server().HandOver(ctx, peer)
@@ -201,6 +208,11 @@ func (e *Engine) Placement() (engine.Placement, bool) { return e.server().Placem
 // ProbePartner implements [engine.Prober].
 func (e *Engine) ProbePartner(ctx context.Context, peer engine.Peer) error {
 	return e.server().ProbePartner(ctx, peer)
+}
+
+// ReadCatalog implements [engine.CatalogReader].
+func (e *Engine) ReadCatalog(ctx context.Context, request []byte) ([]byte, error) {
+	return e.server().ReadCatalog(ctx, request)
 }
 
 // ReadProgress implements [engine.ProgressReader].

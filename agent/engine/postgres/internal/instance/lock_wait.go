@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -71,9 +72,17 @@ func findLockedLogin(postmasterPID int, database string) string {
 
 func isLoginLocked(pid, database string) bool {
 	text, _ := os.ReadFile("/proc/" + pid + "/cmdline") // A process that has exited does not wait.
-	title := strings.TrimRight(string(text), "\x00 ")
-	return strings.Contains(title, " "+database+" ") &&
-		(strings.HasSuffix(title, " startup waiting") || strings.HasSuffix(title, " authentication waiting"))
+	return isLockedLoginTitle(strings.TrimRight(string(text), "\x00 "), database)
+}
+
+// lockedLoginTitle matches the end of a title such as "postgres: USER DATABASE HOST startup waiting", from the host on.
+var lockedLoginTitle = regexp.MustCompile(` \S+ (startup|authentication) waiting$`)
+
+// isLockedLoginTitle compares only the database: the user often has the same name, and a lock on another database
+// blocks no login of the agent.
+func isLockedLoginTitle(title, database string) bool {
+	at := lockedLoginTitle.FindStringIndex(title)
+	return at != nil && strings.HasSuffix(title[:at[0]], " "+database)
 }
 
 // lockHoldersSQL lists the sessions that hold or await an exclusive lock on a catalog or a database,

@@ -296,7 +296,7 @@ func (p *probe) awaitWaiting(ctx context.Context) error {
 		default:
 		}
 		rows, err := p.engine.actionConn.Query(ctx, p.run,
-			"select 1 from pg_stat_activity where pid = $1 and wait_event = 'SyncRep'", pid)
+			"select 1 from pg_stat_get_activity($1::int) where wait_event = 'SyncRep'", pid)
 		if ctx.Err() != nil {
 			return fmt.Errorf("verify that commits wait: %w", context.Cause(ctx))
 		}

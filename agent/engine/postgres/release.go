@@ -172,9 +172,10 @@ func (e *Engine) cancelWaits(
 	// Always finish: otherwise the caller could hold commits again while this statement still releases some.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	// Skip the probe: its return shows that the checkpointer has reloaded.
+	// Skip the probe: its return shows that the checkpointer has reloaded. Avoid pg_stat_activity, which reads catalogs
+	// that a waiting commit may have locked.
 	const sql = `select id, case when id <> all (string_to_array($2, ',')) then pg_cancel_backend(pid) end
-		from (select pid, concat(pid, ' ', backend_xid) as id from pg_stat_activity
+		from (select pid, concat(pid, ' ', backend_xid) as id from pg_stat_get_activity(null)
 			where wait_event = 'SyncRep' and pid <> $1
 				and current_setting('synchronous_standby_names') = '' offset 0) w`
 	rows, err := e.actionConn.Query(ctx, r, sql, strconv.Itoa(int(probePID)), strings.Join(canceledIDs, ","))

@@ -57,6 +57,7 @@ type health struct {
 	connectChecked time.Time
 	lockHolders    string // see describeLockHolders
 	holdersRead    time.Time
+	readsHolders   bool
 
 	// These are not guarded by mu.
 	own    ownChecks
@@ -81,18 +82,19 @@ const lockWarningDelay = 3 * time.Second
 
 const lockRemedy = "wait for the backup, or terminate its session"
 
-// readLockHoldersLocked searches for a lock's holders in the background, and returns the last result.
+// readLockHoldersLocked searches for a lock's holders in the background, and returns the last result. Only one search
+// runs at a time, because its session may wait for a hung disk.
 func (e *Engine) readLockHoldersLocked(ctx context.Context, r *process.Run) string {
 	h := &e.health
-	if since := clock.Since(h.holdersRead); since >= lockWarningDelay {
+	if since := clock.Since(h.holdersRead); since >= lockWarningDelay && !h.readsHolders {
 		if h.holdersRead = clock.Now(); since >= 2*lockWarningDelay {
 			h.lockHolders = "" // They held an earlier lock.
 		}
-		e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
+		h.readsHolders = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
 			holders := e.describeLockHolders(ctx, e.healthConn, r) // Its commits wait for no lock.
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.lockHolders = holders
+			h.lockHolders, h.readsHolders = holders, false
 		})
 	}
 	return cmp.Or(h.lockHolders, "a lock of another session")

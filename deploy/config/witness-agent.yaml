@@ -55,7 +55,7 @@ sick:
   disk_min_mb_per_second: 5
   # How long a disk must be slow or hung; at least 5s. Set it above the time that your storage takes to change paths.
   disk_timeout: 10s
-  # A database that uses up a cgroup quota below this share of one CPU is starved. With a larger one it is only busy.
+  # A database that waits for idle CPUs, as under a quota, is starved if it gets less than this share of one CPU.
   min_cpu_percent: 50
 
 fence:

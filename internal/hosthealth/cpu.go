@@ -9,8 +9,8 @@ const (
 	// minStolenCPUs, and to minStolenCapacity of all CPUs.
 	minStolenCPUs     = 0.2
 	minStolenCapacity = 0.02
-	// minThrottledShare is the part of its periods in which a cgroup must have used up its quota.
-	minThrottledShare = 0.2
+	// minDeniedShare is the part of the time for which one of the database's tasks must wait although CPUs are idle.
+	minDeniedShare = 0.05
 )
 
 // CPUTime is how all of a machine's CPUs spent an interval.
@@ -29,22 +29,33 @@ func (t *StealTracker) Add(c CPUTime, elapsed time.Duration) {
 // IsStolen reports whether much CPU time is stolen steadily.
 func (t *StealTracker) IsStolen() bool { return t.present }
 
-// QuotaTracker judges whether a cgroup's quota starves the database. The zero value knows nothing, and uses the default
-// limits.
-type QuotaTracker struct {
+// Scheduling is how a database's tasks (its processes and threads) were scheduled during an interval. The zero value
+// claims nothing.
+type Scheduling struct {
+	Used time.Duration // CPU time of all tasks together
+	// LongestWait is the most that one task has waited for a CPU. A sum would not do: it is large on a healthy host too,
+	// if many sessions wake up at once.
+	LongestWait time.Duration
+	Idle        time.Duration // the mean of the CPUs that the tasks may use
+}
+
+// ThrottleTracker judges whether the database is kept from idle CPUs, as by a cgroup's quota. The zero value knows
+// nothing, and uses the default limits.
+type ThrottleTracker struct {
 	Limits Limits
 	lasting
 }
 
-// IsLow reports whether a quota, in CPUs, is less than ordinary. Zero is no quota.
-func (t *QuotaTracker) IsLow(quota float64) bool {
-	return quota > 0 && 100*quota < float64(t.Limits.withDefaults().MinCPUPercent)
+// Add takes the next interval. On a host that is only busy, a task waits no longer than the CPUs are in use.
+func (t *ThrottleTracker) Add(s Scheduling, elapsed time.Duration) {
+	busy := max(elapsed-s.Idle, 0)
+	isDenied := (s.LongestWait - busy).Seconds() >= minDeniedShare*elapsed.Seconds()
+	getsLittle := 100*s.Used.Seconds() < float64(t.Limits.withDefaults().MinCPUPercent)*elapsed.Seconds()
+	t.add(s.Idle > 0 && isDenied && getsLittle, elapsed)
 }
 
-// Add takes the next interval. throttled is the total length of the periods in which the quota was used up.
-func (t *QuotaTracker) Add(quota float64, throttled, elapsed time.Duration) {
-	t.add(t.IsLow(quota) && throttled.Seconds() >= minThrottledShare*elapsed.Seconds(), elapsed)
-}
+// IsInDoubt reports whether the database was throttled recently, so that all its tasks need observation.
+func (t *ThrottleTracker) IsInDoubt() bool { return t.score > 0 }
 
-// IsThrottled reports whether a low quota is used up steadily.
-func (t *QuotaTracker) IsThrottled() bool { return t.present }
+// IsThrottled reports whether the database is throttled steadily.
+func (t *ThrottleTracker) IsThrottled() bool { return t.present }

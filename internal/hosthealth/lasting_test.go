@@ -57,19 +57,24 @@ func TestSteal(t *testing.T) {
 	}
 }
 
-func TestQuota(t *testing.T) {
+func TestThrottledDatabaseDiffersFromBusyOne(t *testing.T) {
 	for name, tt := range map[string]struct {
-		quota     float64
-		throttled time.Duration
-		want      bool
+		Scheduling
+		want bool
 	}{
-		"low and used up":      {0.08, interval, true},
-		"low, but enough":      {0.08, 100 * ms, false},
-		"ordinary and used up": {0.5, interval, false},
+		"quota of 8 %":           {Scheduling{Used: 250 * ms, LongestWait: 2200 * ms, Idle: 2800 * ms}, true},
+		"quota of 30 %":          {Scheduling{Used: 1200 * ms, LongestWait: 2400 * ms, Idle: 2600 * ms}, true},
+		"low quota, but enough":  {Scheduling{Used: 100 * ms, LongestWait: 150 * ms, Idle: 3950 * ms}, false},
+		"ordinary quota":         {Scheduling{Used: 2400 * ms, LongestWait: 3500 * ms, Idle: 3800 * ms}, false},
+		"600 sessions":           {Scheduling{Used: 3900 * ms, LongestWait: 3990 * ms}, false},
+		"sessions wake together": {Scheduling{Used: 1200 * ms, LongestWait: 1190 * ms, Idle: 2800 * ms}, false},
+		"busy neighbors":         {Scheduling{Used: 200 * ms, LongestWait: 3800 * ms, Idle: 10 * ms}, false},
+		"neighbors in bursts":    {Scheduling{Used: 200 * ms, LongestWait: 1800 * ms, Idle: 2000 * ms}, false},
+		"unknown CPUs":           {Scheduling{LongestWait: 2 * interval}, false},
 	} {
-		var q QuotaTracker
-		checkLasting(t, name, tt.want, func() { q.Add(tt.quota, tt.throttled, interval) },
-			func() { q.Add(0, 0, interval) }, q.IsThrottled)
+		var q ThrottleTracker
+		checkLasting(t, name, tt.want, func() { q.Add(tt.Scheduling, interval) },
+			func() { q.Add(Scheduling{}, interval) }, q.IsThrottled)
 	}
 }
 

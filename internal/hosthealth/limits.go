@@ -14,8 +14,8 @@ type Limits struct {
 	DiskMinMBPerSecond int `yaml:"disk_min_mb_per_second"`
 	// DiskTimeout is how long a disk must be slow or hung to be called so.
 	DiskTimeout time.Duration `yaml:"disk_timeout"`
-	// MinCPUPercent is the smallest ordinary quota of a cgroup, in percent of one CPU. A database that uses up a larger
-	// one is only busy.
+	// MinCPUPercent is the least CPU time, in percent of one CPU, to which a database is ordinarily limited. One that
+	// gets more is only busy.
 	MinCPUPercent int `yaml:"min_cpu_percent"`
 }
 

@@ -46,6 +46,7 @@ type diskWatcher struct {
 	disks      []*watchedDisk
 	pid        int               // of the database at the last search; 0: not running
 	searching  chan searchResult // nil unless a search is running
+	searchedAt hold.Instant
 	nextSearch hold.Instant
 	// firstSearch judges the search until one has succeeded. If the agent starts on a hung disk, there is nothing else.
 	firstSearch hosthealth.DiskTracker
@@ -99,7 +100,7 @@ func (w *diskWatcher) sample(ctx context.Context, now hold.Instant, limits map[s
 func (w *diskWatcher) advanceSearch(ctx context.Context, now hold.Instant) {
 	select {
 	case found := <-w.searching:
-		w.searching, w.firstSearch = nil, hosthealth.DiskTracker{}
+		w.searching, w.searchedAt, w.firstSearch = nil, now, hosthealth.DiskTracker{}
 		w.nextSearch = now.Add(min(max(searchCostRatio*found.took, minSearchInterval), maxSearchInterval))
 		w.adopt(found)
 	default:
@@ -113,6 +114,11 @@ func (w *diskWatcher) advanceSearch(ctx context.Context, now hold.Instant) {
 		w.firstSearch.Limits = w.limits
 		w.firstSearch.Add(hosthealth.DiskReading{At: now.Sub(0), PendingProbe: 1})
 	}
+}
+
+// hastenSearch makes the next search due after the shortest interval.
+func (w *diskWatcher) hastenSearch() {
+	w.nextSearch = min(w.nextSearch, w.searchedAt.Add(minSearchInterval))
 }
 
 // adopt keeps what is known of the disks that are still in use, or may be.

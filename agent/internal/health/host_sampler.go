@@ -23,7 +23,7 @@ type hostFindings struct {
 	disk        diskFinding
 	isLinkLossy bool
 	isStolen    bool
-	quota       hoststat.Quota // the one that starves the database, or zero
+	isThrottled bool
 }
 
 // hostSampler collects the evidence about the machine under a database: its disks, its replication link and its CPUs.
@@ -45,15 +45,14 @@ type hostSampler struct {
 	ioLimits  map[string]hoststat.IOLimit
 	linkMeter hoststat.LinkMeter
 	cpuTime   hosthealth.CPUTime
-	lowQuota  hoststat.Quota // the last one seen
-	throttled time.Duration  // by lowQuota, so far
+	taskMeter hoststat.TaskMeter
 	link      hosthealth.LinkTracker
 	steal     hosthealth.StealTracker
-	quota     hosthealth.QuotaTracker
+	throttle  hosthealth.ThrottleTracker
 }
 
 func newHostSampler(o Options, limits hosthealth.Limits) *hostSampler {
-	s := &hostSampler{onChange: o.OnChange, quota: hosthealth.QuotaTracker{Limits: limits}}
+	s := &hostSampler{onChange: o.OnChange, throttle: hosthealth.ThrottleTracker{Limits: limits}}
 	s.partner.Store(new(string))
 	s.findings.Store(&hostFindings{})
 	if lister, ok := o.Engine.(engine.DirLister); ok {
@@ -83,19 +82,16 @@ func (s *hostSampler) Sample(ctx context.Context, now hold.Instant, e *hosthealt
 		s.ioLimits = s.cgroups.ReadIOLimits()
 		s.sampleLink(ctx, elapsed)
 		s.sampleSteal(elapsed)
-		s.sampleQuota(elapsed)
+		s.sampleThrottle(elapsed, e.Running)
 		s.hostSampledAt = now
 	}
 	if now.Sub(s.diskSampledAt) >= diskSampleInterval {
 		s.disks.sample(ctx, now, s.ioLimits)
 		s.diskSampledAt = now
 	}
-	f := hostFindings{disk: s.disks.findWorst(), isLinkLossy: s.link.IsLossy(), isStolen: s.steal.IsStolen()}
-	if s.quota.IsThrottled() {
-		f.quota = s.lowQuota
-	}
+	f := hostFindings{s.disks.findWorst(), s.link.IsLossy(), s.steal.IsStolen(), s.throttle.IsThrottled()}
 	e.Disk, e.DataHung = f.disk.state, f.disk.state == hosthealth.DiskHung && f.disk.isEssential
-	e.LossyLink, e.CPUSteal = f.isLinkLossy, f.isStolen || s.quota.IsThrottled()
+	e.LossyLink, e.CPUSteal = f.isLinkLossy, f.isStolen || f.isThrottled
 	if f != *s.findings.Load() {
 		s.findings.Store(new(f))
 		s.onChange()
@@ -122,17 +118,11 @@ func (s *hostSampler) sampleSteal(elapsed time.Duration) {
 	}
 }
 
-func (s *hostSampler) sampleQuota(elapsed time.Duration) {
-	quota := s.cgroups.ReadQuota()
-	var throttled time.Duration
-	if s.quota.IsLow(quota.CPUs) {
-		total := s.cgroups.ReadThrottled(quota)
-		if quota.Dir == s.lowQuota.Dir {
-			throttled = total - s.throttled
-		}
-		s.lowQuota, s.throttled = quota, total
+func (s *hostSampler) sampleThrottle(elapsed time.Duration, isRunning bool) {
+	s.throttle.Add(s.taskMeter.Read(s.host, s.disks.pid, s.throttle.IsInDoubt()), elapsed)
+	if isRunning && !s.taskMeter.SeesProcess() {
+		s.disks.hastenSearch() // The database has started since the last search.
 	}
-	s.quota.Add(quota.CPUs, throttled, elapsed)
 }
 
 // close must follow the last Sample.

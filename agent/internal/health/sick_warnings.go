@@ -25,10 +25,9 @@ func (s *hostSampler) listWarnings(st *hold.State) (list []hold.Warning) {
 	}
 	steal := warning.CPUSteal.If(st.IsReplica())
 	switch {
-	case f.quota.CPUs > 0:
-		list = append(list, steal.With(
-			fmt.Sprintf("a cgroup quota leaves the database %.2g of a CPU, so %s", f.quota.CPUs, effect),
-			"raise the quota of "+f.quota.Dir+offerSwitchover(st)))
+	case f.isThrottled:
+		list = append(list, steal.With("the database gets little CPU time although CPUs are idle, so "+effect,
+			"raise the CPU quota of its container, systemd unit or cgroup"+offerSwitchover(st)))
 	case f.isStolen:
 		list = append(list, steal.With("the hypervisor steals much of this host's CPU time, so "+effect,
 			"check the virtual machine's CPU credits and its neighbors"+offerSwitchover(st)))

@@ -6,14 +6,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
-// Cgroups are the directories whose limits apply to a process: those of its cgroups and their ancestors.
+// Cgroups are the directories whose I/O limits apply to a process: those of its cgroups and their ancestors.
 type Cgroups struct {
 	host       Host
 	membership string
-	cpu, io    hierarchy
+	io         hierarchy
 }
 
 type hierarchy struct {
@@ -34,12 +33,12 @@ func (h Host) FindCgroups(pid int, known Cgroups) Cgroups {
 	if membership == known.membership {
 		return known
 	}
-	mounts := h.read("/proc/self/mountinfo")
-	return Cgroups{h, membership, findHierarchy("cpu", membership, mounts), findHierarchy("blkio", membership, mounts)}
+	return Cgroups{h, membership, findHierarchy(membership, h.read("/proc/self/mountinfo"))}
 }
 
-// findHierarchy prefers a controller of cgroup v1, which is then missing from the unified hierarchy.
-func findHierarchy(controller, membership, mounts string) (found hierarchy) {
+// findHierarchy prefers the I/O controller of cgroup v1, which is then missing from the unified hierarchy.
+func findHierarchy(membership, mounts string) (found hierarchy) {
+	const controller = "blkio"
 	var group string
 	for line := range strings.Lines(membership) {
 		switch parts := strings.SplitN(strings.TrimSpace(line), ":", 3); {
@@ -70,39 +69,6 @@ func findHierarchy(controller, membership, mounts string) (found hierarchy) {
 		break
 	}
 	return found
-}
-
-// Quota is a cgroup's limit on CPU time.
-type Quota struct {
-	Dir    string
-	CPUs   float64 // 0: no limit
-	period time.Duration
-}
-
-// ReadQuota returns the lowest quota.
-func (c Cgroups) ReadQuota() (lowest Quota) {
-	for _, dir := range c.cpu.dirs {
-		var quota, period uint64 // in microseconds
-		if !c.cpu.isV1 {
-			fields := strings.Fields(c.host.read(dir + "/cpu.max"))
-			quota, period = numberAt(fields, 0), numberAt(fields, 1)
-		} else if quota = parseNumber(c.host.read(dir + "/cpu.cfs_quota_us")); quota > 0 {
-			period = parseNumber(c.host.read(dir + "/cpu.cfs_period_us"))
-		}
-		if quota == 0 || period == 0 {
-			continue
-		}
-		if cpus := float64(quota) / float64(period); lowest.CPUs == 0 || cpus < lowest.CPUs {
-			lowest = Quota{dir, cpus, time.Duration(period) * time.Microsecond}
-		}
-	}
-	return lowest
-}
-
-// ReadThrottled returns the total length of the periods in which a quota was used up.
-func (c Cgroups) ReadThrottled(q Quota) time.Duration {
-	periods := numberAt(findFields(c.host.read(q.Dir+"/cpu.stat"), "nr_throttled"), 0)
-	return time.Duration(int64(periods) * q.period.Nanoseconds())
 }
 
 // IOLimit is the lowest limit on a device's reads or writes; 0: none.

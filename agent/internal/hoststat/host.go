@@ -46,8 +46,11 @@ func numberAt(fields []string, i int) uint64 {
 
 // ReadCPUTime returns how the CPUs have spent their time since the boot.
 func (h Host) ReadCPUTime() hosthealth.CPUTime {
+	return parseCPUTime(findFields(h.read("/proc/stat"), "cpu"))
+}
+
+func parseCPUTime(fields []string) hosthealth.CPUTime {
 	const user, nice, system, idle, ioWait, irq, softIRQ, steal = 0, 1, 2, 3, 4, 5, 6, 7
-	fields := findFields(h.read("/proc/stat"), "cpu")
 	sum := func(columns ...int) (total time.Duration) {
 		for _, i := range columns {
 			total += time.Duration(numberAt(fields, i)) * 10 * time.Millisecond

@@ -1,6 +1,7 @@
 package hoststat
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -82,26 +83,52 @@ func TestCgroups(t *testing.T) {
 		"v2": {
 			"/proc/7/cgroup":       "0::/slice/db\n",
 			"/proc/self/mountinfo": "1 0 0:1 / /cg rw shared:4 - cgroup2 cgroup2 rw\n",
-			"/cg/slice/db/cpu.max": "max 100000\n", "/cg/slice/db/io.max": "8:0 rbps=max wbps=900 riops=500 wiops=max\n",
-			"/cg/slice/cpu.max": "8000 100000\n", "/cg/slice/io.max": "8:0 rbps=max wbps=max riops=max wiops=10\n",
-			"/cg/slice/cpu.stat": "nr_periods 50\nnr_throttled 30\n",
+			"/cg/slice/db/io.max":  "8:0 rbps=max wbps=900 riops=500 wiops=max\n",
+			"/cg/slice/io.max":     "8:0 rbps=max wbps=max riops=max wiops=10\n",
 		},
 		"v1 in a container, with the database stopped": {
 			"/proc/self/cgroup": "3:blkio:/pod/db\n2:cpu,cpuacct:/pod/db\n0::/\n",
 			"/proc/self/mountinfo": "1 0 0:1 / /unified rw - cgroup2 cgroup2 rw\n" +
 				"2 0 0:2 /pod /cpu rw - cgroup cgroup rw,cpu,cpuacct\n3 0 0:3 /pod /io rw - cgroup cgroup rw,blkio\n",
-			"/cpu/db/cpu.cfs_quota_us": "-1\n", "/cpu/cpu.cfs_quota_us": "8000\n", "/cpu/cpu.cfs_period_us": "100000\n",
-			"/cpu/cpu.stat": "nr_periods 50\nnr_throttled 30\n",
 			"/io/db/blkio.throttle.write_iops_device": "8:0 10\n", "/io/db/blkio.throttle.read_bps_device": "8:0 900\n",
 		},
 	} {
 		c := makeHost(t, files).FindCgroups(7, Cgroups{})
-		if q := c.ReadQuota(); q.CPUs != 0.08 || c.ReadThrottled(q) != 3*time.Second {
-			t.Errorf("%s: quota %+v, throttled for %v", name, q, c.ReadThrottled(q))
-		}
 		if got := c.ReadIOLimits()["8:0"]; got != (IOLimit{IOPS: 10, BytesPerSecond: 900}) {
 			t.Errorf("%s: I/O limit %+v", name, got)
 		}
+	}
+}
+
+func TestTasksAreReadOnSuspicion(t *testing.T) {
+	const ms = time.Millisecond
+	var m TaskMeter
+	// The newest child, which is no sentinel, runs for 0.3 s and waits for 2 s in each step.
+	read := func(step int, sentinelWait time.Duration, isInDoubt bool) hosthealth.Scheduling {
+		return m.Read(makeHost(t, map[string]string{
+			"/proc/7/status":           "Cpus_allowed:\t16\nCpus_allowed_list:\t1-2,4\nMems_allowed:\t1\n",
+			"/proc/7/task/7/schedstat": "5 5 1\n", "/proc/7/task/7/children": "8 9 10 11 12 13 ",
+			"/proc/9/schedstat":  fmt.Sprintf("5 %d 1\n", sentinelWait),
+			"/proc/13/schedstat": fmt.Sprintf("%d %d 1\n", step*3e8, step*2e9),
+			"/proc/stat": fmt.Sprintf("cpu  0 0 0 9\ncpu0 0 0 0 9\ncpu1 0 0 0 %d\ncpu2 0 0 0 %[1]d\ncpu3 0 0 0 9\ncpu4 0 0 0 0 %d\n",
+				step*400, step*100),
+		}), 7, isInDoubt)
+	}
+	seen := hosthealth.Scheduling{Used: 300 * ms, LongestWait: 2000 * ms, Idle: 3000 * ms}
+	for i, tt := range []struct {
+		sentinelWait time.Duration
+		isInDoubt    bool
+		want         hosthealth.Scheduling
+	}{
+		{sentinelWait: 900 * ms}, {sentinelWait: 901 * ms}, {sentinelWait: 902 * ms}, {sentinelWait: 1000 * ms},
+		{1100 * ms, false, seen}, {1100 * ms, true, seen}, {sentinelWait: 1100 * ms}, {sentinelWait: 1200 * ms},
+	} {
+		if got := read(i+1, tt.sentinelWait, tt.isInDoubt); got != tt.want || !m.SeesProcess() {
+			t.Errorf("step %d: got %+v, want %+v", i+1, got, tt.want)
+		}
+	}
+	if m.Read(makeHost(t, nil), 7, true); m.SeesProcess() {
+		t.Error("a process that has exited is seen")
 	}
 }
 

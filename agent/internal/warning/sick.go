@@ -15,6 +15,6 @@ var (
 		"3 % of what this host sends to its partner's database has been lost for 12 s, and the link is not full").
 		vary("on a replica", warning)
 	CPUSteal = sick.declare("cpu_steal", critical,
-		"for 12 s, a third of the CPU time was stolen, or a cgroup quota below `sick.min_cpu_percent` was used up").
+		"for 12 s, a third of the CPU time was stolen, or a quota held the database below `sick.min_cpu_percent`").
 		vary("on a replica", warning)
 )

@@ -129,6 +129,9 @@ func (t *DiskTracker) record(s service, elapsed, timeout time.Duration) {
 	}
 	switch s {
 	case unobserved:
+		if t.bad > 0 && !t.state.IsSick() && t.idle >= recoveryDelay {
+			t.state, t.bad = DiskUnknown, 0 // The probes fail, so nothing else would end the suspicion.
+		}
 		return
 	case slow, stalled:
 		t.bad, t.good = min(t.bad+elapsed, timeout), 0

@@ -116,6 +116,17 @@ func TestRecoveryNeedsAnObservation(t *testing.T) {
 	}
 }
 
+func TestUnconfirmedSuspicionEnds(t *testing.T) {
+	d := wellDisk(t)
+	d.run(5, tenIOPS())
+	if got := d.run(14, second{}); got != DiskSuspect {
+		t.Errorf("%v after a short silence, want DiskSuspect", got)
+	}
+	if got := d.run(1, second{}); got != DiskUnknown {
+		t.Errorf("%v after a long one, want DiskUnknown", got)
+	}
+}
+
 func TestNewTrackerClaimsNothing(t *testing.T) {
 	var d simulatedDisk
 	if got, probe := d.run(60, second{}), d.ChooseProbe(time.Hour); got != DiskUnknown || probe != BurstProbe {

@@ -75,7 +75,8 @@ type Meter struct {
 func (h Host) OpenMeter(d Disk) *Meter {
 	m := &Meter{Disk: d, host: h}
 	device := "/sys/dev/block/" + d.Number
-	if strings.TrimSpace(h.read(device+"/queue/iostats")) != "0" {
+	// A partition has the queue of its disk.
+	if strings.TrimSpace(h.read(device+"/queue/iostats")+h.read(device+"/../queue/iostats")) != "0" {
 		m.stat, _ = os.Open(h.Root + device + "/stat")
 	}
 	return m

@@ -63,6 +63,16 @@ func TestVolumeOnPartition(t *testing.T) {
 	}
 }
 
+func TestPartitionOfUncountedDisk(t *testing.T) {
+	m := makeHost(t, map[string]string{
+		"/sys/dev/block/8:2": "->/sys/sda/sda2", "/sys/sda/sda2/stat": "0\n", "/sys/sda/queue/iostats": "0\n",
+	}).OpenMeter(Disk{Number: "8:2"})
+	defer m.Close()
+	if m.HasCounters() {
+		t.Error("counters that never move are used")
+	}
+}
+
 func TestProbesStandInForCounters(t *testing.T) {
 	dir := t.TempDir()
 	m := makeHost(t, nil).OpenMeter(Disk{Number: "0:99", Dir: dir})

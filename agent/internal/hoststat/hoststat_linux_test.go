@@ -117,7 +117,7 @@ func TestTasksAreReadOnSuspicion(t *testing.T) {
 	read := func(step int, sentinelWait time.Duration, isInDoubt bool) hosthealth.Scheduling {
 		return m.Read(makeHost(t, map[string]string{
 			"/proc/7/status":           "Cpus_allowed:\t16\nCpus_allowed_list:\t1-2,4\nMems_allowed:\t1\n",
-			"/proc/7/task/7/schedstat": "5 5 1\n", "/proc/7/task/7/children": "8 9 10 11 12 13 ",
+			"/proc/7/task/7/schedstat": "5 5 1\n", "/proc/7/task/7/children": "8 9 10 11 12 14 15 13 ",
 			"/proc/9/schedstat":  fmt.Sprintf("5 %d 1\n", sentinelWait),
 			"/proc/13/schedstat": fmt.Sprintf("%d %d 1\n", step*3e8, step*2e9),
 			"/proc/stat": fmt.Sprintf("cpu  0 0 0 9\ncpu0 0 0 0 9\ncpu1 0 0 0 %d\ncpu2 0 0 0 %[1]d\ncpu3 0 0 0 9\ncpu4 0 0 0 0 %d\n",

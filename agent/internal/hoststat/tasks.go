@@ -12,7 +12,7 @@ import (
 const (
 	// The sentinels are a database's oldest tasks. They include background workers that wake up at least once a second
 	// while there is work, and a throttled task waits at most of its wakeups.
-	maxSentinels = 6
+	maxSentinels = 8
 	// minSentinelWait is how long they must have waited for a CPU, together, for all tasks to be read.
 	minSentinelWait = 20 * time.Millisecond
 	// The sentinels are chosen again after this many readings, since a server that starts has few tasks.

@@ -32,7 +32,8 @@ const (
 type hostJudge struct {
 	mu          sync.Mutex
 	running     bool
-	stalled     time.Duration // as in the last answer
+	run         string        // as in the last answer
+	stalled     time.Duration // likewise
 	silentSince hold.Instant  // the first failed check since the last answer or progress; 0: none
 
 	overloadReports int
@@ -49,8 +50,16 @@ type hostJudge struct {
 func (j *hostJudge) recordAnswer(e *hold.Observation, now hold.Instant) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.running, j.stalled, j.silentSince = e.Running, e.Stalled, 0
+	if !e.Running || j.run != "" && j.run != e.Run {
+		j.forgetWorkLocked()
+	}
+	j.running, j.run, j.stalled, j.silentSince = e.Running, e.Run, e.Stalled, 0
 	j.progress.AddAnswer(now.Sub(0))
+}
+
+// forgetWorkLocked drops the evidence about a run of the database that has ended.
+func (j *hostJudge) forgetWorkLocked() {
+	j.progress, j.overloadReports = hosthealth.ProgressTracker{}, 0
 }
 
 // recordFailure records a health check that has failed or is late. working is as in [hold.ObservationFailed].
@@ -88,7 +97,7 @@ func (j *hostJudge) endReading(p hosthealth.Progress, stopped bool, now hold.Ins
 	defer j.mu.Unlock()
 	j.isReading, j.readAt = false, now
 	if stopped {
-		j.progress, j.overloadReports = hosthealth.ProgressTracker{}, 0
+		j.forgetWorkLocked()
 		return
 	}
 	j.progress.AddReading(p, now.Sub(0))

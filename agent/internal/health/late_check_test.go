@@ -96,3 +96,29 @@ func TestLateCheck(t *testing.T) {
 		})
 	}
 }
+
+func TestOverloadEndsWithTheRun(t *testing.T) {
+	first := hold.Observation{Running: true, Run: "1"}
+	for name, c := range map[string]struct {
+		answers []hold.Observation
+		lasts   bool
+	}{
+		"same run":  {[]hold.Observation{first}, true},
+		"restarted": {[]hold.Observation{{Running: true, Run: "2"}}, false},
+		"fenced":    {[]hold.Observation{{}, {Running: true, Run: "2"}}, false},
+	} {
+		const now = hold.Instant(time.Hour)
+		var j hostJudge
+		j.recordAnswer(&first, now)
+		j.endReading(hosthealth.Committing, false, now)
+		for range minOverloadReports {
+			j.recordFailure(true, now)
+		}
+		for i := range c.answers {
+			j.recordAnswer(&c.answers[i], now)
+		}
+		if e := j.collectEvidence(t.Context(), now); e.WorksLate != c.lasts || (e.Progress == hosthealth.Committing) != c.lasts {
+			t.Errorf("%s: %+v", name, e)
+		}
+	}
+}

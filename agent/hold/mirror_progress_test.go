@@ -106,3 +106,31 @@ func TestLaggingMirrorDoesNotArm(t *testing.T) {
 		t.Errorf("request %v once the mirror has caught up, want to arm", r.Request)
 	}
 }
+
+// TestMirrorIsJudgedByLateChecks: on an overloaded primary, each health check takes 5 s.
+func TestMirrorIsJudgedByLateChecks(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*hold.Observation)
+		checks int // until the exposure; 0: none
+	}{
+		"detached": {mirrorDetached, 3},
+		"silent":   {func(e *hold.Observation) { e.Position++ }, 3},
+		"live":     {func(e *hold.Observation) { e.MirrorFlushed, e.Position = e.Position+500, e.Position+1000 }, 0},
+	} {
+		a, checks := leasedPrimary(t), 0
+		for n := 1; n <= 50 && checks == 0; n++ {
+			a.engine.Began = a.now
+			a.everySecond(5*time.Second, func(time.Duration) {
+				a.witnessResponds()
+				a.step(hold.ObservationFailed{Working: true})
+			})
+			c.change(&a.engine)
+			if a.step(hold.EngineObserved{Engine: a.engine}); a.report().Request == hold.RequestExpose {
+				checks = n
+			}
+		}
+		if checks != c.checks {
+			t.Errorf("%s: exposes after %d checks, want %d", name, checks, c.checks)
+		}
+	}
+}

@@ -125,7 +125,7 @@ func (s *State) considerRestart(now Instant, o *out) {
 	if s.hung.silence < s.restartTimeout() || !s.managesDatabase() || stopping {
 		return
 	}
-	if s.restartEndsReads() || mayHang(s.health) || !s.restartableMirror(now) && !s.restartablePrimary(now) {
+	if s.restartEndsReads() || s.mayHang(s.health.Disk) || !s.restartableMirror(now) && !s.restartablePrimary(now) {
 		return
 	}
 	why := fmt.Sprintf("the database has not answered for %v; restarting it", s.hung.silence.Round(time.Second))

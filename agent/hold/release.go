@@ -68,12 +68,12 @@ func (s *State) considerRelease(now Instant, o *out) {
 
 // stopUnresponsive stops the hung database of a primary that needs a lease, if that leads to a failover or a restart.
 func (s *State) stopUnresponsive(why string, now Instant, o *out) {
-	bothHang := mayHang(s.health) && mayHang(s.peer.health) // as on shared storage
+	bothHang := s.mayHang(s.health.Disk) && s.mayHang(s.peer.health.Disk) // as on shared storage
 	switch {
 	case s.restartEndsReads() && (!s.hasWitnessLease(now) || !s.partnerIsReady(now) || s.mayBeExposed()):
 	case s.hasWitnessLease(now) && s.partnerCanTakeOver(now) && !bothHang:
 		s.beginRelease(false, why, o)
-	case !mayHang(s.health):
+	case !s.mayHang(s.health.Disk):
 		s.fenceNow(why, now, o) // the database is then restarted in place
 	}
 }

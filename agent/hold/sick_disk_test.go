@@ -93,3 +93,28 @@ func TestUnresponsiveServerOnHungDiskIsStoppedOnlyForAFailover(t *testing.T) {
 		}
 	}
 }
+
+// TestSuspectDiskExcusesNoHangForever: the verdict on an idle disk that cannot be probed never changes.
+func TestSuspectDiskExcusesNoHangForever(t *testing.T) {
+	suspect := func(e *hold.PartnerResponse) { e.Says.Health.Disk = hosthealth.DiskSuspect }
+	for name, respond := range map[string]func(*agent){
+		"exposed":      func(a *agent) { a.witnessResponds(withSoleRight, nextRevision) },
+		"no witness":   func(a *agent) { a.partnerGrants(a.now, promotable) },
+		"both suspect": func(a *agent) { a.witnessResponds(); a.partnerGrants(a.now, promotable, suspect) },
+	} {
+		for disk, want := range map[hosthealth.Disk]bool{
+			hosthealth.DiskSuspect: true,
+			hosthealth.DiskHung:    name == "both suspect", // the mirror's disk evidently does not hang
+		} {
+			a := leasedPrimary(t)
+			a.judge(hosthealth.Unknown, disk)
+			hang := func(time.Duration) { respond(a); a.step(hold.ObservationFailed{}) }
+			if a.everySecond(time.Minute, hang) {
+				t.Errorf("%s, disk %v: stopped within a minute", name, disk)
+			}
+			if stopped := a.everySecond(5*time.Second, hang); stopped != want {
+				t.Errorf("%s, disk %v: stopped after a minute: %v", name, disk, stopped)
+			}
+		}
+	}
+}

@@ -1,6 +1,8 @@
 package hold
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/hosthealth"
@@ -56,11 +58,27 @@ func (s *State) reasonToYield(now Instant) string {
 	return ""
 }
 
-// skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. In a strict pair
-// the new primary's commits would wait for this host's crash recovery, so a handover is better if it can finish at all.
+// castsDoubtOnMirror reports whether a primary's warning may mean that its mirror lacks acknowledged commits, as with a
+// server-wide synchronous_commit = off. Any failed check may, except those that a slow disk makes fail.
+func castsDoubtOnMirror(w Warning) bool {
+	switch w.Code {
+	case "checks_stale", "check_failed", "commit_stalled", "commit_failed", "connect_stalled", "connect_failed",
+		"connection_failed", "login_stalled", "login_failed", "login_refused", "agent_login_refused", "lock_wait",
+		"primary_storage", "storage_unusable":
+		return false
+	}
+	return w.NotReady && !strings.HasPrefix(w.Code, "release_")
+}
+
+// skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. A handover that can
+// finish at all is better if the mirror may lack commits, and in a strict pair, where the new primary's commits would
+// wait for this host's crash recovery.
 func (s *State) skipsHandOver(now Instant) bool {
-	sick := s.diskHangs() || s.health.Disk.IsSick() && !s.strict
-	return sick && s.failoverWorks(now) && s.commitsAlwaysWait() && !s.targetIsMissing()
+	if !s.health.Disk.IsSick() {
+		return false
+	}
+	prefersHandOver := !s.diskHangs() && (s.strict || slices.ContainsFunc(s.lastRunning.Warnings, castsDoubtOnMirror))
+	return !prefersHandOver && s.failoverWorks(now) && s.commitsAlwaysWait() && !s.targetIsMissing()
 }
 
 // considerSkippingHandOver abandons the handover or clean stop of a release, whether or not it has begun.

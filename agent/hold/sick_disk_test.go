@@ -1,6 +1,7 @@
 package hold_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +20,8 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 		partner func(*hold.PartnerResponse)
 	}{
 		"armed":           {},
+		"armed, stalled":  {engine: failsCheck("commit_stalled")},
+		"failed check":    {engine: failsCheck("of_any_other_kind")},
 		"exposed":         {record: withSoleRight},
 		"strict":          {record: func(r *hold.WitnessResponse) { r.Strict = true }},
 		"loss bound":      {engine: func(e *hold.Observation) { e.LossBound = time.Second }},
@@ -32,7 +35,7 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 			a.judge(hosthealth.Sick, hosthealth.DiskSlow)
 			fences := a.fences
 			a.witnessResponds(nextRevision, withOrder(hold.OrderHandOver), orUnchanged(c.record))
-			want, skips := hold.OpHandOver, name == "armed"
+			want, skips := hold.OpHandOver, strings.HasPrefix(name, "armed")
 			if skips {
 				want = hold.OpStop
 			}
@@ -41,6 +44,10 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 			}
 		})
 	}
+}
+
+func failsCheck(code string) func(*hold.Observation) {
+	return func(e *hold.Observation) { e.Warnings = []hold.Warning{{Code: code, NotReady: true}} }
 }
 
 func orUnchanged[T any](change func(*T)) func(*T) {

@@ -132,10 +132,14 @@ func (j *hostJudge) swapVerdict(v hosthealth.Verdict) bool {
 	return changed
 }
 
-func (j *hostJudge) listWarnings() []hold.Warning {
+func (j *hostJudge) readVerdict() hosthealth.Verdict {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.verdict.State != hosthealth.Overloaded {
+	return j.verdict
+}
+
+func (j *hostJudge) listWarnings() []hold.Warning {
+	if j.readVerdict().State != hosthealth.Overloaded {
 		return nil
 	}
 	return []hold.Warning{warning.Overloaded.With(

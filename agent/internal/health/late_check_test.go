@@ -117,7 +117,8 @@ func TestOverloadEndsWithTheRun(t *testing.T) {
 		for i := range c.answers {
 			j.recordAnswer(&c.answers[i], now)
 		}
-		if e := j.collectEvidence(t.Context(), now); e.WorksLate != c.lasts || (e.Progress == hosthealth.Committing) != c.lasts {
+		e := j.collectEvidence(t.Context(), now)
+		if e.WorksLate != c.lasts || (e.Progress == hosthealth.Committing) != c.lasts {
 			t.Errorf("%s: %+v", name, e)
 		}
 	}

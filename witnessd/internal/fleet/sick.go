@@ -159,11 +159,14 @@ func (s *SickHosts) checkNotMany(v *View, p *campaign.Pair) *pair.Refusal {
 }
 
 // checkReady requires an armed pair, because the primary stops without proving that the mirror has every commit.
+// The primary's own failed checks do not count: its disk makes some fail, and after any other its agent hands over.
 func checkReady(p *campaign.Pair, now pair.Instant) *pair.Refusal {
-	if blocked := pair.FailoverBlocker(p.Record, p.Watch, now); blocked != nil {
-		return &pair.Refusal{Reason: blocked.Reason, Detail: blocked.Detail}
+	blocked := pair.FailoverBlocker(p.Record, p.Watch, now)
+	mirrorIsReady := p.Watch.Host(&p.Record, p.Record.Mirror, now).Current().Engine.NotReady == ""
+	if blocked == nil || blocked.Reason == pair.ReasonCheckFailed && mirrorIsReady {
+		return nil
 	}
-	return nil
+	return &pair.Refusal{Reason: blocked.Reason, Detail: blocked.Detail}
 }
 
 func checkMirrorIsWell(p *campaign.Pair, now pair.Instant) *pair.Refusal {

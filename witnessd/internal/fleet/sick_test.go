@@ -65,6 +65,7 @@ func TestLeaveSickPrimary(t *testing.T) {
 		"in a campaign":     {runScript, campaign.ReasonUnderWay},
 		"mirror drained":    {func(f *sickFleet) { f.view = newView("a") }, campaign.ReasonDrained},
 		"mirror silent":     {func(f *sickFleet) { f.Watch.Seen[0].At = f.view.Now.Add(-time.Minute) }, pair.ReasonMirrorSilent},
+		"primary not ready": {func(f *sickFleet) { f.primary.Engine.NotReady = "state_dir hangs" }, ""},
 		"mirror not ready":  {func(f *sickFleet) { f.mirror.Engine.NotReady = "no" }, pair.ReasonCheckFailed},
 		"mirror detached":   {func(f *sickFleet) { f.mirror.Engine.Following = false }, pair.ReasonNotFollowing},
 		"mirror critical":   {func(f *sickFleet) { f.mirror.Engine.Critical = "no" }, pair.ReasonCriticalWarning},

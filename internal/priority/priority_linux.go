@@ -4,25 +4,30 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-const highest = -20
+const (
+	highest = -20
+	// shortestSlice lets a thread that wakes up run next, on Linux 6.12 and later. By its nice value alone, it waited
+	// twenty times as long behind 400 busy threads.
+	shortestSlice = 100 * time.Microsecond
+)
 
 // Raise gives this process the highest priority, if it may. Linux keeps a nice value for each thread, which new threads
 // inherit.
 func Raise() {
 	for range 2 { // The second pass finds the threads that were started during the first.
-		setThreads("self", highest)
+		setThreads("self", highest, shortestSlice)
 	}
 }
 
 // Reset gives a new child process the ordinary priority, which its own children then inherit.
 func Reset(pid int) {
-	_ = unix.Setpriority(unix.PRIO_PROCESS, pid, 0)
+	setThreads(strconv.Itoa(pid), 0, 0)
 	_ = unix.Setpriority(unix.PRIO_PGRP, pid, 0) // If it leads a group, this includes what it has started already.
-	setThreads(strconv.Itoa(pid), 0)
 }
 
 // Drop is [Reset] for a tool or hook, which also loses the agent's protection from the OOM killer.
@@ -48,11 +53,18 @@ func Run(cmd *exec.Cmd) error {
 	return cmd.Wait()
 }
 
-func setThreads(process string, nice int) {
+// setThreads sets the nice value and the time slice of each thread. A slice of 0 is the kernel's default.
+func setThreads(process string, nice int, slice time.Duration) {
 	threads, _ := os.ReadDir("/proc/" + process + "/task")
 	for _, thread := range threads {
-		if tid, err := strconv.Atoi(thread.Name()); err == nil {
-			_ = unix.Setpriority(unix.PRIO_PROCESS, tid, nice)
+		tid, err := strconv.Atoi(thread.Name())
+		if err != nil {
+			continue
+		}
+		_ = unix.Setpriority(unix.PRIO_PROCESS, tid, nice)
+		if attr, err := unix.SchedGetAttr(tid, 0); err == nil && attr.Policy == unix.SCHED_NORMAL {
+			attr.Runtime = uint64(slice)
+			_ = unix.SchedSetAttr(tid, attr, 0)
 		}
 	}
 }

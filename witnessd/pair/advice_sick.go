@@ -4,15 +4,16 @@ import "github.com/witnessd/witnessd/internal/advice"
 
 func (a *adviser) hasSickDisk(h HostID) bool { return a.host(h).Current().Health.Disk.IsSick() }
 
-// adviseSickPrimary offers a switchover unless the pair would refuse it, as it does if the mirror's disk is sick too.
+// adviseSickPrimary offers a switchover if that helps and loses nothing. The policy has no effect on a strict pair.
 func (a *adviser) adviseSickPrimary() {
 	r := a.r
 	leave := advice.Step{Code: advice.LeaveSickPrimary, Host: string(r.Primary), Other: string(r.Mirror), Lossless: true}
-	if a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{}) {
+	mayLoseCommits := a.host(r.Primary).Current().Engine.Durability.Unconfirmed != ""
+	if mayLoseCommits || a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{}) {
 		a.add(advice.Fix, advice.RepairDisk, r.Primary)
 		return
 	}
-	if policy := r.Policy; !policy.Health.LeaveSick {
+	if policy := r.Policy; !policy.Health.LeaveSick && !policy.Strict {
 		policy.Health.LeaveSick = true
 		step := advice.Step{Code: advice.EnableLeaveSick, Lossless: true}
 		a.addRequest(step, CommandRequest{Body: SetPolicy{Policy: policy}})

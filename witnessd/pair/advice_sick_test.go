@@ -28,3 +28,25 @@ func TestAdviceForSickDisks(t *testing.T) {
 	l.sendReport("b", slowDisk)
 	l.wantAdvice(noFacts, "repair_disk b")
 }
+
+func TestSymptomsOfASickDiskDoNotBlockTheWayOut(t *testing.T) {
+	timedOut := func(disk hosthealth.Disk) func(*pair.Report) {
+		return func(r *pair.Report) {
+			r.Health.Disk, r.Engine.SwitchoverBlocked, r.Engine.OnlyTimedOut = disk, "checks are stale", true
+		}
+	}
+	l := armedLeader(t)
+	l.sendReport("a", timedOut(hosthealth.DiskSlow))
+	l.wantAdvice(noFacts, "leave_sick_primary a>b", "enable_leave_sick")
+
+	for name, c := range map[string]struct {
+		l    *leader
+		disk hosthealth.Disk
+	}{"well disk": {armedLeader(t), hosthealth.DiskWell}, "exposed": {formedLeader(t), hosthealth.DiskSlow}} {
+		c.l.sendReports("b")
+		c.l.sendReport("a", timedOut(c.disk))
+		if bad := c.l.submitRequest(pair.SwitchoverRequest{}); bad == nil || bad.Reason != pair.ReasonCheckFailed {
+			t.Errorf("%s: got %v, want a refusal, because the primary would have to hand over", name, bad)
+		}
+	}
+}

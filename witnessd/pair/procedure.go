@@ -26,7 +26,11 @@ func (req SwitchoverRequest) plan(r Record, w Watch, now Instant) (Body, *Refusa
 		return nil, refuse(ReasonBadSpec, fmt.Sprintf("specify the mirror, %s, or omit the host", r.Mirror),
 			"%s is not a host of pair %s", target, r.Name)
 	}
-	if bad := switchoverRefusal(r, w, now, req.AcceptWarnings); bad != nil {
+	bad := switchoverRefusal(r, w, now, req.AcceptWarnings)
+	if req.LeavesSick {
+		bad = cmp.Or(checkLeavesNoCommit(r, w, now), bad)
+	}
+	if bad != nil {
 		return nil, bad
 	}
 	return StartProcedure{Procedure: Procedure{

@@ -70,8 +70,10 @@ type Engine struct {
 	ReconnectBlocked  string // why the partner would refuse a new replication connection
 	RejoinBlocked     string // why a rewind or a clone could fail; not counted in Warning
 	Critical          string // a critical warning
-	// Risk is a critical warning that a guarantee lacks something, such as a fence. It is not counted in the fields
-	// above, because only the condition may depend on it.
+	// OnlyTimedOut is set if every warning behind NotReady and SwitchoverBlocked is one that a sick disk can cause.
+	OnlyTimedOut bool
+	// Risk is a critical warning that refuses no operator's request: a guarantee lacks something, such as a fence, or the
+	// link or the CPU is sick. It is not counted in Critical, because only the condition may depend on it.
 	Risk string
 	// Durability is what the warnings say about acknowledged rows.
 	Durability durability.Findings

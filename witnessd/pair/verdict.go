@@ -218,7 +218,8 @@ func (q *checklist) checkSwitchover(r Record, w Watch, now Instant) {
 	q.require(m.Report.Engine.Promotable, "mirror can be promoted", ReasonNotPromotable, func() string {
 		return fmt.Sprintf("%s %s", r.Mirror, promotableText(*m))
 	})
-	q.checksPass(r, w, now, "switchover checks pass", func(e Engine) string { return e.SwitchoverBlocked })
+	q.checksPass(r, w.withoutSymptoms(r, now), now, "switchover checks pass",
+		func(e Engine) string { return e.SwitchoverBlocked })
 	q.noCriticalWarning(r, w, now)
 }
 

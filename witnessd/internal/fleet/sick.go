@@ -98,7 +98,7 @@ func (s *SickHosts) CheckLeave(v View, p *campaign.Pair) *pair.Refusal {
 	}
 	return cmp.Or(
 		v.indexCampaigns()(r), Admit(v, *p, Request{Wish: wish, Automatic: true}).Refusal(),
-		checkReady(p, v.Now), checkMirrorIsWell(p, v.Now), pair.CheckRequest(*r, p.Watch, wish, v.Now),
+		pair.CheckRequest(*r, p.Watch, wish, v.Now), checkMirrorIsWell(p, v.Now),
 	)
 }
 
@@ -156,17 +156,6 @@ func (s *SickHosts) checkNotMany(v *View, p *campaign.Pair) *pair.Refusal {
 		}
 	}
 	return nil
-}
-
-// checkReady requires an armed pair, because the primary stops without proving that the mirror has every commit.
-// The primary's own failed checks do not count: its disk makes some fail, and after any other its agent hands over.
-func checkReady(p *campaign.Pair, now pair.Instant) *pair.Refusal {
-	blocked := pair.FailoverBlocker(p.Record, p.Watch, now)
-	mirrorIsReady := p.Watch.Host(&p.Record, p.Record.Mirror, now).Current().Engine.NotReady == ""
-	if blocked == nil || blocked.Reason == pair.ReasonCheckFailed && mirrorIsReady {
-		return nil
-	}
-	return &pair.Refusal{Reason: blocked.Reason, Detail: blocked.Detail}
 }
 
 func checkMirrorIsWell(p *campaign.Pair, now pair.Instant) *pair.Refusal {

@@ -47,6 +47,12 @@ func TestLeaveSickPrimary(t *testing.T) {
 	sickOf := func(sick, all int) func(*sickFleet) {
 		return func(f *sickFleet) { f.view.PairedHosts = all; f.addOthers(sick-1, slow, 0, 0) }
 	}
+	failChecks := func(onlyTimedOut bool) func(*sickFleet) {
+		return func(f *sickFleet) {
+			e := &f.primary.Engine
+			e.NotReady, e.SwitchoverBlocked, e.OnlyTimedOut = "no", "no", onlyTimedOut
+		}
+	}
 	runScript := func(f *sickFleet) {
 		f.view.Campaigns = []campaign.Campaign{{ID: "x", Kind: campaign.Run, Steps: []campaign.Step{{Host: "b"}}}}
 	}
@@ -65,7 +71,6 @@ func TestLeaveSickPrimary(t *testing.T) {
 		"in a campaign":     {runScript, campaign.ReasonUnderWay},
 		"mirror drained":    {func(f *sickFleet) { f.view = newView("a") }, campaign.ReasonDrained},
 		"mirror silent":     {func(f *sickFleet) { f.Watch.Seen[0].At = f.view.Now.Add(-time.Minute) }, pair.ReasonMirrorSilent},
-		"primary not ready": {func(f *sickFleet) { f.primary.Engine.NotReady = "state_dir hangs" }, ""},
 		"mirror not ready":  {func(f *sickFleet) { f.mirror.Engine.NotReady = "no" }, pair.ReasonCheckFailed},
 		"mirror detached":   {func(f *sickFleet) { f.mirror.Engine.Following = false }, pair.ReasonNotFollowing},
 		"mirror critical":   {func(f *sickFleet) { f.mirror.Engine.Critical = "no" }, pair.ReasonCriticalWarning},
@@ -76,6 +81,12 @@ func TestLeaveSickPrimary(t *testing.T) {
 		"older mirror":      {func(f *sickFleet) { f.mirror.Health = hosthealth.Verdict{} }, notWell},
 		"small backlog":     {func(f *sickFleet) { f.mirror.Engine.ServeIn = 2 * time.Second }, ""},
 		"large backlog":     {func(f *sickFleet) { f.mirror.Engine.ServeIn = 20 * time.Second }, notWell},
+
+		"primary's checks time out": {failChecks(true), ""},
+		"primary's checks fail":     {failChecks(false), pair.ReasonCheckFailed},
+		"asynchronous commits": {
+			func(f *sickFleet) { f.primary.Engine.Durability.Unconfirmed = "some" }, pair.ReasonLossNotExcluded,
+		},
 
 		"left 59 minutes ago":     {leftAgo(59 * time.Minute), pair.ReasonLeftRecently},
 		"left an hour ago":        {leftAgo(time.Hour), ""},

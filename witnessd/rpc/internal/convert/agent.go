@@ -165,7 +165,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 	}
 	sanitizeReport(m)
 	program, engine := toProgram(m.GetProgram()), toEngine(m.GetEngine())
-	engine.Risk = firstWarning(m.GetRisks(), isCritical)
+	engine.Risk = cmp.Or(firstWarning(m.GetEngine(), onlySlowsCommits), firstWarning(m.GetRisks(), isCritical))
 	id, hooks, checked := pair.ID(m.GetPair()), toHooks(m.GetHooks()), toSettingsCheckResult(m.GetSettingsCheck())
 	return arbiter.Report{Pair: id, Hooks: hooks, Program: program, SettingsCheck: checked, Said: pair.Report{
 		Member:                    toMember(m.GetMember()),
@@ -250,7 +250,8 @@ func toEngine(m *witnessv1.EngineState) pair.Engine {
 		RestartBlocked:    firstWarning(m, (*witnessv1.Warning).GetBlocksRestart),
 		ReconnectBlocked:  firstWarning(m, blocksReconnect),
 		RejoinBlocked:     firstWarning(m, concernsRejoin),
-		Critical:          firstWarning(m, isCritical),
+		Critical:          firstWarning(m, func(w *witnessv1.Warning) bool { return isCritical(w) && !onlySlowsCommits(w) }),
+		OnlyTimedOut:      firstWarning(m, failsBeyondTimeout) == "",
 		Durability:        judgeDurability(m),
 	}
 }

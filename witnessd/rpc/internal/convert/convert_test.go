@@ -168,6 +168,9 @@ func TestEveryFieldIsConverted(t *testing.T) {
 func TestReports(t *testing.T) {
 	sent := fullReport(t)
 	sent.Engine.Role, sent.Engine.Commits, sent.Engine.MirrorAttached = "primary", "held", false
+	for _, w := range sent.GetEngine().GetWarnings() {
+		w.Code = "commit_stalled"
+	}
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"},
 		&witnessv1.Warning{Code: "canceled_waits"}, &witnessv1.Warning{Code: "replication_login_refused"},

@@ -114,6 +114,25 @@ func isCritical(w *witnessv1.Warning) bool {
 	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && !saveddata.IsWarning(w.GetCode())
 }
 
+// onlySlowsCommits reports whether a warning is about a sick link or CPU. Either may affect both hosts, and must not
+// keep an operator from leaving the worse one.
+func onlySlowsCommits(w *witnessv1.Warning) bool {
+	return w.GetCode() == "link_lossy" || w.GetCode() == "cpu_steal"
+}
+
+// timeoutCodes are the checks that time out or fail on a primary with a sick disk. None says that the mirror lacks
+// anything.
+var timeoutCodes = []string{
+	"check_failed", "checks_stale", "health_check_failed", "settings_unknown", "lock_wait",
+	"commit_failed", "commit_stalled", "connect_failed", "connect_stalled", "connection_failed", "login_stalled",
+	"primary_storage", "state_dir_hung", "state_dir_unwritable", "storage_unusable",
+}
+
+// failsBeyondTimeout reports whether a warning fails a check for a reason that a sick disk does not explain.
+func failsBeyondTimeout(w *witnessv1.Warning) bool {
+	return (w.GetNotReady() || w.GetBlocksSwitchover()) && !slices.Contains(timeoutCodes, w.GetCode())
+}
+
 // showDuplicate adds a duplicate host to the host's state, and also as a warning so that clients display it.
 func showDuplicate(m *witnessv1.HostState, d pair.Duplicate) {
 	m.Duplicate = &witnessv1.DuplicateHost{Address: d.Address, IncumbentAddress: d.Incumbent}

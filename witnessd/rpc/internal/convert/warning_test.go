@@ -103,3 +103,24 @@ func TestRisksAreShownButRefuseNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestSickLinkOrCPUIsARiskThatRefusesNoSwitchover(t *testing.T) {
+	for _, code := range []string{"link_lossy", "cpu_steal"} {
+		w := &witnessv1.Warning{Code: code, Severity: witnessv1.Severity_SEVERITY_CRITICAL}
+		r, bad := toReport(&witnessv1.PairReport{
+			Pair: "id", Member: &witnessv1.Member{Host: "db1"}, Engine: &witnessv1.EngineState{Warnings: []*witnessv1.Warning{w}},
+		})
+		if e := r.Said.Engine; bad != nil || e.Critical != "" || e.Risk != code {
+			t.Errorf("%s: got %+v, %v", code, e, bad)
+		}
+	}
+}
+
+func TestOnlyListedChecksCountAsTimedOut(t *testing.T) {
+	for code, want := range map[string]bool{"commit_stalled": true, "binlog_filter": false, "of_a_later_release": false} {
+		warnings := []*witnessv1.Warning{{Code: "checks_stale", BlocksSwitchover: true}, {Code: code, NotReady: true}}
+		if e := toEngine(&witnessv1.EngineState{Warnings: warnings}); e.OnlyTimedOut != want {
+			t.Errorf("%s: got %+v", code, e)
+		}
+	}
+}

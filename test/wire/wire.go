@@ -41,7 +41,7 @@ func Report(from Sender, r hold.Report) pair.Report {
 		KnowsReplicas: true, Sole: r.Sole, CommitsWait: r.CommitsWait, EpochMirror: pair.HostID(r.Mirror),
 		EpochHosts: convertRoster(r.Hosts), Followed: pair.Epoch(r.Followed), PrimaryPosition: r.PrimaryPosition,
 		SiteRequest: pair.SiteRequest(r.SiteRequest), SiteStandby: pair.HostID(r.SiteStandby), SitePromise: r.SitePromise,
-		Task: r.Task, CanReclone: true, CanUpgrade: true,
+		Health: r.Health, Task: r.Task, CanReclone: true, CanUpgrade: true,
 		Marks: r.Marks, LacksMark: r.LacksMark, KeepsCommits: r.KeepsCommits, OnlyMarksChecked: r.OnlyMarksChecked,
 		Engine: convertEngine(&r.Engine),
 		Lag:    pair.ReplicaLag{Replayed: time.Millisecond}, // measured outside package hold
@@ -90,6 +90,7 @@ func Answer(to string, r pair.Record, term pair.Term, a pair.Answer, released pa
 		Lease: a.Lease, Refused: string(a.Refused), Released: hold.Epoch(released),
 		PartnerIncarnation: a.PartnerIncarnation, Challenge: uint64(a.Challenge),
 		Hosts: buildRoster(&r), Strict: r.Policy.Strict, Task: a.Task, Marks: a.Marks,
+		LeaveSick: r.Policy.Health.LeaveSick, MirrorLagTimeout: r.Policy.Health.MirrorLagTimeout,
 		Site: hold.SiteOrder{Limit: r.Policy.SiteLimit, Standby: string(a.SiteCandidate), Armed: r.SiteStandby != "",
 			Withheld: r.SiteLeasesWithheld()},
 	}

@@ -23,6 +23,8 @@ var notCarried = map[string]string{
 	"FenceNote":               "no decision depends on it",
 	"Watchdog":                "no decision depends on it",
 	"Starting":                "the agent sets it; only the condition, predictions and outage records read it",
+	"Checkpoint":              "the agent sets it, and it only extends a timeout; unit tests of pair cover that",
+	"Engine.OnlyTimedOut":     "it only lifts the refusal of a switchover; unit tests of pair cover that",
 	"Engine.Risk":             "only the condition depends on it",
 	"Engine.RejoinBlocked":    "it only refuses drills and reclones; unit tests of pair cover that",
 	"Engine.ReconnectBlocked": "it only refuses a restart in place; a unit test of pair covers that",

@@ -2,7 +2,6 @@ package view
 
 import (
 	"cmp"
-	"math"
 	"strings"
 	"time"
 
@@ -92,8 +91,7 @@ func CommitWait(p *witnessv1.Pair) (wait time.Duration, known bool) {
 // CommitRate returns the primary's write transactions per second.
 func CommitRate(p *witnessv1.Pair) (rate float32, known bool) {
 	e := currentEngine(p, p.GetPrimary())
-	rate = e.GetCommitRate()
-	return rate, e != nil && e.CommitRate != nil && rate >= 0 && rate <= math.MaxFloat32
+	return e.GetCommitRate(), e != nil && e.CommitRate != nil
 }
 
 // Distance formats a difference between replication positions in the unit of a pair's engine.

@@ -14,7 +14,7 @@ import (
 // foreignWords belong to other products, and our source does not mention them.
 var foreignWords = []string{
 	"wait_primary", "failsafe_mode", "synchronous_mode_strict", "server_login_retry", "query_wait_timeout", "archive_timeout",
-	"summarize_wal", "--chunk-time 0.1", "--tc-heuristic-recover",
+	"summarize_wal", "innodb_buffer_pool_dump_pct", "--chunk-time 0.1", "--tc-heuristic-recover",
 }
 
 func TestCitations(t *testing.T) {

@@ -70,8 +70,8 @@ func leaderMutants() []mutant {
 		{"step-timer-from-wall-clock", "R13",
 			"The procedure records its start time, so any leader can detect a timeout.",
 			oneEdit(procedureFile,
-				"late := now.Sub(w.step.Since) >= p.Timeout",
-				"late := now.Sub(Instant(p.Started)*1e6) >= p.Timeout"),
+				"now, now >= w.stepDeadline(r))",
+				"now, now.Sub(Instant(p.Started)*1e6) >= p.Timeout)"),
 			[]command{scenario("TestForcedFailover")}},
 		{"procedure-not-resumed", "R13", "A step's timer starts when the step is applied.",
 			[]edit{
@@ -82,8 +82,8 @@ func leaderMutants() []mutant {
 					`	w.Pending = Pending{}
 	w = trackProcedureStep(r, w, now)
 	if r.Epoch != e.Before.Epoch {`},
-				{procedureFile, "late := now.Sub(w.step.Since) >= p.Timeout",
-					"late := w.step.ID == p.ID && now.Sub(w.step.Since) >= p.Timeout"},
+				{procedureFile, "now, now >= w.stepDeadline(r))",
+					"now, w.step.ID == p.ID && now >= w.stepDeadline(r))"},
 			},
 			[]command{scenario("TestStepTimesOutUnderNewLeader")}},
 	}

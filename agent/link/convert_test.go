@@ -157,8 +157,11 @@ func visitLeaves(v reflect.Value, path string, visit func(field string, v reflec
 // TestNoFieldOfAReportIsForgotten: a field that is added to hold's report must be converted.
 func TestNoFieldOfAReportIsForgotten(t *testing.T) {
 	var p PairReport
-	nothing := pairReport(p)
 	visitLeaves(reflect.ValueOf(&p).Elem(), "", func(field string, v reflect.Value) {
+		if field == "Checkpoint.Detail" {
+			p.Checkpoint.Advances = 1 // Only a running checkpoint is sent.
+		}
+		nothing := pairReport(p)
 		fillFields(v)
 		if sent := !proto.Equal(pairReport(p), nothing); sent == onlyHere(field) {
 			t.Errorf("%s sent: %t", field, sent)

@@ -41,7 +41,7 @@ func (s *State) considerRelease(now Instant, o *out) {
 	keepsCrashing := s.hung.crashes >= promoteAttempts && takes || s.hung.crashes >= maxPromoteAttempts
 	yields := s.reasonToYield(now)
 	switch {
-	case asked && s.skipsHandOver(now):
+	case asked && (s.skipsHandOver(now) || s.hasNothingToHandOver(now)):
 		s.beginRelease(true, s.askedBecause(), o) // The next three cases only delay a handover.
 	case asked && s.epoch.order == OrderHandOver && (!s.engine.MirrorAttached || s.targetIsMissing()):
 		// A handover without a mirror would only stop the database. The procedure will time out instead.

@@ -2,9 +2,9 @@ package hold
 
 import (
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/hosthealth"
 )
 
@@ -58,16 +58,10 @@ func (s *State) reasonToYield(now Instant) string {
 	return ""
 }
 
-// castsDoubtOnMirror reports whether a primary's warning may mean that its mirror lacks acknowledged commits, as with a
-// server-wide synchronous_commit = off. Any failed check may, except those that a slow disk makes fail.
+// castsDoubtOnMirror reports whether a primary's warning may mean that its mirror lacks acknowledged commits, as with
+// synchronous_commit = off. Any failed check may, except those that a slow disk makes fail.
 func castsDoubtOnMirror(w Warning) bool {
-	switch w.Code {
-	case "checks_stale", "check_failed", "commit_stalled", "commit_failed", "connect_stalled", "connect_failed",
-		"connection_failed", "login_stalled", "login_failed", "login_refused", "agent_login_refused", "lock_wait",
-		"primary_storage", "storage_unusable":
-		return false
-	}
-	return w.NotReady && !strings.HasPrefix(w.Code, "release_")
+	return durability.IsUnconfirmed(w.Code) || w.NotReady && !durability.IsDiskSymptom(w.Code)
 }
 
 // skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. A handover that can
@@ -79,6 +73,13 @@ func (s *State) skipsHandOver(now Instant) bool {
 	}
 	prefersHandOver := !s.diskHangs() && (s.strict || slices.ContainsFunc(s.lastRunning.Warnings, castsDoubtOnMirror))
 	return !prefersHandOver && s.failoverWorks(now) && s.commitsAlwaysWait() && !s.targetIsMissing()
+}
+
+// hasNothingToHandOver reports whether a primary that is asked to step down can do so at once, because its database is
+// stopped. An agent finds that if its watchdog has killed it while it saved a release to a sick disk, and a crash
+// recovery on that disk would only prolong the outage.
+func (s *State) hasNothingToHandOver(now Instant) bool {
+	return s.engineObserved && !s.runsAsPrimary() && s.engine.Refused == "" && s.failoverWorks(now)
 }
 
 // considerSkippingHandOver abandons the handover or clean stop of a release, whether or not it has begun.

@@ -19,9 +19,12 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 		engine  func(*hold.Observation)
 		partner func(*hold.PartnerResponse)
 	}{
-		"armed":           {},
-		"armed, stalled":  {engine: failsCheck("commit_stalled")},
-		"failed check":    {engine: failsCheck("of_any_other_kind")},
+		"armed":          {},
+		"armed, stalled": {engine: failsCheck("commit_stalled")},
+		"failed check":   {engine: failsCheck("of_any_other_kind")},
+		"a role's commits do not wait": {
+			engine: func(e *hold.Observation) { e.Warnings = []hold.Warning{{Code: "commits_not_synchronous"}} },
+		},
 		"exposed":         {record: withSoleRight},
 		"strict":          {record: func(r *hold.WitnessResponse) { r.Strict = true }},
 		"loss bound":      {engine: func(e *hold.Observation) { e.LossBound = time.Second }},
@@ -43,6 +46,16 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 				t.Errorf("fenced: %v, operation %v, asks for a lease: %v", fenced, a.do.Op, a.report().AskLease)
 			}
 		})
+	}
+}
+
+func TestStoppedPrimaryIsNotStartedForAHandOver(t *testing.T) {
+	a := leasedPrimary(t)
+	a.partnerGrants(a.now, promotable)
+	a.observeEngine(func(e *hold.Observation) { *e = hold.Observation{Began: e.Began} })
+	a.witnessResponds(nextRevision, withOrder(hold.OrderHandOver))
+	if a.do.Op != hold.OpStop || a.report().AskLease {
+		t.Errorf("operation %v, asks for a lease: %v", a.do.Op, a.report().AskLease)
 	}
 }
 

@@ -56,8 +56,24 @@ var harmless = []string{
 	"write_lease_not_configured", "write_lease_too_short",
 }
 
+// symptoms are the checks that time out or fail on a primary with a sick disk.
+var symptoms = []string{
+	"check_failed", "checks_stale", "health_check_failed", "settings_unknown", "lock_wait",
+	"commit_failed", "commit_stalled", "connect_failed", "connect_stalled", "connection_failed", "login_stalled",
+	"primary_storage", "state_dir_hung", "state_dir_unwritable", "storage_unusable",
+}
+
+// IsDiskSymptom reports whether a primary's sick disk explains a failed check, which then does not say that the mirror
+// lacks anything. The dry runs of a release of commits count too: a primary that is left needs none.
+func IsDiskSymptom(code string) bool {
+	return slices.Contains(symptoms, code) || strings.HasPrefix(code, "release_")
+}
+
+// IsUnconfirmed reports whether a warning says that commits may be acknowledged before the mirror has them.
+func IsUnconfirmed(code string) bool { return slices.Contains(unconfirmed, code) }
+
 // Codes returns every code that this package knows.
-func Codes() []string { return slices.Concat(unconfirmed, unreplicated, unchecked, harmless) }
+func Codes() []string { return slices.Concat(unconfirmed, unreplicated, unchecked, harmless, symptoms) }
 
 // Add takes one warning into account.
 func (f *Findings) Add(code string, critical bool, text string) {
@@ -68,7 +84,7 @@ func (f *Findings) Add(code string, critical bool, text string) {
 		if critical {
 			f.Failing = cmp.Or(f.Failing, text, code)
 		}
-	case slices.Contains(unconfirmed, code):
+	case IsUnconfirmed(code):
 		f.Unconfirmed = cmp.Or(f.Unconfirmed, text, code)
 	case slices.Contains(unreplicated, code), critical && !isDryRun && !slices.Contains(harmless, code):
 		f.Unreplicated = cmp.Or(f.Unreplicated, text, code)

@@ -120,17 +120,9 @@ func onlySlowsCommits(w *witnessv1.Warning) bool {
 	return w.GetCode() == "link_lossy" || w.GetCode() == "cpu_steal"
 }
 
-// timeoutCodes are the checks that time out or fail on a primary with a sick disk. None says that the mirror lacks
-// anything.
-var timeoutCodes = []string{
-	"check_failed", "checks_stale", "health_check_failed", "settings_unknown", "lock_wait",
-	"commit_failed", "commit_stalled", "connect_failed", "connect_stalled", "connection_failed", "login_stalled",
-	"primary_storage", "state_dir_hung", "state_dir_unwritable", "storage_unusable",
-}
-
 // failsBeyondTimeout reports whether a warning fails a check for a reason that a sick disk does not explain.
 func failsBeyondTimeout(w *witnessv1.Warning) bool {
-	return (w.GetNotReady() || w.GetBlocksSwitchover()) && !slices.Contains(timeoutCodes, w.GetCode())
+	return (w.GetNotReady() || w.GetBlocksSwitchover()) && !durability.IsDiskSymptom(w.GetCode())
 }
 
 // showDuplicate adds a duplicate host to the host's state, and also as a warning so that clients display it.

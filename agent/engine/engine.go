@@ -101,6 +101,8 @@ type State struct {
 	Mirror   MirrorStatus // meaningful on a primary
 	// Following is true on a mirror that receives changes from its upstream right now.
 	Following bool
+	// Flushing is true on a mirror whose receiver waits for its disk before it can confirm more.
+	Flushing bool
 	// Writable is true if clients could still write to a mirror: it is a former primary that is still being demoted, or
 	// its databases have changed roles before the witness has decided.
 	Writable bool

@@ -39,8 +39,9 @@ func (s *State) trackMirror(former, e *Observation) (keepsUp bool) {
 	if s.mirrorLags() {
 		lag.since, lag.goalAt = lag.since.Add(unseen), lag.goalAt.Add(unseen)
 	}
-	// A mirror that merely reconnects has not advanced.
-	advanced := attached && former.MirrorAttached && (e.MirrorFlushed > former.MirrorFlushed || e.MirrorReceiving)
+	// One flush on a saturated disk can outlast the mirror timeout. A mirror that merely reconnects has not advanced.
+	works := e.MirrorReceiving || s.peer.flushingAt > former.Began
+	advanced := attached && former.MirrorAttached && (e.MirrorFlushed > former.MirrorFlushed || works)
 	switch {
 	case !advanced:
 		return false

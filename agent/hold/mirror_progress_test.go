@@ -25,6 +25,20 @@ func (a *agent) untilExposure(policy func(*hold.WitnessResponse), change func(ti
 	return 0, ""
 }
 
+// TestFlushOnSaturatedDiskIsNotSilence: the mirror confirms nothing, but its agent sees the flush advance for 10 s.
+func TestFlushOnSaturatedDiskIsNotSilence(t *testing.T) {
+	a := leasedPrimary(t)
+	for d := 200 * ms; a.report().Request != hold.RequestExpose; d += 200 * ms {
+		a.at(d)
+		a.witnessResponds()
+		a.partnerGrants(a.now, func(e *hold.PartnerResponse) { e.Says.Flushing = d <= 10*time.Second })
+		a.observeEngine(func(e *hold.Observation) { e.Position++ })
+		if exposes := a.report().Request == hold.RequestExpose; exposes != (d >= 12*time.Second) {
+			t.Fatalf("at %v, asks to expose: %v", d, exposes)
+		}
+	}
+}
+
 func TestMirrorThatAdvancesIsKept(t *testing.T) {
 	crawls := func(_ time.Duration, e *hold.Observation) {
 		e.Position, e.MirrorFlushed, e.MirrorBacklog = e.Position+1000, e.MirrorFlushed+1, 45e6

@@ -108,6 +108,9 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	if msg.Engine.Following {
 		s.peer.followsAt = now
 	}
+	if msg.Flushing {
+		s.peer.flushingAt = now
+	}
 	from := s.File.Peer.Host
 	s.learnEpoch(from, msg, now, o)
 	if s.mergeMarks(msg.Marks, msg.Epoch, o); from != s.File.Peer.Host {
@@ -176,7 +179,7 @@ func (s *State) buildPartnerMessage() PartnerMessage {
 		ShuttingDown: s.shutdown.begun, MirrorOptional: s.sentToPartner.mirrorOptional, // as of the last Step
 		Override: s.File.Override, Incarnation: s.Incarnation, Established: s.claim.established,
 		Contested: s.mayBeCopy(), Mirror: s.File.statedMirror(), AskSiteLease: s.siteLeaseWanted(), Marks: s.data.marks,
-		Health: s.health,
+		Health: s.health, Flushing: s.engine.Flushing && s.hung.failing == 0,
 	}
 }
 

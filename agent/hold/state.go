@@ -139,6 +139,7 @@ type peerState struct {
 	lacksWitness bool // WitnessUnreachable; only responses carry it
 	plans        peerPlans
 	health       hosthealth.Verdict
+	flushingAt   Instant // when it last sent PartnerMessage.Flushing
 
 	sickDisk sickDisk
 

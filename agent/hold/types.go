@@ -204,6 +204,8 @@ type Observation struct {
 	// MirrorReceiving is set if the mirror is not to blame for an unchanged MirrorFlushed, as in the middle of a large
 	// transaction where positions count transactions.
 	MirrorReceiving bool
+	// Flushing is set on a mirror whose receiver waits for a disk that is saturated, not sick.
+	Flushing bool
 	// MirrorBacklog is how many bytes the mirror has not confirmed, for display; 0: none or unknown.
 	MirrorBacklog uint64
 	// AnswersWithheld is set while the agent withholds the database's answers to clients (rule R30).
@@ -294,6 +296,7 @@ type PartnerMessage struct {
 	Refused            string        // response: why no lease was granted
 	WitnessUnreachable bool          // response: the witness could not promote the sender
 	ReleaseAsked       Epoch         // an operator asks the primary to release this epoch
+	Flushing           bool          // mirror: as in a current Observation
 	ShuttingDown       bool          // the host is shutting down
 	MirrorOptional     bool          // primary: commits are released because the mirror's host is drained or shutting down
 	Engine             Observation

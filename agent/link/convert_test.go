@@ -134,6 +134,7 @@ func onlyHere(field string) bool {
 		field == "Engine.RefusesClients" || // which is in Serving
 		field == "Engine.StateDiskStalled" || // which is in Promotable and Warnings
 		field == "Engine.UpgradePending" ||
+		field == "Engine.Flushing" ||
 		field == "Engine.MirrorReceiving" || field == "Engine.MirrorBacklog" || field == "Engine.AnswersWithheld" ||
 		strings.HasPrefix(field, "Engine.Confirmed.") || field == "Engine.UsedTimeline" || // which are in Marks
 		field == "Calm" || field == "Engine.Refused" // which is in the warning, too

@@ -70,11 +70,12 @@ type DiskTracker struct {
 	started bool
 	capped  bool
 
-	bad     time.Duration // spent slow or stalled, less what good service has made up for
-	good    time.Duration // of good service since the last bad one
-	stalled time.Duration // without a break
-	idle    time.Duration // since the last completed request
-	isLight bool          // the database left the disk mostly unused in the last interval
+	bad         time.Duration // spent slow or stalled, less what good service has made up for
+	good        time.Duration // of good service since the last bad one
+	stalled     time.Duration // without a break
+	idle        time.Duration // since the last completed request
+	isSaturated bool          // in the last interval, requests waited because much got done
+	isLight     bool          // the database left the disk mostly unused in the last interval
 }
 
 // State returns the disk's condition.
@@ -84,6 +85,9 @@ func (t *DiskTracker) State() Disk {
 	}
 	return t.state
 }
+
+// IsSaturated reports whether the disk is busy and gets much done, so that a flush is slow but will end.
+func (t *DiskTracker) IsSaturated() bool { return t.isSaturated }
 
 // IsCapped reports whether a cgroup's limit alone makes the disk slow.
 func (t *DiskTracker) IsCapped() bool { return t.capped }
@@ -107,7 +111,7 @@ func (t *DiskTracker) ChooseProbe(idleTimeout time.Duration) Probe {
 func (t *DiskTracker) Add(r DiskReading) {
 	before, elapsed := t.last, r.At-t.last.At
 	isComparable := t.started && elapsed > 0 && elapsed <= maxDiskInterval && r.follows(before)
-	t.last, t.started = r, true
+	t.last, t.started, t.isSaturated = r, true, false
 	if !isComparable {
 		return
 	}
@@ -118,6 +122,7 @@ func (t *DiskTracker) Add(r DiskReading) {
 		t.idle = 0
 	}
 	t.isLight = t.idle > 0 || min(r.Busy-before.Busy, r.Waited-before.Waited) < elapsed/4
+	t.isSaturated = limits.isEnough(r.since(before.Work), elapsed) && r.Busy-before.Busy >= elapsed*3/4
 	t.record(limits.classifyService(before, r), elapsed, limits.DiskTimeout)
 }
 

@@ -50,6 +50,8 @@ select r.recovering,
 	current_setting('recovery_min_apply_delay') <> '0',
 	(select (extract(epoch from flush_lag) * 1e6)::bigint from pg_stat_get_wal_senders() s where s.pid = m.pid),
 	pg_snapshot_xmax(pg_current_snapshot()),
+	(select written_lsn > flushed_lsn or exists (select from pg_stat_get_activity(w.pid) where wait_event_type = 'IO')
+		from pg_stat_wal_receiver w where status = 'streaming'),
 	` + walSQL + `,
 	` + replicasSQL + `
 from (select pg_is_in_recovery() as recovering offset 0) r
@@ -196,7 +198,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if err != nil {
 		return err
 	}
-	wal := e.newWALSample(r, row[20:])
+	wal := e.newWALSample(r, row[21:])
 	e.health.progress.segmentSize.Store(wal.Dir.SegmentSize)
 	state.SystemID, state.ServerVersion = wal.SystemID, row.Text(16)
 	e.health.setPreAuthDelay(time.Duration(pgconf.WholeNumber(row.Text(15))) * time.Second)
@@ -209,7 +211,7 @@ func (e *Engine) observeServer(ctx context.Context, r *postmaster.Run, state *en
 	if state.Role = engine.RolePrimary; row.Bool(0) {
 		state.Role = engine.RoleMirror
 	}
-	e.observeReplicas(ctx, r, row[23:], state)
+	e.observeReplicas(ctx, r, row[24:], state)
 	if state.Role == engine.RoleMirror {
 		return e.observeStandby(ctx, r, row, wal, state)
 	}
@@ -269,7 +271,7 @@ func (e *Engine) observePrimary(
 func (e *Engine) observeStandby(
 	ctx context.Context, r *postmaster.Run, row sqlconn.Row, wal walend.Sample, state *engine.State,
 ) error {
-	state.Following = row.Bool(5)
+	state.Following, state.Flushing = row.Bool(5), row.Bool(20)
 	end := pgwal.Point{Timeline: uint32(state.Position.Timeline), At: wal.Flushed}
 	replayed, err := pgwal.ParseLSN(row.Text(8))
 	if err != nil {

@@ -177,3 +177,13 @@ func (w *diskWatcher) findWorst() diskFinding {
 	}
 	return worst
 }
+
+// isSaturated reports whether a disk under the data or the WAL is saturated.
+func (w *diskWatcher) isSaturated() bool {
+	for _, d := range w.disks {
+		if d.isEssential && d.tracker.IsSaturated() {
+			return true
+		}
+	}
+	return false
+}

@@ -186,6 +186,7 @@ func (m *Monitor) observe(ctx context.Context) (hold.Observation, error) {
 	}
 	e := toObservation(st, began)
 	e.StateDiskStalled = m.disk.readStall()
+	e.Flushing = st.Flushing && m.host.isSaturated.Load()
 	m.lag.measure(&e)
 	if _, ok := m.o.Engine.(engine.Replicator); !ok {
 		e.ReplicaLimit = explainNoReplicas(m.o.Engine.Kind())

@@ -29,6 +29,8 @@ type hostFindings struct {
 // hostSampler collects the evidence about the machine under a database: its disks, its replication link and its CPUs.
 // It does nothing for an engine that is no [engine.DirLister].
 type hostSampler struct {
+	isSaturated atomic.Bool // health checks read it
+
 	host     hoststat.Host
 	address  string // of the database
 	onChange func()
@@ -88,6 +90,7 @@ func (s *hostSampler) Sample(ctx context.Context, now hold.Instant, e *hosthealt
 	if now.Sub(s.diskSampledAt) >= diskSampleInterval {
 		s.disks.sample(ctx, now, s.ioLimits)
 		s.diskSampledAt = now
+		s.isSaturated.Store(s.disks.isSaturated())
 	}
 	f := hostFindings{s.disks.findWorst(), s.link.IsLossy(), s.steal.IsStolen(), s.throttle.IsThrottled()}
 	e.Disk, e.DataHung = f.disk.state, f.disk.state == hosthealth.DiskHung && f.disk.isEssential

@@ -48,6 +48,7 @@ func EncodePartnerPairs(list []hold.PartnerMessage) []*witnessv1.PartnerSays {
 			Resuming:           s.Resuming,
 			Marks:              lineagepb.FromMarks(s.Marks),
 			Health:             hosthealthpb.FromVerdict(s.Health),
+			Flushing:           s.Flushing,
 		}
 	}
 	return out
@@ -89,6 +90,7 @@ func DecodePartnerPairs(list []*witnessv1.PartnerSays) []hold.PartnerMessage {
 			Resuming:           m.GetResuming(),
 			Marks:              lineagepb.ToMarks(m.GetMarks()),
 			Health:             hosthealthpb.ToVerdict(m.GetHealth()),
+			Flushing:           m.GetFlushing(),
 		}
 	}
 	return out

@@ -242,7 +242,9 @@ type PartnerSays struct {
 	// The sender may have paused PgBouncer, or is about to. If the sender is lost, the receiver resumes it.
 	PausesPoolers bool `protobuf:"varint,80,opt,name=pauses_poolers,json=pausesPoolers,proto3" json:"pauses_poolers,omitempty"`
 	// The sender's verdict on its host; absent: it has none yet, or is older.
-	Health        *HostHealth `protobuf:"bytes,81,opt,name=health,proto3,oneof" json:"health,omitempty"`
+	Health *HostHealth `protobuf:"bytes,81,opt,name=health,proto3,oneof" json:"health,omitempty"`
+	// A mirror's receiver waits for a disk that is saturated, so it is not silent although it confirms nothing.
+	Flushing      bool `protobuf:"varint,82,opt,name=flushing,proto3" json:"flushing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -492,6 +494,13 @@ func (x *PartnerSays) GetHealth() *HostHealth {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *PartnerSays) GetFlushing() bool {
+	if x != nil {
+		return x.Flushing
+	}
+	return false
 }
 
 // DescribeRequest requests the description of one pair's instance.
@@ -978,7 +987,7 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12-\n" +
 	"\x05pairs\x18\x04 \x03(\v2\x17.witness.v1.PartnerSaysR\x05pairs\x12)\n" +
-	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xb2\t\n" +
+	"\x10highest_sequence\x18\x05 \x01(\x04R\x0fhighestSequence\"\xce\t\n" +
 	"\vPartnerSays\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -1013,7 +1022,8 @@ const file_witness_v1_partner_proto_rawDesc = "" +
 	"\x05marks\x18F \x01(\v2\x15.witness.v1.DataMarksR\x05marks\x12/\n" +
 	"\x13witness_unreachable\x18G \x01(\bR\x12witnessUnreachable\x12%\n" +
 	"\x0epauses_poolers\x18P \x01(\bR\rpausesPoolers\x123\n" +
-	"\x06health\x18Q \x01(\v2\x16.witness.v1.HostHealthH\x00R\x06health\x88\x01\x01B\t\n" +
+	"\x06health\x18Q \x01(\v2\x16.witness.v1.HostHealthH\x00R\x06health\x88\x01\x01\x12\x1a\n" +
+	"\bflushing\x18R \x01(\bR\bflushingB\t\n" +
 	"\a_health\";\n" +
 	"\x0fDescribeRequest\x12\x12\n" +
 	"\x04pair\x18\x01 \x01(\tR\x04pair\x12\x14\n" +

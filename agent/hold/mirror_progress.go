@@ -9,8 +9,8 @@ import (
 )
 
 // A primary gives up its mirror for one of two reasons. A silent mirror has made no progress for the mirror timeout. A
-// lagging one advances, as through a large transaction, but a commit may have waited for it for the lag timeout. Neither
-// limit concerns safety: commits wait until the witness has recorded the exposure (rule R8).
+// lagging one advances, as through a large transaction, but a commit may have waited for it for the lag timeout.
+// Neither limit concerns safety: commits wait until the witness has recorded the exposure (rule R8).
 
 // mirrorLag tracks a mirror that advances without keeping up. It is zero for any other.
 type mirrorLag struct {
@@ -59,8 +59,8 @@ func (s *State) trackMirror(former, e *Observation) (keepsUp bool) {
 
 func (s *State) mirrorLags() bool { return s.epoch.mirrorLag != mirrorLag{} }
 
-// mirrorSilence and mirrorLagAge measure up to the latest observation, not up to now, because nothing is known about the
-// mirror in between.
+// mirrorSilence and mirrorLagAge measure up to the latest observation, not up to now, because nothing is known about
+// the mirror in between.
 func (s *State) mirrorSilence() time.Duration { return s.engine.Began.Sub(s.mirrorAdvancedAt) }
 
 func (s *State) mirrorLagAge() time.Duration {

@@ -8,22 +8,24 @@ import (
 	"github.com/witnessd/witnessd/internal/hosthealth"
 )
 
-// A primary leaves a sick disk as it would after a crash, because a checkpoint or a clean shutdown would have to wait for
-// that disk (rule R33). It fences and stops asking for leases. The mirror then takes over when the release is saved, or
-// when the leases have expired if that is sooner, so nothing depends on the disk or on processes that cannot be killed.
+// A primary leaves a sick disk as it would after a crash, because a checkpoint or a clean shutdown would have to wait
+// for that disk (rule R33). It fences and stops asking for leases. The mirror then takes over when the release is
+// saved, or when the leases have expired if that is sooner, so nothing depends on the disk or on processes that cannot
+// be killed.
 //
 // A wrong verdict loses no commit: the witness promotes such a mirror only if its own record is armed (rule R5). The
 // conditions here keep a primary from stopping when no failover would follow.
 
-// suspectDiskTimeout is how long a disk that is only suspect excuses an unresponsive database. A disk that hangs is found
-// to well before, whereas one that cannot be probed stays suspect for as long as the hung database leaves it idle.
+// suspectDiskTimeout is how long a disk that is only suspect excuses an unresponsive database. A disk that hangs is
+// found to well before, whereas one that cannot be probed stays suspect for as long as the hung database leaves it
+// idle.
 const suspectDiskTimeout = time.Minute
 
 // diskHangs reports whether a disk under the data, the WAL or a tablespace hangs.
 func (s *State) diskHangs() bool { return s.health.Disk == hosthealth.DiskHung }
 
-// mayHang reports whether a host's disk hangs, or may be found to within seconds. A database that is killed there cannot
-// start again, whereas one that keeps running resumes when the disk returns.
+// mayHang reports whether a host's disk hangs, or may be found to within seconds. A database that is killed there
+// cannot start again, whereas one that keeps running resumes when the disk returns.
 func (s *State) mayHang(disk hosthealth.Disk) bool {
 	return disk == hosthealth.DiskHung || disk == hosthealth.DiskSuspect && s.hung.failing <= suspectDiskTimeout
 }
@@ -64,9 +66,9 @@ func castsDoubtOnMirror(w Warning) bool {
 	return durability.IsUnconfirmed(w.Code) || w.NotReady && !durability.IsDiskSymptom(w.Code)
 }
 
-// skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. A handover that can
-// finish at all is better if the mirror may lack commits, and in a strict pair, where the new primary's commits would
-// wait for this host's crash recovery.
+// skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. A handover that
+// can finish at all is better if the mirror may lack commits, and in a strict pair, where the new primary's commits
+// would wait for this host's crash recovery.
 func (s *State) skipsHandOver(now Instant) bool {
 	if !s.health.Disk.IsSick() {
 		return false

@@ -61,7 +61,8 @@ type reportedState struct {
 	commits                                                        Commits
 	serveIn                                                        time.Duration
 	disk                                                           hosthealth.Disk
-	sick                                                           bool // not the whole state: a busy host flaps between working and overloaded
+	// sick stands for the whole state, because a busy host flaps between working and overloaded.
+	sick bool
 }
 
 func (r *Report) comparedState() reportedState {

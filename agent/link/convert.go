@@ -82,11 +82,6 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 		EpochMirror:               wire.ToUTF8(p.Mirror),
 		EpochHosts:                encodeRoster(p.Hosts),
 		Followed:                  uint64(p.Followed),
-		Marks:                     lineagepb.FromMarks(p.Marks),
-		Examination:               lineagepb.FromExamination(p.Examination),
-		LacksMark:                 p.LacksMark,
-		KeepsCommits:              p.KeepsCommits,
-		OnlyMarksChecked:          p.OnlyMarksChecked,
 		PrimaryPosition:           p.PrimaryPosition,
 		Lag:                       encodeLag(p.Lag),
 		StopsIfFrozen:             p.StopsIfFrozen,
@@ -102,8 +97,15 @@ func pairReport(p PairReport) *witnessv1.PairReport {
 	if c := p.Checkpoint; c.IsRunning() {
 		m.Checkpoint = &witnessv1.CheckpointProgress{Advances: c.Advances, Detail: wire.LimitText(c.Detail)}
 	}
+	addLineageFields(m, &p)
 	addDisplayFields(m, &p)
 	return m
+}
+
+// addLineageFields adds what the host knows about its copy's history.
+func addLineageFields(m *witnessv1.PairReport, p *PairReport) {
+	m.Marks, m.Examination = lineagepb.FromMarks(p.Marks), lineagepb.FromExamination(p.Examination)
+	m.LacksMark, m.KeepsCommits, m.OnlyMarksChecked = p.LacksMark, p.KeepsCommits, p.OnlyMarksChecked
 }
 
 // addDisplayFields adds what no decision depends on.

@@ -1,8 +1,9 @@
 // Package hosthealth judges a database host by whether work gets done, not by whether the agent's query is answered in
-// time. The evidence needs no database session and no catalog, so it is also there when the server is too busy to answer.
+// time. The evidence needs no database session and no catalog, so it is also there when the server is too busy to
+// answer.
 //
-// The package is pure. The agent collects the evidence and acts on the verdict, and the witness reads the verdict in the
-// agent's reports. Missing evidence never makes a host sick, and never excuses a server that does not answer.
+// The package is pure. The agent collects the evidence and acts on the verdict, and the witness reads the verdict in
+// the agent's reports. Missing evidence never makes a host sick, and never excuses a server that does not answer.
 package hosthealth
 
 // State is the condition of a host.

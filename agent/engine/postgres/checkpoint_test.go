@@ -27,18 +27,18 @@ func (h *host) suspendCheckpointer() (resume func()) {
 
 func TestCheckpointSeriesEnds(t *testing.T) {
 	for name, c := range map[string]struct {
-		milliseconds []time.Duration // the last one repeats
+		milliseconds []int // the last one repeats
 		want         int
 	}{
-		"idle":           {[]time.Duration{20}, 1},
-		"light load":     {[]time.Duration{90000, 9000, 2000, 700, 300, 150}, 6},
-		"one outlier":    {[]time.Duration{9000, 1000, 2500, 400, 100}, 5},
-		"saturated disk": {[]time.Duration{60000, 55000}, 3},
-		"slow sync":      {[]time.Duration{9000, 400}, 4},
+		"idle":           {[]int{20}, 1},
+		"light load":     {[]int{90000, 9000, 2000, 700, 300, 150}, 6},
+		"one outlier":    {[]int{9000, 1000, 2500, 400, 100}, 5},
+		"saturated disk": {[]int{60000, 55000}, 3},
+		"slow sync":      {[]int{9000, 400}, 4},
 	} {
 		var s checkpointSeries
 		for again := true; again && s.count < 100; {
-			again = s.needsAnother(c.milliseconds[min(s.count, len(c.milliseconds)-1)] * time.Millisecond)
+			again = s.needsAnother(time.Duration(c.milliseconds[min(s.count, len(c.milliseconds)-1)]) * time.Millisecond)
 		}
 		if s.count != c.want {
 			t.Errorf("%s: %d checkpoints, want %d", name, s.count, c.want)

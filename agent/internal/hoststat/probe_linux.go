@@ -56,8 +56,8 @@ func runProbe(dir string, isTimed bool, next func(took time.Duration) bool) {
 	}
 }
 
-// openProbeFile creates a file without a name, which no backup, rewind or clone can trip over. Where that is impossible,
-// as on NFS, it opens one of the database's files for reading. It returns -1 if both fail.
+// openProbeFile creates a file without a name, which no backup, rewind or clone can trip over. Where that is
+// impossible, as on NFS, it opens one of the database's files for reading. It returns -1 if both fail.
 func openProbeFile(dir string) (fd int, isWritable bool) {
 	for _, direct := range []int{unix.O_DIRECT, 0} {
 		if fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_DSYNC|unix.O_CLOEXEC|direct, 0o600); err == nil {

@@ -164,10 +164,17 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		return arbiter.Report{}, bad
 	}
 	sanitizeReport(m)
-	program, engine := toProgram(m.GetProgram()), toEngine(m.GetEngine())
+	return arbiter.Report{
+		Pair: pair.ID(m.GetPair()), Hooks: toHooks(m.GetHooks()), Program: toProgram(m.GetProgram()),
+		SettingsCheck: toSettingsCheckResult(m.GetSettingsCheck()), Said: toPairReport(m),
+	}, nil
+}
+
+// toPairReport converts the part of a sanitized report that decisions depend on.
+func toPairReport(m *witnessv1.PairReport) pair.Report {
+	engine := toEngine(m.GetEngine())
 	engine.Risk = cmp.Or(firstWarning(m.GetEngine(), onlySlowsCommits), firstWarning(m.GetRisks(), isCritical))
-	id, hooks, checked := pair.ID(m.GetPair()), toHooks(m.GetHooks()), toSettingsCheckResult(m.GetSettingsCheck())
-	return arbiter.Report{Pair: id, Hooks: hooks, Program: program, SettingsCheck: checked, Said: pair.Report{
+	return pair.Report{
 		Member:                    toMember(m.GetMember()),
 		FileKnown:                 m.GetFileKnown(),
 		Epoch:                     pair.Epoch(m.GetEpoch()),
@@ -230,7 +237,7 @@ func toReport(m *witnessv1.PairReport) (arbiter.Report, *pair.Refusal) {
 		OnlyMarksChecked:          m.GetOnlyMarksChecked(),
 		Checkpoint:                toCheckpoint(m.GetCheckpoint()),
 		Shown:                     m,
-	}}, nil
+	}
 }
 
 // toEngine extracts what package pair decides on. For each effect of a warning it keeps only the most severe text;

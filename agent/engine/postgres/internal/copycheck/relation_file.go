@@ -21,7 +21,8 @@ type fileHead struct {
 	bytes  []byte
 }
 
-// readHead fails unless the file could be read, or does not exist. It opens the file as the server does, for writing too.
+// readHead fails unless the file could be read, or does not exist. It opens the file as the server does, for writing
+// too.
 func readHead(name string) (fileHead, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -187,7 +187,7 @@ func (f *follower) dropAbandonedWAL(
 		return r, err
 	}
 	f.log.InfoContext(ctx, "restarting the server, which waits for WAL that the former primary will never send")
-	if err := f.stopAtReplayEnd(ctx, r); err != nil {
+	if err := f.stopAtReplayEnd(ctx, r, "attach"); err != nil {
 		return nil, err
 	}
 	c, err := f.inst.ReadControl(ctx, f.cfg.DataDir)
@@ -206,8 +206,8 @@ func (f *follower) dropAbandonedWAL(
 // stopAtReplayEnd stops a standby so that pg_control has the end of replay as its minimum recovery point, where
 // pg_rewind looks for it. A shutdown is sure to advance that point only if no restartpoint is due. A large one would
 // also outlast the shutdown's time limit, and a server that was killed cannot be rewound.
-func (f *follower) stopAtReplayEnd(ctx context.Context, r *postmaster.Run) error {
-	stop := f.reportCheckpoint(ctx, "rewind", "writing a restartpoint", f.sampleCheckpointer)
+func (f *follower) stopAtReplayEnd(ctx context.Context, r *postmaster.Run, step string) error {
+	stop := f.reportCheckpoint(ctx, step, "writing a restartpoint", f.sampleCheckpointer)
 	_, err := f.actionConn.Query(ctx, r, "checkpoint")
 	stop()
 	if err != nil {

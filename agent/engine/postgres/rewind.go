@@ -52,7 +52,7 @@ func (f *follower) rewind(ctx context.Context, r *postmaster.Run, primary pgwal.
 		return err
 	}
 	// pg_rewind needs a cleanly stopped target.
-	if err := f.stopAtReplayEnd(ctx, r); err != nil {
+	if err := f.stopAtReplayEnd(ctx, r, "rewind"); err != nil {
 		return copyFault{error: err}
 	}
 	f.fetchDivergedWAL(ctx) // Again, because the shutdown may have removed it.

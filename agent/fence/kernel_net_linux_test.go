@@ -228,9 +228,15 @@ func (w *testNetwork) kernelOptions() KernelOptions {
 	}
 }
 
+// openKernel opens the fence, however busy this machine is. TestKernelOpensOnAStalledHost covers the limit of one start.
 func (w *testNetwork) openKernel(o KernelOptions) *Kernel {
 	w.t.Helper()
-	k, err := OpenKernel(w.t.Context(), o)
+	var k *Kernel
+	var err error
+	eventually(w.t, "the kernel answers", func() bool {
+		k, err = OpenKernel(w.t.Context(), o)
+		return !errors.Is(err, errNoAnswer)
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -162,12 +162,12 @@ func (c *Checker) compareWithPrimary(ctx context.Context, conn *pgconn.PgConn, b
 		}
 		batch := gaps
 		gaps = nil
-		return checkGaps(ctx, primary, batch, before.redo)
+		return c.checkGaps(ctx, primary, batch, before.redo)
 	})
 	if err != nil {
 		return err
 	}
-	return checkGaps(ctx, primary, gaps, before.redo)
+	return c.checkGaps(ctx, primary, gaps, before.redo)
 }
 
 // visitRelations calls visit for each relation that has a file. It keeps no list, because there may be millions.

@@ -17,7 +17,8 @@ import (
 
 // A healthy standby may have shorter files than its primary, and pages of zeros: it lags, and the primary extends files
 // without WAL. But its last checkpoint has written every page whose last change came before that. So if the primary has
-// such a page and the standby does not, the standby has lost it, and no WAL will bring it back.
+// such a page and the standby does not, the standby has lost it, and no WAL will bring it back. That holds whatever has
+// happened to the relation's catalog entries since.
 
 // gap is a range of pages that a file lacks. It is sent to the primary as JSON.
 type gap struct {
@@ -31,7 +32,8 @@ type gap struct {
 const gapsPerQuery = 1000
 
 // gapsSQL returns the LSNs of up to 16 of the primary's pages in each gap.
-const gapsSQL = `select file, relation, page, encode(pg_read_binary_file(file, page * page_size, 8, true), 'hex')
+const gapsSQL = `select file, relation, page, page * page_size,
+		encode(pg_read_binary_file(file, page * page_size, 8, true), 'hex')
 	from json_to_recordset($1::json) gap(file text, first bigint, last bigint, relation text),
 		cast(current_setting('block_size') as bigint) page_size,
 		least(last, coalesce((pg_stat_file(file, true)).size, 0) / page_size - 1) last_page,
@@ -40,7 +42,7 @@ const gapsSQL = `select file, relation, page, encode(pg_read_binary_file(file, p
 
 // findGaps returns the pages beyond a relation's end before the start, and its first page if that is zeros.
 func (r relation) findGaps(path string, head fileHead, before *Inventory) []gap {
-	if !r.isSettled || r.isLocked { // The primary logs a truncation before it shortens its own file.
+	if r.isLocked { // The primary logs a truncation before it shortens its own file.
 		return nil
 	}
 	segment, size, isListed := before.findEnd(path, r.segmentPages*r.pageSize)
@@ -57,8 +59,9 @@ func (r relation) findGaps(path string, head fileHead, before *Inventory) []gap 
 	return gaps
 }
 
-// checkGaps returns an ErrLostFile if the primary has a page in one of the gaps that has not changed since redo.
-func checkGaps(ctx context.Context, primary *pgconn.PgConn, gaps []gap, redo pgwal.LSN) error {
+// checkGaps returns an ErrLostFile if the primary has a page in one of the gaps that has not changed since redo, and
+// this copy still lacks it. Replay copies such pages only for a new database, or one that moves to another tablespace.
+func (c *Checker) checkGaps(ctx context.Context, primary *pgconn.PgConn, gaps []gap, redo pgwal.LSN) error {
 	if len(gaps) == 0 {
 		return nil
 	}
@@ -68,7 +71,9 @@ func checkGaps(ctx context.Context, primary *pgconn.PgConn, gaps []gap, redo pgw
 	}
 	rows, err := askPrimary(ctx, primary, gapsSQL, string(text))
 	for _, row := range rows {
-		if header, _ := hex.DecodeString(row.Text(3)); wasLoggedBy(header, redo) {
+		offset, _ := strconv.ParseInt(row.Text(3), 10, 64) // It is always a number.
+		header, _ := hex.DecodeString(row.Text(4))
+		if wasLoggedBy(header, redo) && !hasPage(c.Inst.Path(row.Text(0)), offset) {
 			return fmt.Errorf("%w: %s of %s lacks page %s", ErrLostFile, row.Text(0), row.Text(1), row.Text(2))
 		}
 	}

@@ -36,6 +36,7 @@ func TestChangedKeyNotCloned(t *testing.T) {
 	}
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	b.addOption("log_warnings = 1")
+	b.addOption("sort-buffer-size = 3M")
 	if b.overwrite("ibdata1"); !b.mustRepair(a) {
 		t.Error("a damaged copy was not cloned")
 	}

@@ -60,7 +60,22 @@ func (f *rejoin) findObstacle(ctx context.Context, found *copyFault) error {
 		return f.checkRunningHost(ctx, primary)
 	}
 	return cmp.Or(f.checkAddresses(ctx, l.Options), f.inst.RunTrial(ctx, l.Options, primary),
-		f.incident.settings.CheckUnchanged())
+		f.incident.settings.CheckUnchanged(func() []string { return f.listSessionSettings(ctx) }))
+}
+
+// listSessionSettings asks the primary which settings a session can set for itself. Without an answer, none is excused.
+func (f *rejoin) listSessionSettings(ctx context.Context) (names []string) {
+	s, err := f.inst.ConnectPartner(ctx, f.peer)
+	if err != nil {
+		return nil
+	}
+	defer s.Close()
+	rows, _ := s.Query(ctx, `select lower(variable_name) as name from information_schema.system_variables
+		where variable_scope like 'SESSION%'`)
+	for _, row := range rows {
+		names = append(names, row["name"])
+	}
+	return names
 }
 
 // listOtherDirs returns where a server must create files, apart from its data and logs.

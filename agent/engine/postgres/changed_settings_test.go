@@ -33,7 +33,7 @@ func TestChangedSettingNotCloned(t *testing.T) {
 		t.Fatalf("%d clones, and then %v", clones, err)
 	}
 
-	b.editConfig().Settings = map[string]string{"log_destination": "csvlog"}
+	b.editConfig().Settings = map[string]string{"log_destination": "csvlog", "work_mem": "7MB"}
 	b.runShell("echo garbage > backup_label")
 	if clones, err := b.climbLadder(a); clones != 1 || err != nil {
 		t.Fatalf("%d clones of a damaged copy, and then %v", clones, err)

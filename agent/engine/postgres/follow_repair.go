@@ -109,7 +109,7 @@ func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failur
 	}
 	err := f.checkSurroundings(ctx)
 	if err == nil && r != nil && r.FailedInRecovery() {
-		err = f.startSettings.CheckUnchanged()
+		err = f.startSettings.CheckUnchanged(func() []string { return f.listSessionSettings(ctx) })
 	}
 	if err != nil {
 		return a, fmt.Errorf("%w; %w", fault.error, err)
@@ -216,6 +216,20 @@ func (f *follower) checkSurroundings(ctx context.Context) error {
 	}
 	up.Close(ctx)
 	return f.checkNewTablespaces(ctx)
+}
+
+// listSessionSettings asks the primary which settings a session can set for itself. Without an answer, none is excused.
+func (f *follower) listSessionSettings(ctx context.Context) (names []string) {
+	conn, err := f.inst.DialPartner(ctx, f.peer.Address, f.cfg.Database, false)
+	if err != nil {
+		return nil
+	}
+	defer sqlconn.CloseConn(ctx, conn)
+	rows, _ := sqlconn.Query(ctx, conn, "select lower(name) from pg_settings where context ~ 'user|backend'")
+	for _, row := range rows {
+		names = append(names, row.Text(0))
+	}
+	return names
 }
 
 // checkMounts fails if a file system or a tablespace of the copy is missing.

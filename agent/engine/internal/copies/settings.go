@@ -54,8 +54,9 @@ func (s *StartSettings) RecordSuccess(log *slog.Logger) {
 }
 
 // CheckUnchanged fails if the last start had other settings than the last one that worked. Without a record it passes:
-// otherwise a server that fails at its first start by the agent would never be repaired.
-func (s *StartSettings) CheckUnchanged() error {
+// otherwise a server that fails at its first start by the agent would never be repaired. listSessionSettings returns
+// the names of those that a session can set for itself, on which no recovery depends.
+func (s *StartSettings) CheckUnchanged(listSessionSettings func() []string) error {
 	var proved map[string]string
 	text, _ := os.ReadFile(s.file) // An unreadable record counts as none.
 	hasRecord := json.Unmarshal(text, &proved) == nil && proved != nil
@@ -65,6 +66,12 @@ func (s *StartSettings) CheckUnchanged() error {
 	changed := maps.Clone(proved)
 	maps.Copy(changed, s.unproved)
 	maps.DeleteFunc(changed, func(name, _ string) bool { return proved[name] == s.unproved[name] })
+	for _, name := range listSessionSettings() {
+		delete(changed, name)
+	}
+	if len(changed) == 0 {
+		return nil
+	}
 	return fmt.Errorf("%s changed on this host since its server last worked, so undo that or, if the change is right, "+
 		"run witnessctl pair reclone", textlist.JoinFew(slices.Sorted(maps.Keys(changed))))
 }

@@ -48,11 +48,7 @@ func TestTakenTimelineCut(t *testing.T) {
 	b.awaitArchiveScan()
 	a.crashServer()
 	check(t, b.runExclusive(timeoutContext(t, eventTimeout), "promote", func(ctx context.Context) error {
-		r, err := b.currentRun()
-		if err != nil {
-			return err
-		}
-		return b.archived.Reserve(ctx, b.actionConn.Bind(r), 0)
+		return b.archived.Reserve(ctx, func() (uint64, error) { return 2, nil }, 0)
 	}))
 	if !fsutil.Exists(b.inst.Path("pg_wal/00000003.history")) {
 		t.Fatal("the promotion did not start")

@@ -122,9 +122,6 @@ func (e *Engine) checkSystemID(ctx context.Context, a *attempt) error {
 // checkMarks refuses to promote a standby that lacks the pair's mark (rule R27) or its own high-water mark. It refuses
 // only after replay has ended, so that the server's own position backs the refusal.
 func (e *Engine) checkMarks(ctx context.Context, a *attempt) error {
-	if !a.wasStandby {
-		return nil
-	}
 	end := e.walEnd.Last(a.run.ID)
 	if end.History != nil && e.compareMarks(a.peer, end) == nil {
 		return nil

@@ -309,7 +309,7 @@ func (e *Engine) observeStandby(
 // observeRefused fills in what the files show about a server that rejects the agent's login.
 func (e *Engine) observeRefused(ctx context.Context, refused error, state *engine.State) error {
 	state.Refused, e.health.checkLocked = refused.Error(), errors.Is(refused, sqlconn.ErrLocked)
-	if state.NotPromotable == "" {
+	if state.NotPromotable == "" && !e.health.checkLocked { // A promotion ends a standby's lock.
 		state.NotPromotable = state.Refused
 	}
 	if err := e.observeFiles(ctx, state); err != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -29,9 +30,10 @@ import (
 func (e *Engine) newPromotePlan() *plan {
 	return emergency.NewPlan(emergency.Promote,
 		emergency.Required("start_server", e.checkStart, e.startForPromotion),
-		emergency.Required("hold_first_commit", e.checkFirstCommit, onStandby(e.verifyFirstHold)),
-		emergency.Required("replay_wal", e.checkReplay, e.checkMarks),
-		emergency.Required("end_recovery", e.checkEndRecovery, e.endRecovery),
+		emergency.Required("hold_first_commit", e.checkFirstCommit,
+			onStandby(unlessLocked(e.verifyFirstHold, e.reloadFirstHold))),
+		emergency.Required("replay_wal", e.checkReplay, onStandby(unlessLocked(e.checkMarks, e.checkMarksInFiles))),
+		emergency.Required("end_recovery", e.checkEndRecovery, onStandby(unlessLocked(e.endRecovery, e.signalPromotion))),
 		// PostgreSQL removes the file when it ends recovery.
 		emergency.Required("standby_signal",
 			func(context.Context, *attempt) error { return e.checkNewStandbySignal() }, e.ensureStandbySignal),
@@ -84,12 +86,12 @@ func (e *Engine) Promote(ctx context.Context, peer engine.Peer) error {
 }
 
 // onStandby wraps an action so that it is skipped if the server is already a primary.
-func onStandby(action func(context.Context, *postmaster.Run) error) emergency.Func[*attempt] {
+func onStandby(action emergency.Func[*attempt]) emergency.Func[*attempt] {
 	return func(ctx context.Context, a *attempt) error {
 		if !a.wasStandby {
 			return nil
 		}
-		return action(ctx, a.run)
+		return action(ctx, a)
 	}
 }
 
@@ -104,7 +106,7 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 	if a.run, err = e.adoptOrStart(ctx); err != nil {
 		return err
 	}
-	if a.wasStandby, err = e.actionConn.InRecovery(ctx, a.run); err != nil {
+	if err := unlessLocked(e.queryRole, e.readRoleFromFiles)(ctx, a); err != nil {
 		return err
 	}
 	if a.wasStandby {
@@ -113,6 +115,11 @@ func (e *Engine) startForPromotion(ctx context.Context, a *attempt) (err error) 
 	}
 	// The next reload would let ALTER SYSTEM's value acknowledge commits that the mirror does not have.
 	return e.checkAutoConf()
+}
+
+func (e *Engine) queryRole(ctx context.Context, a *attempt) (err error) {
+	a.wasStandby, err = e.actionConn.InRecovery(ctx, a.run)
+	return err
 }
 
 func (e *Engine) checkStart(ctx context.Context, a *attempt) error {
@@ -176,12 +183,16 @@ func (e *Engine) holdAfterPromotion(ctx context.Context, a *attempt) error {
 
 // endRecovery promotes a standby to a primary that holds all commits. PostgreSQL first replays all received WAL.
 func (e *Engine) endRecovery(ctx context.Context, a *attempt) error {
-	if !a.wasStandby {
-		return nil
-	}
 	r := a.run
-	if err := e.archived.Reserve(ctx, e.actionConn.Bind(r), a.peer.UsedTimeline); err != nil {
-		e.log.WarnContext(ctx, "another host or the archive may already use the new timeline ID", slog.Any("error", err))
+	err := e.reserveTimeline(ctx, a, func() (uint64, error) {
+		rows, err := e.actionConn.Query(ctx, r, "select timeline_id from pg_control_checkpoint()")
+		if err != nil {
+			return 0, err
+		}
+		return strconv.ParseUint(rows[0].Text(0), 10, 32)
+	})
+	if err != nil {
+		return err
 	}
 	if err := e.holdConsumers(ctx, r); err != nil {
 		e.log.WarnContext(ctx, "logical consumers may not wait until commits are held or released", slog.Any("error", err))
@@ -220,6 +231,16 @@ func (e *Engine) endRecovery(ctx context.Context, a *attempt) error {
 	}
 }
 
+// reserveTimeline fails only with sqlconn.ErrLocked. A timeline ID that is used twice is better than no primary.
+func (e *Engine) reserveTimeline(ctx context.Context, a *attempt, readOwn func() (uint64, error)) error {
+	err := e.archived.Reserve(ctx, readOwn, a.peer.UsedTimeline)
+	if err == nil || errors.Is(err, sqlconn.ErrLocked) {
+		return err
+	}
+	e.log.WarnContext(ctx, "another host or the archive may already use the new timeline ID", slog.Any("error", err))
+	return nil
+}
+
 // holdConsumers makes the consumers of a standby's failover slots wait from the moment of its promotion, because the
 // former primary may still take over again.
 func (e *Engine) holdConsumers(ctx context.Context, r *postmaster.Run) error {
@@ -232,7 +253,7 @@ func (e *Engine) holdConsumers(ctx context.Context, r *postmaster.Run) error {
 // verifyFirstHold verifies that a standby will hold its first commit as a primary. The checkpointer must have
 // loaded the setting, because it publishes it to the backends. It does so before its first wait, so a checkpointer
 // that is waiting or old enough has loaded it. A standby's setting does not change after its start.
-func (e *Engine) verifyFirstHold(ctx context.Context, r *postmaster.Run) error {
+func (e *Engine) verifyFirstHold(ctx context.Context, a *attempt) error {
 	const sql = `select current_setting('synchronous_standby_names'), exists (
 		select from pg_stat_get_activity(null) where backend_type = 'checkpointer'
 		and (wait_event is not null or backend_start < clock_timestamp() - interval '2 seconds'))`
@@ -240,7 +261,7 @@ func (e *Engine) verifyFirstHold(ctx context.Context, r *postmaster.Run) error {
 		errors.New("the checkpointer is not idle"))
 	defer cancel()
 	for {
-		rows, err := e.actionConn.Query(ctx, r, sql)
+		rows, err := e.actionConn.Query(ctx, a.run, sql)
 		if err != nil {
 			return err
 		}

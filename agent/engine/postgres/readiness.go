@@ -26,6 +26,7 @@ type attempt struct {
 	peer       engine.Peer
 	receiver   string
 	wasStandby bool
+	isLocked   bool // a catalog lock has kept a step of the promotion waiting
 	lettingGo  bool // the release is LetGo's, which removes the restart gate next
 	unverified bool // the server refuses the login that would verify the release
 	handover   handover

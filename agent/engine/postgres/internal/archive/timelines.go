@@ -123,16 +123,13 @@ const (
 )
 
 // Reserve makes a standby's promotion choose a timeline ID above used and above the archive's. PostgreSQL takes the
-// first ID without a history file. Clients are waiting, so FillSkipped syncs the files afterwards.
-func (t *Timelines) Reserve(ctx context.Context, ask sqlconn.QueryFunc, used uint64) error {
+// first ID without a history file. readOwn returns the timeline of the standby's last checkpoint. Clients are waiting,
+// so FillSkipped syncs the files afterwards.
+func (t *Timelines) Reserve(ctx context.Context, readOwn func() (uint64, error), used uint64) error {
 	if used = max(used, uint64(t.Highest())); used <= 1 {
 		return nil
 	}
-	rows, err := ask(ctx, "select timeline_id from pg_control_checkpoint()")
-	if err != nil {
-		return err
-	}
-	own, err := strconv.ParseUint(rows[0].Text(0), 10, 32)
+	own, err := readOwn()
 	if err != nil || used <= own {
 		return err
 	}

@@ -1,8 +1,6 @@
 package hoststat
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,13 +19,9 @@ type Disk struct {
 	lower []string // the numbers of the devices below it
 }
 
-// FindDisk returns the disk under a directory, or under its nearest ancestor while a clone replaces the directory. It
-// blocks if that disk hangs.
+// FindDisk returns the disk under a directory. It blocks if that disk hangs.
 func (h Host) FindDisk(dir string) (Disk, error) {
 	number, err := readDeviceNumber(dir)
-	if errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
-		return h.FindDisk(filepath.Dir(dir))
-	}
 	if err != nil {
 		return Disk{}, err
 	}

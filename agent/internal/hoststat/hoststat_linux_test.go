@@ -44,7 +44,10 @@ func TestVolumeOnPartition(t *testing.T) {
 		"/sys/dm-0/slaves/sda2": "->/sys/sda/sda2", "/sys/sda/sda2/partition": "2\n", "/sys/sda/sda2/dev": "999:2\n",
 		"/sys/dev/block/999:0": "->/sys/sda", "/sys/sda/dev": "999:0\n", "/sys/sda/stat": "100 0 2 0 0 0 0 0 0 0 0\n",
 	})
-	d, err := h.FindDisk(dir + "/being/cloned")
+	if d, err := h.FindDisk(dir + "/missing"); err == nil {
+		t.Errorf("a missing directory is on %+v", d)
+	}
+	d, err := h.FindDisk(dir)
 	if err != nil || d.Name != "dm-0" || d.Dir != dir {
 		t.Fatalf("got %+v, %v; want dm-0", d, err)
 	}

@@ -61,6 +61,7 @@ var symptoms = []string{
 	"check_failed", "checks_stale", "health_check_failed", "settings_unknown", "lock_wait",
 	"commit_failed", "commit_stalled", "connect_failed", "connect_stalled", "connection_failed", "login_stalled",
 	"primary_storage", "state_dir_hung", "state_dir_unwritable", "storage_unusable",
+	"agent_login_refused", // Sessions pile up until none is free.
 }
 
 // IsDiskSymptom reports whether a primary's sick disk explains a failed check, which then does not say that the mirror

@@ -66,8 +66,6 @@ type Monitor struct {
 	replay   replayLag
 	warnings hostWarnings
 	risks    riskFilter
-
-	isSickPrimary bool // armed, and its disk is sick
 }
 
 // New returns a monitor that has checked nothing yet.
@@ -171,7 +169,6 @@ type UpdateInput struct {
 
 // Update must follow every event. It reports whether the warnings have changed.
 func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in UpdateInput, now hold.Instant) bool {
-	m.noteStatus(st)
 	m.reach.setTarget(m.chooseReachTarget(&s.File, st, in.PartnerServes))
 	m.warnings.fence, m.warnings.repair = in.Fence, m.findRepairWarnings(s, in.PartnerServes)
 	m.host.setPartner(s.File.Peer.ServiceAddress)
@@ -181,17 +178,9 @@ func (m *Monitor) Update(ctx context.Context, s *hold.State, st hold.Status, in 
 	return m.warnings.refreshWarnings(m.WithTimeouts(ctx), s.File.Pair != "", &m.lastSeen, s.Started, now)
 }
 
-func (m *Monitor) noteStatus(st hold.Status) {
-	m.isSickPrimary = st.Primary && st.Right == hold.RightLeased && m.judge.readVerdict().Disk.IsSick()
-}
-
 // WithWarnings returns an observation with the agent's own warnings added.
 func (m *Monitor) WithWarnings(e hold.Observation) hold.Observation {
-	e = m.warnings.withWarnings(e)
-	if m.isSickPrimary {
-		allowSwitchover(e.Warnings)
-	}
-	return e
+	return m.warnings.withWarnings(e)
 }
 
 // WithRisks is WithWarnings for local display, where the list also has the risks.

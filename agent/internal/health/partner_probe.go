@@ -115,8 +115,9 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 		return []hold.Warning{warning.ChecksPending.With(
 			fmt.Sprintf("the first connection attempt to the database of %s is still in progress", host), "")}
 	}
-	cause := engine.OneLine(r.err.Error())
+	cause, remedy := engine.OneLine(r.err.Error()), "check the firewall and the listen address of "+host
 	if errors.Is(r.err, context.DeadlineExceeded) {
+		remedy += ", unless it is overloaded"
 		cause = fmt.Sprintf("no answer within %v", r.target.timing.Scale(reachTimeout))
 	}
 	switch {
@@ -127,11 +128,11 @@ func (r *partnerProbe) currentWarnings() []hold.Warning {
 	case toMirror:
 		return []hold.Warning{warning.MirrorUnreachable.With(
 			fmt.Sprintf("the database of %s cannot be reached at %s, where clients would connect after a failover: %s",
-				host, address, cause), "check the firewall and the listen address of "+host)}
+				host, address, cause), remedy)}
 	}
 	return []hold.Warning{warning.PrimaryUnreachable.With(
 		fmt.Sprintf("the primary accepts writes, but its client address %s cannot be reached from this host: %s",
-			address, cause), "check the firewall and the listen address of "+host)}
+			address, cause), remedy)}
 }
 
 // run probes the target until ctx is canceled.

@@ -82,9 +82,12 @@ func (h *hostWarnings) healthWarnings(ctx context.Context, checkAge time.Duratio
 	if checkAge <= timeouts.Scale(ctx, maxHealthCheckAge) {
 		return nil
 	}
+	remedy := "see the database's log, and run witness-agent doctor on this host"
+	if len(h.sick) > 0 { // An overloaded or sick host is the cause.
+		remedy = h.sick[0].Remedy
+	}
 	return []hold.Warning{warning.HealthCheckFailed.With(
-		"the database's health check fails: "+cmp.Or(h.healthError, "it hangs"),
-		"see the database's log, and run witness-agent doctor on this host")}
+		"the database's health check fails: "+cmp.Or(h.healthError, "it hangs"), remedy)}
 }
 
 // withWarnings returns an observation with the agent's own warnings added, the most severe first, and with the fields

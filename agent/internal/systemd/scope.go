@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // The databases that the agent starts are born in its cgroup, where each of their sessions competes with it for the
@@ -36,7 +38,7 @@ func (m Manager) Scope() string { return m.unitPrefix() + "-databases.scope" }
 // done. After a failure they keep running where they are.
 func (m Manager) SeparateDatabases(ctx context.Context, log *slog.Logger) {
 	logged := ""
-	for delay := time.Duration(0); sleep(ctx, delay); {
+	for delay := time.Duration(0); clock.Sleep(ctx, delay) == nil; {
 		delay = scopeCheckInterval
 		moved, err := m.separateOnce(ctx)
 		switch {
@@ -94,8 +96,8 @@ func (m Manager) hasWorkload(ctx context.Context, delay time.Duration) (bool, er
 	if err != nil || len(before) == 0 {
 		return false, err
 	}
-	if !sleep(ctx, delay) {
-		return false, context.Cause(ctx)
+	if err := clock.Sleep(ctx, delay); err != nil {
+		return false, err
 	}
 	after, err := m.listWorkload(groups...)
 	return slices.ContainsFunc(after, func(pid string) bool { return slices.Contains(before, pid) }), err
@@ -206,14 +208,4 @@ func (m Manager) CheckSeparation(ctx context.Context) error {
 		return fmt.Errorf("%w for %s", ErrNoCPUController, m.unit)
 	}
 	return err
-}
-
-// sleep returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

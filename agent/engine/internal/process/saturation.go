@@ -76,21 +76,21 @@ func areSaturated(paths []string) bool {
 // Acceptor tells why a test connection is pending: the server is short of CPU time, or its main thread accepts no
 // connections. The zero value is ready to use.
 type Acceptor struct {
-	sleeps  string        // the main thread's voluntary context switches, before the test connection
+	sleeps  uint64        // the main thread's voluntary context switches, before the test connection
 	newest  string        // the task that the server had started last
 	excused time.Duration // since it started that task
 }
 
 // Begin must be called before each test connection.
 func (a *Acceptor) Begin(pid int) {
-	_, sleeps := readMainThread(pid)
+	_, sleeps := ReadMainThread(pid)
 	*a = Acceptor{sleeps: sleeps}
 }
 
 // Excuses reports whether saturation explains a further wait. A main thread that has not woken up for the connection
 // is hung, and one that starts no session for [hosthealth.ComputingTimeout] is taken to spin.
 func (a *Acceptor) Excuses(pid int, wait time.Duration) bool {
-	state, sleeps := readMainThread(pid)
+	state, sleeps := ReadMainThread(pid)
 	if state != "R" && sleeps == a.sleeps {
 		return false
 	}
@@ -105,14 +105,15 @@ func (a *Acceptor) Excuses(pid int, wait time.Duration) bool {
 	return a.excused <= hosthealth.ComputingTimeout
 }
 
-func readMainThread(pid int) (state, sleeps string) {
+// ReadMainThread returns the state of a process's main thread, and how often it has gone to sleep.
+func ReadMainThread(pid int) (state string, sleeps uint64) {
 	text, _ := os.ReadFile(taskPath(pid, strconv.Itoa(pid), "status")) // Unreadable: the thread seems never to run.
 	for line := range strings.Lines(string(text)) {
 		switch name, value, _ := strings.Cut(line, ":\t"); name {
 		case "State":
 			state, _, _ = strings.Cut(value, " ")
 		case "voluntary_ctxt_switches":
-			sleeps = value
+			sleeps, _ = strconv.ParseUint(strings.TrimSpace(value), 10, 64)
 		}
 	}
 	return state, sleeps

@@ -4,8 +4,6 @@ package postmaster
 
 import (
 	"errors"
-	"os"
-	"strconv"
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
@@ -35,17 +33,9 @@ func SampleCheckpointer(dataDir string) (Checkpointer, error) {
 	for _, p := range found.Children {
 		if strings.HasPrefix(strings.TrimSpace(ProcessTitle(p.PID)), "checkpointer") {
 			used, _ := process.ReadUsage(p.PID) // Without it, the waits still show progress.
-			return Checkpointer{PID: p.PID, Written: used.Written, Waits: countWaits(p.PID), InIO: p.State == 'D'}, nil
+			_, waits := process.ReadMainThread(p.PID)
+			return Checkpointer{PID: p.PID, Written: used.Written, Waits: waits, InIO: p.Uninterruptible()}, nil
 		}
 	}
 	return Checkpointer{}, errors.New("the server has no checkpointer")
-}
-
-// countWaits returns a process's voluntary context switches, or 0 if it has exited.
-func countWaits(pid int) uint64 {
-	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	_, rest, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
-	number, _, _ := strings.Cut(rest, "\n")
-	n, _ := strconv.ParseUint(strings.TrimSpace(number), 10, 64)
-	return n
 }

@@ -201,7 +201,7 @@ func LineAfterProcedure(p *witnessv1.Pair, o *witnessv1.Outcome) string {
 		return table.Clean(fmt.Sprintf("%s: %s stays primary and is about to accept writes again, in epoch %d; see: "+
 			"witnessctl pair watch %s",
 			p.GetName(), p.GetPrimary(), p.GetEpoch(), p.GetName()))
-	case !isAttaching(p, o):
+	case !isAttaching(p, o), findSickness(findHost(p, p.GetMirror())) != nil:
 		return Line(p)
 	}
 	return table.Clean(fmt.Sprintf("%s: primary %s accepts writes, epoch %d; the new mirror %s is being attached, "+

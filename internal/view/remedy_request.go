@@ -33,7 +33,7 @@ func wordRequest(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 				" (set --strict again later)"}
 	case advice.LeaveSickPrimary:
 		return NextStep{Command: pairCommand(p, "switchover"),
-			Text: "move the primary to " + s.GetOther() + ", which loses nothing; then repair the disk of " + host}
+			Text: "move the primary to " + s.GetOther() + "; then repair the disk of " + host}
 	case advice.EnableLeaveSick:
 		return NextStep{Command: pairCommand(p, "set", "--leave-sick"),
 			Text: "let the witness leave a sick primary by itself, now and in future"}

@@ -4,7 +4,7 @@ import "github.com/witnessd/witnessd/internal/advice"
 
 func (a *adviser) hasSickDisk(h HostID) bool { return a.host(h).Current().Health.Disk.IsSick() }
 
-// adviseSickPrimary offers a switchover if that helps and loses nothing. The policy has no effect on a strict pair.
+// adviseSickPrimary offers a switchover if that helps and no loss is known. The policy has no effect on a strict pair.
 func (a *adviser) adviseSickPrimary() {
 	r := a.r
 	leave := advice.Step{Code: advice.LeaveSickPrimary, Host: string(r.Primary), Other: string(r.Mirror), Lossless: true}

@@ -12,8 +12,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
-// A primary with a sick disk is left by an ordinary switchover. That loses nothing, so the rules here only prevent
-// moves that would not help.
+// A primary with a sick disk is left by an ordinary switchover. That is as safe as a failover, so the rules here only
+// prevent moves that would not help.
 
 const (
 	// sickScanInterval is how often the pairs of sick hosts are evaluated.

@@ -95,6 +95,20 @@ func TestRefusedAfterARestart(t *testing.T) {
 	}
 }
 
+// TestRefusedStandbyOfExposedPair: the new primary is promoted without a login only if its engine can do that.
+func TestRefusedStandbyOfExposedPair(t *testing.T) {
+	for promotable, want := range map[bool]hold.Op{true: hold.OpPromote, false: hold.OpNone} {
+		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+		a.at(lease)
+		a.observeEngine(loginRefused, func(e *hold.Observation) { e.Promotable = promotable })
+		a.witnessResponds(withSoleRight)
+		a.witnessResponds(withSoleRight, nextRevision)
+		if a.do.Op != want {
+			t.Errorf("promotable %v: operations %v", promotable, a.dos)
+		}
+	}
+}
+
 // TestRefusedDies: a server that rejects logins and is then killed is failed over like any other.
 func TestRefusedDies(t *testing.T) {
 	a := leasedPrimary(t)

@@ -150,6 +150,8 @@ func (s *State) leftAlone() bool { return s.stopped && !s.automatic }
 // prepares one that is already a primary.
 func (s *State) nextPrimaryOp(now Instant) Op {
 	e := s.engine
+	// A promotion that needs a login is tried only so that its failure lets the partner take over.
+	waitsForLogin := !e.Promotable && (s.epoch.right == RightSole || s.epoch.failures >= promoteAttempts)
 	switch {
 	case !s.engineObserved:
 		return OpNone
@@ -162,7 +164,7 @@ func (s *State) nextPrimaryOp(now Instant) Op {
 		return OpNone
 	case s.vanished:
 		return OpNone // wait to learn whether it crashed, in which case a failover may be quicker
-	case e.Refused != "" && (e.Role == RolePrimary || s.epoch.right == RightSole || s.epoch.failures >= promoteAttempts):
+	case e.Refused != "" && (e.Role == RolePrimary || waitsForLogin):
 		return s.nextOpWithoutLogin(now)
 	case !e.Running || e.Role != RolePrimary || s.run.prepared != e.Run || s.prepareAgain:
 		return OpPromote

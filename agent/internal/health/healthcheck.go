@@ -188,6 +188,7 @@ func (m *Monitor) observe(ctx context.Context) (hold.Observation, error) {
 	e.StateDiskStalled = m.disk.readStall()
 	e.Flushing = st.Flushing && m.host.isSaturated.Load()
 	m.lag.measure(&e)
+	m.standing.complete(&e)
 	if _, ok := m.o.Engine.(engine.Replicator); !ok {
 		e.ReplicaLimit = explainNoReplicas(m.o.Engine.Kind())
 	}

@@ -44,6 +44,7 @@ type Monitor struct {
 	// These are shared with the goroutines of health checks and operations.
 	checks   checkOrder
 	lag      lagMeter
+	standing standingWarnings
 	judge    hostJudge
 	step     atomic.Pointer[string]
 	cameUp   atomic.Int64  // hold.Instant of the last successful promote or follow; 0: none

@@ -65,6 +65,7 @@ const blockerExitTimeout = 500 * time.Millisecond
 func (e *Engine) watchBlockers(ctx context.Context, r *postmaster.Run) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ask := instance.NewSession(e.inst)
+	ask.LockTimeout = instance.PollLockTimeout
 	var clearing sync.WaitGroup
 	clearing.Go(func() {
 		if clock.Sleep(ctx, blockersDelay) != nil {
@@ -73,6 +74,9 @@ func (e *Engine) watchBlockers(ctx context.Context, r *postmaster.Run) (stop fun
 		// Double the count after each round, to reach the blocking session quickly among many.
 		for most := 1; ctx.Err() == nil; {
 			ended, err := e.terminateBlockers(ctx, r, ask, most)
+			if errors.Is(err, sqlconn.ErrLocked) {
+				err = e.terminateAllClients(ctx)
+			}
 			switch {
 			case ended > 0:
 				most *= 2
@@ -116,6 +120,20 @@ func (e *Engine) terminateBlockers(
 		return len(rows), nil //nolint:nilerr // It has come to its end.
 	}
 	return len(rows), startup.Signal(unix.SIGHUP)
+}
+
+// terminateAllClients stands in for terminateBlockers behind a catalog lock, where no query can tell the sessions apart.
+func (e *Engine) terminateAllClients(ctx context.Context) error {
+	clients, err := postmaster.ListReplayBlockers(e.cfg.DataDir)
+	if err != nil || len(clients) == 0 {
+		return err
+	}
+	e.log.WarnContext(ctx, "terminating all client sessions, because one blocks WAL replay during a promotion",
+		slog.Int("sessions", len(clients)))
+	for _, p := range clients {
+		_ = p.Signal(unix.SIGTERM) // It may have exited. If not, the next round finds it again.
+	}
+	return process.AwaitExit(clients, blockerExitTimeout)
 }
 
 // processOf returns the process for a PID from a query result.

@@ -60,7 +60,8 @@ type health struct {
 	// These are not guarded by mu.
 	rewind      rewindProbe
 	progress    progressState
-	checkLocked bool // the last refusal of a health check was a lock wait
+	checkLocked bool                                // the last refusal of a health check was a lock wait
+	answered    struct{ run, notPromotable string } // as of the last health check that had a session
 }
 
 func (h *health) expireLogin() {

@@ -121,10 +121,14 @@ func (e *Engine) observeInstance(ctx context.Context) (engine.State, error) {
 }
 
 func (e *Engine) observePaired(ctx context.Context, r *postmaster.Run, state *engine.State) error {
+	before := *state
 	err := e.observeServer(ctx, r, state)
 	if errors.Is(err, sqlconn.ErrLocked) { // A later query of the check has waited.
-		*state = engine.State{Running: true, Run: r.ID, Data: state.Data, Shown: state.Shown}
+		*state = before
+		state.Running, state.Run = true, r.ID
 		err = e.observeRefused(ctx, err, state)
+	} else if err == nil && state.Refused == "" {
+		e.health.answered.run, e.health.answered.notPromotable = r.ID, state.NotPromotable
 	}
 	if err == nil && state.Role != engine.RoleNone {
 		e.observeHealth(ctx, r, state)
@@ -309,8 +313,11 @@ func (e *Engine) observeStandby(
 // observeRefused fills in what the files show about a server that rejects the agent's login.
 func (e *Engine) observeRefused(ctx context.Context, refused error, state *engine.State) error {
 	state.Refused, e.health.checkLocked = refused.Error(), errors.Is(refused, sqlconn.ErrLocked)
-	if state.NotPromotable == "" && !e.health.checkLocked { // A promotion ends a standby's lock.
-		state.NotPromotable = state.Refused
+	switch last := e.health.answered; {
+	case !e.health.checkLocked:
+		state.NotPromotable = cmp.Or(state.NotPromotable, state.Refused)
+	case last.run == state.Run: // A promotion ends a standby's lock, but no other obstacle.
+		state.NotPromotable = cmp.Or(state.NotPromotable, last.notPromotable)
 	}
 	if err := e.observeFiles(ctx, state); err != nil {
 		return err

@@ -10,18 +10,21 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// TestPromoteBehindCatalogLock loses a primary that holds a lock on a catalog, which the standby has replayed.
+// TestPromoteBehindCatalogLock loses a primary that holds a lock on a catalog, which the standby has replayed. A
+// reader on the standby holds up the rest of the WAL.
 func TestPromoteBehindCatalogLock(t *testing.T) {
 	startLongTest(t)
 	for _, catalog := range []string{"pg_authid", "pg_class", "pg_operator"} {
 		t.Run(catalog, func(t *testing.T) {
 			t.Parallel()
-			a, b := newPair(t)
+			a, b := newPair(t, func(c *Config) { c.Settings = map[string]string{"max_standby_streaming_delay": "-1"} })
 			a.mustExec("insert into t values (1)")
 			peer, holder, writer := a.asPeer(), a.newClient(), a.newClient()
 			peer.UsedTimeline, peer.Mark = 4, a.observeState().History.End()
+			b.awaitRows("1")
+			b.newClient().mustExec("begin; select from t")
 			writer.mustExec("select pg_switch_wal()") // Its caches must be filled before the lock.
-			holder.mustExec("begin; lock table " + catalog)
+			holder.mustExec("begin; lock table " + catalog + ", t")
 			writer.mustExec("select pg_switch_wal()")
 			b.awaitState("is locked, but promotable", func(s engine.State) bool {
 				b.observeConn.Disconnect(t.Context())

@@ -4,6 +4,7 @@ package postmaster
 
 import (
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -22,6 +23,27 @@ func ProcessTitle(pid int) string {
 		return ""
 	}
 	return text[strings.LastIndex(text, ": ")+1:]
+}
+
+// clientTitle matches "USER DATABASE HOST(PORT) STATE", but not the title of a WAL sender.
+var clientTitle = regexp.MustCompile(`^.+ .+ (\[local\]|\S+\(\d+\))( |$)`)
+
+// ListReplayBlockers returns all clients' sessions while replay waits for one of them. It needs no connection.
+func ListReplayBlockers(dataDir string) (clients []process.Process, err error) {
+	found, err := ServerProcesses(dataDir)
+	isBlocked := false
+	for _, p := range found.Children {
+		switch title := strings.TrimSpace(ProcessTitle(p.PID)); {
+		case strings.HasPrefix(title, "startup "):
+			isBlocked = strings.HasSuffix(title, " waiting")
+		case !strings.HasPrefix(title, "walsender ") && clientTitle.MatchString(title):
+			clients = append(clients, p)
+		}
+	}
+	if !isBlocked {
+		return nil, err
+	}
+	return clients, err
 }
 
 // Replaying is a sample of WAL replay, taken from /proc.

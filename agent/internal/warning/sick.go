@@ -9,7 +9,7 @@ var (
 		"a disk under the data, the WAL or binlog, or a tablespace has got little done for `sick.disk_timeout`").
 		vary("on a standby", critical|noSwitchover)
 	DiskHung = sick.declare("disk_hung", critical,
-		"such a disk has completed no request for that time").
+		"a disk under the database has completed no request for `sick.disk_timeout`").
 		vary("on a standby", critical|notReady|noSwitchover)
 	LinkLossy = sick.declare("link_lossy", critical,
 		"3 % of what this host sends to its partner's database has been lost for 12 s, and the link is not full").

@@ -21,7 +21,8 @@ import (
 // This file keeps healthy hosts busy. A load that fails without ever succeeding makes the run inconclusive.
 
 const (
-	// maxLoadSessions is the number of rows in load_rows, of which each session updates its own.
+	// maxLoadSessions is the number of rows in load_rows, of which each session updates its own. They are wide: with
+	// hundreds of sessions on one page, InnoDB can commit nothing for over a minute, and such a server is rightly left.
 	maxLoadSessions = 1000
 	// maxConnections leaves room for the other loads, the clients and the agent.
 	maxConnections = "1200"
@@ -131,7 +132,7 @@ func (c *Call) createLoadTables() {
 	const columns = " (id int primary key, n bigint not null, filler varchar(1000))"
 	s := &loadSession{host: primary, statements: []string{
 		"create table load_rows" + columns, "create table load_pages" + columns, "create table load_bulk" + columns,
-		"insert into load_rows select seq, 0, '' from " + sql.numbers(maxLoadSessions), sql.insertMB("load_pages", 20),
+		sql.insertMB("load_rows", maxLoadSessions/1000), sql.insertMB("load_pages", 20),
 	}}
 	defer s.close()
 	var err error

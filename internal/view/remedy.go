@@ -48,6 +48,10 @@ func agentStep(p *witnessv1.Pair, host, verb, text string) NextStep {
 
 // bringBackStep is for an unreachable host. Its command is harmless if the agent runs and only the network has failed.
 func bringBackStep(p *witnessv1.Pair, host, effect string) NextStep {
+	if w := findDiskFault(HostWarnings(findHost(p, host))); w != nil { // Its agent may be waiting for that disk.
+		return NextStep{Text: "check the disks of " + host + ", then its power, network and agent; its last report said: " +
+			w.GetText()}
+	}
 	s := agentStep(p, host, "status", "bring "+host+" back (power, network, agent)"+effect)
 	if !mayRunWindows(p) {
 		s.Command = "sudo systemctl start witness-agent; " + s.Command
@@ -218,7 +222,10 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 		return NextStep{Command: "witnessctl host list",
 			Text: "shut down the copy of " + host + ", or give it a name and a certificate of its own; to check"}
 	case advice.RepairDisk:
-		return agentStep(p, host, "status", "repair or replace the sick disk of "+host+", which its agent names")
+		if w := findDiskFault(HostWarnings(findHost(p, host))); w != nil {
+			return NextStep{Text: "repair or replace the sick disk of " + host + ": " + w.GetText()}
+		}
+		return doctor("repair or replace the sick disk of " + host)
 	case advice.DrainSickMirror:
 		return NextStep{Text: "until then, let commits go on without " + host + ", and so without automatic failover",
 			Command: "witnessctl host drain " + shell.Quote(host)}

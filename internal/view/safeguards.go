@@ -134,7 +134,7 @@ func safeguardSettings(p *witnessv1.Pair) (text string) {
 		text += ", mirror lag timeout " + formatSetting(d)
 	}
 	if p.GetPolicy().GetLeaveSick() {
-		text += ", leaves a sick primary"
+		text += ", switches over from a sick disk"
 	}
 	if p.GetPolicy().GetStrict() {
 		text += ", strict"

@@ -6,12 +6,22 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-const codeDiskHung = "disk_hung"
+const codeDiskHung, codeDiskSlow = "disk_hung", "disk_slow"
 
 // findSickness returns the warning that names a reachable host as sick, or nil.
 func findSickness(h *witnessv1.HostState) *witnessv1.Warning {
 	for _, w := range currentWarnings([]*witnessv1.HostState{h}) {
-		if slices.Contains([]string{codeDiskHung, "disk_slow", "link_lossy", "cpu_steal"}, w.GetCode()) {
+		if slices.Contains([]string{codeDiskHung, codeDiskSlow, "link_lossy", "cpu_steal"}, w.GetCode()) {
+			return w
+		}
+	}
+	return nil
+}
+
+// findDiskFault returns the first warning about a slow or hung disk, or nil.
+func findDiskFault(warnings []*witnessv1.Warning) *witnessv1.Warning {
+	for _, w := range warnings {
+		if slices.Contains([]string{codeDiskHung, codeDiskSlow, "state_dir_hung"}, w.GetCode()) {
 			return w
 		}
 	}

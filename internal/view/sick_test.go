@@ -40,3 +40,27 @@ func TestSickReplicaNeedsAttention(t *testing.T) {
 		t.Errorf("got %+v, want a note about the replica", s)
 	}
 }
+
+func TestSwitchoverFromSickDiskIsAnnounced(t *testing.T) {
+	for code, want := range map[string]bool{"disk_slow": true, "cpu_steal": false} {
+		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { makeSick(p.Hosts[0], code) })
+		if text := (view.View{}).Beforehand(p, ""); strings.Contains(text, "killed") != want {
+			t.Errorf("%s: %q", code, text)
+		}
+	}
+}
+
+func TestAdviceNamesTheSickDisk(t *testing.T) {
+	for code, kind := range map[string]witnessv1.AdviceKind{
+		"repair_disk": witnessv1.AdviceKind_ADVICE_KIND_FIX, "bring_back_standby": witnessv1.AdviceKind_ADVICE_KIND_BRING_BACK,
+	} {
+		p := nodetest.Pair("sales", func(p *witnessv1.Pair) {
+			makeSick(p.Hosts[1], "state_dir_hung")
+			p.Right, p.FailoverReady = witnessv1.Right_RIGHT_SOLE, false
+			p.Advice = &witnessv1.Advice{Steps: []*witnessv1.AdviceStep{{Kind: kind, Code: code, Host: "db2", Lossless: true}}}
+		})
+		if steps := view.Diagnose(p, nil).Steps; len(steps) == 0 || !strings.Contains(steps[0].Text, "it is sick") {
+			t.Errorf("%s: %+v", code, steps)
+		}
+	}
+}

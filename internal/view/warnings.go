@@ -153,7 +153,7 @@ func describeCritical(p *witnessv1.Pair) string {
 }
 
 // Beforehand shows the warnings and expected promotion time of a host that is about to become primary, if there
-// are any.
+// are any, and whether the primary may be killed.
 func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 	name := cmp.Or(target, p.GetMirror())
 	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name && m.Code != codeFenceChosen })
@@ -162,6 +162,10 @@ func (v View) Beforehand(p *witnessv1.Pair, target string) string {
 	}
 	if d := findHost(p, name).GetReport().GetEngine().GetServeIn().AsDuration(); d > 0 {
 		text += v.renderParagraph(name+" would accept writes about "+Duration(d)+" after its promotion", "", table.Plain)
+	}
+	if w := findDiskFault(currentWarnings([]*witnessv1.HostState{findHost(p, p.GetPrimary())})); w != nil && failsOver(p) {
+		text += v.renderParagraph(p.GetPrimary()+" has a sick disk, so it may be killed instead of stopped cleanly. That "+
+			"keeps what a failover keeps; for a handover, pause the pair first", "", table.Warn)
 	}
 	return text
 }

@@ -29,6 +29,9 @@ Each step is printed as it happens. The switchover runs in the witness, and cont
 command or a node fails. The result says how many client sessions were cut. With pgbouncer.drain in the
 agents' configuration, the switchover fails instead of cutting a pooled transaction.
 
+An armed primary with a slow or hung disk is usually killed instead. That cuts all sessions, and keeps what a
+failover keeps.
+
 If --to names a replica, this is a planned site switch, which runs as a campaign (see "witnessctl fleet"): the
 replica becomes the mirror and takes over, and then a spare in its site becomes its mirror. Commits cross sites
 meanwhile, and keep doing so if there is no such spare.`,

@@ -122,7 +122,7 @@ func (e *Engine) terminateBlockers(
 	return len(rows), startup.Signal(unix.SIGHUP)
 }
 
-// terminateAllClients stands in for terminateBlockers behind a catalog lock, where no query can tell the sessions apart.
+// terminateAllClients stands in for terminateBlockers behind a catalog lock, where no query can tell sessions apart.
 func (e *Engine) terminateAllClients(ctx context.Context) error {
 	clients, err := postmaster.ListReplayBlockers(e.cfg.DataDir)
 	if err != nil || len(clients) == 0 {

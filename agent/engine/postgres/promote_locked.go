@@ -49,8 +49,8 @@ func (e *Engine) readRoleFromFiles(ctx context.Context, a *attempt) error {
 	return nil
 }
 
-// reloadFirstHold stands in for verifyFirstHold. The run file of a standby that the agent has started holds all commits,
-// and startForPromotion has checked that nothing overrides it.
+// reloadFirstHold stands in for verifyFirstHold. The run file of a standby that the agent has started holds all
+// commits, and startForPromotion has checked that nothing overrides it.
 func (e *Engine) reloadFirstHold(ctx context.Context, a *attempt) error {
 	if !a.run.Managed {
 		return sqlconn.ErrLocked

@@ -55,7 +55,7 @@ func TestFindGaps(t *testing.T) {
 	before := &Inventory{files: map[string][]listedFile{"base/5": {
 		{1, 0, 2*page + 1}, {2, 0, segment}, {2, 1, page}, {3, 0, segment}, {3, 2, segment},
 	}}}
-	table := relation{isSettled: true, pageSize: page, segmentPages: 4}
+	table := relation{pageSize: page, segmentPages: 4} // Its catalog entry is new, which excuses nothing.
 	locked := table
 	locked.isLocked = true
 	for name, c := range map[string]struct {
@@ -69,7 +69,7 @@ func TestFindGaps(t *testing.T) {
 		"a second segment":      {table, "base/5/2", nil, []gap{{"base/5/2.1", 1, 3, ""}}},
 		"a missing segment":     {table, "base/5/3", nil, []gap{{"base/5/3.1", 0, 3, ""}}},
 		"an unlisted directory": {table, "base/6/1", nil, nil},
-		"a new table":           {relation{}, "base/5/1", nil, nil},
+		"a missing file":        {table, "base/5/4", nil, []gap{{"base/5/4", 0, 3, ""}}},
 		"a truncation":          {locked, "base/5/1", nil, nil},
 	} {
 		if got := c.findGaps(c.path, fileHead{bytes: c.head}, before); !slices.Equal(got, c.want) {

@@ -25,7 +25,7 @@ func ProcessTitle(pid int) string {
 	return text[strings.LastIndex(text, ": ")+1:]
 }
 
-// clientTitle matches "USER DATABASE HOST(PORT) STATE", but not the title of a WAL sender.
+// clientTitle matches "USER DATABASE HOST(PORT) STATE". A WAL sender's title has that form too.
 var clientTitle = regexp.MustCompile(`^.+ .+ (\[local\]|\S+\(\d+\))( |$)`)
 
 // ListReplayBlockers returns all clients' sessions while replay waits for one of them. It needs no connection.

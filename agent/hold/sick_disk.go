@@ -60,10 +60,12 @@ func (s *State) reasonToYield(now Instant) string {
 	return ""
 }
 
-// castsDoubtOnMirror reports whether a primary's warning may mean that its mirror lacks acknowledged commits, as with
-// synchronous_commit = off. Any failed check may, except those that a slow disk makes fail.
-func castsDoubtOnMirror(w Warning) bool {
-	return durability.IsUnconfirmed(w.Code) || w.NotReady && !durability.IsDiskSymptom(w.Code)
+// mirrorMayLackCommits reports whether the primary has not been observed, or has a warning such as that about
+// synchronous_commit = off. Any failed check counts, except those that a slow disk makes fail.
+func (s *State) mirrorMayLackCommits() bool {
+	return s.lastRunning.Role != RolePrimary || slices.ContainsFunc(s.lastRunning.Warnings, func(w Warning) bool {
+		return durability.IsUnconfirmed(w.Code) || w.NotReady && !durability.IsDiskSymptom(w.Code)
+	})
 }
 
 // skipsHandOver reports whether a step-down should kill the database instead of stopping it cleanly. A handover that
@@ -73,7 +75,7 @@ func (s *State) skipsHandOver(now Instant) bool {
 	if !s.health.Disk.IsSick() {
 		return false
 	}
-	prefersHandOver := !s.diskHangs() && (s.strict || slices.ContainsFunc(s.lastRunning.Warnings, castsDoubtOnMirror))
+	prefersHandOver := !s.diskHangs() && (s.strict || s.mirrorMayLackCommits())
 	return !prefersHandOver && s.failoverWorks(now) && s.commitsAlwaysWait() && !s.targetIsMissing()
 }
 

@@ -49,6 +49,19 @@ func TestSickDiskSkipsHandOverOnlyIfNothingIsLost(t *testing.T) {
 	}
 }
 
+// TestUnobservedPrimaryIsNotKilledForASlowDisk: a restarted agent knows nothing of how its server commits.
+func TestUnobservedPrimaryIsNotKilledForASlowDisk(t *testing.T) {
+	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+	a.at(lease)
+	a.witnessResponds()
+	a.partnerGrants(a.now, promotable)
+	a.judge(hosthealth.Sick, hosthealth.DiskSlow)
+	a.witnessResponds(nextRevision, withOrder(hold.OrderHandOver))
+	if a.do.Op == hold.OpStop || a.s.Status(a.now).HandingOver {
+		t.Errorf("operation %v; log: %q", a.do.Op, a.notes)
+	}
+}
+
 func TestStoppedPrimaryIsNotStartedForAHandOver(t *testing.T) {
 	a := leasedPrimary(t)
 	a.partnerGrants(a.now, promotable)

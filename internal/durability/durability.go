@@ -24,6 +24,7 @@ var unconfirmed = []string{
 	"canceled_waits", "commits_not_synchronous", "duplicate_receiver", "fsync_off", "subscription_not_synchronous",
 	"commit_wait_killed", "foreign_semi_sync_replica", "non_transactional_tables",
 	"delayed_durability_forced", "safety_off",
+	"commits_unchecked",
 }
 
 var unreplicated = []string{
@@ -73,6 +74,9 @@ func IsDiskSymptom(code string) bool {
 // IsUnconfirmed reports whether a warning says that commits may be acknowledged before the mirror has them.
 func IsUnconfirmed(code string) bool { return slices.Contains(unconfirmed, code) }
 
+// IsUnchecked reports whether a warning says that checks have no result.
+func IsUnchecked(code string) bool { return slices.Contains(unchecked, code) }
+
 // Codes returns every code that this package knows.
 func Codes() []string { return slices.Concat(unconfirmed, unreplicated, unchecked, harmless, symptoms) }
 
@@ -80,7 +84,7 @@ func Codes() []string { return slices.Concat(unconfirmed, unreplicated, unchecke
 func (f *Findings) Add(code string, critical bool, text string) {
 	isDryRun := strings.HasPrefix(code, "promote_") || strings.HasPrefix(code, "release_")
 	switch {
-	case slices.Contains(unchecked, code):
+	case IsUnchecked(code):
 		f.Unchecked = true
 		if critical {
 			f.Failing = cmp.Or(f.Failing, text, code)

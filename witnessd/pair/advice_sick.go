@@ -8,7 +8,7 @@ func (a *adviser) hasSickDisk(h HostID) bool { return a.host(h).Current().Health
 func (a *adviser) adviseSickPrimary() {
 	r := a.r
 	leave := advice.Step{Code: advice.LeaveSickPrimary, Host: string(r.Primary), Other: string(r.Mirror), Lossless: true}
-	mayLoseCommits := a.host(r.Primary).Current().Engine.Durability.Unconfirmed != ""
+	mayLoseCommits := a.w.explainDoubtOnMirror(*r) != ""
 	if mayLoseCommits || a.hasSickDisk(r.Mirror) || !a.addRequest(leave, SwitchoverRequest{}) {
 		a.add(advice.Fix, advice.RepairDisk, r.Primary)
 		return

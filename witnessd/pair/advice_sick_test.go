@@ -10,6 +10,7 @@ import (
 func TestAdviceForSickDisks(t *testing.T) {
 	slowDisk := func(r *pair.Report) {
 		r.Health, r.Engine.Critical = hosthealth.Verdict{State: hosthealth.Sick, Disk: hosthealth.DiskSlow}, "slow disk"
+		r.Engine.Primary = r.Host == "a"
 	}
 	l := armedLeader(t)
 	l.sendReport("a", slowDisk)
@@ -33,6 +34,7 @@ func TestSymptomsOfASickDiskDoNotBlockTheWayOut(t *testing.T) {
 	timedOut := func(disk hosthealth.Disk) func(*pair.Report) {
 		return func(r *pair.Report) {
 			r.Health.Disk, r.Engine.SwitchoverBlocked, r.Engine.OnlyTimedOut = disk, "checks are stale", true
+			r.Engine.Primary = true
 		}
 	}
 	l := armedLeader(t)

@@ -8,7 +8,7 @@ import "github.com/witnessd/witnessd/internal/hosthealth"
 func (w *Watch) withoutSymptoms(r Record, now Instant) Watch {
 	result, primary := *w, w.Host(&r, r.Primary, now).Current()
 	disk, e := primary.Health.Disk, &primary.Engine
-	skipsHandover := disk == hosthealth.DiskHung || disk.IsSick() && !r.Policy.Strict && e.Durability.Unconfirmed == ""
+	skipsHandover := disk == hosthealth.DiskHung || disk.IsSick() && !r.Policy.Strict && w.explainDoubtOnMirror(r) == ""
 	if skipsHandover && e.OnlyTimedOut && mayFailOverOnLoss(r, *w, now) {
 		e = &result.lastKnown(r, r.Primary).Report.Engine
 		e.NotReady, e.SwitchoverBlocked = "", ""
@@ -22,8 +22,18 @@ func checkLeavesNoCommit(r Record, w Watch, now Instant) *Refusal {
 	if blocked := FailoverBlocker(r, w.withoutSymptoms(r, now), now); blocked != nil {
 		return &Refusal{Reason: blocked.Reason, Detail: blocked.Detail}
 	}
-	if text := w.Host(&r, r.Primary, now).Current().Engine.Durability.Unconfirmed; text != "" {
+	if text := w.explainDoubtOnMirror(r); text != "" {
 		return refuse(ReasonLossNotExcluded, "", "%s may lack acknowledged commits: %s", r.Mirror, text)
 	}
 	return nil
+}
+
+// explainDoubtOnMirror returns why arming does not prove that the mirror has every acknowledged commit, or "". It
+// includes what the primary's agent reported before it was restarted.
+func (w *Watch) explainDoubtOnMirror(r Record) string {
+	last := w.lastKnown(r, r.Primary)
+	if last.durability.Unconfirmed == "" && !last.Report.Engine.Primary {
+		return "the agent of " + string(r.Primary) + " has not been able to check its database"
+	}
+	return last.durability.Unconfirmed
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
@@ -33,8 +34,14 @@ type notices struct {
 	clone          []engine.Warning
 	nextCloneCheck time.Time
 
+	hasScanned atomic.Bool               // the table scan has succeeded at least once
+	firstScan  atomic.Pointer[time.Time] // when a primary first waited for that
+
 	comparison comparison
 }
+
+// firstScanDelay is how long the first table scan may take without a warning. A disk takes longer to be found slow.
+const firstScanDelay = 5 * time.Second
 
 // noticeInterval is the time between rounds of checks, and the timeout of each.
 const noticeInterval = 30 * time.Second
@@ -52,6 +59,13 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 		},
 	})
 	found = slices.Concat(found, e.differenceWarnings(ctx, r, primary))
+	if primary && !n.hasScanned.Load() {
+		n.firstScan.CompareAndSwap(nil, new(clock.Now()))
+		if clock.Since(*n.firstScan.Load()) > firstScanDelay {
+			found = append(found, warning.CommitsUnchecked.With(
+				"the agent has not yet been able to check whether all tables are transactional", ""))
+		}
+	}
 	switch status {
 	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
@@ -88,10 +102,12 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 		emptied, errEmptied := e.describeEmptiedFiles()
 		add(warning.FilesEmptied, emptied, "switch over if the mirror has them, or repeat the statements that wrote them")
 		accounts, errAccounts := s.AccountWarnings(ctx, e.cfg.User)
-		tables, errTables := e.notices.scanTables(ctx, s) // Last: it may take long.
-		found = slices.Concat(found, accounts, tables)
-		return errors.Join(err, errEmptied, errAccounts, errTables)
+		found = append(found, accounts...)
+		return errors.Join(err, errEmptied, errAccounts, e.notices.scanTables(ctx, s)) // Last: it may take long.
 	})
+	if primary {
+		found = append(found, e.notices.tables...)
+	}
 	skipped, errSkipped := e.skippedRowsWarning()
 	found = append(found, skipped...)
 	kept, errKept := e.savedDirWarnings(ctx, savedSizeLimit)
@@ -113,16 +129,22 @@ func updateWarnings(r *process.Run) []engine.Warning {
 	return list
 }
 
-// scanTables returns TableWarnings. The scan opens every table definition, so it is rate-limited to 0.1% of the
-// time.
-func (n *notices) scanTables(ctx context.Context, s *sqlconn.Session) ([]engine.Warning, error) {
-	if began := clock.Now(); !began.Before(n.nextScan) {
-		n.tables, n.errScan = s.TableWarnings(ctx)
-		if n.errScan == nil || sqlconn.HasCode(n.errScan, sqlconn.CodeStatementTimeout) {
-			n.nextScan = began.Add(1000 * clock.Since(began))
-		}
+// scanTables updates n.tables, which a failure leaves as they are. The scan opens every table definition, so it is
+// rate-limited to 0.1% of the time.
+func (n *notices) scanTables(ctx context.Context, s *sqlconn.Session) error {
+	began := clock.Now()
+	if began.Before(n.nextScan) {
+		return n.errScan
 	}
-	return n.tables, n.errScan
+	var tables []engine.Warning
+	if tables, n.errScan = s.TableWarnings(ctx); n.errScan == nil {
+		n.tables = tables
+		n.hasScanned.Store(true)
+	}
+	if n.errScan == nil || sqlconn.HasCode(n.errScan, sqlconn.CodeStatementTimeout) {
+		n.nextScan = began.Add(1000 * clock.Since(began))
+	}
+	return n.errScan
 }
 
 // cutOffReplicas names the replicas that lost their position when the log was reset and have not come back.

@@ -9,33 +9,48 @@ import (
 	"github.com/witnessd/witnessd/internal/durability"
 )
 
-// standingWarnings keeps a check that fails from taking back what an earlier one has found against the mirror's data. A
-// sick disk or a lock makes checks fail, and the primary is then left or failed over unless such a warning forbids it.
-// It is safe for concurrent use.
+// standingWarnings keeps an incomplete check from vouching for the mirror's data. A sick disk or a lock makes checks
+// fail, and the primary is then left or failed over unless a warning forbids it. It is safe for concurrent use.
 type standingWarnings struct {
-	mu   sync.Mutex
-	run  string
-	last []hold.Warning
+	mu         sync.Mutex
+	run        string
+	last       []hold.Warning
+	wasChecked bool // the run has had a complete check as a primary
 }
 
-// complete adds the run's last such warnings to an observation whose checks have failed.
+// complete adds to an incomplete observation what the run's earlier ones have found. If a primary has had no complete
+// one, as when the agent has restarted, it adds that nothing is known.
 func (s *standingWarnings) complete(e *hold.Observation) {
-	var findings durability.Findings
-	var current []hold.Warning
-	for _, w := range e.Warnings {
-		findings.Add(w.Code, w.Severity == hold.SeverityCritical, w.Text)
-		if durability.IsUnconfirmed(w.Code) || w.Code == warning.CopyDamaged.Code {
-			current = append(current, w)
-		}
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if hasFailed := e.Refused != "" || findings.Failing != ""; hasFailed && e.Run == s.run {
+	if e.Run != s.run {
+		s.run, s.last, s.wasChecked = e.Run, nil, false
+	}
+	hasFailed := e.Refused != "" || slices.ContainsFunc(e.Warnings, isFailedCheck)
+	if hasFailed || e.Role == hold.RoleNone {
 		for _, w := range s.last {
-			if !slices.ContainsFunc(current, func(c hold.Warning) bool { return c.Code == w.Code }) {
-				current, e.Warnings = append(current, w), append(e.Warnings, w)
+			if !hasWarning(e, w.Code) {
+				e.Warnings = append(e.Warnings, w)
 			}
 		}
 	}
-	s.run, s.last = e.Run, current
+	if e.Role == hold.RolePrimary && !s.wasChecked {
+		s.wasChecked = !hasFailed && !hasWarning(e, warning.ChecksPending.Code) // The latter forbids a switchover itself.
+		if hasFailed && !hasWarning(e, warning.CommitsUnchecked.Code) {
+			e.Warnings = append(e.Warnings, warning.CommitsUnchecked.With(
+				"the agent has not yet been able to check whether all commits wait for the mirror", ""))
+		}
+	}
+	s.last = slices.DeleteFunc(slices.Clone(e.Warnings), func(w hold.Warning) bool {
+		return !durability.IsUnconfirmed(w.Code) && w.Code != warning.CopyDamaged.Code
+	})
+}
+
+// isFailedCheck leaves out the checks that readiness does not depend on, because those may fail for good.
+func isFailedCheck(w hold.Warning) bool {
+	return durability.IsUnchecked(w.Code) && w.NotReady && w.Code != warning.ChecksPending.Code
+}
+
+func hasWarning(e *hold.Observation, code string) bool {
+	return slices.ContainsFunc(e.Warnings, func(w hold.Warning) bool { return w.Code == code })
 }

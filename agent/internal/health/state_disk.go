@@ -65,7 +65,8 @@ func (d *stateDisk) pollWarnings(ctx context.Context) []hold.Warning {
 	stale := len(list) > 0 && list[len(list)-1].Code == warning.ChecksStale.Code
 	if stale && stalled > 0 || stalled > timeouts.Scale(ctx, stateSyncTimeout) {
 		return []hold.Warning{warning.StateDirHung.With(
-			"the disk of state_dir ("+d.dir+") hangs, so this host can neither take over nor commit without its mirror",
+			"the disk of state_dir ("+d.dir+") hangs or is very slow, so this host can neither take over nor commit without "+
+				"its mirror",
 			"repair or thaw that file system")}
 	}
 	return list

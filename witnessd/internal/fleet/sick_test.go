@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/campaign"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -23,11 +24,21 @@ func newSickFleet(t *testing.T) *sickFleet {
 	f := &sickFleet{SickHosts: NewSickHosts(), Pair: newPair(t, "sales"), view: newView()}
 	f.Record.Policy.Health.LeaveSick, f.Watch.Since = true, f.view.Now.Add(-time.Hour)
 	f.mirror, f.primary = &f.Watch.Seen[0].Report, &f.Watch.Seen[1].Report
+	f.primary.Engine.Primary = true
 	f.mirror.Health = hosthealth.Verdict{State: hosthealth.Working, Disk: hosthealth.DiskWell}
 	f.primary.Health = hosthealth.Verdict{State: hosthealth.Sick, Disk: hosthealth.DiskSlow}
 	f.primary.Engine.Warning, f.primary.Engine.Critical = "its disk is slow", "its disk is slow"
 	f.Track("b", hosthealth.DiskSlow, f.view.Now)
 	return f
+}
+
+// reportFindings passes the primary's next reports to the watch.
+func (f *sickFleet) reportFindings(list ...durability.Findings) {
+	for _, findings := range list {
+		report := *f.primary
+		report.Sequence, report.Engine.Durability = report.Sequence+1, findings
+		f.Watch, _ = pair.Step(f.Record, f.Watch, &pair.ReportReceived{Report: report}, f.view.Now)
+	}
 }
 
 // addOthers lets more hosts report a disk, from one age of the report to another.
@@ -41,6 +52,7 @@ func (f *sickFleet) addOthers(count int, disk hosthealth.Disk, began, last time.
 
 func TestLeaveSickPrimary(t *testing.T) {
 	const slow, notWell, many = hosthealth.DiskSlow, pair.ReasonMirrorNotWell, pair.ReasonManyHostsSick
+	async := durability.Findings{Unconfirmed: "some"}
 	leftAgo := func(d time.Duration) func(*sickFleet) {
 		return func(f *sickFleet) { f.Record.LeftSick = f.view.Wall - d.Milliseconds() }
 	}
@@ -85,8 +97,13 @@ func TestLeaveSickPrimary(t *testing.T) {
 		"primary's checks time out": {failChecks(true), ""},
 		"primary's checks fail":     {failChecks(false), pair.ReasonCheckFailed},
 		"asynchronous commits": {
-			func(f *sickFleet) { f.primary.Engine.Durability.Unconfirmed = "some" }, pair.ReasonLossNotExcluded,
+			func(f *sickFleet) { f.reportFindings(async) }, pair.ReasonLossNotExcluded,
 		},
+		"asynchronous before the agent restarted": {
+			func(f *sickFleet) { f.reportFindings(async, durability.Findings{Unchecked: true}) }, pair.ReasonLossNotExcluded,
+		},
+		"synchronous again":      {func(f *sickFleet) { f.reportFindings(async, durability.Findings{}) }, ""},
+		"primary never observed": {func(f *sickFleet) { f.primary.Engine.Primary = false }, pair.ReasonLossNotExcluded},
 
 		"left 59 minutes ago":     {leftAgo(59 * time.Minute), pair.ReasonLeftRecently},
 		"left an hour ago":        {leftAgo(time.Hour), ""},

@@ -193,7 +193,7 @@ func (l Limits) classifyService(before, r DiskReading) service {
 		return unobserved
 	case l.isEnough(done, busy):
 		return prompt
-	case busy >= elapsed*9/10, !l.isEnough(done, busy/2): // With time to spare, only half the limits are too little.
+	case busy >= elapsed/2, !l.isEnough(done, busy/2): // If it is mostly idle, only half the limits are too little.
 		return slow
 	}
 	return saturated

@@ -66,6 +66,7 @@ func TestSickDiskDiffersFromBusyOne(t *testing.T) {
 		"idle miscounting one":   {second{busy: time.Second}, DiskWell},
 		"ordinary cgroup limit":  {second{requests: 200, kB: 1600, busy: 100 * ms, latency: ms, maxIOPS: 200}, DiskWell},
 		"10 IOPS":                {tenIOPS(), DiskSlow},
+		"20 IOPS and flushes":    {second{requests: 36, kB: 200, busy: 850 * ms, latency: 30 * ms}, DiskSlow},
 		"10 IOPS, deep queue":    {second{requests: 10, kB: 900, busy: time.Second, latency: 6 * time.Second}, DiskSlow},
 		"100 ms, one client":     {second{requests: 3, kB: 24, busy: 300 * ms, latency: 100 * ms}, DiskSlow},
 		"cgroup limit":           {second{requests: 10, kB: 80, busy: 10 * ms, latency: ms, maxIOPS: 10}, DiskSlow},

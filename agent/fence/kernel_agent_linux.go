@@ -48,23 +48,38 @@ func (w *writer) writeAgentChains(in content) (agentChains, error) {
 	return own, nil
 }
 
-// matchLocal matches packets from this host.
-func matchLocal() []expr.Any {
+// matchLocal matches packets from this host, and matchLoopbackOut those to it.
+func matchLocal() []expr.Any       { return matchLoopback(expr.MetaKeyIIFNAME) }
+func matchLoopbackOut() []expr.Any { return matchLoopback(expr.MetaKeyOIFNAME) }
+
+func matchLoopback(key expr.MetaKey) []expr.Any {
 	loopback := make([]byte, unix.IFNAMSIZ)
 	copy(loopback, "lo")
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: loopback},
-	}
+	return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: loopback}}
 }
 
-// matchAgentMark matches packets of the local agent. The mark does not leave the host.
+// masqueradeBits of a mark make Podman (0x2000) and kube-proxy (0x4000) rewrite a packet's source address. The agent's
+// mark has both, and its replies would then not be recognized.
+const masqueradeBits = 0x6000
+
+// matchAgentMark matches packets of the local agent, before and after clearMasqueradeBits. The mark does not leave the
+// host.
 func matchAgentMark() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binary.NativeEndian.AppendUint32(nil, dial.Mark)},
+		&expr.Bitwise{
+			SourceRegister: 1, DestRegister: 1, Len: 4, Mask: markBytes(^uint32(masqueradeBits)), Xor: markBytes(0),
+		},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: markBytes(dial.Mark &^ masqueradeBits)},
 	}
 }
+
+// clearMasqueradeBits must follow matchAgentMark, whose masked value it stores.
+func clearMasqueradeBits() []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, SourceRegister: true, Register: 1}}
+}
+
+func markBytes(mark uint32) []byte { return binary.NativeEndian.AppendUint32(nil, mark) }
 
 // family describes IPv4 or IPv6: the address offsets in a packet, and the set of clients of that family.
 type family struct {

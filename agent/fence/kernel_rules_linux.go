@@ -54,6 +54,7 @@ func (r *netRules) writeTable(c *nftables.Conn, in content, p plan) (int, error)
 		w.baseChain(inputChain, nftables.ChainHookInput), w.baseChain(outputChain, nftables.ChainHookOutput),
 		w.baseChain(forwardChain, nftables.ChainHookForward),
 	}
+	w.addRule(b.output, matchLoopbackOut(), matchAgentMark(), clearMasqueradeBits())
 	resetClient, err := w.writeResetChain(in)
 	if err != nil {
 		return 0, err

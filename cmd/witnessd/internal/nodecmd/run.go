@@ -74,6 +74,7 @@ func runNode(ctx context.Context, path string, insecure bool, logs *logqueue.Que
 		return err
 	}
 	c.Insecure = insecure
+	restrictIfEmpty(c.DataDir)
 	if err := errors.Join(c.CheckPermissions(), c.CheckRecovery()); err != nil {
 		return &configError{err}
 	}
@@ -90,6 +91,15 @@ func runNode(ctx context.Context, path string, insecure bool, logs *logqueue.Que
 		return err
 	}
 	return n.Run(ctx)
+}
+
+// restrictIfEmpty makes a new volume private, which has nothing yet that others could have read. The check of the
+// permissions reports a failure.
+func restrictIfEmpty(dir string) {
+	entries, err := os.ReadDir(dir)
+	if err == nil && (len(entries) == 0 || len(entries) == 1 && entries[0].Name() == "lost+found") {
+		_ = os.Chmod(dir, 0o700) //nolint:gosec // It is a directory.
+	}
 }
 
 // exitOnFault exits without closing anything, because closing would wait for whatever hangs.

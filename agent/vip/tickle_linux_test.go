@@ -74,7 +74,7 @@ func TestTickle(t *testing.T) {
 	if len(list) != len(clients) {
 		t.Fatalf("listed %v, want %d connections", list, len(clients))
 	}
-	send := func() error { return tickle.Send(t.Context(), list) }
+	send := func() error { return tickle.Send(t.Context(), list, 0) }
 	l.runInside(l.a, send)
 	for i, client := range clients {
 		_, err := servers[i].Write([]byte{1})

@@ -5,8 +5,9 @@
 // instead, a "tickle ACK". The client must answer with the right ones (RFC 9293), and the kernel answers that with a
 // valid reset. Samba's CTDB and Pacemaker's portblock use the same method.
 //
-// A tickle does no harm to a connection that exists at both ends, so an outdated list is safe. Delivery is not
-// guaranteed: a firewall that tracks sequence numbers drops tickles.
+// A tickle does no harm to a connection that exists at both ends, so an outdated list is safe. A firewall that
+// tracks connections drops a tickle unless both of its numbers are behind the real ones. So each of four rounds guesses
+// another pair of halves of the number space. Delivery is not guaranteed: a stricter firewall drops all four.
 package tickle
 
 import (
@@ -71,11 +72,11 @@ func GroupByClient(list []Connection) (groups [][]Connection) {
 }
 
 // Send sends one tickle for each connection of a sorted list, and returns the first error. It needs CAP_NET_RAW, and
-// this host must have the server's address.
-func Send(ctx context.Context, list []Connection) (err error) {
+// this host must have the server's address. round counts from 0.
+func Send(ctx context.Context, list []Connection, round int) (err error) {
 	for burst := range slices.Chunk(list, burstSize) {
 		for _, group := range GroupByClient(burst) {
-			err = cmp.Or(err, sendGroup(group))
+			err = cmp.Or(err, sendGroup(group, round))
 		}
 		if err := clock.Sleep(ctx, burstInterval); err != nil {
 			return err
@@ -85,7 +86,7 @@ func Send(ctx context.Context, list []Connection) (err error) {
 }
 
 // sendGroup uses a socket of its own, because packets for an unreachable client occupy its buffer for seconds.
-func sendGroup(group []Connection) error {
+func sendGroup(group []Connection, round int) error {
 	conn, err := net.ListenIP("ip:tcp", &net.IPAddr{IP: group[0].Server.Addr().AsSlice()})
 	if err != nil {
 		return fmt.Errorf("open a raw socket, which needs CAP_NET_RAW: %w", err)
@@ -95,19 +96,20 @@ func sendGroup(group []Connection) error {
 		if err := conn.SetWriteDeadline(clock.Now().Add(writeTimeout)); err != nil {
 			return err
 		}
-		if _, err := conn.WriteToIP(encodeACK(c), &net.IPAddr{IP: c.Client.Addr().AsSlice()}); err != nil {
+		if _, err := conn.WriteToIP(encodeACK(c, round), &net.IPAddr{IP: c.Client.Addr().AsSlice()}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// encodeACK returns a TCP header whose sequence and acknowledgment numbers are zero.
-func encodeACK(c Connection) []byte {
+// encodeACK returns a TCP header whose sequence and acknowledgment numbers are 0 or 2^31, by the round's two bits.
+func encodeACK(c Connection, round int) []byte {
 	const size, protocolTCP, flagACK, window = 20, 6, 0x10, 1024
 	header := make([]byte, size)
 	binary.BigEndian.PutUint16(header, c.Server.Port())
 	binary.BigEndian.PutUint16(header[2:], c.Client.Port())
+	header[4], header[8] = byte(round&1)<<7, byte(round&2)<<6
 	header[12], header[13] = size/4<<4, flagACK
 	binary.BigEndian.PutUint16(header[14:], window)
 

@@ -99,11 +99,11 @@ func (t *Tracker) TakeOver(ctx context.Context, address netip.Addr) {
 		return
 	}
 	var err error
-	for _, delay := range []time.Duration{0, 550 * time.Millisecond, time.Second, 2 * time.Second} {
+	for round, delay := range []time.Duration{0, 550 * time.Millisecond, time.Second, 2 * time.Second} {
 		if clock.Sleep(ctx, delay) != nil || !t.currentRole().Serving {
 			return
 		}
-		err = Send(ctx, list)
+		err = Send(ctx, list, round)
 	}
 	if err != nil {
 		t.Logger.WarnContext(ctx, "could not tickle all clients of the former primary; some may wait for their own timeouts",

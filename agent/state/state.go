@@ -42,6 +42,9 @@ func (m Store) Mark(instance string) MarkFile {
 // Held returns the path of the file that exists while an instance's PgBouncer may be paused.
 func (m Store) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
 
+// VirtualIPs returns the path of the file with the virtual IPs of an instance's pair.
+func (m Store) VirtualIPs(instance string) string { return filepath.Join(m.stateDir, instance+".vip") }
+
 // Lock excludes a second agent: two loops with one epoch file would make conflicting promises.
 func (m Store) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
 

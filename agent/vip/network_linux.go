@@ -43,9 +43,15 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 			index = a.LinkIndex
 			break
 		}
-		if n.name == "" && bits > longest && subnet.Contains(address.Addr()) {
-			index, longest = a.LinkIndex, bits
+		if bits > longest && subnet.Contains(address.Addr()) {
+			if longest = bits; n.name == "" {
+				index = a.LinkIndex
+			}
 		}
+	}
+	// A prefix other than that of the host's subnet would add a route, whose source is the virtual address.
+	if !p.present && longest >= 0 && longest != address.Bits() {
+		p.address = netip.PrefixFrom(address.Addr(), address.Addr().BitLen())
 	}
 	var link *net.Interface
 	switch {
@@ -66,8 +72,8 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 // forever is the kernel's lifetime value for a permanent address.
 const forever = 1<<32 - 1
 
-// putAddress sets a preferred lifetime of zero, so the address accepts connections but is never chosen as a
-// source. IPv6 duplicate address detection is skipped, because probeOwner has done it.
+// putAddress sets a preferred lifetime of zero, so the address accepts connections but is not chosen as an
+// IPv6 source. IPv6 duplicate address detection is skipped, because probeOwner has done it.
 func (hostNetwork) putAddress(p binding, life time.Duration) error {
 	return netlink.AddrReplace(p.device(), &netlink.Addr{
 		IPNet: p.ipNet(), ValidLft: int(life / time.Second), Flags: unix.IFA_F_NODAD,

@@ -44,7 +44,7 @@ func (r *Router) RecordMessage(s *hold.State, from string, says hold.PartnerMess
 	if says.Serving {
 		p.servedAt = now
 	}
-	r.vip.HeldByPartner(says.Addresses)
+	r.vip.recordPartnerAddresses(s.File.Pair, says.Addresses)
 	return true
 }
 

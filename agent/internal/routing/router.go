@@ -31,6 +31,8 @@ type Options struct {
 	UnroutedPath string
 	// PausedPath names the file that records a PAUSE of PgBouncer.
 	PausedPath string
+	// AddressPath names the file that records the pair's virtual IPs.
+	AddressPath string
 
 	// Post sends an event to the loop. PostAndWait returns after the loop has handled it.
 	Post        func(hold.Event)
@@ -68,7 +70,7 @@ type Router struct {
 func New(ctx context.Context, o Options) *Router {
 	return &Router{
 		o: o, gate: gateRouter{dns: o.Names}, hooks: newHookNotifier(o), topology: newTopology(o.Host, o.Engine),
-		vip:   virtualIPs{log: o.Log, clock: o.Clock, newAlarm: o.NewAlarm, changed: o.OnChange},
+		vip:   virtualIPs{log: o.Log, clock: o.Clock, newAlarm: o.NewAlarm, changed: o.OnChange, path: o.AddressPath},
 		pools: pooler.New(ctx, o.Config.PgBouncer, o.PausedPath, o.Log),
 	}
 }

@@ -2,8 +2,10 @@ package routing
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/vip"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/resolver"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // virtualIPs owns one instance's virtual IP addresses. After openAddresses it is safe for concurrent use.
@@ -23,6 +26,8 @@ type virtualIPs struct {
 	clock    func() hold.Instant
 	newAlarm func() clock.Alarm[hold.Instant]
 	changed  func() // wakes the loop
+	path     string
+	saved    pairAddresses // owned by the loop
 
 	clients *tickle.Tracker // nil without addresses
 	serving bool            // owned by the loop
@@ -31,13 +36,19 @@ type virtualIPs struct {
 	running sync.WaitGroup
 }
 
+// pairAddresses is the file with the virtual IPs that the partner has had.
+type pairAddresses struct {
+	Pair      string   `json:"pair"`
+	Addresses []string `json:"addresses"`
+}
+
 // openAddresses takes over the addresses as the previous agent process left them. The addresses of an unmanaged
 // instance are not touched.
-func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, state *hold.State) {
+func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, s *hold.State) {
 	ctx, v.stop = context.WithCancel(ctx)
 	o := vip.Options{
 		Addresses: c.VIP.Prefixes(), Interface: c.VIP.Interface, Clock: v.clock, Logger: v.log,
-		Free: state.File.Epoch == 0, Postponed: true,
+		Free: s.File.Epoch == 0, Postponed: true,
 	}
 	if len(o.Addresses) > 0 {
 		o.Alarm = v.newAlarm()
@@ -50,10 +61,30 @@ func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, state
 			}
 		}
 	}
-	if until, endless, ok := state.ServeUntil(v.clock()); ok {
-		o.Found = hold.Renew{Epoch: state.File.Epoch, Until: until, Endless: endless}
+	if until, endless, ok := s.ServeUntil(v.clock()); ok {
+		o.Found = hold.Renew{Epoch: s.File.Epoch, Until: until, Endless: endless}
 	}
 	v.Keeper = vip.Open(ctx, o)
+	raw, _ := safefile.Read(v.path) // Without the file, an address is taken only if no machine answers for it.
+	if json.Unmarshal(raw, &v.saved) == nil && v.saved.Pair == s.File.Pair {
+		v.HeldByPartner(v.saved.Addresses)
+	}
+}
+
+// recordPartnerAddresses also saves that the addresses are the pair's. A switch may keep answering ARP for a lost
+// primary, and a restarted agent would take that for another machine. Only the loop may call it.
+func (v *virtualIPs) recordPartnerAddresses(pair string, addresses []string) {
+	v.HeldByPartner(addresses)
+	if v.clients == nil || len(addresses) == 0 || v.saved.Pair == pair && slices.Equal(v.saved.Addresses, addresses) {
+		return
+	}
+	v.saved = pairAddresses{pair, addresses}
+	raw, _ := json.Marshal(v.saved) // It has only strings.
+	go func() {                     // Nothing may wait for a disk that hangs.
+		if err := safefile.Replace(v.path, raw, true); err != nil {
+			v.log.Warn("could not save the pair's virtual IPs", "error", err)
+		}
+	}()
 }
 
 // virtualService returns an instance's virtual addresses, with the ports of its database and its gate.

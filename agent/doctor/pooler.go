@@ -46,7 +46,7 @@ func (h host) checkPooler(ctx context.Context, i config.Instance, console string
 			"admin_users, or fix pgbouncer.consoles and databases; until then a switchover "+effect)}
 	}
 	file, _, _ := h.store.Epoch(i.Name).Load() // checkEpochFiles reports errors
-	found := []Finding{checkPoolerTimeouts(settings.Global, file.Timing.Lease, i.PgBouncer.Wait)}
+	found := []Finding{checkPoolerTimeouts(settings.Global, file.Timing.Lease, i)}
 	for _, d := range settings.Databases {
 		found = append(found, checkPoolMode(d), checkPoolerTarget(ctx, i, d))
 	}
@@ -67,7 +67,7 @@ func checkPoolMode(d pgbouncer.Database) Finding {
 }
 
 // checkPoolerTimeouts tolerates twice the recommended timeouts.
-func checkPoolerTimeouts(settings map[string]string, lease, wait time.Duration) Finding {
+func checkPoolerTimeouts(settings map[string]string, lease time.Duration, i config.Instance) Finding {
 	number := func(key string) float64 {
 		n, _ := strconv.ParseFloat(settings[key], 64) // A version without the setting behaves as with 0.
 		return n
@@ -87,7 +87,8 @@ func checkPoolerTimeouts(settings map[string]string, lease, wait time.Duration) 
 		"tcp_keepalive": 1, "tcp_keepidle": want.TCP, "tcp_keepintvl": want.TCP, "tcp_user_timeout": want.TCP * 1000,
 		"server_connect_timeout": want.Connect,
 	} {
-		if n := number(key); n <= 0 || n > float64(2*limit) {
+		isNeeded := key != "tcp_user_timeout" || len(i.VIP.Addresses) == 0 // Its next owner resets the connections.
+		if n := number(key); isNeeded && (n <= 0 || n > float64(2*limit)) {
 			slow = append(slow, key)
 		}
 	}
@@ -99,7 +100,7 @@ func checkPoolerTimeouts(settings map[string]string, lease, wait time.Duration) 
 	if number("server_login_retry") > 1 {
 		report("clients are refused after a failover", "server_login_retry")
 	}
-	if n := number("query_wait_timeout"); n > 0 && n < wait.Seconds()+float64(want.TCP) {
+	if n := number("query_wait_timeout"); n > 0 && n < i.PgBouncer.Wait.Seconds()+float64(want.TCP) {
 		report("queued queries may fail in a switchover", "query_wait_timeout")
 	}
 	f := Finding{Check: "PgBouncer timeouts", Result: Good, Detail: "they fit the pair's timing"}

@@ -18,12 +18,18 @@ func TestPoolerTimeouts(t *testing.T) {
 			"server_connect_timeout = 15", "server_login_retry = 15", "query_wait_timeout = 4",
 		} {
 			settings := map[string]string{"tcp_keepalive": "1"}
-			for line := range strings.SplitSeq(clientconfig.PgBouncerSettings(clientconfig.TimeoutsFor(p.Lease, p.MirrorTimeout))+mistake, "\n") {
+			for line := range strings.SplitSeq(clientconfig.PgBouncerSettings(clientconfig.TimeoutsFor(p.Lease, p.MirrorTimeout), clientconfig.ViaGates)+mistake, "\n") {
 				key, value, _ := strings.Cut(line, " = ")
 				settings[key] = value
 			}
-			if f := checkPoolerTimeouts(settings, p.Lease, 3*time.Second); (f.Result == Good) != (mistake == "") || !strings.Contains(f.Detail, mistake) {
+			var i config.Instance
+			i.PgBouncer.Wait = 3 * time.Second
+			if f := checkPoolerTimeouts(settings, p.Lease, i); (f.Result == Good) != (mistake == "") || !strings.Contains(f.Detail, mistake) {
 				t.Errorf("%s with %q: %+v", p.Name, mistake, f)
+			}
+			i.VIP.Addresses = []string{"10.0.0.9"}
+			if f := checkPoolerTimeouts(settings, p.Lease, i); (f.Result == Good) != (mistake == "" || mistake == "tcp_user_timeout = 0") {
+				t.Errorf("%s with a virtual IP and %q: %+v", p.Name, mistake, f)
 			}
 		}
 	}

@@ -9,7 +9,8 @@ import (
 )
 
 const gatesWarning = `; WARNING: PgBouncer uses all gates in turn. A reboot of any host, even the mirror, can fail
-; transactions. A virtual IP (vip.addresses) avoids that.
+; transactions. A virtual IP (vip.addresses) avoids that, and load_balance_hosts = disable (1.24) makes it rarer.
+; tcp_user_timeout also cuts off a client that stops reading for that long: let exports bypass PgBouncer.
 
 `
 
@@ -46,12 +47,20 @@ admin_users = witness
 %s
 ; Add this to the instance in witness-agent.yaml on every host, and restart the agents:
 ;%s
-`, p.Database, hosts, targets[0].Port, p.Poolers[0].Port, PgBouncerSettings(TimeoutsFor(p.Lease, p.MirrorTimeout)),
+`, p.Database, hosts, targets[0].Port, p.Poolers[0].Port,
+		PgBouncerSettings(TimeoutsFor(p.Lease, p.MirrorTimeout), route),
 		strings.ReplaceAll(strings.TrimSuffix(AgentKeys(p), "\n"), "\n", "\n;")), nil
 }
 
 // PgBouncerSettings returns the lines of the section [pgbouncer] that do not depend on addresses and logins.
-func PgBouncerSettings(t Timeouts) string {
+//
+// tcp_user_timeout also cuts off a client that reads slowly. A virtual IP needs none, because its next owner resets the
+// connections of a lost host.
+func PgBouncerSettings(t Timeouts, route Route) string {
+	userTimeout := t.TCP * 1000
+	if route == ViaVIP {
+		userTimeout = 0
+	}
 	return fmt.Sprintf(`pool_mode = transaction
 ; Notice a lost host. These also apply to PgBouncer's clients.
 tcp_user_timeout = %d
@@ -64,7 +73,7 @@ server_login_retry = 0
 query_wait_timeout = %d
 ; JDBC sends this parameter.
 ignore_startup_parameters = extra_float_digits
-`, t.TCP*1000, t.TCP, t.Connect, t.Queue)
+`, userTimeout, t.TCP, t.Connect, t.Queue)
 }
 
 // AgentKeys returns the pgbouncer section of an instance, indented as in witness-agent.yaml.

@@ -11,6 +11,9 @@ link:
 instances:
   - name: main
     engine: mariadb
+    vip:
+      # Virtual IP addresses that follow the primary, such as [10.0.0.9]. Use the same list on both hosts.
+      addresses: []
     mariadb:
       # Directory of mariadbd, mariadb-binlog, mariadb-backup and mbstream; empty: the standard locations.
       bin_dir: ""

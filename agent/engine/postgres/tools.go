@@ -35,6 +35,9 @@ func NewExaminer(cfg Config, logger *slog.Logger) (engine.Examiner, error) {
 // Find returns a configuration for each PostgreSQL instance on this host. Only the advertised address is missing.
 func Find() ([]Config, error) { return setup.Find() }
 
+// FindAlsoIn is Find for a host that may have a stopped instance in dir, outside the usual locations.
+func FindAlsoIn(dir string) ([]Config, error) { return setup.Find(dir) }
+
 // Inspect completes a result of Find by asking the server.
 func Inspect(ctx context.Context, cfg Config) (Config, error) { return setup.Inspect(ctx, cfg) }
 

@@ -9,7 +9,7 @@ import (
 
 func postgresSetup(c *postgres.Config) *Setup {
 	return &Setup{
-		Find: findInto(postgres.Find, func(s Sections) *postgres.Config { return s.Postgres }),
+		Find: findInto(postgres.FindAlsoIn, func(s Sections) *postgres.Config { return s.Postgres }),
 		Values: map[string]string{
 			"data_dir": c.DataDir, "config_file": c.ConfigFile, "log_file": c.LogFile, "socket_dir": c.SocketDir,
 			"os_user": c.OSUser, "replication_passfile": c.ReplicationPassfile, "superuser": c.Superuser,

@@ -114,7 +114,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 		},
 		NewExaminer: func(bool) (engine.Examiner, error) { return mariadb.NewExaminer(*c, slog.New(slog.DiscardHandler)) },
 		Setup: &Setup{
-			Find: findInto(mariadb.Find, func(s Sections) *mariadb.Config { return s.MariaDB }),
+			Find: findInto(findMariaDB, func(s Sections) *mariadb.Config { return s.MariaDB }),
 			Values: map[string]string{
 				"data_dir": c.DataDir, "config_file": c.ConfigFile, "socket": c.Socket, "os_user": c.OSUser,
 				"listen_addresses": c.ListenAddresses,
@@ -128,6 +128,9 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 		},
 	}
 }
+
+// findMariaDB cannot use a data directory, which does not tell a stopped server's option files.
+func findMariaDB(string) ([]mariadb.Config, error) { return mariadb.Find() }
 
 func sqlServerSpec[E engine.Engine](
 	c *sqlserver.Config, name string, mode sqlserver.Mode, open func(sqlserver.Config, *slog.Logger) (E, error),

@@ -73,8 +73,9 @@ type Capabilities struct {
 type Setup struct {
 	// IsDefault, if not nil, reports whether setup takes this instance without asking when it finds several.
 	IsDefault func(context.Context) bool
-	// Find discovers the servers on this host. Each result writes one server's configuration to its section.
-	Find func() ([]func(Sections), error)
+	// Find discovers the servers on this host. Each result writes one server's configuration to its section. dataDir,
+	// unless it is empty, is a further place to look.
+	Find func(dataDir string) ([]func(Sections), error)
 	// Values are the section's keys to fill into the example, other than listen and advertise.
 	Values map[string]string
 	// Settings are the database's settings to fill into the section's key "settings".
@@ -133,9 +134,9 @@ func Examples() map[string]string {
 }
 
 // findInto adapts an engine's discovery function to Setup.Find.
-func findInto[C any](find func() ([]C, error), section func(Sections) *C) func() ([]func(Sections), error) {
-	return func() (fills []func(Sections), err error) {
-		found, err := find()
+func findInto[C any](find func(string) ([]C, error), section func(Sections) *C) func(string) ([]func(Sections), error) {
+	return func(dataDir string) (fills []func(Sections), err error) {
+		found, err := find(dataDir)
 		for _, c := range found {
 			fills = append(fills, func(s Sections) { *section(s) = c })
 		}

@@ -73,6 +73,7 @@ func (l *testbed) followManual(ctx context.Context, path, primary string, headin
 		if err != nil {
 			return err
 		}
+		block = strings.ReplaceAll(block, "10.0.0.9", network+"200") // the virtual IP
 		blocks = append(blocks, strings.ReplaceAll(block, "--partner "+primary, "--partner "+primary+l.engine.mirror))
 	}
 	return l.runAsUser(ctx, strings.Join(blocks, "\n"))

@@ -22,13 +22,13 @@ import (
 )
 
 // Find returns a configuration for each instance in Debian's and Red Hat's locations, and for each running server. Only
-// the advertised address is missing.
-func Find() ([]instance.Config, error) {
+// the advertised address is missing. It also looks into dirs.
+func Find(dirs ...string) ([]instance.Config, error) {
 	running, err := runningDirs()
 	if err != nil {
 		return nil, err
 	}
-	return findBelow("/", running), nil
+	return findBelow("/", append(running, dirs...)), nil
 }
 
 // findBelow searches below a root. running lists the data directories of all running servers.
@@ -36,7 +36,7 @@ func findBelow(root string, running []string) []instance.Config {
 	var found []instance.Config
 	add := func(c instance.Config) {
 		dir, err := filepath.EvalSymlinks(c.DataDir)
-		if err != nil || !fsutil.Exists(filepath.Join(dir, "PG_VERSION")) ||
+		if err != nil || !filepath.IsAbs(dir) || !fsutil.Exists(filepath.Join(dir, "PG_VERSION")) ||
 			slices.ContainsFunc(found, func(o instance.Config) bool { return fsutil.SameFile(o.DataDir, dir) }) {
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"path/filepath"
@@ -70,6 +71,15 @@ func (s *setup) runDatabase(ctx context.Context) error {
 		return err
 	}
 	return s.startAgent(ctx, s.out, s.path, s.start)
+}
+
+// Prepare applies the fixes to a configured host's running server, and fails unless the host is then ready for a pair.
+func Prepare(ctx context.Context, c config.Config, partner string, out io.Writer) error {
+	s := setup{out: out, unattended: true}
+	_, port, _ := net.SplitHostPort(c.Instances[0].Listen())
+	partner = tools.WithPort(partner, port)
+	s.printChanges(slices.DeleteFunc(s.applyFixes(ctx, c.Instances, partner), hasFailed))
+	return s.runDoctor(ctx, c, partner)
 }
 
 func hasFailed(f engine.Fix) bool { return f.Err != nil }
@@ -169,6 +179,9 @@ func (s *setup) selectDatabase(ctx context.Context) (config.Instance, error) {
 		dirs = append(dirs, i.Spec().DataDir)
 	}
 	switch {
+	case len(found) == 0 && s.dataDir != "":
+		return config.Instance{}, fmt.Errorf("no database found in %s: give the absolute path of a PostgreSQL data "+
+			"directory, or start the MariaDB server first", s.dataDir)
 	case len(found) == 0:
 		return config.Instance{}, errors.New("no PostgreSQL or MariaDB database was found on this host: install the " +
 			"server and initialize a database (Debian's packages do both), also on the future mirror")
@@ -216,6 +229,9 @@ func (s *setup) renderConfig(ctx context.Context, database config.Instance) (str
 	_, port, _ := net.SplitHostPort(spec.Listen)
 	keys := spec.Setup.Values
 	keys["listen"], keys["advertise"] = spec.Listen, net.JoinHostPort(address, port)
+	if len(s.virtualIPs) > 0 { // The server must accept connections to whichever address this host has.
+		values["instances.vip.addresses"], keys["listen"], keys["listen_addresses"] = yamlList(s.virtualIPs), ":"+port, ""
+	}
 	for key, value := range keys {
 		values["instances."+spec.Section+"."+key] = strconv.Quote(value)
 	}
@@ -312,6 +328,7 @@ func (s *setup) printOutcome(host string, found []doctor.Finding) error {
 	}
 	s.printLine("this host is ready")
 	switch {
+	case s.unattended:
 	case s.rejoins != "":
 		s.printLine("next, once the agent runs: witnessctl pair show %s", s.rejoins)
 	case s.replica:

@@ -33,7 +33,7 @@ import (
 // setup is one run of the command.
 type setup struct {
 	path, host, address, dataDir, partner, tokenFile string
-	witness                                          []string
+	witness, virtualIPs                              []string
 	mirror, replica, setAside, start, verbose        bool
 	dryRun                                           bool
 	wrote                                            bool   // this run created the configuration
@@ -45,6 +45,7 @@ type setup struct {
 	in          *bufio.Reader
 	out         io.Writer
 	interactive bool // standard input is a terminal
+	unattended  bool // nobody has a next step to take
 
 	defaultConfig string
 	sharedDir     shareddir.Dir
@@ -93,9 +94,8 @@ certificate and paired database.`
 
 // Command returns the setup command. defaultConfig is the default of --config.
 func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
-	s := setup{
-		find: config.Discover, defaultConfig: defaultConfig, sharedDir: shareddir.Default(), startAgent: startAgent,
-	}
+	s := setup{defaultConfig: defaultConfig, sharedDir: shareddir.Default(), startAgent: startAgent}
+	s.find = func() ([]config.Instance, error) { return config.DiscoverAlsoIn(s.dataDir) }
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "prepare this host for a pair: configuration, certificate and database",
@@ -123,7 +123,9 @@ func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
 	flags.StringVar(&s.host, "host", "", "this host's `name` in pairs (default: its host name)")
 	flags.StringVar(&s.address, "address", "", "`name` or address by which the partner reaches this host "+
 		"(default: as --host)")
-	flags.StringVar(&s.dataDir, "data-dir", "", "data `directory`, if this host has several databases")
+	flags.StringVar(&s.dataDir, "data-dir", "",
+		"data `directory`, if this host has several databases, or one in an unusual place")
+	flags.StringSliceVar(&s.virtualIPs, "vip", nil, "virtual IP `addresses` that follow the primary; the same on both hosts")
 	flags.BoolVar(&s.mirror, "mirror", false, "make this host the mirror of its partner")
 	flags.BoolVar(&s.replica, "replica", false, "prepare this host as a replica or spare of its partner's pair")
 	flags.BoolVar(&s.setAside, "set-aside", false,
@@ -159,6 +161,8 @@ func (s *setup) runEngine(ctx context.Context) error {
 		return cmdio.UsageError(errors.New("a host is either the mirror or a replica; pass --mirror or --replica"))
 	case s.replica && sqlServer:
 		return cmdio.UsageError(errors.New("--replica: a SQL Server pair has only a primary and its mirror"))
+	case sqlServer && len(s.virtualIPs) > 0:
+		return cmdio.UsageError(errors.New("--vip: for SQL Server, set vip.addresses in the configuration"))
 	case sqlServer:
 		return s.runSQLServer(ctx)
 	}
@@ -282,6 +286,11 @@ func (s *setup) conflictingFlags(c config.Config) []string {
 	}
 	if len(s.witness) > 0 && !slices.Equal(witnessEndpoints(s.witness), c.Witness.Endpoints) {
 		flags = append(flags, "--witness")
+	}
+	if len(s.virtualIPs) > 0 && !slices.ContainsFunc(c.Instances, func(i config.Instance) bool {
+		return slices.Equal(i.VIP.Addresses, s.virtualIPs)
+	}) {
+		flags = append(flags, "--vip")
 	}
 	if dir := s.dataDir; dir != "" && !slices.ContainsFunc(c.Instances, func(i config.Instance) bool {
 		return i.Spec().CurrentDataDir() == filepath.Clean(dir)

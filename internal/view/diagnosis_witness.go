@@ -14,9 +14,7 @@ const (
 	// clientsWithoutQuorum claims nothing about any pair, because only a leader receives the hosts' reports.
 	clientsWithoutQuorum = "unknown from here: nothing fails over, and a primary that has also lost its mirror may " +
 		"have stopped"
-	startNodeCommand   = "sudo systemctl start witnessd"
-	restartNodeCommand = "sudo systemctl restart witnessd"
-	nodeLogCommand     = "sudo journalctl -u witnessd -n 50"
+	nodeUnit = "witnessd"
 )
 
 // DiagnoseWitness returns the diagnosis of the witness, from the status of any node that has tried to reach the others.
@@ -70,8 +68,8 @@ func diagnoseQuorum(s *witnessv1.GetStatusResponse, hosts string) Diagnosis {
 	case s == nil:
 		d.Clients = "unknown from here: if the witness is down, nothing fails over, and primaries may have stopped"
 		d.Why = "no witness node answers: they are down, or cannot be reached at these addresses"
-		d.Steps = []NextStep{{Text: "check the addresses and the network, and start the nodes that are down",
-			Command: startNodeCommand, Host: "each witness node"}}
+		d.Steps = []NextStep{ServiceStep("check the addresses and the network, and start the nodes that are down",
+			"each witness node", nodeUnit, StartService)}
 	case s.GetLeader() == "":
 		d.Why = joinClauses(fmt.Sprintf("the witness has no quorum, which takes %d of its %d nodes", c.Needed, c.Total),
 			nodeFaults(s))
@@ -80,8 +78,8 @@ func diagnoseQuorum(s *witnessv1.GetStatusResponse, hosts string) Diagnosis {
 	}
 	d.addProblems(s)
 	if len(d.Steps) == 0 {
-		d.Steps = []NextStep{{Command: nodeLogCommand, Host: s.GetNode(),
-			Text: "if this lasts more than a few seconds, check the network between the nodes, and their logs"}}
+		d.Steps = []NextStep{ServiceStep("if this lasts more than a few seconds, check the network between the nodes, "+
+			"and their logs", s.GetNode(), nodeUnit, ReadServiceLog)}
 	}
 	d.Steps = append(d.Steps, NextStep{Command: "sudo witness-agent status", Host: hosts,
 		Text: "meanwhile, see whether the database accepts writes, and whether an emergency start (break glass) applies"})
@@ -115,10 +113,10 @@ func nodeFaults(s *witnessv1.GetStatusResponse) (text string) {
 
 // nodeSteps returns the steps for nodeFaults.
 func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
-	bringBack := func(names []string, effect, command string) {
+	bringBack := func(names []string, effect string, action ServiceAction) {
 		if down := strings.Join(names, " and "); down != "" {
-			steps = append(steps, NextStep{Text: "bring " + down + " back (power, network, witnessd), " + effect,
-				Command: command, Host: down})
+			steps = append(steps, ServiceStep("bring "+down+" back (power, network, witnessd), "+effect, down, nodeUnit,
+				action))
 		}
 	}
 	var voters, others []string
@@ -134,18 +132,18 @@ func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
 		}
 	}
 	// Only a restart helps a frozen node. Without a quorum in sight, though, the others may be a working majority.
-	command := startNodeCommand
+	action := StartService
 	if Voters(s).HasQuorum() {
-		command = restartNodeCommand
+		action = RestartService
 	}
-	bringBack(voters, "which loses nothing", command)
+	bringBack(voters, "which loses nothing", action)
 	// Former nodes that are started with their data continue as a second witness, so the command must not start them.
 	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/guides/recovery.md); "+
-		"to see why it is down", nodeLogCommand)
+		"to see why it is down", ReadServiceLog)
 	for _, n := range s.GetNodes() {
 		if participationWarning(s, n) != "" {
-			steps = append(steps, NextStep{Text: "restart no other node, and read the log of " + n.GetId(),
-				Command: nodeLogCommand, Host: n.GetId()})
+			steps = append(steps, ServiceStep("restart no other node, and read the log of "+n.GetId(), n.GetId(), nodeUnit,
+				ReadServiceLog))
 		}
 	}
 	return steps

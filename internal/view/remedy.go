@@ -41,7 +41,7 @@ func mayRunWindows(p *witnessv1.Pair) bool { return strings.HasPrefix(primaryEng
 func agentStep(p *witnessv1.Pair, host, verb, text string) NextStep {
 	s := NextStep{Text: text, Command: "witness-agent " + verb, Host: host}
 	if !mayRunWindows(p) {
-		s.Command = "sudo " + s.Command
+		s.Command = AsRoot(s.Command)
 	}
 	return s
 }
@@ -54,7 +54,11 @@ func bringBackStep(p *witnessv1.Pair, host, effect string) NextStep {
 	}
 	s := agentStep(p, host, "status", "bring "+host+" back (power, network, agent)"+effect)
 	if !mayRunWindows(p) {
-		s.Command = "sudo systemctl start witness-agent; " + s.Command
+		start := ServiceStep(s.Text, host, "witness-agent", StartService)
+		if start.Command == "" {
+			return start
+		}
+		s.Command = start.Command + "; " + s.Command
 	}
 	return s
 }

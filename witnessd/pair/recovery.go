@@ -169,7 +169,7 @@ func (q *checklist) checkWaivedCopies(roll *rollCall, primary HostID) {
 				return fmt.Sprintf("the data of %s can be compared with that of %s", e.host, primary)
 			}
 			return fmt.Sprintf("the data of %s cannot be compared with that of %s, and may be newer; to go on without it, "+
-				"run sudo systemctl stop witness-agent on %[1]s", e.host, primary)
+				"stop the agent on %[1]s", e.host, primary)
 		})
 	}
 }

@@ -24,7 +24,7 @@ type host struct {
 // agentStep returns a step that runs witness-agent on this host.
 func (h host) agentStep(text, args string) view.NextStep {
 	command := "witness-agent " + args + h.configFlag
-	return h.systemStep(text, "sudo "+command, command)
+	return h.systemStep(text, view.AsRoot(command), command)
 }
 
 func (h host) systemStep(text, unix, windows string) view.NextStep {
@@ -32,6 +32,13 @@ func (h host) systemStep(text, unix, windows string) view.NextStep {
 		return view.NextStep{Text: text, Command: windows, Host: h.name}
 	}
 	return view.NextStep{Text: text, Command: unix, Host: h.name}
+}
+
+func (h host) serviceStep(text string, action view.ServiceAction, windows string) view.NextStep {
+	if h.windows {
+		return h.systemStep(text, "", windows)
+	}
+	return view.ServiceStep(text, h.name, "witness-agent", action)
 }
 
 func (h host) doctorStep() view.NextStep {
@@ -43,13 +50,13 @@ func (h host) fixStep() view.NextStep {
 }
 
 func witnessStep() view.NextStep {
-	return view.NextStep{Text: "bring back a majority of the witness nodes, or the network to them",
-		Command: "sudo systemctl start witnessd", Host: "each node that is down"}
+	return view.ServiceStep("bring back a majority of the witness nodes, or the network to them",
+		"each node that is down", "witnessd", view.StartService)
 }
 
 func (h host) partnerStep(s hoststatus.Instance) view.NextStep {
 	step := h.systemStep("bring back "+s.Partner+"; if it is up, see what it reports",
-		"sudo witness-agent status", "witness-agent status")
+		view.AsRoot("witness-agent status"), "witness-agent status")
 	step.Host = s.Partner
 	return step
 }
@@ -71,7 +78,7 @@ func (h host) breakGlassStep(s hoststatus.Instance) view.NextStep {
 // diagnoseAgent explains why the agent gave no report.
 func (h host) diagnoseAgent(err error) view.Diagnosis {
 	d := view.Diagnosis{Level: view.Outage, Clients: "unknown", Why: err.Error()}
-	restart := h.systemStep("restart the agent", "sudo systemctl restart witness-agent", "Restart-Service witness-agent")
+	restart := h.serviceStep("restart the agent", view.RestartService, "Restart-Service witness-agent")
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		d.Why = "only root and the agent's user may ask the agent"
@@ -87,7 +94,7 @@ func (h host) diagnoseAgent(err error) view.Diagnosis {
 	}
 	d.Clients = "unknown; without its agent, an armed primary is cut off from clients, and a mirror cannot take over"
 	d.Steps = []view.NextStep{restart,
-		h.systemStep("if that fails, find out why", "sudo journalctl -u witness-agent -n 50", "witness-agent doctor")}
+		h.serviceStep("if that fails, find out why", view.ReadServiceLog, "witness-agent doctor")}
 	return d
 }
 

@@ -1,0 +1,36 @@
+package view
+
+import "os"
+
+// inContainer reports whether this program runs in one of the project's images. The other nodes and hosts are then
+// assumed to be containers too, which have neither systemd nor sudo.
+func inContainer() bool { return os.Getenv("WITNESS_CONTAINER") != "" }
+
+// ServiceAction is what an operator does with a node or an agent.
+type ServiceAction string
+
+// The actions.
+const (
+	StartService   ServiceAction = "start"
+	RestartService ServiceAction = "restart"
+	ReadServiceLog ServiceAction = "logs"
+)
+
+// ServiceStep returns a step that acts on the systemd unit of a program, or on its container.
+func ServiceStep(text, host, unit string, action ServiceAction) NextStep {
+	switch {
+	case inContainer(): // The container's name is not known.
+		return NextStep{Text: text + " (for the container of " + host + ": docker compose " + string(action) + " SERVICE)"}
+	case action == ReadServiceLog:
+		return NextStep{Text: text, Command: "sudo journalctl -u " + unit + " -n 50", Host: host}
+	}
+	return NextStep{Text: text, Command: "sudo systemctl " + string(action) + " " + unit, Host: host}
+}
+
+// AsRoot returns a command line that runs a command as root on Linux.
+func AsRoot(command string) string {
+	if inContainer() {
+		return command
+	}
+	return "sudo " + command
+}

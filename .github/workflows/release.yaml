@@ -34,6 +34,17 @@ jobs:
           done
       - run: make test FULL=1
       - run: make release
+      - name: Build the images
+        run: |
+          archive=$(basename bin/release/witnessd_*_linux_amd64.tar.gz)
+          build() { docker build -f deploy/container/Containerfile --build-arg "ARCHIVE=$archive" "$@" bin/release; }
+          build -t localhost/witnessd
+          for base in postgres:18 mariadb:11.8; do
+            build -t "localhost/witnessd-${base%:*}" --target host --build-arg "BASE=docker.io/library/$base"
+          done
+          images=${archive%.tar.gz}_images.tar.gz
+          docker save localhost/witnessd{,-postgres,-mariadb} | gzip >"bin/release/$images"
+          cd bin/release && sha256sum "$images" >>SHA256SUMS
       - uses: actions/upload-artifact@v5
         with:
           name: release

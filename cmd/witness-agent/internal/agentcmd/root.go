@@ -11,6 +11,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/internal/cmdline"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cluster"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/container"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/setup"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/status"
 	"github.com/witnessd/witnessd/internal/version"
@@ -73,10 +74,11 @@ Exit codes: 0 success, 1 failure or an unknown command or flag, 2 wrong configur
 	cmd.AddCommand(runCommand(), enrollCommand(), doctorCommand(), fenceCommand(), freeCommand(), configCommand(),
 		breakGlassCommand(), cleanupUpgradeCommand(), conformanceCommand(), versionCommand())
 	cmd.AddCommand(serviceCommands()...)
+	cmd.AddCommand(container.Commands(defaultConfig)...)
 	cmd.AddCommand(setup.Command(defaultConfig, startAgent), cluster.Command(defaultConfig), status.Command(defaultConfig))
 	cmdline.GroupCommands(cmd,
 		cmdline.Group{Title: "Check this host", Commands: "status doctor config"},
-		cmdline.Group{Title: "Install and run", Commands: "setup enroll run service cluster conformance"},
+		cmdline.Group{Title: "Install and run", Commands: "setup enroll run container service cluster conformance"},
 		cmdline.Group{Title: "Repair and clean up", Commands: "break-glass fence free cleanup-upgrade"})
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error {
 		cmd.Print(cmdline.Usage(cmd, 0))

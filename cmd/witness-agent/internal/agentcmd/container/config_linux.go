@@ -1,0 +1,92 @@
+package container
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/engine/sqlserver/tools"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// generatedMark tells the configuration of an earlier start from one that the user has mounted.
+const generatedMark = "# Written at each start of the container. To use your own, mount it here without this line.\n"
+
+// section is a part of the agent's configuration.
+type section = map[string]any
+
+// configure writes the configuration unless the user has mounted one, and loads it.
+func (h *host) configure() (err error) {
+	if h.partner == "" {
+		return errors.New("name the other host of the pair with --partner")
+	}
+	if h.image, err = findImage(); err != nil {
+		return err
+	}
+	text, err := os.ReadFile(h.config)
+	if errors.Is(err, os.ErrNotExist) || bytes.HasPrefix(text, []byte(generatedMark)) {
+		err = h.writeConfig()
+	}
+	if err != nil {
+		return err
+	}
+	if h.c, err = config.Load(h.config); err != nil {
+		return err
+	}
+	if len(h.c.Instances) != 1 || h.c.Instances[0].Spec().Setup == nil {
+		return fmt.Errorf("%s must have one instance, of this image's database", h.config)
+	}
+	h.dataDir = h.c.Instances[0].Spec().CurrentDataDir()
+	if err := checkCapabilities(h.c.Fence.Level); err != nil {
+		return err
+	}
+	v, err := findVolume(h.image.officialDataDir())
+	if err == nil && v.dataDir == h.dataDir {
+		err = v.arrange(h.image, h.log)
+	}
+	return cmp.Or(err, h.image.configureServer(h.dataDir))
+}
+
+func (h *host) writeConfig() error {
+	v, err := findVolume(h.image.officialDataDir())
+	if err != nil {
+		return err
+	}
+	if len(h.witness) == 0 {
+		return errors.New("name the witness's nodes with --witness")
+	}
+	var endpoints []string
+	for _, node := range h.witness {
+		endpoints = append(endpoints, tools.WithPort(node, "7401"))
+	}
+	hostname, err := os.Hostname()
+	if err != nil {
+		return fmt.Errorf("get the host name: %w", err)
+	}
+	name := cmp.Or(h.host, hostname)
+	address := cmp.Or(h.address, name)
+	text, err := json.MarshalIndent(section{ // JSON is YAML.
+		"host": name, "state_dir": v.agentPath("state"), "witness": section{"endpoints": endpoints},
+		"tls": section{
+			"cert": v.agentPath("tls/tls.crt"), "key": v.agentPath("tls/tls.key"), "ca": v.agentPath("tls/ca.crt"),
+		},
+		"link": section{"advertise": net.JoinHostPort(address, "7412")}, "http": section{"listen": ":7413"},
+		"fence": section{"level": h.fence}, "instances": []section{h.image.describeInstance(v.dataDir, address)},
+	}, "", "  ")
+	if err == nil {
+		err = safefile.MakeDir(filepath.Dir(h.config))
+	}
+	if err == nil {
+		err = safefile.Replace(h.config, fmt.Appendf(nil, "%s%s\n", generatedMark, text), false)
+	}
+	if err != nil {
+		return fmt.Errorf("write the configuration: %w", err)
+	}
+	return nil
+}

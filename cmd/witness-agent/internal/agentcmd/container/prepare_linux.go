@@ -1,0 +1,192 @@
+package container
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/certificate"
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/link"
+	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/setup"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/proto/identity"
+)
+
+const (
+	retryInterval  = time.Second
+	requestTimeout = 15 * time.Second
+)
+
+// host is a container before its agent starts.
+type host struct {
+	options
+	log     io.Writer
+	image   image
+	c       config.Config
+	dataDir string
+}
+
+// prepareHost makes the container ready for the agent. A host that is in a pair needs nobody else for that.
+func prepareHost(ctx context.Context, o options, log io.Writer) error {
+	h := &host{options: o, log: log}
+	if err := h.configure(); err != nil {
+		return cmdio.UsageError(err)
+	}
+	if err := h.await(ctx, "a certificate", h.enroll); err != nil {
+		return err
+	}
+	i := h.c.Instances[0]
+	_, hasEpoch, err := state.In(h.c.StateDir, h.c.RunDir).Epoch(i.Name).Load()
+	if err != nil || hasEpoch || exists(filepath.Join(h.dataDir, i.Spec().Setup.PairedMarker)) {
+		return nil //nolint:nilerr // The agent reports a damaged file, with its remedy.
+	}
+	if o.mirror {
+		return nil
+	}
+	var paired bool
+	if err := h.await(ctx, "confirmation that this host is in no pair", func(ctx context.Context) (err error) {
+		paired, err = h.isPaired(ctx)
+		return err
+	}); err != nil {
+		return err
+	}
+	if paired {
+		printLine(log, "this host's pair exists, so no database is initialized; the agent takes its role from the witness")
+		return nil
+	}
+	if !exists(filepath.Join(h.dataDir, h.image.dataMarker())) {
+		if err := h.initialize(ctx); err != nil {
+			return fmt.Errorf("initialize the database: %w", err)
+		}
+	}
+	return h.withServer(ctx, h.dataDir, func(s server) error {
+		if err := h.image.admitAgents(ctx, s); err != nil {
+			return err
+		}
+		return setup.Prepare(ctx, h.c, h.partner, log)
+	})
+}
+
+// await retries a step that depends on other containers, and logs each new reason. It gives up on a usage error.
+func (h *host) await(ctx context.Context, what string, try func(context.Context) error) error {
+	for logged := ""; ; {
+		attempt, cancel := context.WithTimeout(ctx, requestTimeout)
+		err := try(attempt)
+		cancel()
+		if err == nil || cmdio.IsUsageError(err) {
+			return err
+		}
+		if why := engine.OneLine(err.Error()); why != logged {
+			logged = why
+			printLine(h.log, "waiting for %s: %s", what, why)
+		}
+		if err := clock.Sleep(ctx, retryInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// enroll reads the token anew for each attempt, so that a spent or expired one can be replaced.
+func (h *host) enroll(ctx context.Context) error {
+	switch {
+	case exists(h.c.TLS.Cert):
+		return nil
+	case h.tokenFile == "":
+		return cmdio.UsageError(fmt.Errorf("%s does not exist: pass --token-file, with the output of \"witnessctl token "+
+			"create --host %s\"", h.c.TLS.Cert, h.c.Host))
+	}
+	token, err := cmdio.ReadToken(strings.NewReader(""), h.tokenFile)
+	if err == nil {
+		err = safefile.Remove(h.c.TLS.Key) // An attempt that was killed leaves a key without a certificate.
+	}
+	if err != nil {
+		return err
+	}
+	who, err := certificate.Enroll(ctx, h.c, token)
+	if err == nil {
+		printLine(h.log, "enrolled as %s", who.URI())
+	}
+	return err
+}
+
+// isPaired returns false only if neither the witness nor the partner knows a pair. The witness alone does not tell,
+// because it may have been restored or replaced.
+func (h *host) isPaired(ctx context.Context) (bool, error) {
+	who, err := identity.Open(h.c.TLS, identity.Host, nil)
+	if err != nil {
+		return false, err
+	}
+	pairs, err := link.ListOwnPairs(ctx, h.c.Witness.Endpoints, who)
+	if err != nil {
+		return false, fmt.Errorf("ask the witness: %w", err)
+	}
+	if len(pairs) > 0 {
+		return true, nil
+	}
+	_, port, _ := net.SplitHostPort(h.c.HTTP.Listen)
+	paired, err := queryPartner(ctx, net.JoinHostPort(h.partner, port))
+	if err != nil {
+		return false, fmt.Errorf("ask the agent of %s, which must run with --mirror: %w", h.partner, err)
+	}
+	return paired, nil
+}
+
+// queryPartner reports whether the agent with that HTTP address has an epoch.
+func queryPartner(ctx context.Context, address string) (paired bool, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
+	if err != nil {
+		return false, err
+	}
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request) // without any proxy
+	if err != nil {
+		return false, err
+	}
+	defer response.Body.Close()
+	var body struct{ Epoch *uint64 }
+	if json.NewDecoder(response.Body).Decode(&body) != nil || body.Epoch == nil {
+		return false, fmt.Errorf("it responded with %s, and no epoch", response.Status)
+	}
+	return *body.Epoch > 0, nil
+}
+
+// checkCapabilities names what the container lacks. The agent itself fails if the kernel has no nf_tables.
+func checkCapabilities(level string) error {
+	var sets [2]unix.CapUserData
+	if err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]); err != nil {
+		return fmt.Errorf("read this process's capabilities: %w", err)
+	}
+	lacks := func(capability uint) bool { return sets[0].Effective&(1<<capability) == 0 }
+	if os.Geteuid() != 0 {
+		return errors.New("the container must run as root, which starts the database as its own user: remove --user")
+	}
+	var missing []error
+	if lacks(unix.CAP_NET_ADMIN) && (level == config.FenceKernel || level == config.FenceAuto) {
+		missing = append(missing, errors.New("the fence needs the capability NET_ADMIN: add it (cap_add, --cap-add), or "+
+			"accept a weaker fence with --fence engine; see docs/reference/fencing.md"))
+	}
+	if lacks(unix.CAP_SYS_PTRACE) {
+		missing = append(missing, errors.New("the agent needs the capability SYS_PTRACE to find the database's "+
+			"processes: add it (cap_add, --cap-add)"))
+	}
+	return errors.Join(missing...)
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, os.ErrNotExist)
+}

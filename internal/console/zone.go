@@ -3,6 +3,7 @@ package console
 import (
 	"net/http"
 	"time"
+	_ "time/tzdata" // The node's image has no time zone files.
 )
 
 const (

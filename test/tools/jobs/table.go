@@ -130,6 +130,7 @@ var nightlyJobs = []job{
 	{"systemd-mariadb", 35 * minute, once, "make systemd MACHINE=-engine=mariadb"},
 	{"systemd-trixie", 35 * minute, once, "make systemd MACHINE=-suite=trixie"},
 	{"systemd-trixie-mariadb", 35 * minute, once, "make systemd MACHINE='-suite=trixie -engine=mariadb'"},
+	{"compose", 40 * minute, inTurn, "run platform/compose -engine $ENGINE -slack $SLACK"},
 	{"sqlserver-systemd", 5 * minute, once, "deploy/ci/test-sqlserver-systemd"},
 	{"reproducible", 20 * minute, once, `make release; cp bin/release/SHA256SUMS "$OUT.sums"
 		make release; cmp bin/release/SHA256SUMS "$OUT.sums"`},

@@ -24,6 +24,7 @@ const consoleOpenTimeout = 3 * time.Second
 
 func (r *runner) consoleCommand() *cobra.Command {
 	var port uint16
+	var address string
 	cmd := &cobra.Command{
 		Use: "console", Short: "serve the web console on this machine",
 		Long: `Serve a web console on 127.0.0.1. It shows what is down, which pairs would not survive another failure
@@ -48,7 +49,7 @@ its handover policy. The console stops when this command exits.`,
 		if err != nil {
 			return usage.Errorf("%v", err)
 		}
-		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))))
+		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
 		if err != nil {
 			return &usage.Error{Text: fmt.Sprintf("listen for a browser: %v", err), Remedy: "choose another --port, or omit it"}
 		}
@@ -59,13 +60,23 @@ its handover policy. The console stops when this command exits.`,
 		if r.globals.insecure {
 			options.Warning = warnInsecure
 		}
-		if err := r.printInfo("http://%s/enter?key=%s\n", listener.Addr(), options.Key); err != nil {
+		if err := r.printInfo("http://%s/enter?key=%s\n", toBrowserAddress(listener.Addr()), options.Key); err != nil {
 			return errors.Join(err, listener.Close())
 		}
 		return errors.Join(serveConsole(ctx, browser.New(options), listener), conn.Close())
 	})
-	cmd.Flags().Uint16Var(&port, "port", 0, "listen on this `port` of 127.0.0.1 (default: a free one)")
+	cmd.Flags().Uint16Var(&port, "port", 0, "listen on this `port` (default: a free one)")
+	cmd.Flags().StringVar(&address, "address", "127.0.0.1", "listen on this `address`; for a container, 0.0.0.0. "+
+		"The key is not encrypted")
 	return cmd
+}
+
+// toBrowserAddress assumes that a container's port is published on 127.0.0.1.
+func toBrowserAddress(listening net.Addr) string {
+	if tcp, ok := listening.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
+		return net.JoinHostPort("127.0.0.1", strconv.Itoa(tcp.Port))
+	}
+	return listening.String()
 }
 
 // serveConsole serves browsers until ctx ends.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/install"
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/proto/identity"
 )
@@ -17,7 +18,7 @@ import (
 func (r *runner) witnessCommand() *cobra.Command {
 	return groupCommand("witness", "set up a new witness",
 		"A witness is a Raft cluster of three or five nodes that decides which host of each pair is primary.",
-		r.witnessInit())
+		r.witnessInit(), r.witnessProvision())
 }
 
 const initHelp = `Generate the configuration and certificates of a new witness: one directory per node, to be copied to
@@ -110,4 +111,30 @@ func (r *runner) checkTargets(ctx context.Context, i *install.Installer, copies,
 		return usage.Errorf("--inspected needs a JSON object with a report for each machine: %v", err)
 	}
 	return i.CheckReports(reports)
+}
+
+func (r *runner) witnessProvision() *cobra.Command {
+	var v install.Volumes
+	cmd := &cobra.Command{
+		Use: "provision DIR", Short: "fill the volumes of a witness and its hosts in containers",
+		Long: `Write certificates, the nodes' configuration and a database password to the volumes of containers on one
+machine. Each volume is mounted at DIR/NAME, where NAME is that of its node or host, and DIR/admin gets the files of
+witnessctl. The Compose files run this command; see docs/guides/containers.md.
+
+Repeat it at any time. It restores the files of an empty volume from the others, renews certificates after two thirds
+of their lifetime, and keeps everything else. It never creates a second CA for hosts that have a certificate.`,
+		Example: `  witnessctl witness provision /volumes --nodes w1,w2,w3 --hosts db1,db2`,
+		Args:    exactArgs("DIR"),
+	}
+	cmd.Flags().StringSliceVar(&v.Nodes, "nodes", nil, "comma-separated `names` of three or five nodes")
+	cmd.Flags().StringSliceVar(&v.Hosts, "hosts", nil, "comma-separated `names` of the database hosts")
+	cmd.RunE = r.runE(func(_ context.Context, args []string) error {
+		v.Dir = args[0]
+		result, err := v.Provision(clock.Now())
+		if err != nil {
+			return err
+		}
+		return r.printValue(result, func(view.View) string { return install.DescribeFiles(result) })
+	})
+	return cmd
 }

@@ -192,15 +192,15 @@ func (i *Installer) writeNode(a *authority.Authority, n node) error {
 			}
 		}
 	}
-	text, err := i.renderConfig(n, own)
+	text, err := i.renderConfig(n, nodeConfigDir, own)
 	if err != nil {
 		return err
 	}
 	return i.writeFile(certs.File{Path: filepath.Join(folder, nodeConfig), Content: []byte(text), Mode: 0o644}, false)
 }
 
-// renderConfig fills in the example configuration for a node.
-func (i *Installer) renderConfig(n node, own tlsDir) (string, error) {
+// renderConfig fills in the example configuration for a node whose files are in dir.
+func (i *Installer) renderConfig(n node, dir string, own tlsDir) (string, error) {
 	var nodes strings.Builder
 	for _, o := range i.nodes {
 		fmt.Fprintf(&nodes, "\n  - id: %q\n    raft: %q\n    api: %q", o.name, o.hostPort(portRaft), o.hostPort(portAPI))
@@ -208,15 +208,15 @@ func (i *Installer) renderConfig(n node, own tlsDir) (string, error) {
 	values := map[string]string{
 		"node": strconv.Quote(n.name), "nodes": nodes.String(),
 		"raft.advertise": strconv.Quote(n.hostPort(portRaft)), "api.advertise": strconv.Quote(n.hostPort(portAPI)),
-		"tls.cert": nodeConfigDir + "/" + own.cert(), "tls.key": nodeConfigDir + "/" + own.key(),
-		"tls.ca": nodeConfigDir + "/" + own.ca(),
+		"tls.cert": dir + "/" + own.cert(), "tls.key": dir + "/" + own.key(),
+		"tls.ca": dir + "/" + own.ca(),
 	}
 	if i.Join {
 		values["join"], values["nodes"] = "true", "[]"
 	}
 	if i.Tokens {
-		values["authority.cert"] = nodeConfigDir + "/authority/" + certs.CAFile
-		values["authority.key"] = nodeConfigDir + "/authority/" + certs.CAKeyFile
+		values["authority.cert"] = dir + "/authority/" + certs.CAFile
+		values["authority.key"] = dir + "/authority/" + certs.CAKeyFile
 	}
 	return deploy.Fill(deploy.NodeConfig, values)
 }
@@ -236,6 +236,11 @@ func (i *Installer) writeAdmin(a *authority.Authority) error {
 	if err := i.installCertificate(who, certs.UserDays, folder); err != nil || i.UserConfig == "" {
 		return err
 	}
+	return i.writeUserConfig()
+}
+
+// writeUserConfig writes the configuration of witnessctl, unless there is one.
+func (i *Installer) writeUserConfig() error {
 	endpoints := make([]string, len(i.nodes))
 	for at, n := range i.nodes {
 		endpoints[at] = strconv.Quote(n.hostPort(portAPI))

@@ -1,0 +1,186 @@
+package install
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
+	"github.com/witnessd/witnessd/cmd/witnessctl/output"
+	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/proto/identity"
+	"github.com/witnessd/witnessd/proto/identity/authority"
+)
+
+const (
+	// nodeVolume is where a node's container mounts its volume.
+	nodeVolume = "/var/lib/witnessd"
+	// hostFiles is the directory of a host's volume that "witness-agent container" keeps for the agent.
+	hostFiles = ".witness-agent"
+	adminName = "admin"
+)
+
+// Volumes are those of a witness and its hosts, mounted below one directory. Every node has the CA and every host the
+// database's password, so no single volume is needed to restore another.
+type Volumes struct {
+	Dir          string
+	Nodes, Hosts []string
+}
+
+// Provision writes what is missing or about to expire. It can be interrupted at any point.
+func (v Volumes) Provision(now time.Time) (output.InitResult, error) {
+	i := &Installer{}
+	if err := i.ParseNodes(v.Nodes); err != nil {
+		return output.InitResult{}, err
+	}
+	for _, name := range slices.Concat(v.Nodes, v.Hosts, []string{adminName}) {
+		if _, err := os.Stat(filepath.Join(v.Dir, name)); err != nil {
+			return output.InitResult{}, usage.Errorf("mount the volume of %s: %v", name, err)
+		}
+	}
+	a, err := v.loadOrCreateCA(now)
+	if err != nil {
+		return output.InitResult{}, err
+	}
+	i.Witness, i.Tokens, i.UserConfig = a.Witness(), true, filepath.Join(v.Dir, adminName, "witnessctl.yaml")
+	p := provisioner{i, a, now}
+	for _, n := range i.nodes {
+		if err := p.writeNodeVolume(n, filepath.Join(v.Dir, n.name, "etc")); err != nil {
+			return output.InitResult{}, err
+		}
+	}
+	password, err := v.loadOrCreatePassword()
+	for _, name := range v.Hosts {
+		if dir := filepath.Join(v.Dir, name, hostFiles); err == nil {
+			err = errors.Join(p.writeIdentity(identity.Identity{Kind: identity.Host, Name: name}, filepath.Join(dir, "tls")),
+				i.writeFile(certs.File{Path: filepath.Join(dir, "password"), Content: password, Mode: 0o600}, false))
+		}
+	}
+	admin := identity.Identity{Kind: identity.User, Name: adminName, Role: identity.Admin}
+	err = errors.Join(err, p.writeIdentity(admin, filepath.Join(v.Dir, adminName, "witnessctl")), i.writeUserConfig())
+	return output.InitResult{Witness: i.Witness, Files: i.files}, err
+}
+
+// readIfExists returns nil for a missing file.
+func readIfExists(path ...string) ([]byte, error) {
+	raw, err := os.ReadFile(filepath.Join(path...))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return raw, err
+}
+
+func (v Volumes) loadOrCreateCA(now time.Time) (*authority.Authority, error) {
+	for _, name := range v.Nodes {
+		cert, errCert := readIfExists(v.Dir, name, "etc", signingCA)
+		key, errKey := readIfExists(v.Dir, name, "etc", signingKey)
+		if err := errors.Join(errCert, errKey); err != nil {
+			return nil, err
+		}
+		if cert != nil && key != nil {
+			return authority.Read(cert, key)
+		}
+	}
+	for _, name := range v.Hosts {
+		if cert, err := readIfExists(v.Dir, name, hostFiles, defaultTLS.cert()); err != nil || cert != nil {
+			return nil, errors.Join(err, &usage.Error{
+				Text:   name + " belongs to a witness, but no node's volume has its CA, so nothing was written",
+				Remedy: "mount or restore a node's volume; see \"Lost volumes\" in docs/guides/containers.md"})
+		}
+	}
+	return authority.New("house", now, certs.CADays*certs.Day)
+}
+
+func (v Volumes) loadOrCreatePassword() ([]byte, error) {
+	for _, name := range v.Hosts {
+		if password, err := readIfExists(v.Dir, name, hostFiles, "password"); err != nil || password != nil {
+			return password, err
+		}
+	}
+	return []byte(rand.Text() + "\n"), nil
+}
+
+type provisioner struct {
+	*Installer
+	ca  *authority.Authority
+	now time.Time
+}
+
+func (p provisioner) writeNodeVolume(n node, dir string) error {
+	key, errKey := p.ca.KeyPEM()
+	text, err := p.renderConfig(n, nodeVolume+"/etc", defaultTLS)
+	if err == nil {
+		text, err = deploy.Fill(text, map[string]string{"data_dir": nodeVolume + "/data"})
+	}
+	if err := errors.Join(err, errKey); err != nil {
+		return err
+	}
+	// The CA comes first: a certificate must not outlive an interrupted run without it.
+	for _, f := range []certs.File{
+		{Path: signingKey, Content: key}, {Path: signingCA, Content: p.ca.CertPEM()},
+	} {
+		if err := p.writeFile(certs.File{Path: filepath.Join(dir, f.Path), Content: f.Content, Mode: modeOf(f.Path)},
+			true); err != nil {
+			return err
+		}
+	}
+	return errors.Join(p.writeIdentity(identity.Identity{Kind: identity.Node, Name: n.name}, filepath.Join(dir, "tls")),
+		p.writeFile(certs.File{Path: filepath.Join(dir, nodeConfig), Content: []byte(text), Mode: 0o644}, false))
+}
+
+// writeIdentity keeps the key when it renews a certificate, so that a running program never sees two that do not match.
+func (p provisioner) writeIdentity(who identity.Identity, dir string) error {
+	cert, errCert := readIfExists(dir, certs.CertFile)
+	keyPEM, errKey := readIfExists(dir, certs.KeyFile)
+	trusted, errCA := readIfExists(dir, certs.CAFile)
+	if err := errors.Join(errCert, errKey, errCA); err != nil {
+		return err
+	}
+	var key crypto.Signer
+	if pair, err := tls.X509KeyPair(cert, keyPEM); err == nil && bytes.Equal(trusted, p.ca.CertPEM()) {
+		if leaf := pair.Leaf; leaf.NotAfter.Sub(p.now) > leaf.NotAfter.Sub(leaf.NotBefore)/3 {
+			return nil
+		}
+		key, _ = pair.PrivateKey.(crypto.Signer)
+	}
+	var err error
+	if key == nil {
+		if key, err = authority.NewKey(); err != nil {
+			return err
+		}
+	}
+	who.Witness = p.ca.Witness()
+	cert, errCert = p.ca.Sign(key.Public(), who, p.now, certs.MachineDays*certs.Day)
+	keyPEM, errKey = authority.KeyPEM(key)
+	err = errors.Join(errCert, errKey)
+	for _, f := range []certs.File{
+		{Path: certs.CAFile, Content: p.ca.CertPEM()}, {Path: certs.KeyFile, Content: keyPEM},
+		{Path: certs.CertFile, Content: cert},
+	} {
+		if err == nil {
+			err = p.writeFile(certs.File{Path: filepath.Join(dir, f.Path), Content: f.Content, Mode: modeOf(f.Path)}, true)
+		}
+	}
+	return err
+}
+
+// DescribeFiles lists the files that Provision has written.
+func DescribeFiles(r output.InitResult) string {
+	var b strings.Builder
+	for _, f := range r.Files {
+		if f.Result == resultNew {
+			fmt.Fprintf(&b, "wrote %s\n", f.Path)
+		}
+	}
+	return b.String() + "the volumes of witness " + r.Witness + " are complete\n"
+}

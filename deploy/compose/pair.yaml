@@ -1,0 +1,6 @@
+# The keys are described in docs/guides/pairs-from-git.md. After an edit, run: docker compose up -d
+pairs:
+  - name: app
+    hosts: [db1, db2]
+    initial_primary: db1
+    policy: {leave_sick: true}

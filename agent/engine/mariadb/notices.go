@@ -28,14 +28,14 @@ type notices struct {
 	background.Poller[[]engine.Warning]
 
 	// Only the current round of checks uses the table scan and the clone's dry run.
-	tables         []engine.Warning
 	errScan        error
 	nextScan       time.Time
 	clone          []engine.Warning
 	nextCloneCheck time.Time
 
-	hasScanned atomic.Bool               // the table scan has succeeded at least once
-	firstScan  atomic.Pointer[time.Time] // when a primary first waited for that
+	// These outlast a round, and end when the server is a standby.
+	tables    atomic.Pointer[[]engine.Warning] // of the last successful scan
+	firstScan atomic.Pointer[time.Time]        // when a primary first waited for one
 
 	comparison comparison
 }
@@ -58,14 +58,7 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 			return append(e.findNotices(ctx, primary, writes), updateWarnings(r)...)
 		},
 	})
-	found = slices.Concat(found, e.differenceWarnings(ctx, r, primary))
-	if primary && !n.hasScanned.Load() {
-		n.firstScan.CompareAndSwap(nil, new(clock.Now()))
-		if clock.Since(*n.firstScan.Load()) > firstScanDelay {
-			found = append(found, warning.CommitsUnchecked.With(
-				"the agent has not yet been able to check whether all tables are transactional", ""))
-		}
-	}
+	found = slices.Concat(found, n.listTableWarnings(primary), e.differenceWarnings(ctx, r, primary))
 	switch status {
 	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
@@ -74,6 +67,23 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 			"check whether the database or its disks hang"))
 	}
 	return found
+}
+
+func (n *notices) listTableWarnings(primary bool) []engine.Warning {
+	if !primary {
+		n.tables.Store(nil)
+		n.firstScan.Store(nil)
+		return nil
+	}
+	if tables := n.tables.Load(); tables != nil {
+		return *tables
+	}
+	n.firstScan.CompareAndSwap(nil, new(clock.Now()))
+	if since := n.firstScan.Load(); since == nil || clock.Since(*since) <= firstScanDelay {
+		return nil
+	}
+	return []engine.Warning{warning.CommitsUnchecked.With(
+		"the agent has not yet been able to check whether all tables are transactional", "")}
 }
 
 func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {
@@ -105,9 +115,6 @@ func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found [
 		found = append(found, accounts...)
 		return errors.Join(err, errEmptied, errAccounts, e.notices.scanTables(ctx, s)) // Last: it may take long.
 	})
-	if primary {
-		found = append(found, e.notices.tables...)
-	}
 	skipped, errSkipped := e.skippedRowsWarning()
 	found = append(found, skipped...)
 	kept, errKept := e.savedDirWarnings(ctx, savedSizeLimit)
@@ -130,18 +137,20 @@ func updateWarnings(r *process.Run) []engine.Warning {
 }
 
 // scanTables updates n.tables, which a failure leaves as they are. The scan opens every table definition, so it is
-// rate-limited to 0.1% of the time.
+// rate-limited to 0.1% of the time, or to 10% while it times out without ever having had a result.
 func (n *notices) scanTables(ctx context.Context, s *sqlconn.Session) error {
-	began := clock.Now()
-	if began.Before(n.nextScan) {
+	began, hasResult := clock.Now(), n.tables.Load() != nil
+	if began.Before(n.nextScan) && (hasResult || n.errScan != nil) {
 		return n.errScan
 	}
 	var tables []engine.Warning
 	if tables, n.errScan = s.TableWarnings(ctx); n.errScan == nil {
-		n.tables = tables
-		n.hasScanned.Store(true)
+		n.tables.Store(&tables)
 	}
-	if n.errScan == nil || sqlconn.HasCode(n.errScan, sqlconn.CodeStatementTimeout) {
+	switch timedOut := sqlconn.HasCode(n.errScan, sqlconn.CodeStatementTimeout); {
+	case timedOut && !hasResult:
+		n.nextScan = began.Add(10 * clock.Since(began))
+	case timedOut, n.errScan == nil:
 		n.nextScan = began.Add(1000 * clock.Since(began))
 	}
 	return n.errScan

@@ -141,3 +141,19 @@ func TestFailedCheck(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// TestNewPrimaryKnowsItsCommitsAtOnce: on a slow disk, it may never finish a check of its own.
+func TestNewPrimaryKnowsItsCommitsAtOnce(t *testing.T) {
+	a, b := newPair(t)
+	a.mustExec("create role app; alter role app set synchronous_commit = off")
+	standby := b.awaitState("the standby's check", func(s engine.State) bool {
+		b.expireWarnings()
+		last := b.commitCheck.Load()
+		return last != nil && len(last.warnings) > 0 && len(withCode(s.Warnings, "checks_pending")) == 0
+	})
+	takeOver(t, a, b)
+	if before, after := standby.Warnings, b.observeState().Warnings; len(withCode(before, "commits_not_synchronous")) != 0 ||
+		len(withCode(after, "commits_not_synchronous")) != 1 {
+		t.Errorf("as a standby: %+v; as the primary: %+v", before, after)
+	}
+}

@@ -101,12 +101,13 @@ type Engine struct {
 	quickScan     fileScan
 	fullScan      fileScan
 
-	checkCache checkCache
-	copyCheck  copyCheck
-	highWater  highWaterState
-	canceled   canceledWaits
-	commitWait recentWait       // used only by health checks
-	commitRate commitrate.Meter // likewise
+	checkCache  checkCache
+	commitCheck atomic.Pointer[commitCheck]
+	copyCheck   copyCheck
+	highWater   highWaterState
+	canceled    canceledWaits
+	commitWait  recentWait       // used only by health checks
+	commitRate  commitrate.Meter // likewise
 
 	drift    *drift.Detector // compares this instance with the partner's
 	replicas *replicas.Keeper

@@ -38,7 +38,7 @@ func (e *Engine) warningSources() []warningSource {
 		e.checkedSource("the number of connections", checks.ConnectionWarnings),
 		e.checkedSource("the configuration", e.configurationWarnings),
 		e.checkedSource("the replication password", e.inst.ReadPasswordVerifier),
-		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checker.DurabilityWarnings)),
+		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checkCommits)),
 		e.checkedSource("unlogged tables", e.unloggedWarnings),
 		e.checkedSource("the mirror's slot", e.slotWarnings),
 		e.checkedSource("other replication slots", e.foreignSlotWarnings),
@@ -64,11 +64,14 @@ func dropRestartWarnings(list []engine.Warning) []engine.Warning {
 }
 
 // cachedWarnings returns the latest warnings of run r without blocking, and starts the next round if it is due.
-func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run) []engine.Warning {
+func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run, primary bool) []engine.Warning {
 	list, status := e.warnings.Latest(ctx, background.Check[[]engine.Warning]{
 		Subject: r.ID, Interval: warningsInterval, Timeout: warningsTimeout, StaleTimeout: warningsTimeout + time.Second,
 		Start: e.checkStarter(r.Gone), Run: func(ctx context.Context) []engine.Warning { return e.collectWarnings(ctx, r) },
 	})
+	if primary {
+		list = slices.Concat(list, e.commitWarnings(r))
+	}
 	switch status {
 	case background.Current:
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
@@ -88,4 +91,35 @@ func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) (all []
 		all = append(all, source(ctx, r, ask)...)
 	}
 	return all
+}
+
+// commitCheck is the last successful check of whether all commits wait for the mirror.
+type commitCheck struct {
+	run      string
+	warnings []engine.Warning
+}
+
+// checkCommits runs on a standby too, whose catalog is the same, so that a new primary has a result at once. The
+// findings and a failure count only on a primary, where they can be fixed.
+func (e *Engine) checkCommits(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
+	rows, err := ask(ctx, "select pg_is_in_recovery()")
+	if err != nil {
+		return nil, err
+	}
+	found, err := e.checker.DurabilityWarnings(ctx, r, ask)
+	if err == nil {
+		e.commitCheck.Store(&commitCheck{r.ID, found})
+	}
+	if rows[0].Bool(0) {
+		return nil, nil
+	}
+	return nil, err
+}
+
+func (e *Engine) commitWarnings(r *postmaster.Run) []engine.Warning {
+	if last := e.commitCheck.Load(); last != nil && last.run == r.ID {
+		return last.warnings
+	}
+	return []engine.Warning{warning.CommitsUnchecked.With(
+		"the agent has not yet been able to check whether all commits wait for the mirror", "")}
 }

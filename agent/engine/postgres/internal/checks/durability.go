@@ -80,10 +80,6 @@ func LoweredForAll(ctx context.Context, ask sqlconn.QueryFunc, files ConfigRows)
 func (ch *Checker) DurabilityWarnings(
 	ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc,
 ) ([]engine.Warning, error) {
-	rows, err := ask(ctx, "select pg_is_in_recovery()")
-	if err != nil || rows[0].Bool(0) {
-		return nil, err // These settings are replicated, and can be changed only on the primary.
-	}
 	subscriptions, err := ch.SubscriptionWarnings(ctx, r, ask)
 	if err != nil {
 		return nil, err

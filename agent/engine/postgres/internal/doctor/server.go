@@ -282,7 +282,11 @@ func (x *examiner) checkDurable(ctx context.Context) {
 	const name = "durability"
 	files, errFiles := checks.ReadConfigRows(ctx, x.query)
 	found, errServer := checks.ServerDurabilityWarnings(ctx, x.checking.Bind(x.run), files, !x.copy)
-	objects, errObjects := x.DurabilityWarnings(ctx, x.run, x.query)
+	var objects []engine.Warning
+	var errObjects error
+	if !x.copy { // These settings are replicated, and can be changed only on the primary.
+		objects, errObjects = x.DurabilityWarnings(ctx, x.run, x.query)
+	}
 	found, err := append(found, objects...), cmp.Or(errFiles, errServer, errObjects)
 	switch {
 	case err != nil:

@@ -87,7 +87,7 @@ func checkPoolerTimeouts(settings map[string]string, lease time.Duration, i conf
 		"tcp_keepalive": 1, "tcp_keepidle": want.TCP, "tcp_keepintvl": want.TCP, "tcp_user_timeout": want.TCP * 1000,
 		"server_connect_timeout": want.Connect,
 	} {
-		isNeeded := key != "tcp_user_timeout" || len(i.VIP.Addresses) == 0 // Its next owner resets the connections.
+		isNeeded := key != "tcp_user_timeout" || len(i.VIP.Addresses) == 0 // See PgBouncerSettings.
 		if n := number(key); isNeeded && (n <= 0 || n > float64(2*limit)) {
 			slow = append(slow, key)
 		}

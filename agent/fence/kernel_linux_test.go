@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -424,5 +425,24 @@ func TestKernelServiceChanges(t *testing.T) {
 	}
 	if w.client.canReach(w.host.addrPort(servicePort)) || !w.client.canReach(netip.AddrPortFrom(w.host.ip6, servicePort)) {
 		t.Error("a service with its own address must be fenced on exactly that address")
+	}
+}
+
+func TestKernelAgentPassesBesidePodman(t *testing.T) {
+	w := newTestNetwork(t)
+	w.host.startServer(servicePort)
+	mustGuard(t, w.openKernel(w.kernelOptions()), w.newService("main"))
+	runCommand(t, "ip", "netns", "exec", w.host.name, "nft", "table inet podman { chain nat { "+
+		"type nat hook postrouting priority srcnat; meta mark & 0x2000 == 0x2000 masquerade; }; }")
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	if err := w.host.runInside(func() error {
+		c, err := dial.Context(ctx, "tcp", netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), servicePort).String())
+		if err != nil {
+			return err
+		}
+		return errors.Join(roundTrip(c), c.Close())
+	}); err != nil {
+		t.Errorf("the agent does not reach its fenced database: %v", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -33,6 +34,7 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 		return p, fmt.Errorf("read the addresses of this host: %w", err)
 	}
 	index, longest := 0, -1
+	lengths := map[int][]int{} // of the subnets that contain the address, by interface
 	for _, a := range all {
 		ip, _ := netip.AddrFromSlice(a.IP)
 		bits, _ := a.Mask.Size()
@@ -43,15 +45,12 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 			index = a.LinkIndex
 			break
 		}
-		if bits > longest && subnet.Contains(address.Addr()) {
-			if longest = bits; n.name == "" {
-				index = a.LinkIndex
-			}
+		if !subnet.Contains(address.Addr()) {
+			continue
 		}
-	}
-	// A prefix other than that of the host's subnet would add a route, whose source is the virtual address.
-	if !p.present && longest >= 0 && longest != address.Bits() {
-		p.address = netip.PrefixFrom(address.Addr(), address.Addr().BitLen())
+		if lengths[a.LinkIndex] = append(lengths[a.LinkIndex], bits); n.name == "" && bits > longest {
+			index, longest = a.LinkIndex, bits
+		}
 	}
 	var link *net.Interface
 	switch {
@@ -64,6 +63,10 @@ func (n hostNetwork) findAddress(address netip.Prefix) (binding, error) {
 	}
 	if err != nil {
 		return p, fmt.Errorf("find the interface for %v (vip.interface %q): %w", address.Addr(), n.name, err)
+	}
+	// A prefix other than that of the interface's subnet would add a route, whose source is the virtual address.
+	if own := lengths[link.Index]; !p.present && len(own) > 0 && !slices.Contains(own, address.Bits()) {
+		p.address = netip.PrefixFrom(address.Addr(), address.Addr().BitLen())
 	}
 	p.link = *link
 	return p, nil

@@ -228,3 +228,19 @@ func TestTaken(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOverlappingPrefixAddsNoRoute(t *testing.T) {
+	l := newLab(t)
+	for given, want := range map[string]string{
+		"10.77.0.9/28": "10.77.0.9/32", "10.77.0.9/16": "10.77.0.9/32", "10.77.0.9/24": "10.77.0.9/24",
+		"10.99.0.9/24": "10.99.0.9/24",
+	} {
+		l.runInside(l.a, func() error {
+			p, err := hostNetwork{name: "eth0"}.findAddress(netip.MustParsePrefix(given))
+			if p.address.String() != want {
+				t.Errorf("%s would be added as %v, want %s", given, p.address, want)
+			}
+			return err
+		})
+	}
+}

@@ -62,7 +62,7 @@ func PgBouncerSettings(t Timeouts, route Route) string {
 		userTimeout = 0
 	}
 	return fmt.Sprintf(`pool_mode = transaction
-; Notice a lost host. These also apply to PgBouncer's clients.
+; Notice a lost host. These also apply to PgBouncer's clients; a virtual IP needs no user timeout.
 tcp_user_timeout = %d
 tcp_keepidle = 2
 tcp_keepintvl = 1

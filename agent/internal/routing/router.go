@@ -70,7 +70,7 @@ type Router struct {
 func New(ctx context.Context, o Options) *Router {
 	return &Router{
 		o: o, gate: gateRouter{dns: o.Names}, hooks: newHookNotifier(o), topology: newTopology(o.Host, o.Engine),
-		vip:   virtualIPs{log: o.Log, clock: o.Clock, newAlarm: o.NewAlarm, changed: o.OnChange, path: o.AddressPath},
+		vip:   virtualIPs{log: o.Log, clock: o.Clock, newAlarm: o.NewAlarm, changed: o.OnChange, savedPath: o.AddressPath},
 		pools: pooler.New(ctx, o.Config.PgBouncer, o.PausedPath, o.Log),
 	}
 }

@@ -22,12 +22,12 @@ import (
 type virtualIPs struct {
 	*vip.Keeper
 
-	log      *slog.Logger
-	clock    func() hold.Instant
-	newAlarm func() clock.Alarm[hold.Instant]
-	changed  func() // wakes the loop
-	path     string
-	saved    pairAddresses // owned by the loop
+	log       *slog.Logger
+	clock     func() hold.Instant
+	newAlarm  func() clock.Alarm[hold.Instant]
+	changed   func() // wakes the loop
+	savedPath string
+	saved     pairAddresses // owned by the loop
 
 	clients *tickle.Tracker // nil without addresses
 	serving bool            // owned by the loop
@@ -65,7 +65,7 @@ func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, s *ho
 		o.Found = hold.Renew{Epoch: s.File.Epoch, Until: until, Endless: endless}
 	}
 	v.Keeper = vip.Open(ctx, o)
-	raw, _ := safefile.Read(v.path) // Without the file, an address is taken only if no machine answers for it.
+	raw, _ := safefile.Read(v.savedPath) // Without the file, an address is taken only if no machine answers for it.
 	if json.Unmarshal(raw, &v.saved) == nil && v.saved.Pair == s.File.Pair {
 		v.HeldByPartner(v.saved.Addresses)
 	}
@@ -81,7 +81,7 @@ func (v *virtualIPs) recordPartnerAddresses(pair string, addresses []string) {
 	v.saved = pairAddresses{pair, addresses}
 	raw, _ := json.Marshal(v.saved) // It has only strings.
 	go func() {                     // Nothing may wait for a disk that hangs.
-		if err := safefile.Replace(v.path, raw, true); err != nil {
+		if err := safefile.Replace(v.savedPath, raw, true); err != nil {
 			v.log.Warn("could not save the pair's virtual IPs", "error", err)
 		}
 	}()

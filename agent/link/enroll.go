@@ -42,14 +42,26 @@ func Renew(
 // ListOwnPairs asks each node in turn for the pairs of the host who.
 func ListOwnPairs(
 	ctx context.Context, endpoints []string, who *identity.Keeper,
-) (pairs []*witnessv1.OwnPair, err error) {
-	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) error {
-		m, err := c.ListOwnPairs(ctx, &witnessv1.ListOwnPairsRequest{})
-		pairs = m.GetPairs()
+) ([]*witnessv1.OwnPair, error) {
+	m, err := queryOwnPairs(ctx, endpoints, who)
+	return m.GetPairs(), err
+}
+
+// HasPair reports whether the host who is in a pair that has formed, or was restored from a backup.
+func HasPair(ctx context.Context, endpoints []string, who *identity.Keeper) (bool, error) {
+	m, err := queryOwnPairs(ctx, endpoints, who)
+	return len(m.GetPairs())+len(m.GetRestoredPairs()) > 0, err
+}
+
+func queryOwnPairs(
+	ctx context.Context, endpoints []string, who *identity.Keeper,
+) (m *witnessv1.ListOwnPairsResponse, err error) {
+	call := func(ctx context.Context, c witnessv1.EnrollServiceClient) (err error) {
+		m, err = c.ListOwnPairs(ctx, &witnessv1.ListOwnPairsRequest{})
 		return err
 	}
 	err = tryEach(ctx, endpoints, nil, who.Dialer(identity.Only(identity.Node)), call)
-	return pairs, err
+	return m, err
 }
 
 // Refused is the machine-readable reason for a refusal.

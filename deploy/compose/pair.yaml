@@ -1,4 +1,4 @@
-# The keys are described in docs/guides/pairs-from-git.md. After an edit, run: docker compose up -d
+# The keys are described in docs/guides/pairs-from-git.md. After an edit, run: docker compose start pair
 pairs:
   - name: app
     hosts: [db1, db2]

@@ -81,7 +81,7 @@ func diagnoseQuorum(s *witnessv1.GetStatusResponse, hosts string) Diagnosis {
 		d.Steps = []NextStep{ServiceStep("if this lasts more than a few seconds, check the network between the nodes, "+
 			"and their logs", s.GetNode(), nodeUnit, ReadServiceLog)}
 	}
-	d.Steps = append(d.Steps, NextStep{Command: "sudo witness-agent status", Host: hosts,
+	d.Steps = append(d.Steps, NextStep{Command: AsRoot("witness-agent status"), Host: hosts,
 		Text: "meanwhile, see whether the database accepts writes, and whether an emergency start (break glass) applies"})
 	if s != nil && s.GetLeader() == "" {
 		d.Steps = append(d.Steps, NextStep{Text: "only if most nodes have permanently lost their data or changed their " +

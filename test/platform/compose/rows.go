@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,7 +45,7 @@ func (l *lab) listRows() []row {
 		for _, target := range []string{"primary", "mirror", "w1", "w2", "w3", proxy, "console"} {
 			r := row{name: fault + " " + target}
 			r.run = func(ctx context.Context) error { return l.applyFault(ctx, fault, l.findService(target)) }
-			if fault == "stop" && target == "primary" {
+			if target == "primary" && slices.Contains([]string{"stop", "restart", "recreate"}, fault) {
 				r.maxPause = handoverPause
 			}
 			rows = append(rows, r)
@@ -70,7 +71,7 @@ func (l *lab) applyFault(ctx context.Context, fault, service string) error {
 	var begin, end [][]string
 	switch fault {
 	case "restart":
-		return l.compose(ctx, "restart", "--no-deps", service)
+		return l.compose(ctx, "restart", "--no-deps", "--timeout=100", service)
 	case "recreate":
 		return l.compose(ctx, "up", "--detach", "--no-deps", "--force-recreate", service)
 	case "stop":
@@ -115,7 +116,7 @@ func (l *lab) deleteVolume(ctx context.Context, name string) error {
 	if err := errors.Join(podman(ctx, users...), podman(ctx, "volume", "rm", l.resource(name))); err != nil {
 		return err
 	}
-	return l.compose(ctx, "up", "--detach")
+	return l.compose(ctx, "up", "--detach", "--no-recreate")
 }
 
 // listProcesses prints the ID, state and command line of a container's processes.

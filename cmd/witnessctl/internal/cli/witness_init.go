@@ -124,7 +124,7 @@ witnessctl. The Compose files run this command; see docs/guides/containers.md.
 Repeat it at any time. It restores the files of an empty volume from the others, renews certificates after two thirds
 of their lifetime, and keeps everything else. It never creates a second CA for hosts that have a certificate.`,
 		Example: `  witnessctl witness provision /volumes --nodes w1,w2,w3 --hosts db1,db2`,
-		Args:    exactArgs("DIR"),
+		Args:    exactArgs("DIR"), ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 	}
 	cmd.Flags().StringSliceVar(&v.Nodes, "nodes", nil, "comma-separated `names` of three or five nodes")
 	cmd.Flags().StringSliceVar(&v.Hosts, "hosts", nil, "comma-separated `names` of the database hosts")

@@ -651,7 +651,9 @@ func (*ListOwnPairsRequest) Descriptor() ([]byte, []int) {
 type ListOwnPairsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most one for each instance.
-	Pairs         []*OwnPair `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	Pairs []*OwnPair `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
+	// The names of the host's pairs that await their hosts after a restore. They exist, but their roles may be outdated.
+	RestoredPairs []string `protobuf:"bytes,2,rep,name=restored_pairs,json=restoredPairs,proto3" json:"restored_pairs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -689,6 +691,13 @@ func (*ListOwnPairsResponse) Descriptor() ([]byte, []int) {
 func (x *ListOwnPairsResponse) GetPairs() []*OwnPair {
 	if x != nil {
 		return x.Pairs
+	}
+	return nil
+}
+
+func (x *ListOwnPairsResponse) GetRestoredPairs() []string {
+	if x != nil {
+		return x.RestoredPairs
 	}
 	return nil
 }
@@ -803,9 +812,10 @@ const file_witness_v1_enroll_proto_rawDesc = "" +
 	"\rRenewResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\tR\x06serial\"\x15\n" +
-	"\x13ListOwnPairsRequest\"A\n" +
+	"\x13ListOwnPairsRequest\"h\n" +
 	"\x14ListOwnPairsResponse\x12)\n" +
-	"\x05pairs\x18\x01 \x03(\v2\x13.witness.v1.OwnPairR\x05pairs\"k\n" +
+	"\x05pairs\x18\x01 \x03(\v2\x13.witness.v1.OwnPairR\x05pairs\x12%\n" +
+	"\x0erestored_pairs\x18\x02 \x03(\tR\rrestoredPairs\"k\n" +
 	"\aOwnPair\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12\x18\n" +

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"iter"
 
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/witnessd/pair"
@@ -15,13 +16,19 @@ func (s *Service) ListOwnPairs(
 	if err := s.Group.Read(ctx); err != nil {
 		return nil, s.ToStatus(err, "")
 	}
-	host, m := pair.HostID(backend.CallerOf(ctx).Identity.Name), &witnessv1.ListOwnPairsResponse{}
-	for r := range s.Ledger.All() {
+	return selectOwnPairs(s.Ledger.All(), pair.HostID(backend.CallerOf(ctx).Identity.Name)), nil
+}
+
+func selectOwnPairs(all iter.Seq[pair.Record], host pair.HostID) *witnessv1.ListOwnPairsResponse {
+	m := &witnessv1.ListOwnPairsResponse{}
+	for r := range all {
 		if member, ok := r.Host(host); ok && r.Stage == pair.StageReady {
 			m.Pairs = append(m.Pairs, &witnessv1.OwnPair{
 				Name: r.Name, Instance: member.Instance, Primary: string(r.Primary), Mirror: string(r.Mirror),
 			})
+		} else if ok && r.Stage == pair.StageRestored {
+			m.RestoredPairs = append(m.RestoredPairs, r.Name)
 		}
 	}
-	return m, nil
+	return m
 }

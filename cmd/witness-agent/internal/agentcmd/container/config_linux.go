@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/config"
-	"github.com/witnessd/witnessd/agent/engine/sqlserver/tools"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -61,10 +60,6 @@ func (h *host) writeConfig() error {
 	if len(h.witness) == 0 {
 		return errors.New("name the witness's nodes with --witness")
 	}
-	var endpoints []string
-	for _, node := range h.witness {
-		endpoints = append(endpoints, tools.WithPort(node, "7401"))
-	}
 	hostname, err := os.Hostname()
 	if err != nil {
 		return fmt.Errorf("get the host name: %w", err)
@@ -72,7 +67,7 @@ func (h *host) writeConfig() error {
 	name := cmp.Or(h.host, hostname)
 	address := cmp.Or(h.address, name)
 	text, err := json.MarshalIndent(section{ // JSON is YAML.
-		"host": name, "state_dir": v.agentPath("state"), "witness": section{"endpoints": endpoints},
+		"host": name, "state_dir": v.agentPath("state"), "witness": section{"endpoints": h.witness},
 		"tls": section{
 			"cert": v.agentPath("tls/tls.crt"), "key": v.agentPath("tls/tls.key"), "ca": v.agentPath("tls/ca.crt"),
 		},

@@ -1,7 +1,7 @@
 // Package container implements "witness-agent container", the first process of a database container.
 //
-// The first process only supervises (supervisor.go). It reaps every orphan, so it cannot wait for programs of its own,
-// and leaves the first start to a child (prepare.go).
+// The first process only supervises (supervisor_linux.go). It reaps every orphan, so it cannot wait for programs of
+// its own, and leaves the first start to a child (prepare_linux.go).
 //
 // A container has one volume, which holds the data and the agent's state, so that both are kept or lost together.
 // Everything else, the configuration included, is derived from the arguments at each start.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -26,7 +27,15 @@ func (mariaDBImage) describeInstance(dataDir, address string) section {
 	}}
 }
 
+// configureServer also disables the package's units. No systemd runs here, but the agent would refuse a server that it
+// could start.
 func (mariaDBImage) configureServer(dataDir string) error {
+	enabled, _ := filepath.Glob("/etc/systemd/system/*.wants/mariadb*") // The pattern is valid.
+	for _, link := range enabled {
+		if err := os.Remove(link); err != nil {
+			return err
+		}
+	}
 	//nolint:gosec // The server reads it as its own user.
 	return os.WriteFile(mariaDBOptions, fmt.Appendf(nil, "[mariadbd]\ndatadir = %s\n", dataDir), 0o644)
 }
@@ -39,7 +48,7 @@ func readMariaDBVariable(name string) (string, error) {
 	return value, errors.Join(errOwn, errOlder, os.Setenv("MARIADB_"+name, value), os.Setenv("MYSQL_"+name, value))
 }
 
-// createFiles lets the database's user log in as root, as the scripts will, until admitAgents.
+// createFiles gives root no password. admitAgents ends that before any port opens.
 func (mariaDBImage) createFiles(ctx context.Context, s server) error {
 	for _, name := range []string{"MARIADB_ROOT_PASSWORD_HASH", "MARIADB_PASSWORD_HASH", "MARIADB_MASTER_HOST"} {
 		if os.Getenv(name)+os.Getenv(name+"_FILE") != "" {
@@ -73,7 +82,7 @@ func (mariaDBImage) createDatabase(ctx context.Context, s server) error {
 	}
 	sql, err := buildMariaDBAccounts(values)
 	if err == nil {
-		err = s.run(ctx, sql, mariaDBClient()...)
+		err = errors.Join(s.run(ctx, sql, mariaDBClient()...), os.Setenv("MYSQL_PWD", values["ROOT_PASSWORD"]))
 	}
 	if err != nil || os.Getenv("MARIADB_INITDB_SKIP_TZINFO")+os.Getenv("MYSQL_INITDB_SKIP_TZINFO") != "" {
 		return err
@@ -101,6 +110,7 @@ func buildMariaDBAccounts(v map[string]string) (string, error) {
 		sql += fmt.Sprintf("grant all on *.* to root@%s identified by %s with grant option;\n", quoteText(host),
 			quoteText(v["ROOT_PASSWORD"]))
 	}
+	sql += fmt.Sprintf("alter user root@localhost identified by %s;\n", quoteText(v["ROOT_PASSWORD"]))
 	if v["DATABASE"] != "" {
 		sql += fmt.Sprintf("create database if not exists %s;\n", quoteName(v["DATABASE"]))
 	}
@@ -118,8 +128,8 @@ func (mariaDBImage) clientCommand() []string {
 	return mariaDBClient("--database=" + os.Getenv("MARIADB_DATABASE"))
 }
 
-// admitAgents lets the container's root log in by its socket, as on Debian. A new database has no password for that
-// account yet, and one from the official image has the variable's.
+// admitAgents lets the container's root log in by its socket, as on Debian. Until then that account has the
+// variable's password, also in a database from the official image.
 func (mariaDBImage) admitAgents(ctx context.Context, s server) error {
 	password, err := readMariaDBVariable("ROOT_PASSWORD")
 	if err != nil {
@@ -129,11 +139,7 @@ func (mariaDBImage) admitAgents(ctx context.Context, s server) error {
 	if password != "" {
 		sql += " or mysql_native_password using password(" + quoteText(password) + ")"
 	}
-	s.user = nil
-	if s.run(ctx, sql, mariaDBClient()...) == nil {
-		return nil
-	}
-	s.env = []string{"MYSQL_PWD=" + password}
+	s.user, s.env = nil, []string{"MYSQL_PWD=" + password}
 	if err := s.run(ctx, sql, mariaDBClient()...); err != nil {
 		return fmt.Errorf("log in as root; set MARIADB_ROOT_PASSWORD to the existing database's password: %w", err)
 	}

@@ -102,7 +102,7 @@ func (p postgresImage) createDatabase(ctx context.Context, s server) error {
 
 func (p postgresImage) clientCommand() []string { return p.psql(os.Getenv("POSTGRES_DB")) }
 
-// admitAgents names no address, because a container's changes. The role has a random password.
+// admitAgents allows any address, because those of containers change. The role has a random password.
 func (p postgresImage) admitAgents(ctx context.Context, s server) error {
 	if err := addHBARule(s.dataDir, "host replication,postgres witness_replication all scram-sha-256"); err != nil {
 		return err

@@ -125,21 +125,21 @@ func (h *host) enroll(ctx context.Context) error {
 }
 
 // isPaired returns false only if neither the witness nor the partner knows a pair. The witness alone does not tell,
-// because it may have been restored or replaced.
+// because it may be new, or from a backup that is older than the pair.
 func (h *host) isPaired(ctx context.Context) (bool, error) {
 	who, err := identity.Open(h.c.TLS, identity.Host, nil)
 	if err != nil {
 		return false, err
 	}
-	pairs, err := link.ListOwnPairs(ctx, h.c.Witness.Endpoints, who)
+	paired, err := link.HasPair(ctx, h.c.Witness.Endpoints, who)
 	if err != nil {
 		return false, fmt.Errorf("ask the witness: %w", err)
 	}
-	if len(pairs) > 0 {
+	if paired {
 		return true, nil
 	}
 	_, port, _ := net.SplitHostPort(h.c.HTTP.Listen)
-	paired, err := queryPartner(ctx, net.JoinHostPort(h.partner, port))
+	paired, err = queryPartner(ctx, net.JoinHostPort(h.partner, port))
 	if err != nil {
 		return false, fmt.Errorf("ask the agent of %s, which must run with --mirror: %w", h.partner, err)
 	}

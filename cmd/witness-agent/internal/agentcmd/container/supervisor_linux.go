@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/logqueue"
 	"github.com/witnessd/witnessd/internal/sdnotify"
 )
@@ -48,6 +49,7 @@ func supervise(ctx context.Context, prepareArgs []string, config string, stderr 
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
 	}
+	hangup.Ignore()              // SIGHUP reloads the official image, so it must not end this one.
 	logs := logqueue.New(stderr) // A log reader that hangs must not delay a restart.
 	defer logs.Flush(flushTimeout)
 	s := &supervisor{program: program, config: config, log: logs}
@@ -189,7 +191,7 @@ func (s *supervisor) handleNotification(message string) {
 	}
 }
 
-// forwardStop asks for a handover once the agent can hear that. An earlier signal would be lost.
+// forwardStop asks for a handover once the agent has its signal handler. An earlier signal would be lost.
 func (s *supervisor) forwardStop() {
 	switch {
 	case !s.stopping:

@@ -4,9 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -44,6 +47,9 @@ func findVolume(official string) (volume, error) {
 		isRoot := unix.Statx(unix.AT_FDCWD, dir, 0, 0, &x) == nil && x.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 		switch {
 		case !isRoot && own.Dev == above.Dev:
+		case isAnonymous(dir):
+			return volume{}, fmt.Errorf("%s is an anonymous volume, which the next container would not get: mount a named "+
+				"volume or a directory exactly there", dir)
 		case dir == official:
 			return volume{dir, filepath.Join(dir, dataDirName)}, nil
 		default:
@@ -52,6 +58,25 @@ func findVolume(official string) (volume, error) {
 	}
 	return volume{}, fmt.Errorf("%s is not on a volume, so the database would be lost with the container: mount one there",
 		official)
+}
+
+// isAnonymous recognizes a volume that Docker or Podman has created for the image, by its random name.
+func isAnonymous(mountPoint string) bool {
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // Without it, the volume is accepted.
+	return regexp.MustCompile(`/[0-9a-f]{64}/_data ` + regexp.QuoteMeta(mountPoint) + " ").Match(mounts)
+}
+
+// findOtherDatabase returns a data directory elsewhere in the volume, such as that of another version's image, or "".
+func (v volume) findOtherDatabase(marker string) string {
+	for _, depth := range []string{"", "*/", "*/*/"} {
+		found, _ := fs.Glob(os.DirFS(v.root), depth+marker) // The pattern is valid.
+		for _, path := range found {
+			if !strings.Contains(path, initializingSuffix+"/") {
+				return filepath.Dir(filepath.Join(v.root, path))
+			}
+		}
+	}
+	return ""
 }
 
 func (v volume) agentPath(name string) string { return filepath.Join(v.root, agentDirName, name) }

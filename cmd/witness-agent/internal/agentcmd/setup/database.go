@@ -313,6 +313,7 @@ func (s *setup) printOutcome(host string, found []doctor.Finding) error {
 		switch {
 		case strings.HasSuffix(f.Check, ": partner") && f.Result != doctor.Good && !s.mirror:
 			alone = true // Expected until the partner is set up, or until it admits a replica that was added.
+		case s.unattended && f.Result == doctor.Weak: // Most concern the adoption of this server, which is about to stop.
 		case f.Result != doctor.Good:
 			left = append(left, f)
 			bad = bad || f.Result == doctor.Bad

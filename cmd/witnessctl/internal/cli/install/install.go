@@ -41,6 +41,8 @@ type Installer struct {
 	files []output.InitFile
 }
 
+const defaultWitness = "house"
+
 const (
 	resultNew       = "new"
 	resultUnchanged = "unchanged"
@@ -92,7 +94,7 @@ func (i *Installer) loadOrCreateCA() (*authority.Authority, error) {
 				Remedy: "name its directory with --dir"}
 		}
 		if i.Witness == "" {
-			i.Witness = "house"
+			i.Witness = defaultWitness
 		}
 		a, files, err := i.Dir.CreateCA(i.Witness, certs.CADays, nil)
 		for _, f := range files {
@@ -181,15 +183,8 @@ func (i *Installer) writeNode(a *authority.Authority, n node) error {
 		return err
 	}
 	if i.Tokens {
-		key, err := a.KeyPEM()
-		if err != nil {
+		if err := i.writeCA(a, folder); err != nil {
 			return err
-		}
-		for name, raw := range map[string][]byte{certs.CAFile: a.CertPEM(), certs.CAKeyFile: key} {
-			if err := i.writeFile(certs.File{Path: filepath.Join(folder, nodeAuthority, name), Content: raw,
-				Mode: modeOf(name)}, true); err != nil {
-				return err
-			}
 		}
 	}
 	text, err := i.renderConfig(n, nodeConfigDir, own)
@@ -197,6 +192,18 @@ func (i *Installer) writeNode(a *authority.Authority, n node) error {
 		return err
 	}
 	return i.writeFile(certs.File{Path: filepath.Join(folder, nodeConfig), Content: []byte(text), Mode: 0o644}, false)
+}
+
+// writeCA copies the CA with its key to a node's directory.
+func (i *Installer) writeCA(a *authority.Authority, dir string) error {
+	key, err := a.KeyPEM()
+	// The key comes first, so that an interrupted run leaves no CA that cannot sign.
+	for _, f := range []certs.File{{Path: signingKey, Content: key}, {Path: signingCA, Content: a.CertPEM()}} {
+		if err == nil {
+			err = i.writeFile(certs.File{Path: filepath.Join(dir, f.Path), Content: f.Content, Mode: modeOf(f.Path)}, true)
+		}
+	}
+	return err
 }
 
 // renderConfig fills in the example configuration for a node whose files are in dir.

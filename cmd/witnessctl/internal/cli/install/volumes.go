@@ -49,6 +49,9 @@ func (v Volumes) Provision(now time.Time) (output.InitResult, error) {
 		}
 	}
 	a, err := v.loadOrCreateCA(now)
+	if err == nil {
+		err = v.checkOneWitness(a)
+	}
 	if err != nil {
 		return output.InitResult{}, err
 	}
@@ -91,14 +94,26 @@ func (v Volumes) loadOrCreateCA(now time.Time) (*authority.Authority, error) {
 			return authority.Read(cert, key)
 		}
 	}
+	return authority.New(defaultWitness, now, certs.CADays*certs.Day)
+}
+
+// checkOneWitness fails if a node or host already has another CA.
+func (v Volumes) checkOneWitness(a *authority.Authority) error {
+	var paths []string
+	for _, name := range v.Nodes {
+		paths = append(paths, filepath.Join(name, "etc", signingCA), filepath.Join(name, "etc", defaultTLS.ca()))
+	}
 	for _, name := range v.Hosts {
-		if cert, err := readIfExists(v.Dir, name, hostFiles, defaultTLS.cert()); err != nil || cert != nil {
-			return nil, errors.Join(err, &usage.Error{
-				Text:   name + " belongs to a witness, but no node's volume has its CA, so nothing was written",
-				Remedy: "mount or restore a node's volume; see \"Lost volumes\" in docs/guides/containers.md"})
+		paths = append(paths, filepath.Join(name, hostFiles, defaultTLS.ca()))
+	}
+	for _, path := range paths {
+		if trusted, err := readIfExists(v.Dir, path); err != nil || trusted != nil && !bytes.Contains(trusted, a.CertPEM()) {
+			return errors.Join(err, &usage.Error{
+				Text:   "nothing was written, because " + path + " has a CA that the first node's volume lacks",
+				Remedy: "mount or restore the volumes of one witness; see \"Lost volumes\" in docs/guides/containers.md"})
 		}
 	}
-	return authority.New("house", now, certs.CADays*certs.Day)
+	return nil
 }
 
 func (v Volumes) loadOrCreatePassword() ([]byte, error) {
@@ -117,22 +132,15 @@ type provisioner struct {
 }
 
 func (p provisioner) writeNodeVolume(n node, dir string) error {
-	key, errKey := p.ca.KeyPEM()
 	text, err := p.renderConfig(n, nodeVolume+"/etc", defaultTLS)
 	if err == nil {
 		text, err = deploy.Fill(text, map[string]string{"data_dir": nodeVolume + "/data"})
 	}
-	if err := errors.Join(err, errKey); err != nil {
-		return err
+	if err == nil { // The CA comes first, so that an interrupted run leaves no certificate without it.
+		err = p.writeCA(p.ca, dir)
 	}
-	// The CA comes first: a certificate must not outlive an interrupted run without it.
-	for _, f := range []certs.File{
-		{Path: signingKey, Content: key}, {Path: signingCA, Content: p.ca.CertPEM()},
-	} {
-		if err := p.writeFile(certs.File{Path: filepath.Join(dir, f.Path), Content: f.Content, Mode: modeOf(f.Path)},
-			true); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	return errors.Join(p.writeIdentity(identity.Identity{Kind: identity.Node, Name: n.name}, filepath.Join(dir, "tls")),
 		p.writeFile(certs.File{Path: filepath.Join(dir, nodeConfig), Content: []byte(text), Mode: 0o644}, false))
@@ -147,7 +155,7 @@ func (p provisioner) writeIdentity(who identity.Identity, dir string) error {
 		return err
 	}
 	var key crypto.Signer
-	if pair, err := tls.X509KeyPair(cert, keyPEM); err == nil && bytes.Equal(trusted, p.ca.CertPEM()) {
+	if pair, err := tls.X509KeyPair(cert, keyPEM); err == nil && bytes.Contains(trusted, p.ca.CertPEM()) {
 		if leaf := pair.Leaf; leaf.NotAfter.Sub(p.now) > leaf.NotAfter.Sub(leaf.NotBefore)/3 {
 			return nil
 		}
@@ -167,7 +175,7 @@ func (p provisioner) writeIdentity(who identity.Identity, dir string) error {
 		{Path: certs.CAFile, Content: p.ca.CertPEM()}, {Path: certs.KeyFile, Content: keyPEM},
 		{Path: certs.CertFile, Content: cert},
 	} {
-		if err == nil {
+		if err == nil && (f.Path != certs.CAFile || !bytes.Contains(trusted, f.Content)) {
 			err = p.writeFile(certs.File{Path: filepath.Join(dir, f.Path), Content: f.Content, Mode: modeOf(f.Path)}, true)
 		}
 	}

@@ -77,3 +77,16 @@ func TestSeparationNeedsCPUController(t *testing.T) {
 		}
 	}
 }
+
+func TestStopOrderDoesNotKeepTheScopeLoaded(t *testing.T) {
+	m := newFakeHost(t, "", nil)
+	var commands string
+	m.run = func(_ context.Context, program string, args ...string) (string, error) {
+		commands += program + " " + strings.Join(args, " ") + "\n"
+		return "", nil
+	}
+	err := m.StopFirst(t.Context(), m.Scope(), []string{"/data"})
+	if err != nil || strings.Contains(commands, m.Scope()) || !strings.Contains(commands, "RequiresMountsFor") {
+		t.Errorf("error %v after:\n%s", err, commands)
+	}
+}

@@ -104,7 +104,8 @@ func (m Manager) StopFirst(ctx context.Context, unit string, dirs []string) erro
 	for _, dir := range dirs {
 		properties = append(properties, `RequiresMountsFor="`+strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(dir)+`"`)
 	}
-	if unit != m.unit {
+	// The scope has its own order. Naming it would keep it loaded after its last process, and it could not start again.
+	if unit != m.unit && unit != m.Scope() {
 		before, err := m.run(ctx, "systemctl", "show", "--value", "--property=Before", m.unit)
 		if err != nil {
 			return fmt.Errorf("read the order of %s: %w", m.unit, err)

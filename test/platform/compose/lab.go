@@ -60,13 +60,15 @@ var engines = map[string]engine{
 type lab struct {
 	engine
 	name  string
-	slack time.Duration
+	slack int
 
 	password  string
 	addresses sync.Map // of the hosts, as last seen
 	clients   workload.Loop
 	primary   string // when the pair was last armed
 }
+
+func (l *lab) scale(limit time.Duration) time.Duration { return limit * time.Duration(l.slack) }
 
 func otherHost(host string) string { return map[string]string{"db1": "db2", "db2": "db1"}[host] }
 
@@ -112,7 +114,8 @@ func (l *lab) runRow(ctx context.Context, r row) error {
 	pause, _ := l.clients.LongestGap(began)
 	fmt.Printf("%-28s armed after %4.1f s; longest pause %5.2f s; primary %s\n", r.name, time.Since(began).Seconds(),
 		pause.Seconds(), l.primary)
-	return poll.Want(r.maxPause == 0 || pause <= r.maxPause*l.slack, "writes paused for more than %v", r.maxPause*l.slack)
+	limit := l.scale(r.maxPause)
+	return poll.Want(limit == 0 || pause <= limit, "writes paused for more than %v", limit)
 }
 
 func (l *lab) ctl(ctx context.Context, args ...string) (string, error) {
@@ -121,7 +124,7 @@ func (l *lab) ctl(ctx context.Context, args ...string) (string, error) {
 
 // awaitArmed also requires every node, and notes the primary and the hosts' addresses.
 func (l *lab) awaitArmed(ctx context.Context, since time.Time) error {
-	return poll.Every(ctx, 500*time.Millisecond, armTimeout*l.slack-time.Since(since), func() error {
+	return poll.Every(ctx, 500*time.Millisecond, l.scale(armTimeout)-time.Since(since), func() error {
 		if err := l.readAddresses(ctx); err != nil {
 			return err
 		}
@@ -178,7 +181,7 @@ func (l *lab) startClients(ctx context.Context) (err error) {
 
 // connectTo checks who answers, because the address may have passed to the other host.
 func (l *lab) connectTo(ctx context.Context, host, ip string) (workload.Session, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second*l.slack)
+	ctx, cancel := context.WithTimeout(ctx, l.scale(time.Second))
 	defer cancel()
 	s, err := l.connect(ctx, net.JoinHostPort(ip, l.port), l.password)
 	if err != nil {
@@ -198,7 +201,7 @@ func (l *lab) connectTo(ctx context.Context, host, ip string) (workload.Session,
 // awaitCommit waits for a new commit on a host.
 func (l *lab) awaitCommit(ctx context.Context, host string) error {
 	since := time.Now()
-	return poll.Until(ctx, armTimeout*l.slack, func() error {
+	return poll.Until(ctx, l.scale(armTimeout), func() error {
 		commits := l.clients.CommitsSince(since)
 		return poll.Want(len(commits) > 0 && commits[len(commits)-1].Host == host, "no commit on %s: %v", host,
 			l.clients.LastError())
@@ -207,7 +210,7 @@ func (l *lab) awaitCommit(ctx context.Context, host string) error {
 
 // awaitProxy waits until the published port leads to the primary.
 func (l *lab) awaitProxy(ctx context.Context) error {
-	return poll.Until(ctx, 10*time.Second*l.slack, func() error {
+	return poll.Until(ctx, l.scale(10*time.Second), func() error {
 		s, err := l.connectTo(ctx, l.primary, "127.0.0.1")
 		if err != nil {
 			return fmt.Errorf("connect to the published port: %w", err)

@@ -19,7 +19,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"syscall"
-	"time"
 
 	"github.com/witnessd/witnessd/test/internal/report"
 )
@@ -48,7 +47,7 @@ func run(ctx context.Context) (report.Verdict, error) {
 	case os.Getenv(insideVariable) == "":
 		return runInNamespaces(ctx, *name)
 	}
-	l := &lab{engine: e, name: *name, slack: time.Duration(*slack)}
+	l := &lab{engine: e, name: *name, slack: *slack}
 	if err = l.startPodman(ctx); err != nil {
 		return report.Failed, err
 	}
@@ -80,7 +79,8 @@ func runInNamespaces(ctx context.Context, engine string) (report.Verdict, error)
 		return report.Failed, fmt.Errorf("%w; only root can run this lab", err)
 	}
 	for name, text := range map[string]string{
-		"storage.conf": fmt.Sprintf("[storage]\ndriver = 'overlay'\ngraphroot = '%s/storage'\nrunroot = '/run/storage'\n", dir),
+		"storage.conf": fmt.Sprintf("[storage]\ndriver = 'overlay'\ngraphroot = '%s/storage'\nrunroot = '/run/storage'\n",
+			dir),
 		"containers.conf": fmt.Sprintf("[containers]\ndefault_ulimits = []\n[network]\nnetwork_backend = 'netavark'\n"+
 			"network_config_dir = '%s/networks'\n[engine]\ncgroup_manager = 'cgroupfs'\nevents_logger = 'file'\n"+
 			"runtime = 'crun'\n", dir),

@@ -107,10 +107,10 @@ func (l *lab) buildImages(ctx context.Context) error {
 // describe returns what explains a failure.
 func (l *lab) describe(ctx context.Context) string {
 	shown, err := l.execIn(ctx, "console", "witnessctl", "pair", "show", pairName)
-	text := fmt.Sprintln(shown, err)
+	parts := []string{fmt.Sprint(shown, err)}
 	for _, service := range []string{"provision", "pair", "db", "db1", "db2"} {
 		log, _ := execute(ctx, "bash", "-c", `podman logs --tail 30 "$0" 2>&1`, l.container(service))
-		text += fmt.Sprintf("--- %s\n%s\n", service, log)
+		parts = append(parts, "--- "+service, log)
 	}
-	return text
+	return strings.Join(parts, "\n")
 }

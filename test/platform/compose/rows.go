@@ -120,8 +120,9 @@ func (l *lab) deleteVolume(ctx context.Context, name string) error {
 }
 
 // listProcesses prints the ID, state and command line of a container's processes.
-const listProcesses = `for p in /proc/[0-9]*; do read -r id _ state _ <$p/stat && echo $id $state $(tr '\0' ' ' <$p/cmdline)
-	done 2>/dev/null; true`
+const listProcesses = `for p in /proc/[0-9]*; do
+	read -r id _ state _ <$p/stat && echo $id $state $(tr '\0' ' ' <$p/cmdline)
+done 2>/dev/null; true`
 
 var agentProcess = regexp.MustCompile(`(?m)^(\d+) \S+ \S*witness-agent run `)
 

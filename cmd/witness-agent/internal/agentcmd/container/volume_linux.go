@@ -102,7 +102,7 @@ func (v volume) arrange(img image, log io.Writer) error {
 	return nil
 }
 
-// moveDataDown takes over a volume of the official image. The marker moves last, so that an interrupted move is resumed.
+// moveDataDown takes over a volume of the official image. The marker moves last, so an interrupted move resumes.
 func (v volume) moveDataDown(marker string, user *syscall.Credential, log io.Writer) error {
 	if v.dataDir != filepath.Join(v.root, dataDirName) || !exists(filepath.Join(v.root, marker)) {
 		return nil

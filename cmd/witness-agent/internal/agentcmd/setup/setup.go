@@ -125,7 +125,7 @@ func Command(defaultConfig string, startAgent StartFunc) *cobra.Command {
 		"(default: as --host)")
 	flags.StringVar(&s.dataDir, "data-dir", "",
 		"data `directory`, if this host has several databases, or one in an unusual place")
-	flags.StringSliceVar(&s.virtualIPs, "vip", nil, "virtual IP `addresses` that follow the primary; the same on both hosts")
+	flags.StringSliceVar(&s.virtualIPs, "vip", nil, "virtual IP `addresses` of the primary; the same on both hosts")
 	flags.BoolVar(&s.mirror, "mirror", false, "make this host the mirror of its partner")
 	flags.BoolVar(&s.replica, "replica", false, "prepare this host as a replica or spare of its partner's pair")
 	flags.BoolVar(&s.setAside, "set-aside", false,

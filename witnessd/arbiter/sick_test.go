@@ -29,6 +29,7 @@ func newPairThatLeavesSick(t *testing.T) (c *leader, a, b *agent) {
 func (a *agent) reportDisk(d hosthealth.Disk) {
 	a.sendHeartbeat(func(r *pair.Report) {
 		r.Health = hosthealth.Judge(hosthealth.Evidence{Running: true, Answers: true, Disk: d})
+		r.Engine.Primary = r.Serving
 	})
 }
 

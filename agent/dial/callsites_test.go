@@ -49,6 +49,7 @@ var exemptions = map[string]string{
 	"agent/engine/postgres/internal/instance.Instance.parseConfig": "its callers set DialFunc",
 	"agent/internal/pgbouncer":                                     "is for PgBouncer, which is never fenced",
 	"cmd/witness-agent/internal/agentcmd/cluster.fetchAgentStatus": "is for the agent's HTTP port, which is never fenced",
+	"cmd/witness-agent/internal/agentcmd/container.queryPartner":   "is for the agent's HTTP port, which is never fenced",
 	"agent/link/internal/wire.ConnOptions.openClient":              "its sockets come from its dialOptions",
 	"agent/link/internal/wire.CallOnce":                            "its sockets come from its dialOptions",
 }

@@ -12,6 +12,9 @@ import (
 type Findings struct {
 	// Unconfirmed warns that commits may be acknowledged before the mirror has them. A handover still delivers those.
 	Unconfirmed string
+	// AwaitsCheck is set if Unconfirmed only says that commits have not been checked. The agent repeats that for as
+	// long as it holds, even while other checks fail.
+	AwaitsCheck bool
 	// Unreplicated warns that the mirror may lack rows although it has the primary's whole WAL or binlog.
 	Unreplicated string
 	// Unchecked is set if checks have no result, so that the absence of a warning means nothing.
@@ -24,8 +27,10 @@ var unconfirmed = []string{
 	"canceled_waits", "commits_not_synchronous", "duplicate_receiver", "fsync_off", "subscription_not_synchronous",
 	"commit_wait_killed", "foreign_semi_sync_replica", "non_transactional_tables",
 	"delayed_durability_forced", "safety_off",
-	"commits_unchecked",
+	commitsUnchecked,
 }
+
+const commitsUnchecked = "commits_unchecked"
 
 var unreplicated = []string{
 	"standby_damaged", "unlogged_tables", "definitions_differ", "definitions_unchecked",
@@ -90,7 +95,9 @@ func (f *Findings) Add(code string, critical bool, text string) {
 			f.Failing = cmp.Or(f.Failing, text, code)
 		}
 	case IsUnconfirmed(code):
-		f.Unconfirmed = cmp.Or(f.Unconfirmed, text, code)
+		if f.Unconfirmed == "" || f.AwaitsCheck {
+			f.Unconfirmed, f.AwaitsCheck = cmp.Or(text, code), code == commitsUnchecked
+		}
 	case slices.Contains(unreplicated, code), critical && !isDryRun && !slices.Contains(harmless, code):
 		f.Unreplicated = cmp.Or(f.Unreplicated, text, code)
 	}

@@ -9,6 +9,7 @@ func TestAdd(t *testing.T) {
 		want     Findings
 	}{
 		{"commits_not_synchronous", true, Findings{Unconfirmed: "text"}},
+		{"commits_unchecked", false, Findings{Unconfirmed: "text", AwaitsCheck: true}},
 		{"canceled_waits", false, Findings{Unconfirmed: "text"}},
 		{"replication_filter", false, Findings{Unreplicated: "text"}},
 		{"definitions_unchecked", false, Findings{Unreplicated: "text"}},

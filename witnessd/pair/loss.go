@@ -263,8 +263,12 @@ func (w *Watch) heedWarnings(r *Record, l loss, hosts ...HostID) loss {
 func (s *LastReport) trackDurability(previous durability.Findings) {
 	s.durability = s.Report.Engine.Durability
 	if s.Report.Engine.Stopped || s.durability.Unchecked {
-		s.durability.Unconfirmed = cmp.Or(s.durability.Unconfirmed, previous.Unconfirmed)
 		s.durability.Unreplicated = cmp.Or(s.durability.Unreplicated, previous.Unreplicated)
+		// Every new primary awaits its first check. An unrelated check that keeps failing must not preserve that.
+		isChecked := previous.AwaitsCheck && s.Report.Engine.Primary && !s.Report.Engine.Stopped
+		if s.durability.Unconfirmed == "" && !isChecked {
+			s.durability.Unconfirmed, s.durability.AwaitsCheck = previous.Unconfirmed, previous.AwaitsCheck
+		}
 	}
 }
 

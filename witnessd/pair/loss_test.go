@@ -19,6 +19,8 @@ func TestWarningMakesLossUnknown(t *testing.T) {
 	lowered, filter := withFindings(durability.Findings{Unconfirmed: "lowered"}), withFindings(durability.Findings{Unreplicated: "filter"})
 	crashed := func(r *pair.Report) { r.Serving, r.Engine.Stopped = false, true }
 	handedOver := func(r *pair.Report) { crashed(r); r.Released, r.ReleasedEverything = 1, true }
+	awaitsCheck := withFindings(durability.Findings{Unconfirmed: "no check", AwaitsCheck: true})
+	otherCheckFails := func(r *pair.Report) { r.Engine.Primary, r.Engine.Durability.Unchecked = true, true }
 	type reports []func(*pair.Report)
 	for name, tt := range map[string]struct {
 		host    pair.HostID
@@ -30,7 +32,9 @@ func TestWarningMakesLossUnknown(t *testing.T) {
 		"checks fail":             {"a", reports{withFindings(durability.Findings{Unchecked: true, Failing: "stale"})}, "stale"},
 		"withdrawn":               {"a", reports{lowered, withFindings(durability.Findings{})}, ""},
 		"before a crash":          {"a", reports{lowered, crashed}, "lowered"},
-		"before checks failed":    {"a", reports{lowered, withFindings(durability.Findings{Unchecked: true})}, "lowered"},
+		"before checks failed":    {"a", reports{lowered, otherCheckFails}, "lowered"},
+		"checked at last":         {"a", reports{awaitsCheck, otherCheckFails}, ""},
+		"never checked":           {"a", reports{awaitsCheck, crashed, crashed}, "no check"},
 		"cured by a handover":     {"a", reports{lowered, handedOver}, ""},
 		"not cured by a handover": {"a", reports{filter, handedOver}, "filter"},
 	} {

@@ -33,15 +33,11 @@ type notices struct {
 	clone          []engine.Warning
 	nextCloneCheck time.Time
 
-	// These outlast a round, and end when the server is a standby.
-	tables    atomic.Pointer[[]engine.Warning] // of the last successful scan
-	firstScan atomic.Pointer[time.Time]        // when a primary first waited for one
+	// tables has the findings of the last successful scan as a primary.
+	tables atomic.Pointer[[]engine.Warning]
 
 	comparison comparison
 }
-
-// firstScanDelay is how long the first table scan may take without a warning. A disk takes longer to be found slow.
-const firstScanDelay = 5 * time.Second
 
 // noticeInterval is the time between rounds of checks, and the timeout of each.
 const noticeInterval = 30 * time.Second
@@ -72,15 +68,10 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 func (n *notices) listTableWarnings(primary bool) []engine.Warning {
 	if !primary {
 		n.tables.Store(nil)
-		n.firstScan.Store(nil)
 		return nil
 	}
 	if tables := n.tables.Load(); tables != nil {
 		return *tables
-	}
-	n.firstScan.CompareAndSwap(nil, new(clock.Now()))
-	if since := n.firstScan.Load(); since == nil || clock.Since(*since) <= firstScanDelay {
-		return nil
 	}
 	return []engine.Warning{warning.CommitsUnchecked.With(
 		"the agent has not yet been able to check whether all tables are transactional", "")}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -142,18 +143,40 @@ func TestFailedCheck(t *testing.T) {
 	}
 }
 
-// TestNewPrimaryKnowsItsCommitsAtOnce: on a slow disk, it may never finish a check of its own.
-func TestNewPrimaryKnowsItsCommitsAtOnce(t *testing.T) {
+// TestNewPrimaryNeverVouchesWithoutACheck: on a slow disk, the lack of a warning would permit a kill.
+func TestNewPrimaryNeverVouchesWithoutACheck(t *testing.T) {
 	a, b := newPair(t)
+	b.awaitState("the standby's checks", func(s engine.State) bool { return len(withCode(s.Warnings, "checks_pending")) == 0 })
 	a.mustExec("create role app; alter role app set synchronous_commit = off")
-	standby := b.awaitState("the standby's check", func(s engine.State) bool {
-		b.expireWarnings()
-		last := b.commitCheck.Load()
-		return last != nil && len(last.warnings) > 0 && len(withCode(s.Warnings, "checks_pending")) == 0
-	})
 	takeOver(t, a, b)
-	if before, after := standby.Warnings, b.observeState().Warnings; len(withCode(before, "commits_not_synchronous")) != 0 ||
-		len(withCode(after, "commits_not_synchronous")) != 1 {
-		t.Errorf("as a standby: %+v; as the primary: %+v", before, after)
+	b.awaitState("the new primary's check", func(s engine.State) bool {
+		found := len(withCode(s.Warnings, "commits_not_synchronous")) == 1
+		if !found && len(withCode(s.Warnings, "commits_unchecked")) == 0 {
+			t.Fatalf("no warning about commits: %+v", s.Warnings)
+		}
+		return found
+	})
+}
+
+func TestCommitCheckAges(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	old, found := now.Add(-commitCheckMaxAge-time.Second), []engine.Warning{{Code: "found"}}
+	for name, c := range map[string]struct {
+		check *commitCheck
+		want  string
+	}{
+		"none":        {nil, "commits_unchecked"},
+		"another run": {&commitCheck{"0", now, nil}, "commits_unchecked"},
+		"old":         {&commitCheck{"1", old, nil}, "commits_unchecked"},
+		"old finding": {&commitCheck{"1", old, found}, "found"},
+		"recent":      {&commitCheck{"1", now.Add(-commitCheckMaxAge), nil}, ""},
+	} {
+		got := ""
+		for _, w := range c.check.listWarnings("1", now) {
+			got += w.Code
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
 	}
 }

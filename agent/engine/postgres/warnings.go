@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
@@ -24,6 +25,8 @@ const (
 	warningsInterval = 5 * time.Second
 	// warningsTimeout bounds one round of checks. The health probes detect an unresponsive server.
 	warningsTimeout = 10 * time.Second
+	// commitCheckMaxAge is how long a check vouches that commits wait. It outlasts the time to leave a sick disk.
+	commitCheckMaxAge = 2 * time.Minute
 )
 
 // warningSource returns what an operator should fix although the instance works. It may be slow.
@@ -32,13 +35,13 @@ type warningSource func(ctx context.Context, r *postmaster.Run, ask sqlconn.Quer
 // warningSources returns the sources in the order in which they run.
 func (e *Engine) warningSources() []warningSource {
 	return []warningSource{
+		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checkCommits)), // a new primary waits for it
 		e.diskWarnings,
 		e.inst.EnvironmentWarnings,
 		e.checkedSource("other receivers with the mirror's name", e.duplicateWarnings),
 		e.checkedSource("the number of connections", checks.ConnectionWarnings),
 		e.checkedSource("the configuration", e.configurationWarnings),
 		e.checkedSource("the replication password", e.inst.ReadPasswordVerifier),
-		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checkCommits)),
 		e.checkedSource("unlogged tables", e.unloggedWarnings),
 		e.checkedSource("the mirror's slot", e.slotWarnings),
 		e.checkedSource("other replication slots", e.foreignSlotWarnings),
@@ -69,17 +72,17 @@ func (e *Engine) cachedWarnings(ctx context.Context, r *postmaster.Run, primary 
 		Subject: r.ID, Interval: warningsInterval, Timeout: warningsTimeout, StaleTimeout: warningsTimeout + time.Second,
 		Start: e.checkStarter(r.Gone), Run: func(ctx context.Context) []engine.Warning { return e.collectWarnings(ctx, r) },
 	})
-	if primary {
-		list = slices.Concat(list, e.commitWarnings(r))
-	}
 	switch status {
 	case background.Current:
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
-		return append(slices.Clone(list), warning.CheckFailed.If(true).With(
+		list = append(slices.Clone(list), warning.CheckFailed.If(true).With(
 			fmt.Sprintf("the checks for warnings have not finished for more than %v", timeouts.Scale(ctx, warningsTimeout)),
 			"check whether the database or its disks hang"))
 	case background.Pending: // A critical warning may be about to appear.
-		return []engine.Warning{warning.ChecksPending.With("the first checks for warnings are still running", "")}
+		list = []engine.Warning{warning.ChecksPending.With("the first checks for warnings are still running", "")}
+	}
+	if primary {
+		return slices.Concat(list, e.commitCheck.Load().listWarnings(r.ID, clock.Now()))
 	}
 	return slices.Clone(list)
 }
@@ -93,33 +96,32 @@ func (e *Engine) collectWarnings(ctx context.Context, r *postmaster.Run) (all []
 	return all
 }
 
-// commitCheck is the last successful check of whether all commits wait for the mirror.
+// commitCheck is a primary's last successful check of whether all commits wait for the mirror.
 type commitCheck struct {
 	run      string
+	began    time.Time
 	warnings []engine.Warning
 }
 
-// checkCommits runs on a standby too, whose catalog is the same, so that a new primary has a result at once. The
-// findings and a failure count only on a primary, where they can be fixed.
+// checkCommits skips a standby, whose catalog lacks what it has yet to replay, and so proves nothing.
 func (e *Engine) checkCommits(ctx context.Context, r *postmaster.Run, ask sqlconn.QueryFunc) ([]engine.Warning, error) {
+	began := clock.Now()
 	rows, err := ask(ctx, "select pg_is_in_recovery()")
-	if err != nil {
+	if err != nil || rows[0].Bool(0) {
 		return nil, err
 	}
 	found, err := e.checker.DurabilityWarnings(ctx, r, ask)
 	if err == nil {
-		e.commitCheck.Store(&commitCheck{r.ID, found})
-	}
-	if rows[0].Bool(0) {
-		return nil, nil
+		e.commitCheck.Store(&commitCheck{r.ID, began, found})
 	}
 	return nil, err
 }
 
-func (e *Engine) commitWarnings(r *postmaster.Run) []engine.Warning {
-	if last := e.commitCheck.Load(); last != nil && last.run == r.ID {
-		return last.warnings
+// listWarnings returns the check's findings, which stand until the next one. Only a recent check may return none.
+func (c *commitCheck) listWarnings(run string, now time.Time) []engine.Warning {
+	if c != nil && c.run == run && (len(c.warnings) > 0 || now.Sub(c.began) <= commitCheckMaxAge) {
+		return c.warnings
 	}
 	return []engine.Warning{warning.CommitsUnchecked.With(
-		"the agent has not yet been able to check whether all commits wait for the mirror", "")}
+		"the agent has no recent check of whether all commits wait for the mirror", "")}
 }

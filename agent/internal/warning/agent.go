@@ -35,7 +35,7 @@ var (
 		"a check for warnings failed").
 		vary("if it hangs, or readiness depends on it", warning|notReady)
 	CommitsUnchecked = agent.declare("commits_unchecked", notice,
-		"no check of this primary has finished yet, so a slow disk gets a handover, and a failover reports an unknown loss")
+		"no recent check of this primary has finished, so a slow disk gets a handover, and a failover an unknown loss")
 	HealthCheckFailed = agent.declare("health_check_failed", critical|notReady|noSwitchover,
 		"the database's state is unreadable for 3 s (`patient`: 12 s)")
 	LoginRefused = agent.declare("login_refused", critical|notReady,

@@ -6,6 +6,7 @@ package view
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -152,12 +153,28 @@ func Duration(d time.Duration) string {
 	case d < time.Minute:
 		return fmt.Sprintf("%ds", d/time.Second)
 	case d < time.Hour:
-		return fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second)
+		return strings.TrimSuffix(fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second), "00s")
 	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh%02dm", d/time.Hour, d%time.Hour/time.Minute)
+		return strings.TrimSuffix(fmt.Sprintf("%dh%02dm", d/time.Hour, d%time.Hour/time.Minute), "00m")
 	default:
-		return fmt.Sprintf("%dd%02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
+		return strings.TrimSuffix(fmt.Sprintf("%dd%02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour), "00h")
 	}
+}
+
+// longDuration matches a minute or more as [time.Duration] prints it, unless it is part of a name or a flag.
+var longDuration = regexp.MustCompile(`(^|[ (])((?:\d+h)?\d+m[\d.]+s)\b`)
+
+// ShortenDurations rewrites durations such as 5m0s and 1m39.83s in a text as [Duration] does. Nodes cannot do that
+// for events, because all releases must derive the same history from the Raft log.
+func ShortenDurations(text string) string {
+	return longDuration.ReplaceAllStringFunc(text, func(match string) string {
+		parts := longDuration.FindStringSubmatch(match)
+		d, err := time.ParseDuration(parts[2])
+		if err != nil {
+			return match
+		}
+		return parts[1] + Duration(d)
+	})
 }
 
 // formatSetting formats a configured duration without rounding.
@@ -165,7 +182,10 @@ func formatSetting(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
 	}
-	return d.AsDuration().String()
+	if exact := d.AsDuration(); exact%time.Minute != 0 || exact == 0 || exact >= 48*time.Hour {
+		return exact.String()
+	}
+	return Duration(d.AsDuration())
 }
 
 // formatTime formats a timestamp in the view's zone.

@@ -22,12 +22,12 @@ func TestTargets(t *testing.T) {
 		{&witnessv1.Estimate{Outage: short}, "a failover now would take about 4.0s (target 5m0s)",
 			"zero: no acknowledged commit would be lost (alert threshold 5m0s)"},
 		{&witnessv1.Estimate{Outage: long, Loss: long},
-			"a failover now would take about 7m00s; BEYOND THE TARGET (target 5m0s)",
-			"a failover now would lose the commits of about 7m00s; BEYOND THE TARGET (alert threshold 5m0s)"},
+			"a failover now would take about 7m; BEYOND THE TARGET (target 5m0s)",
+			"a failover now would lose the commits of about 7m; BEYOND THE TARGET (alert threshold 5m0s)"},
 		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "cannot be estimated: why (target 5m0s)",
 			"cannot be estimated: why (alert threshold 5m0s)"},
 		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "at least 4.0s now: why (target 5m0s)",
-			"at least 7m00s now: why; BEYOND THE TARGET (alert threshold 5m0s)"},
+			"at least 7m now: why; BEYOND THE TARGET (alert threshold 5m0s)"},
 	} {
 		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
 		if rtoText(p) != test.rto || rpoText(p) != test.rpo {
@@ -53,7 +53,7 @@ func TestLost(t *testing.T) {
 
 func TestStepWithoutLimitNamesTheWaitForAHost(t *testing.T) {
 	p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Procedure = &witnessv1.Procedure{} })
-	if got := (View{}).runningProcedureText(p); !strings.Contains(got, "1m0s for a lost host") {
+	if got := (View{}).runningProcedureText(p); !strings.Contains(got, "1m for a lost host") {
 		t.Errorf("got %q", got)
 	}
 }

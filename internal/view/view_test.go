@@ -82,7 +82,7 @@ func TestStateOf(t *testing.T) {
 		"inventory": {"no primary serving", view.Outage, "its data directory is full; free some space"},
 		"jobs":      {"TWO PRIMARIES", view.Split, "db2 also reports that it accepts writes"},
 		"keys":      {"forming", view.Attention, "db1 has not reported to this leader"},
-		"ledger":    {"restored", view.Problem, "db2 has not reported for 1h00m"},
+		"ledger":    {"restored", view.Problem, "db2 has not reported for 1h"},
 		"mail":      {"not ready", view.Problem, "db2 has not reported for 5s (limit 3s)"},
 		"news": {"primary unreachable", view.Outage,
 			"db1 has not reported to this leader; no failover: db1 may hold a lease for another 2.5s"},
@@ -415,7 +415,7 @@ func TestLoss(t *testing.T) {
 	}{
 		{"armed", nodetest.Pair("sales"), "db2 has every acknowledged commit: replication is synchronous"},
 		{"exposed", nodetest.Pair("sales", nodetest.Exposed, nodetest.Silent("db1", time.Minute)),
-			"commits of db1 that db2 lacks may be lost: 12.0 MB when db1 last reported 1m00s ago, " +
+			"commits of db1 that db2 lacks may be lost: 12.0 MB when db1 last reported 1m ago, " +
 				"plus any later commits"},
 		{"unheard", nodetest.Pair("sales", nodetest.Exposed, nodetest.NeverHeard),
 			"commits of db1 that db2 lacks may be lost: the amount is unknown, because db1 has not reported to this leader"},

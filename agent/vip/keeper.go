@@ -46,6 +46,8 @@ type network interface {
 	// putAddress adds the address or updates its lifetime.
 	putAddress(p binding, life time.Duration) error
 	removeAddress(p binding) error
+	// captureSYNs queues connection attempts to the address, which relay passes to its next owner for a short time.
+	captureSYNs(p binding) (relay func() error, err error)
 	// probeOwner returns the MAC address of another machine with the address, or nil.
 	probeOwner(p binding) (net.HardwareAddr, error)
 	// announceAddress announces the address to the neighbors.
@@ -263,7 +265,8 @@ func (k *Keeper) Show() []Address {
 	return slices.Clone(k.shown)
 }
 
-// Close leaves the addresses in place for their remaining lifetime, so that the next run can take over.
+// Close leaves the addresses in place for their remaining lifetime, so that the next run can take over. It
+// waits up to 2 s for connection attempts that are being passed on, as after the handover of a host that shuts down.
 func (k *Keeper) Close() {
 	close(k.quit)
 	k.ended.Wait()
@@ -474,14 +477,29 @@ func (k *Keeper) releaseAddress(h *addressState) error {
 		return err
 	}
 	if p.present {
-		if k.o.BeforeRemove != nil {
-			k.o.BeforeRemove(h.address.Addr())
-		}
-		if err := k.o.network.removeAddress(p); err != nil {
+		if err := k.removeAddress(p); err != nil {
 			return fmt.Errorf("remove it from %s: %w", p.link.Name, err)
 		}
 		k.o.Logger.InfoContext(k.ctx, "virtual address removed", "address", h.shown.Address, "interface", p.link.Name)
 	}
 	h.held, h.endless, h.shown.Interface = false, false, ""
 	return nil
+}
+
+// removeAddress captures SYNs first, because clients reconnect as soon as BeforeRemove has reset their connections.
+func (k *Keeper) removeAddress(p binding) error {
+	relay, errRelay := k.o.network.captureSYNs(p)
+	defer k.ended.Go(func() {
+		if errRelay == nil {
+			errRelay = relay()
+		}
+		if errRelay != nil {
+			k.o.Logger.WarnContext(k.ctx, "cannot pass connection attempts to the virtual address's next owner, so they "+
+				"may take a second longer", "address", p.address.Addr(), "error", errRelay)
+		}
+	})
+	if k.o.BeforeRemove != nil {
+		k.o.BeforeRemove(p.address.Addr())
+	}
+	return k.o.network.removeAddress(p)
 }

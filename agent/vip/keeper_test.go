@@ -61,6 +61,10 @@ func (n *fakeNetwork) putAddress(_ binding, life time.Duration) error {
 	return n.broken
 }
 
+func (*fakeNetwork) captureSYNs(binding) (func() error, error) {
+	return func() error { return nil }, nil
+}
+
 func (n *fakeNetwork) removeAddress(binding) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

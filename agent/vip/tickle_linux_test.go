@@ -17,6 +17,12 @@ import (
 // runInside runs a function in a network namespace. Its sockets stay there.
 func (l lab) runInside(space string, do func() error) {
 	l.t.Helper()
+	if err := runInside(space, do); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func runInside(space string, do func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so that the thread is not reused
@@ -29,9 +35,7 @@ func (l lab) runInside(space string, do func() error) {
 		}
 		done <- err
 	}()
-	if err := <-done; err != nil {
-		l.t.Fatal(err)
-	}
+	return <-done
 }
 
 // connectClients connects to a new port of a host through both virtual addresses, without keepalives.

@@ -105,19 +105,25 @@ func sendGroup(group []Connection, round int) error {
 
 // encodeACK returns a TCP header whose sequence and acknowledgment numbers are 0 or 2^31, by the round's two bits.
 func encodeACK(c Connection, round int) []byte {
-	const size, protocolTCP, flagACK, window = 20, 6, 0x10, 1024
+	const size, flagACK, window = 20, 0x10, 1024
 	header := make([]byte, size)
 	binary.BigEndian.PutUint16(header, c.Server.Port())
 	binary.BigEndian.PutUint16(header[2:], c.Client.Port())
 	header[4], header[8] = byte(round&1)<<7, byte(round&2)<<6
 	header[12], header[13] = size/4<<4, flagACK
 	binary.BigEndian.PutUint16(header[14:], window)
+	SetChecksum(slices.Concat(c.Server.Addr().AsSlice(), c.Client.Addr().AsSlice()), header)
+	return header
+}
 
-	sum := uint32(protocolTCP + size) // with the addresses, the pseudo-header of both IP versions
-	for word := range slices.Chunk(slices.Concat(c.Server.Addr().AsSlice(), c.Client.Addr().AsSlice(), header), 2) {
+// SetChecksum sets the checksum of a TCP segment. addresses are its source and its destination, of either IP version.
+func SetChecksum(addresses, segment []byte) {
+	const protocolTCP, offset = 6, 16
+	binary.BigEndian.PutUint16(segment[offset:], 0)
+	sum := uint32(protocolTCP + len(segment)) // with the addresses, the pseudo-header
+	for word := range slices.Chunk(slices.Concat(addresses, segment, make([]byte, len(segment)%2)), 2) {
 		sum += uint32(binary.BigEndian.Uint16(word))
 		sum = sum&0xffff + sum>>16
 	}
-	binary.BigEndian.PutUint16(header[16:], ^uint16(sum))
-	return header
+	binary.BigEndian.PutUint16(segment[offset:], ^uint16(sum))
 }

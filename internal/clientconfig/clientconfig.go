@@ -27,6 +27,12 @@ type Pair struct {
 	Poolers              []Address // the PgBouncers, if clients use any
 }
 
+// Behind returns the pair as its clients see it through a TCP load balancer: as one gate, which may be lost like any.
+func (p Pair) Behind(balancer Address) Pair {
+	p.VIP, p.Hosts = Address{}, []Host{{Database: balancer, Gate: balancer}}
+	return p
+}
+
 // Host is one database host. An address is zero if it is unknown or does not exist.
 type Host struct {
 	Name, Instance       string

@@ -20,8 +20,8 @@ import (
 
 // clientOptions are the arguments and flags of pair client-config.
 type clientOptions struct {
-	client, database, via string
-	poolers               []string
+	client, database, via, balancer string
+	poolers                         []string
 }
 
 func (r *runner) pairClientConfig() *cobra.Command {
@@ -65,6 +65,7 @@ With --pooler, a driver connects to that PgBouncer instead of the pair.`,
 	cmd.Flags().StringVar(&o.database, "database", "", "the database's `name` (default: the pair's name)")
 	cmd.Flags().StringVar(&o.via, "via", "", "the `route`: vip, gates or hosts (default: the first that the pair has)")
 	cmd.Flags().StringSliceVar(&o.poolers, "pooler", nil, "`host:port` of a PgBouncer; repeatable")
+	cmd.Flags().StringVar(&o.balancer, "balancer", "", "`host:port` of a load balancer in front of the pair")
 	return cmd
 }
 
@@ -80,6 +81,10 @@ func (o clientOptions) validate() error {
 		return usage.Errorf("pgbouncer needs --pooler HOST:PORT, the address at which the agents reach it")
 	case o.client == "haproxy" && (len(o.poolers) > 0 || o.via != "" || o.database != ""):
 		return usage.Errorf("--pooler, --via and --database do not apply to haproxy")
+	case o.balancer != "" && (o.client == "haproxy" || o.via != "" || isDriver && len(o.poolers) > 0):
+		return usage.Errorf("--balancer does not apply to haproxy, with --via, or to a driver with --pooler")
+	case o.balancer != "" && parseClientAddress(o.balancer, "").Host == "":
+		return usage.Errorf("--balancer %q is not HOST:PORT", o.balancer)
 	case isDriver && len(o.poolers) > 0 && o.via != "":
 		return usage.Errorf("a driver takes either --pooler or --via")
 	}
@@ -99,6 +104,9 @@ func (o clientOptions) render(pair *witnessv1.Pair) (string, error) {
 	p.Database = cmp.Or(o.database, pair.GetName())
 	for _, text := range o.poolers {
 		p.Poolers = append(p.Poolers, parseClientAddress(text, ""))
+	}
+	if o.balancer != "" {
+		p = p.Behind(parseClientAddress(o.balancer, ""))
 	}
 	switch o.client {
 	case "pgbouncer":

@@ -32,11 +32,18 @@ func (s *namespace) dropTraffic(to *namespace) error {
 
 // restoreTraffic undoes dropTraffic.
 func (s *namespace) restoreTraffic(to *namespace) error {
-	return s.runIP(fmt.Sprintf("neigh replace %s lladdr %s dev eth0 nud reachable", to.address, to.mac))
+	mac := to.mac
+	if s.network.routed {
+		mac = routerMAC
+	}
+	return s.runIP(fmt.Sprintf("neigh replace %s lladdr %s dev eth0 nud reachable", to.address, mac))
 }
 
 // detachPort removes the port from the bridge. The link stays up, so the machine sees only timeouts.
 func (s *namespace) detachPort() error {
+	if s.network.routed {
+		return errors.New("a routed network has no bridge to detach a machine from; cut its single links")
+	}
 	return s.network.hub.runIP(fmt.Sprintf("link set %s nomaster", s.port))
 }
 

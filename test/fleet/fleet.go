@@ -47,6 +47,8 @@ type Options struct {
 	Programs string
 	// Namespaces gives every node and every host a network of its own, and every agent a supervisor. It needs root.
 	Namespaces bool
+	// Routed puts a router between all machines, as in a cloud, where no address can move. It needs namespaces.
+	Routed bool
 	// Gates gives every host a gate; it needs namespaces. With sqlserver-mirroring the gate is exclusive and is the
 	// fence, as on Windows.
 	Gates bool
@@ -214,8 +216,8 @@ func (f *Fleet) start(ctx context.Context) error {
 // createNetwork creates the network.
 func (f *Fleet) createNetwork() error {
 	if !f.opts.Namespaces {
-		if f.opts.Lines || f.opts.Surroundings {
-			return errors.New("Options.Lines and Options.Surroundings require Options.Namespaces")
+		if f.opts.Lines || f.opts.Routed || f.opts.Surroundings {
+			return errors.New("Options.Lines, Options.Routed and Options.Surroundings require Options.Namespaces")
 		}
 		return nil
 	}
@@ -228,6 +230,7 @@ func (f *Fleet) createNetwork() error {
 	if f.network, err = newNetwork(filepath.Base(f.dir)); err != nil {
 		return err
 	}
+	f.network.routed = f.opts.Routed
 	if f.outside, err = f.network.addMachine("outside"); err != nil {
 		return err
 	}

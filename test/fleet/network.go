@@ -23,7 +23,12 @@ type network struct {
 	wired []*namespace
 	hub   *namespace // the switch
 	lines bool       // machines that join from now on get a user-space cable
+	// routed makes the switch a router that answers all ARP requests, and knows each machine's one address.
+	routed bool
 }
+
+// routerMAC is the address of every port of a routed network.
+const routerMAC = "02:77:00:00:ff:fe"
 
 // namespace is the network of one simulated machine. A nil namespace stands for the real network.
 type namespace struct {
@@ -113,7 +118,21 @@ func (s *namespace) connectToSwitch() error {
 	if err != nil {
 		return err
 	}
+	if s.network.routed {
+		return s.connectToRouter()
+	}
 	return hub.runIP(fmt.Sprintf("link set %s master br0", s.port), fmt.Sprintf("link set %s up", s.port))
+}
+
+func (s *namespace) connectToRouter() error {
+	hub := s.network.hub
+	err := hub.runInside(func() error {
+		return run("sysctl", "-q", "net.ipv4.ip_forward=1", "net.ipv4.conf.all.proxy_arp=1",
+			"net.ipv4.neigh."+s.port+".proxy_delay=0")
+	})
+	return errors.Join(err, hub.runIP(fmt.Sprintf("link set %s address %s up", s.port, routerMAC),
+		fmt.Sprintf("route add %s dev %s", s.address, s.port),
+		fmt.Sprintf("neigh add %s lladdr %s dev %s", s.address, s.mac, s.port)))
 }
 
 // addAlias skips IPv6's duplicate address detection, during which no server could listen on the address.

@@ -17,6 +17,9 @@ const (
 	crash       = "crash"
 	lostHost    = "lost-host"
 	lostHostLAN = "lost-host-lan"
+	lostMirror  = "lost-mirror"
+	cutLink     = "cut-link"  // between the hosts, which the balancer and the witness still reach
+	failOpen    = "fail-open" // a switchover while no target of the balancer is healthy
 )
 
 const defaultProfile, lanProfile = "default", "lan"
@@ -32,25 +35,32 @@ var events = []event{
 	{lostHost, "lost host", defaultProfile, nil},
 	{planned, "planned work", defaultProfile, []string{postgres}},
 	{lostHostLAN, "lost host, `lan`", lanProfile, []string{postgres, mariadb}},
+	{lostMirror, "lost mirror", defaultProfile, []string{inCloud}},
+	{cutLink, "link between the hosts cut", defaultProfile, []string{inCloud}},
+	{failOpen, "switchover, no healthy target", defaultProfile, []string{inCloud}},
 }
 
 // causeEvent causes the nth run of an event, and returns the host that it has left without power, if any.
 func (l *lab) causeEvent(ctx context.Context, name string, n int, primary *fleet.Host) (off *fleet.Host, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+	mirror := partnerOf(l.Pair, primary)
 	switch {
 	case name == crash:
 		return nil, primary.KillDatabase()
 	case name == lostHost, name == lostHostLAN:
 		return primary, l.manager.powerOff(primary)
-	case name == switchover, n%2 == 0:
+	case name == lostMirror:
+		return mirror, l.manager.powerOff(mirror)
+	case name == cutLink:
+		return nil, errors.Join(primary.CutToward(mirror), mirror.CutToward(primary), l.balancer.awaitHealthy(ctx, 1))
+	case name == switchover, name == failOpen, n%2 == 0:
 		return nil, l.manager.switchOver(ctx, primary)
 	case n%6 == 1:
 		return nil, l.Command(ctx, "pair", "restart", fleet.PairName)
 	case n%6 == 3:
 		return primary, primary.ShutDown(ctx)
 	}
-	mirror := partnerOf(l.Pair, primary)
 	return mirror, mirror.ShutDown(ctx)
 }
 

@@ -22,6 +22,7 @@ const (
 	postgres     = "postgres"
 	mariadb      = "mariadb"
 	underPatroni = "patroni"
+	inCloud      = "cloud" // PostgreSQL in a routed network
 )
 
 const (
@@ -47,6 +48,7 @@ type lab struct {
 	profile string
 
 	routes     []route
+	balancer   *balancer // only in the cloud
 	pools      []pool
 	benchmarks []benchmark
 	lastID     atomic.Int64 // of the requests
@@ -57,9 +59,12 @@ type lab struct {
 // startLab returns a lab whose programs run until ctx ends.
 func startLab(ctx context.Context, o options, system, profile string) (*lab, error) {
 	spec := fleet.Spec{Options: fleet.Options{Engine: system, Namespaces: true, Programs: o.programs}}
-	if system == underPatroni {
+	switch system {
+	case underPatroni:
 		spec.Engine, spec.Unmanaged = postgres, true
-	} else {
+	case inCloud:
+		spec.Engine, spec.Gates, spec.Routed = postgres, true, true
+	default:
 		spec.Gates, spec.Address = true, true
 	}
 	if profile != defaultProfile {

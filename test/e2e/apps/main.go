@@ -62,7 +62,7 @@ func (o options) runSuite(ctx context.Context) (report.Verdict, error) {
 	}
 	var all []row
 	var selected []report.Record
-	for _, system := range []string{postgres, mariadb, underPatroni} {
+	for _, system := range []string{postgres, mariadb, inCloud, underPatroni} {
 		all = append(all, listRows(system)...)
 		rows := slices.DeleteFunc(listRows(system), func(r row) bool { return !o.rows.MatchString(r.String()) })
 		for _, profile := range []string{defaultProfile, lanProfile} {

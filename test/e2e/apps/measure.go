@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/witnessd/witnessd/test/fleet"
@@ -27,8 +28,14 @@ const (
 
 // maxPause returns the longest pause with which a run passes, or 0 for any.
 func (r row) maxPause(route string) time.Duration {
-	if route == viaVIP && (r.name == lostHost || r.name == lostHostLAN) {
+	isLost := r.name == lostHost || r.name == lostHostLAN
+	switch {
+	case route == viaVIP && isLost:
 		return findProfile(r.profile).Lease + 700*time.Millisecond
+	case route == viaBalancer && (isLost || r.name == lostMirror || r.name == cutLink):
+		return (checkThreshold+1)*checkInterval + 2*checkTimeout // the balancer's delay, and a last connect timeout
+	case route == viaVIP, route == viaBalancer:
+		return time.Second // A lost SYN would take longer, and so would waiting for the balancer.
 	}
 	return 0
 }
@@ -54,6 +61,9 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 		Name: r.String(), At: time.Now(), Slack: l.slack, Figures: map[string]time.Duration{}, Counts: map[string]int{},
 	}
 	h := &check.History{Engine: l.Spec.Engine, First: l.lastID.Load() + 1, Earlier: l.rowsBefore}
+	if l.balancer != nil {
+		l.balancer.misconfigured.Store(r.name == failOpen)
+	}
 	primary, err := l.manager.awaitReady(ctx)
 	if err != nil {
 		return record, err
@@ -113,6 +123,12 @@ func (l *lab) runEvent(
 			return began, nil, err
 		}
 	}
+	if r.name == cutLink {
+		mirror := partnerOf(l.Pair, former)
+		if err := errors.Join(former.RestoreToward(mirror), mirror.RestoreToward(former)); err != nil {
+			return began, nil, err
+		}
+	}
 	if primary, err = l.manager.awaitReady(ctx); err != nil {
 		return began, nil, err
 	}
@@ -164,6 +180,9 @@ func (o options) checkLimits(r row, record report.Record, d *load, began time.Ti
 	}
 	for _, w := range d.workers {
 		for _, op := range w.ops {
+			if w.route.name == viaBalancer && strings.Contains(op.Error, "read-only transaction") {
+				h.Add(check.Progress, "a request of %s reached the mirror: %s", w.name, op.Error)
+			}
 			took := op.End.Sub(op.Start)
 			if op.End.After(began) && took > time.Duration(slack)*hangTimeout && r.system != underPatroni {
 				h.Add(check.Timing, "a request of %s took %v", w.name, took)

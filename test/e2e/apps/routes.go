@@ -24,9 +24,10 @@ const (
 	viaGates       = "gates"
 	viaHosts       = "multi-host"
 	viaHAProxy     = "HAProxy"
+	viaBalancer    = "balancer, gates"
 )
 
-var routeNames = []string{viaPooler, viaPoolerGates, viaVIP, viaGates, viaHosts, viaHAProxy}
+var routeNames = []string{viaPooler, viaPoolerGates, viaVIP, viaGates, viaHosts, viaHAProxy, viaBalancer}
 
 // route is a way from the applications to the primary.
 type route struct {
@@ -76,6 +77,9 @@ func (l *lab) startRoutes(ctx context.Context) error {
 			Name: h.Name, Instance: "db",
 			Database: parseAddress(h.Database), Gate: parseAddress(h.Gate), HTTP: parseAddress(h.HTTP),
 		})
+	}
+	if l.Spec.Routed {
+		return l.startBalancer(ctx, p)
 	}
 	if err := l.startHAProxy(ctx, p); err != nil || l.Spec.Unmanaged {
 		return err

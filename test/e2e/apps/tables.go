@@ -36,6 +36,7 @@ func renderTables(records []report.Record) string {
 		len(records), lost, commits, report.FormatFailures(records))
 	t.writeSystem("PostgreSQL", postgres, slices.Concat(libraryNames(), benchmarkNames))
 	t.writeSystem("MariaDB", mariadb, []string{"HikariCP", "SQLAlchemy", "sysbench"})
+	t.writeSystem("PostgreSQL in a cloud", inCloud, libraryNames())
 	t.writeSystem("Patroni", underPatroni, slices.Concat(libraryNames(), benchmarkNames))
 	return t.String()
 }

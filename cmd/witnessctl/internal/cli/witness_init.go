@@ -3,8 +3,11 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/view"
+	"github.com/witnessd/witnessd/internal/view/table"
 	"github.com/witnessd/witnessd/proto/identity"
 )
 
@@ -45,7 +49,8 @@ You can edit all generated files. Repeating the command adds missing files and k
 configurations.
 
 --copy first inspects all nodes. It writes nothing, here or there, if one cannot be inspected, or has another
-CA, another identity or a newer certificate. So repeat the command only with the same --dir.`
+CA, another identity or a newer certificate. So repeat the command only with the same --dir. Without --join,
+it then waits up to 30 s for a leader, and warns if there is none.`
 
 func (r *runner) witnessInit() *cobra.Command {
 	var i install.Installer
@@ -93,9 +98,43 @@ func (r *runner) witnessInit() *cobra.Command {
 				return err
 			}
 		}
+		if copies && !i.Join {
+			r.awaitQuorum(ctx, &i)
+		}
 		return r.printValue(i.Result(), func(view.View) string { return i.Summary(copies) })
 	})
 	return cmd
+}
+
+const (
+	// quorumWaitTimeout covers the start of the last node and a few elections.
+	quorumWaitTimeout   = 30 * time.Second
+	quorumRetryInterval = 250 * time.Millisecond
+)
+
+// awaitQuorum waits until the installed nodes have a leader, so that the next command works. A failure is only a
+// warning: the nodes are installed, and this machine may reach them only with ssh.
+func (r *runner) awaitQuorum(ctx context.Context, i *install.Installer) {
+	ctx, cancel := context.WithTimeout(ctx, quorumWaitTimeout)
+	defer cancel()
+	// The user's own settings may be those of another witness.
+	s := Settings{Endpoints: i.Endpoints(), TLS: i.AdminTLS(), Timeout: r.settings.Timeout, Output: outputJSON}
+	defer r.progress.Start(func() string { return "waiting for the nodes to elect a leader" })()
+	var why string
+	for {
+		cmd, err := r.captureCommand(ctx, io.Discard, s, "status")
+		if err == nil {
+			return
+		}
+		if why == "" || ctx.Err() == nil { // An attempt that was cut short hides the cause.
+			why = classifyError(cmd, err).Why
+		}
+		if errors.As(err, new(*usage.Error)) || clock.Sleep(ctx, quorumRetryInterval) != nil {
+			r.printStderr("warning: the witness is not known to be available: %s\n  do:  witnessctl status\n",
+				table.Clean(why))
+			return
+		}
+	}
 }
 
 // checkTargets fails unless the machines that are about to get the files may be written to.

@@ -11,7 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/test/need"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
@@ -169,4 +172,33 @@ func TestWitnessInitBesideAgent(t *testing.T) {
 		o.mustInit(line)
 		o.runScript("cmp ca/nodes/w3/tls.key w3/witnessd/tls/tls.key; ! grep node-tls w3/witnessd/witnessd.yaml")
 	}
+}
+
+// TestWitnessInitWaitsForALeader also checks that the wait ignores the user's endpoints, and never fails the command.
+func TestWitnessInitWaitsForALeader(t *testing.T) {
+	need.Time(t)
+	o := newFakeNodes(t)
+	withHarness(t, func(c *harness) {
+		c.env[envEndpoints] = "another:7401"
+		elected := time.Now().Add(quorumWaitTimeout + 5*time.Second)
+		c.Do("GetStatus", func(_ nodetest.Call, send func(proto.Message) error) error {
+			s := nodetest.Status()
+			if time.Now().Before(elected) {
+				s.Leader, s.Ready = "", false
+			}
+			return send(s)
+		})
+		line := "witness init --copy --dir " + o.dir + "/ca "
+		c.expect(line+"w1 w2 w3", exitDone, "warning: the witness is not known to be available", "no leader")
+		if c.took != quorumWaitTimeout {
+			t.Errorf("gave up after %v", c.took)
+		}
+		if c.expect(line+"w3 --join", exitDone); c.took != 0 {
+			t.Errorf("waited %v for a node that has yet to be added", c.took)
+		}
+		c.expect(line+"w1 w2 w3", exitDone)
+		if c.took.Round(time.Second) != 5*time.Second || strings.Contains(c.err.String(), "warning") {
+			t.Errorf("took %v, want 5s and no warning:\n%s", c.took, c.err)
+		}
+	})
 }

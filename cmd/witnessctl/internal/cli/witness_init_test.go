@@ -10,7 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
+	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/internal/identitytest"
 	"github.com/witnessd/witnessd/proto/identity"
@@ -21,7 +24,10 @@ import (
 func (o certFixture) runInit(line string) (int, string) {
 	o.t.Helper()
 	var out bytes.Buffer
-	s := environment{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int) { return 100, 24 },
+	nodes := nodetest.New(o.t, "w1:7401", "w2:7401", "w3:7401")
+	nodes.Say("GetStatus", nodetest.Status())
+	s := environment{dial: nodes.Dial, credentials: insecure.NewCredentials(),
+		in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int) { return 100, 24 },
 		getenv: func(string) string { return "" }, zone: time.UTC, by: "ann@laptop", home: filepath.Join(o.dir, "home")}
 	return execute(o.t.Context(), s, splitArgs("witness init --dir "+o.dir+"/ca "+line)), out.String()
 }

@@ -37,6 +37,7 @@ type Installer struct {
 
 	nodes     []node
 	installed map[string]machine // by name; set by CheckReports
+	adminTLS  string             // set by WriteFiles
 
 	files []output.InitFile
 }
@@ -240,17 +241,30 @@ func (i *Installer) writeAdmin(a *authority.Authority) error {
 			i.files = append(i.files, output.InitFile{Path: i.UserTLS, Result: resultKept})
 		}
 	}
+	i.adminTLS = folder
 	if err := i.installCertificate(who, certs.UserDays, folder); err != nil || i.UserConfig == "" {
 		return err
 	}
 	return i.writeUserConfig()
 }
 
-// writeUserConfig writes the configuration of witnessctl, unless there is one.
-func (i *Installer) writeUserConfig() error {
+// AdminTLS returns the directory in which WriteFiles has put the first admin's certificate.
+func (i *Installer) AdminTLS() string { return i.adminTLS }
+
+// Endpoints returns the API addresses of the nodes.
+func (i *Installer) Endpoints() []string {
 	endpoints := make([]string, len(i.nodes))
 	for at, n := range i.nodes {
-		endpoints[at] = strconv.Quote(n.hostPort(portAPI))
+		endpoints[at] = n.hostPort(portAPI)
+	}
+	return endpoints
+}
+
+// writeUserConfig writes the configuration of witnessctl, unless there is one.
+func (i *Installer) writeUserConfig() error {
+	endpoints := i.Endpoints()
+	for at, e := range endpoints {
+		endpoints[at] = strconv.Quote(e)
 	}
 	text := "# The nodes of witness " + i.Witness + ", for witnessctl: see docs/witnessctl.md.\n" +
 		"endpoints: [" + strings.Join(endpoints, ", ") + "]\n"

@@ -177,7 +177,7 @@ func (i *Installer) Summary(copied bool) string {
 	fmt.Fprintf(&b, "Keep %s private: anyone with its %s can impersonate any node, host or user.\n\n",
 		i.Dir, certs.CAKeyFile)
 	if copied {
-		b.WriteString("The nodes are installed and started: see witnessctl status\n\n")
+		b.WriteString("The nodes are installed and started: see witnessctl status\n")
 	} else {
 		b.WriteString("Next, with the witnessd package installed on the nodes, run these commands (or use --copy):\n\n" +
 			strings.Join(i.Result().Next, "\n") + "\nwitnessctl status\n\nUnlike --copy, these commands overwrite " +
@@ -194,7 +194,10 @@ func (i *Installer) Summary(copied bool) string {
 		}
 		return b.String()
 	}
-	b.WriteString("The witness is available once all its nodes have started.\nThen set up the database hosts: see ")
+	if !copied {
+		b.WriteString("The witness is available once all its nodes have started.\n")
+	}
+	b.WriteString("Then set up the database hosts: see ")
 	if i.Tokens {
 		b.WriteString("witnessctl token create --help\n")
 	} else {

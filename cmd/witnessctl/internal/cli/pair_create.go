@@ -95,11 +95,12 @@ func (r *runner) createPair(ctx context.Context, q *witnessv1.CreatePairRequest,
 					q.GetPrimary(), name)
 			}
 		}
-		return fmt.Sprintf("%s %s; id %s\n%s%s\nwatch it: witnessctl pair watch %s\n", name, word, a.GetPair().GetId(),
-			v.Arrivals(a.GetPair()), view.Line(a.GetPair()), name)
+		return fmt.Sprintf("%s %s; id %s\n%s", name, word, a.GetPair().GetId(), v.Arrivals(a.GetPair()))
 	}
 	if wait == 0 {
-		return r.printResponse(a, text)
+		return r.printResponse(a, func(v view.View) string {
+			return text(v) + view.Line(a.GetPair()) + "\nwatch it: witnessctl pair watch " + a.GetPair().GetName() + "\n"
+		})
 	}
 	if err := r.printInfo("%s", text(r.newView())); err != nil {
 		return err

@@ -25,14 +25,21 @@ const defaultWaitTimeout = 10 * time.Minute
 // confirmInterval is how often a pair that seems to be in the wanted state is read until its hosts have reported again.
 const confirmInterval = 100 * time.Millisecond
 
+// A wait prints a state only once it has lasted, because a healthy pair passes through states and errors that need no
+// action. A pair that never stays in one state is printed at the longer interval.
+const (
+	lastingStateDelay = 5 * time.Second
+	maxSilentInterval = 30 * time.Second
+)
+
 func (r *runner) pairWait() *cobra.Command {
 	w := &pairWaiter{run: r}
 	cmd := &cobra.Command{
 		Use:   "wait NAME --armed|--serving|--site-armed|--host HOST",
 		Short: "wait until a pair is armed or accepts writes",
 		Long: `Wait until a pair accepts writes (--serving), or until it would also survive the loss of either host, as
-"what-if" predicts it (--armed). Only reports that the hosts send after the wait has started count. State
-changes are printed meanwhile. A strict pair does not accept writes while its commits wait. If the witness
+"what-if" predicts it (--armed). Only reports that the hosts send after the wait has started count. States
+that last 5 s are printed. A strict pair does not accept writes while its commits wait. If the witness
 needs a database host for its quorum even with all nodes up, no wait can help: --armed then succeeds once
 everything else holds, and prints "not ready".
 
@@ -75,7 +82,8 @@ type pairWaiter struct {
 	last                        *witnessv1.Pair // nil until the first response
 	firstResponse, lastResponse time.Time       // times of the first and the latest response
 	polled                      bool
-	shown                       string // view.Change of the last line of progress
+	state, shown                string    // view.ChangeKey of the latest state, and of the last one printed
+	stateChanged, printed       time.Time // printed is zero until the wait is announced
 	// isOutdated selects the states that are not printed as progress; nil: none.
 	isOutdated func(*witnessv1.Pair) bool
 	elapsed    time.Duration // the part of the limit that was used before the wait
@@ -151,7 +159,7 @@ func (w *pairWaiter) findObstacle() string {
 	return ""
 }
 
-// handleUpdate reports whether the wait is over, and prints the pair's state when it changes.
+// handleUpdate reports whether the wait is over, and otherwise prints progress.
 func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsResponse) (done bool, err error) {
 	view.SetAsOf(m.GetPairs(), m.GetAsOf())
 	if w.lastResponse = clock.Now(); w.firstResponse.IsZero() {
@@ -168,15 +176,28 @@ func (w *pairWaiter) handleUpdate(ctx context.Context, m *witnessv1.WatchPairsRe
 		if w.confirmState(ctx) {
 			return true, nil
 		}
-		if w.isOutdated != nil && w.isOutdated(w.last) {
-			continue
-		}
-		if change := view.ChangeKey(w.last); change != w.shown && ctx.Err() == nil {
-			w.shown = change
-			w.run.progress.PrintNote(w.describeState())
-		}
+	}
+	if w.last != nil && ctx.Err() == nil && (w.isOutdated == nil || !w.isOutdated(w.last)) {
+		w.printProgress()
 	}
 	return false, nil
+}
+
+// printProgress announces the wait, and then prints each state that lasts. The watch calls it every second.
+func (w *pairWaiter) printProgress() {
+	now := clock.Now()
+	if state := view.ChangeKey(w.last); state != w.state {
+		w.state, w.stateChanged = state, now
+	}
+	lasts := now.Sub(w.stateChanged) >= lastingStateDelay
+	switch {
+	case w.printed.IsZero():
+		w.printed = now
+		w.run.progress.PrintNote(w.last.GetName() + ": waiting until " + w.wantedState())
+	case w.state != w.shown && (lasts || now.Sub(w.printed) >= maxSilentInterval):
+		w.shown, w.printed = w.state, now
+		w.run.progress.PrintNote(w.describeState())
+	}
 }
 
 // confirmState reports whether reports newer than the wait show the wanted state. An older report may be the last from

@@ -231,9 +231,44 @@ func TestWaitRepeatsNoLine(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.servePair(func() *witnessv1.Pair { return nodetest.Pair("sales") })
 		c.Say("GetPair", &witnessv1.GetPairResponse{Pair: nodetest.Pair("sales", nodetest.Exposed)})
-		c.expect("pair wait sales --armed --for 5s", exitRefused)
+		c.expect("pair wait sales --armed --for 15s", exitRefused)
 		if n := strings.Count(c.err.String(), "... sales: exposed"); n != 1 {
 			t.Errorf("%d lines of progress:\n%s", n, c.err)
 		}
 	})
+}
+
+// TestWaitPrintsWhatLasts: the states and errors that a healthy new pair passes through are not printed.
+func TestWaitPrintsWhatLasts(t *testing.T) {
+	const cause = "connection refused"
+	for name, tt := range map[string]struct {
+		stateTime, armedAfter time.Duration // how long each state lasts, and all of them
+		lines                 int           // that name the cause
+	}{
+		"passing":  {3 * time.Second, 20 * time.Second, 0},
+		"lasting":  {time.Hour, 7 * time.Second, 1},
+		"stuck":    {time.Hour, 5 * time.Minute, 1},
+		"flapping": {2 * time.Second, 70 * time.Second, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHarness(t, func(c *harness) {
+				began := time.Now()
+				now := func() *witnessv1.Pair {
+					if time.Since(began) >= tt.armedAfter {
+						return nodetest.Pair("sales")
+					}
+					p := nodetest.Pair("sales", nodetest.Exposed)
+					p.Epoch += uint64(time.Since(began) / tt.stateTime)
+					p.Hosts[1].Report.Complaint = cause
+					return p
+				}
+				c.servePair(now)
+				c.Say("CreatePair", &witnessv1.CreatePairResponse{Created: true, Pair: now()})
+				c.expect("pair create sales --host db1 --host db2 --wait", exitDone, "sales: waiting until armed")
+				if got := strings.Count(c.allOutput(), "db2: "+cause); got != tt.lines {
+					t.Errorf("the cause is printed %d times, want %d:\n%s", got, tt.lines, c.allOutput())
+				}
+			})
+		})
+	}
 }

@@ -38,6 +38,9 @@ Repeating the command with the same hosts is not an error.`,
 		Args: exactArgs("NAME"),
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		if err := r.checkZeroDurations(&t); err != nil {
+			return err
+		}
 		q := &witnessv1.CreatePairRequest{Name: args[0], Policy: t.toPolicy(), By: r.globals.by}
 		if len(hosts) != 2 {
 			return usage.Errorf("a pair has two hosts: give --host twice")

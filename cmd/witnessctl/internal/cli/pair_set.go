@@ -65,6 +65,9 @@ func (r *runner) pairSet() *cobra.Command {
 		Args: exactArgs("NAME"), ValidArgsFunction: r.completePair,
 	}
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
+		if err := r.checkZeroDurations(&t); err != nil {
+			return err
+		}
 		q.Pair, q.By, q.Policy = args[0], r.globals.by, safeguards.addToPolicy(t.toPolicy())
 		if window != "" {
 			w, err := drillWindow(window, degree)

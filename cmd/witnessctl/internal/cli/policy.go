@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/internal/timing"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -67,6 +69,22 @@ func (t *policyFlags) toPolicy() *witnessv1.Policy {
 		return nil
 	}
 	return p
+}
+
+// checkZeroDurations reports the durations that were given as zero, which the API takes for "not given". Only
+// --mirror-lag-timeout is refused, because scripts may pass zero to the older flags.
+func (r *runner) checkZeroDurations(t *policyFlags) error {
+	for _, name := range slices.Sorted(maps.Keys(t.durations)) {
+		switch {
+		case !t.flags.Changed(name) || *t.durations[name] != 0:
+		case name == "mirror-lag-timeout":
+			return &usage.Error{Text: "--mirror-lag-timeout must be positive",
+				Remedy: "to give a lagging mirror no extra time, use the value of --mirror-timeout"}
+		default:
+			r.printStderr("warning: --%s 0s is ignored: give a positive duration\n", name)
+		}
+	}
+	return nil
 }
 
 func (t *policyFlags) duration(name string) *durationpb.Duration {

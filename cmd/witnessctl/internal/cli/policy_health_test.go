@@ -46,3 +46,17 @@ func TestShowWhyASickPrimaryIsKept(t *testing.T) {
 		c.expect("pair show sales", exitDone, "is NOT being left: db2 is unwell")
 	})
 }
+
+func TestZeroDurationIsNotSilent(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.Say("SetPolicy", &witnessv1.SetPolicyResponse{Pair: nodetest.Pair("sales")})
+		for _, command := range []string{"pair set sales", "pair create sales --host db1 --host db2"} {
+			c.expect(command+" --rto 1m --mirror-lag-timeout 0s", exitUsage, "--mirror-lag-timeout must be positive")
+		}
+		if len(c.Calls("SetPolicy"))+len(c.Calls("CreatePair")) > 0 {
+			t.Error("a refused command was sent")
+		}
+		c.expect("pair set sales --rto 1m --mirror-timeout 0s", exitDone, "--mirror-timeout 0s is ignored")
+		c.expect("pair set sales --rpo 0", exitUsage, "--rpo 0s is ignored", "nothing to set")
+	})
+}

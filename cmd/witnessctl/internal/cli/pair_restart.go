@@ -59,7 +59,7 @@ part, and waits for it regardless of --wait. --interrupt restarts no replica.`,
 		q.ExpectedRevision, q.ExpectedEpoch = uint64(e.revision), cmp.Or(e.epoch, p.GetEpoch())
 		rolling := !q.GetInterrupt() && q.GetReplica() == ""
 		if rolling {
-			if err := r.printInfo("%s", r.newView().Beforehand(p, "")); err != nil {
+			if err := r.printInfo("%s", r.newView().BeforeRestart(p)); err != nil {
 				return err
 			}
 		}

@@ -60,7 +60,7 @@ func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 	}}
 	pairs = sortByRank(pairs)
 	for _, p := range pairs {
-		s := StateOf(p)
+		s := listedState(p)
 		s.Note = table.Cut(s.Note, noteWidth)
 		mark := attentionMark(p.GetAsOf(), s)
 		if hasLostSpan(p) {
@@ -84,6 +84,15 @@ func (v View) renderRows(pairs []*witnessv1.Pair, oneLine bool) string {
 		t = t.Beside(v.Screen)
 	}
 	return t.Render(v.Screen)
+}
+
+// listedState is StateOf, except that a stale record's state, which may be long past, is only a note.
+func listedState(p *witnessv1.Pair) State {
+	s := StateOf(p)
+	if p.GetAsOf().GetStale() {
+		s.Word, s.Note = "unknown", joinClauses("last recorded: "+s.Word, s.Note)
+	}
+	return s
 }
 
 // maxNameWidth keeps names untruncated where possible, because they may differ only at the end.
@@ -149,7 +158,7 @@ func (v View) countByState(pairs []*witnessv1.Pair) string {
 	}
 	states := make([]State, len(pairs))
 	for i, p := range pairs {
-		states[i] = StateOf(p)
+		states[i] = listedState(p)
 	}
 	return countPairs(len(pairs)) + ": " + countStates(states)
 }

@@ -27,7 +27,7 @@ pair whose commits wait counts as accepting no writes.
 	cmd.RunE = r.runE(func(ctx context.Context, args []string) error {
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ExplainPair, &witnessv1.ExplainPairRequest{Pair: args[0]})
 		if err != nil {
-			return r.diagnoseUnavailable(ctx, args[0], err)
+			return r.diagnoseUnavailablePair(ctx, args[0], err)
 		}
 		err = r.printResponse(a, func(v view.View) string {
 			v.Verbose = verbose

@@ -31,6 +31,7 @@ STATE is the most serious condition of a pair:
   paused, observing    automatic failover is turned off
   watched              only monitored: the witness does not manage its failover
   armed                ready to fail over automatically
+  unknown              only a node's stored state was read: with --stale, or without a leader (exit code 4)
 
 EPOCH rises with each promotion. LEASE shows whether the primary needs a write lease; that of an exposed
 or paused pair needs none. LAG is the replication lag; synced means that commits wait for the mirror.
@@ -41,7 +42,10 @@ REPLICAS, shown if there are any, is how many of them replicate.`,
 	cmd.RunE = r.runE(func(ctx context.Context, _ []string) error {
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, q)
 		if err != nil {
-			return err
+			return r.diagnoseUnavailable(err, func(v view.View) (string, error) {
+				a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{Stale: true})
+				return v.List(a.GetPairs(), a.GetAsOf()), err
+			})
 		}
 		return r.printResponse(a, func(v view.View) string { return v.List(a.GetPairs(), a.GetAsOf()) })
 	})

@@ -29,7 +29,7 @@ rows, --set only those of a set in the agents' configuration, and --exclude omit
 		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair,
 			&witnessv1.GetPairRequest{Pair: args[0], Stale: stale, Witness: true})
 		if err != nil {
-			return r.diagnoseUnavailable(ctx, args[0], err)
+			return r.diagnoseUnavailablePair(ctx, args[0], err)
 		}
 		p := a.GetPair()
 		if databases || len(choice.Sets)+len(choice.Exclude) > 0 {

@@ -34,7 +34,7 @@ With --stale it is 4 only if that node knows no leader.`,
 		}
 		a, err := callWitness(ctx, r, witnessv1.WitnessServiceClient.GetStatus, q)
 		if err != nil {
-			return r.diagnoseUnavailable(ctx, "", err)
+			return r.diagnoseUnavailable(err, nil)
 		}
 		alone := q.GetLocal()
 		if a.GetLeader() != a.GetNode() && !alone {
@@ -73,22 +73,34 @@ func (r *runner) listCurrentPairs(ctx context.Context, s *witnessv1.GetStatusRes
 	return a.GetPairs()
 }
 
-// diagnoseUnavailable prints what is still known if err means that no leader answers, and returns err. pair may be "".
-func (r *runner) diagnoseUnavailable(ctx context.Context, pair string, err error) error {
+// diagnoseUnavailable prints what is still known if err means that no leader answers, and returns err. Unless it is
+// nil, renderStored reads and renders one node's stored state.
+func (r *runner) diagnoseUnavailable(err error, renderStored func(view.View) (string, error)) error {
 	u, ok := errors.AsType[*client.UnavailableError](err)
 	v := r.newView()
 	switch {
 	case !ok, r.settings.Output != outputTable:
 	case !u.NoLeader && u.Remedy() == "":
 		return cmp.Or(r.write(v.WitnessDiagnosis(nil)), err)
-	case u.NoLeader && pair != "":
-		a, errRead := callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair,
-			&witnessv1.GetPairRequest{Pair: pair, Stale: true, Witness: true})
-		if v.WitnessStatus = a.GetWitness(); errRead == nil {
-			return cmp.Or(r.write(v.Summary(a.GetPair())), err)
+	case u.NoLeader && renderStored != nil:
+		if text, errRead := renderStored(v); errRead == nil {
+			return cmp.Or(r.write(text), err)
 		}
 	}
 	return err
+}
+
+// diagnoseUnavailablePair is diagnoseUnavailable for a command that shows one pair.
+func (r *runner) diagnoseUnavailablePair(ctx context.Context, pair string, err error) error {
+	return r.diagnoseUnavailable(err, func(v view.View) (string, error) {
+		a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.GetPair,
+			&witnessv1.GetPairRequest{Pair: pair, Stale: true, Witness: true})
+		if err != nil {
+			return "", err
+		}
+		v.WitnessStatus = a.GetWitness()
+		return v.Summary(a.GetPair()), nil
+	})
 }
 
 // statusError returns nil only if the witness has a quorum or, with stale, if the node knows its leader.

@@ -57,7 +57,9 @@ func (v View) summaryFacts(p *witnessv1.Pair, d Diagnosis) []Fact {
 	switch q, last := p.GetProcedure(), p.GetLast(); {
 	case q != nil && !listed:
 		rows.addText("procedure", v.runningProcedureText(p))
-	case q != nil, last == nil, last.GetDone():
+	case q != nil, last == nil:
+	case last.GetDone():
+		rows.addText("last done", v.lastProcedureText(last, p.GetAsOf()))
 	case last.GetReason() == reasonAborted:
 		rows.addText("ended early", v.lastProcedureText(last, p.GetAsOf()))
 	default:

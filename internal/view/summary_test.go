@@ -88,3 +88,14 @@ func TestSummaryShowsAnErrorOnce(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestSummaryShowsTheLastFailover(t *testing.T) {
+	p := nodetest.Pair("sales")
+	p.Last = &witnessv1.Outcome{Done: true, Detail: "no loss is known", Ended: nodetest.Ago(time.Hour),
+		Procedure: nodetest.Procedure(witnessv1.ProcedureKind_PROCEDURE_KIND_FAILOVER, 0)}
+	for _, want := range []string{"last done    failover to db2", "no loss is known", "2026-11-23 11:00:00"} {
+		if got := (View{Zone: time.UTC}).Summary(p); !strings.Contains(got, want) {
+			t.Errorf("%q is missing from:\n%s", want, got)
+		}
+	}
+}

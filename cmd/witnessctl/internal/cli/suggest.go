@@ -40,12 +40,16 @@ func suggestCommands(cmd *cobra.Command, word string) []string {
 	return cmd.SuggestionsFor(word)
 }
 
-func unknownCommandError(cmd *cobra.Command, word string) error {
-	var hint string
+// Suggestion returns a clause that names what the user may have meant by an unknown subcommand of cmd, or "".
+func Suggestion(cmd *cobra.Command, word string) string {
 	if meant := suggestCommands(cmd, word); len(meant) > 0 {
-		hint = "; did you mean " + strings.Join(meant, " or ") + "?"
+		return "; did you mean " + strings.Join(meant, " or ") + "?"
 	}
-	return fmt.Errorf("%s has no command %q%s", cmd.CommandPath(), word, hint)
+	return ""
+}
+
+func unknownCommandError(cmd *cobra.Command, word string) error {
+	return fmt.Errorf("%s has no command %q%s", cmd.CommandPath(), word, Suggestion(cmd, word))
 }
 
 // explainFlagError blames an unknown command rather than its flags, as in "witnessctl list -W".

@@ -88,7 +88,7 @@ func (p *playground) execute(ctx context.Context, line string) error {
 	case cmd.Name() == "demo":
 		return errors.New("this is a playground already; start a second one in another shell")
 	case !cmd.HasParent() && name != ctlProgram && !strings.HasPrefix(name, "-"):
-		return fmt.Errorf("there is no command %q; see help", name)
+		return fmt.Errorf("there is no command %q (see help)%s", name, cli.Suggestion(cmd, name))
 	}
 	return p.runInForeground(ctx, p.path(ctlProgram), words)
 }

@@ -42,6 +42,18 @@ func TestPastedRemedy(t *testing.T) {
 	}
 }
 
+func TestUnknownCommand(t *testing.T) {
+	for line, want := range map[string]string{
+		"list":             "did you mean witnessctl pair list?",
+		"switchover sales": "did you mean witnessctl pair switchover NAME?",
+		"frobnicate":       `there is no command "frobnicate" (see help)`,
+	} {
+		if err := new(playground).execute(t.Context(), line); !strings.HasSuffix(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", line, err, want)
+		}
+	}
+}
+
 // fakeSession is a database that acknowledges the rows in drop without storing them.
 type fakeSession struct {
 	drop               []int

@@ -38,7 +38,7 @@ func configCommand() *cobra.Command {
 			return err
 		}
 		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
-		cmd.PrintErrf("%s is valid; these are the effective values, including defaults\n", c.File)
+		cmd.PrintErrf("%s is valid\n", c.File)
 		return err
 	}))
 	cmd.AddCommand(

@@ -1,8 +1,13 @@
 package agentcmd
 
 import (
+	"io"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/witnessd/witnessd/deploy"
 )
 
 // TestUsageExitCodes pins the released exit codes, which docs/operations.md lists.
@@ -20,5 +25,21 @@ func TestUsageExitCodes(t *testing.T) {
 		if got := Run(t.Context(), test.args); got != test.want {
 			t.Errorf("%v: exit code %d, want %d", test.args, got, test.want)
 		}
+	}
+}
+
+// TestConfigCheckStderr: the package's upgrade script shows only stderr, which must not announce what is on stdout.
+func TestConfigCheckStderr(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "witness-agent.yaml")
+	if err := os.WriteFile(path, []byte(deploy.AgentConfig), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var stderr strings.Builder
+	cmd := configCommand()
+	cmd.SetArgs([]string{"check", "--config", path})
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(&stderr)
+	if err := cmd.ExecuteContext(t.Context()); err != nil || stderr.String() != path+" is valid\n" {
+		t.Errorf("error %v, stderr %q", err, &stderr)
 	}
 }

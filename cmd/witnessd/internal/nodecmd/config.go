@@ -33,7 +33,7 @@ func configCommand() *cobra.Command {
 				return err
 			}
 			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
-			cmd.PrintErrf("%s is valid; this is the effective configuration, including defaults\n", path)
+			cmd.PrintErrf("%s is valid\n", path)
 			if problem := checkCertificate(c); problem != nil {
 				cmd.PrintErrf("warning: correct the certificate files before you start this node: %v\n", problem)
 			}

@@ -45,5 +45,9 @@ func TestConfigCheckWarnsOfUnusableCertificate(t *testing.T) {
 			strings.Contains(stdout.String(), "warning:") {
 			t.Errorf("%s: error %v, stderr %q, stdout %q", name, err, &stderr, &stdout)
 		}
+		// The package's upgrade script shows only stderr, which therefore must not announce what is on stdout.
+		if !strings.HasPrefix(stderr.String(), path+" is valid\n") {
+			t.Errorf("%s: stderr %q", name, &stderr)
+		}
 	}
 }

@@ -19,8 +19,11 @@ import (
 // warnInsecure is shown on every screen when TLS is off.
 const warnInsecure = "INSECURE: no TLS (--insecure): neither the witness nor its clients are authenticated"
 
-// onDatabaseHost begins the remedy for a missing certificate, because operators log in to a database host first.
-const onDatabaseHost = "on a database host, run sudo witness-agent status, which needs none; for witnessctl, "
+// missingCertificateRemedy begins with what works without a certificate, because operators log in to a database host
+// first. It ends with where the files belong.
+const missingCertificateRemedy = "on a database host, sudo witness-agent status and doctor need no certificate. " +
+	"To get one, run witnessctl certs user NAME --role viewer (or operator) in the directory that holds " +
+	defaultCADir + "/ (docs/guides/certificates.md), and copy the files in " + defaultCADir + "/users/NAME to "
 
 // repeatInsecureWarning prints warnInsecure again when it may have scrolled off the screen. Commands with unbounded
 // output call it after each line.
@@ -46,8 +49,7 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 	}
 	if s.TLS == "" {
 		return nil, &usage.Error{Text: "no client certificate is configured",
-			Remedy: onDatabaseHost + "name a directory with tls.crt, tls.key and ca.crt with --tls or " + envTLS +
-				"; witnessctl certs user issues one"}
+			Remedy: missingCertificateRemedy + "a directory that you name with --tls or " + envTLS}
 	}
 	files := identity.Files{
 		Cert: filepath.Join(s.TLS, "tls.crt"), Key: filepath.Join(s.TLS, "tls.key"), CA: filepath.Join(s.TLS, "ca.crt"),
@@ -55,8 +57,7 @@ func (r *runner) loadCredentials(s *Settings) (credentials.TransportCredentials,
 	k, err := identity.Open(files, identity.User, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &usage.Error{Text: err.Error(),
-			Remedy: onDatabaseHost + "put tls.crt, tls.key and ca.crt there, or name their directory with --tls or " +
-				envTLS + "; witnessctl certs user issues them, where the CA is"}
+			Remedy: missingCertificateRemedy + s.TLS + ", or name their directory with --tls or " + envTLS}
 	}
 	if err != nil {
 		return nil, &usage.Error{Text: err.Error(), Remedy: "see witnessctl certs --help"}

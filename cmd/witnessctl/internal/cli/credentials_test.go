@@ -124,3 +124,18 @@ func TestNoPairs(t *testing.T) {
 		}
 	}
 }
+
+// TestMissingCertificateRemedy follows the remedy, and checks that its command writes the files that it names.
+func TestMissingCertificateRemedy(t *testing.T) {
+	t.Chdir(t.TempDir())
+	withHarness(t, func(c *harness) {
+		c.system.credentials, c.system.home = nil, "home"
+		const issue, issued = "certs user NAME --role viewer", "witness-ca/users/NAME"
+		c.expect("pair list", exitUsage, "witness-agent status", issue, issued+" to "+filepath.Join("home", ".config"))
+		c.expect("certs init --witness house", exitDone)
+		c.expect(strings.Replace(issue, "NAME", "ann", 1), exitDone)
+		if _, err := os.Stat(strings.Replace(issued, "NAME", "ann", 1) + "/tls.key"); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -61,12 +61,15 @@ func (g *Gate) admitClient(ctx context.Context, c net.Conn) {
 
 // identifyClient determines the client's address and checks it against Options.Allow.
 func (g *Gate) identifyClient(c net.Conn) (n pendingClient, refused string) {
-	tuneTCP(c)
+	tuneTCP(c, defaultKeepAlive)
 	n = pendingClient{conn: c, client: c.RemoteAddr(), to: c.LocalAddr()}
 	if g.isPartner(ipOf(n.client)) {
 		if err := n.readGateHeader(); err != nil {
 			return n, refusedHeader
 		}
+	}
+	if n.fromGate {
+		tuneTCP(c, partnerKeepAlive)
 	}
 	if len(g.o.Allow) == 0 {
 		return n, ""
@@ -157,8 +160,10 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 		}
 		return nil, err
 	}
-	tuneTCP(server)
-	if !w.local {
+	if w.local {
+		tuneTCP(server, defaultKeepAlive)
+	} else {
+		tuneTCP(server, partnerKeepAlive)
 		tunePartner(server)
 	}
 	return &relay{route: w, client: n.conn, server: server, first: first}, nil
@@ -169,19 +174,18 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return resolver.FromContext(ctx).Dial(ctx, new(net.Dialer).DialContext, "tcp", address)
 }
 
-// A dead peer is detected after a minute, on either side.
-const (
-	keepAliveIdle     = 30 * time.Second
-	keepAliveInterval = 10 * time.Second
-	keepAliveCount    = 3
+var (
+	// defaultKeepAlive detects a dead peer after a minute.
+	defaultKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}
+	// partnerKeepAlive detects a cut between two gates after 10 s. A client that waits for a result cannot, because its
+	// own keepalives are answered by the first gate, and its session on the primary may hold locks.
+	partnerKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
 )
 
-func tuneTCP(c net.Conn) {
+func tuneTCP(c net.Conn, keepAlive net.KeepAliveConfig) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetNoDelay(true)
-		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
-			Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount,
-		})
+		_ = tcp.SetKeepAliveConfig(keepAlive)
 	}
 }
 

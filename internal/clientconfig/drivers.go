@@ -58,7 +58,7 @@ func Driver(p Pair, driver string, route Route) (string, error) {
 	case "postgres sqlalchemy":
 		return "postgresql+psycopg2:///?" + strings.ReplaceAll(c.formatLibpq(), " ", "&"), nil
 	case "postgres node-postgres":
-		return c.formatNode()
+		return c.formatNode(route)
 	case "mariadb jdbc":
 		return fmt.Sprintf("jdbc:mariadb:sequential://%s/%s?connectTimeout=%d&socketTimeout=%d&tcpKeepAlive=true",
 			list, c.database, c.Connect*1000, c.Read*1000), nil
@@ -104,13 +104,19 @@ func (c connection) formatMariaDBHost() string {
 	return list
 }
 
-func (c connection) formatNode() (string, error) {
+func (c connection) formatNode(route Route) (string, error) {
 	if len(c.targets) > 1 {
 		return "", errors.New("node-postgres takes only one host; use a virtual IP (vip.addresses) or one PgBouncer")
 	}
+	// The driver has no TCP user timeout, and no tickle ends a query that was sent to a lost gate.
+	queryTimeout := ""
+	if route == ViaGates && !c.pooled {
+		queryTimeout = fmt.Sprintf(`, "query_timeout": %d`, c.Read*1000)
+	}
 	// connectionTimeoutMillis also limits the wait for a free connection of the pool, so Connect would be too short.
 	return fmt.Sprintf(`{"host": %q, "port": %d, "database": %q, "connectionTimeoutMillis": %d, "keepAlive": true, `+
-		`"keepAliveInitialDelayMillis": 2000}`, c.targets[0].Host, c.targets[0].Port, c.database, c.Read*1000), nil
+		`"keepAliveInitialDelayMillis": 2000%s}`,
+		c.targets[0].Host, c.targets[0].Port, c.database, c.Read*1000, queryTimeout), nil
 }
 
 // formatPgx returns code, because pgx would pass the TCP options of a connection string to the server.

@@ -54,7 +54,7 @@ func TestClientConfig(t *testing.T) {
 		{"newline", "haproxy", exitFailed, "is not a host name"},
 		{"", "pgbouncer", exitUsage, "needs --pooler"},
 		{"", "pgbouncer --pooler app1", exitUsage, "not HOST:PORT"},
-		{"gates", "node-postgres --balancer lb:7000", exitDone, `"host": "lb", "port": 7000`},
+		{"gates", "node-postgres --balancer lb:7000", exitDone, `"query_timeout": 5000`},
 		{"vip1 vip2", "pgbouncer --pooler app1:6432 --balancer lb:7000", exitDone, "tcp_user_timeout = 3000"},
 		{"gates", "libpq --balancer lb", exitUsage, "not HOST:PORT"},
 		{"gates", "haproxy --balancer lb:7000", exitUsage, "does not apply"},

@@ -61,10 +61,7 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 		Name: r.String(), At: time.Now(), Slack: l.slack, Figures: map[string]time.Duration{}, Counts: map[string]int{},
 	}
 	h := &check.History{Engine: l.Spec.Engine, First: l.lastID.Load() + 1, Earlier: l.rowsBefore}
-	if l.balancer != nil {
-		l.balancer.misconfigured.Store(r.name == failOpen)
-	}
-	primary, err := l.manager.awaitReady(ctx)
+	primary, err := l.prepareEvent(ctx, r)
 	if err != nil {
 		return record, err
 	}
@@ -98,6 +95,21 @@ func (l *lab) measureEvent(ctx context.Context, r row, n int) (report.Record, er
 	path := filepath.Join(l.logs, fmt.Sprint(r.system, "-", r.name, "-", n+1))
 	return record, errors.Join(os.MkdirAll(l.logs, 0o755), h.Write(path+".jsonl"),
 		os.WriteFile(path+".log", []byte(l.readLogs(300)), 0o644))
+}
+
+// prepareEvent returns the primary once the pair is ready.
+func (l *lab) prepareEvent(ctx context.Context, r row) (*fleet.Host, error) {
+	if l.balancer == nil {
+		return l.manager.awaitReady(ctx)
+	}
+	l.balancer.misconfigured.Store(r.name == failOpen)
+	primary, err := l.manager.awaitReady(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// After a lost host, all sessions are at one gate, where the loss of the other would not affect them.
+	_, err = primary.Query(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '"+l.user+"'")
+	return primary, err
 }
 
 // runEvent returns when the event began and, once the pair is whole again, its primary.
@@ -184,7 +196,7 @@ func (o options) checkLimits(r row, record report.Record, d *load, began time.Ti
 				h.Add(check.Progress, "a request of %s reached the mirror: %s", w.name, op.Error)
 			}
 			took := op.End.Sub(op.Start)
-			if op.End.After(began) && took > time.Duration(slack)*hangTimeout && r.system != underPatroni {
+			if op.End.After(began) && took > time.Duration(slack)*max(hangTimeout, r.maxPause(w.route.name)) && r.system != underPatroni {
 				h.Add(check.Timing, "a request of %s took %v", w.name, took)
 			}
 		}

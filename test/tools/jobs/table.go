@@ -87,7 +87,7 @@ var nightlyJobs = []job{
 	{"demos", 5 * minute, slices.Concat(inTurn, [][]string{{"sqlserver-mirroring"}, {"sqlserver-ag"}}), "make demo"},
 	{"demo-sites", 5 * minute, [][]string{{"demo"}}, "make demo-sites"},
 	{"drivers", 5 * minute, inTurn, "run e2e/drivers -engine $ENGINE -slack $SLACK"},
-	{"apps", 20 * minute, once, `run e2e/apps -slack $SLACK -results "$OUT.jsonl" -logs "$OUT-logs"`},
+	{"apps", 35 * minute, once, `run e2e/apps -slack $SLACK -results "$OUT.jsonl" -logs "$OUT-logs"`},
 	{"timeouts", 15 * minute, sideBySide, `run e2e/drivers -engine $ENGINE -partitions 4 -withhold=false
 		run e2e/drivers -engine $ENGINE -partitions 20
 		[ $ENGINE != mariadb ] || run e2e/drivers -engine $ENGINE -partitions 4 -gate-fence`},

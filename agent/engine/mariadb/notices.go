@@ -29,15 +29,24 @@ type notices struct {
 
 	// Only the current round of checks uses the table scan and the clone's dry run.
 	errScan        error
-	nextScan       time.Time
+	nextRetry      time.Time // after errScan
 	clone          []engine.Warning
 	nextCloneCheck time.Time
 
-	// tables has the findings of the last successful scan as a primary.
-	tables atomic.Pointer[[]engine.Warning]
+	// tables is nil on a standby.
+	tables atomic.Pointer[tableScan]
 
 	comparison comparison
 }
+
+// tableScan is a primary's last successful search for tables whose rows a failover can lose.
+type tableScan struct {
+	warnings []engine.Warning
+	next     time.Time // when another is due
+}
+
+// scanGraceTimeout is how long a scan still vouches once the next is due. It outlasts the time to leave a sick disk.
+const scanGraceTimeout = 2 * time.Minute
 
 // noticeInterval is the time between rounds of checks, and the timeout of each.
 const noticeInterval = 30 * time.Second
@@ -54,7 +63,7 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 			return append(e.findNotices(ctx, primary, writes), updateWarnings(r)...)
 		},
 	})
-	found = slices.Concat(found, n.listTableWarnings(primary), e.differenceWarnings(ctx, r, primary))
+	found = slices.Concat(found, n.listTableWarnings(primary, clock.Now()), e.differenceWarnings(ctx, r, primary))
 	switch status {
 	case background.Current, background.Pending: // No notice affects readiness, and the first table scan may be slow.
 	case background.Stale: // Only a hanging disk outlasts the round's deadline.
@@ -65,16 +74,16 @@ func (n *notices) latestWarnings(ctx context.Context, e *Engine, r *process.Run,
 	return found
 }
 
-func (n *notices) listTableWarnings(primary bool) []engine.Warning {
+func (n *notices) listTableWarnings(primary bool, now time.Time) []engine.Warning {
 	if !primary {
 		n.tables.Store(nil)
 		return nil
 	}
-	if tables := n.tables.Load(); tables != nil {
-		return *tables
+	if last := n.tables.Load(); last != nil && (len(last.warnings) > 0 || now.Sub(last.next) <= scanGraceTimeout) {
+		return last.warnings
 	}
 	return []engine.Warning{warning.CommitsUnchecked.With(
-		"the agent has not yet been able to check whether all tables are transactional", "")}
+		"the agent has no recent check of whether all tables are transactional", "")}
 }
 
 func (e *Engine) findNotices(ctx context.Context, primary, writes bool) (found []engine.Warning) {
@@ -128,21 +137,22 @@ func updateWarnings(r *process.Run) []engine.Warning {
 }
 
 // scanTables updates n.tables, which a failure leaves as they are. The scan opens every table definition, so it is
-// rate-limited to 0.1% of the time, or to 10% while it times out without ever having had a result.
+// rate-limited to 0.1% of the time, or to 10% while it times out.
 func (n *notices) scanTables(ctx context.Context, s *sqlconn.Session) error {
-	began, hasResult := clock.Now(), n.tables.Load() != nil
-	if began.Before(n.nextScan) && (hasResult || n.errScan != nil) {
+	began := clock.Now()
+	if last := n.tables.Load(); last != nil && began.Before(last.next) {
+		return nil
+	}
+	if began.Before(n.nextRetry) {
 		return n.errScan
 	}
-	var tables []engine.Warning
-	if tables, n.errScan = s.TableWarnings(ctx); n.errScan == nil {
-		n.tables.Store(&tables)
-	}
-	switch timedOut := sqlconn.HasCode(n.errScan, sqlconn.CodeStatementTimeout); {
-	case timedOut && !hasResult:
-		n.nextScan = began.Add(10 * clock.Since(began))
-	case timedOut, n.errScan == nil:
-		n.nextScan = began.Add(1000 * clock.Since(began))
+	var found []engine.Warning
+	found, n.errScan = s.TableWarnings(ctx)
+	switch {
+	case n.errScan == nil:
+		n.tables.Store(&tableScan{found, began.Add(1000 * clock.Since(began))})
+	case sqlconn.HasCode(n.errScan, sqlconn.CodeStatementTimeout):
+		n.nextRetry = began.Add(10 * clock.Since(began))
 	}
 	return n.errScan
 }

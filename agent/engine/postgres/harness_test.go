@@ -461,8 +461,8 @@ func parseNumber(t *testing.T, s string) int {
 	return n
 }
 
-// warningText joins a state's warnings into one line, omitting the one about pending first checks.
+// warningText joins a state's warnings into one line, omitting those about pending first checks.
 func warningText(s engine.State) string {
-	pending := func(w engine.Warning) bool { return w.Code == "checks_pending" }
+	pending := func(w engine.Warning) bool { return w.Code == "checks_pending" || w.Code == "commits_unchecked" }
 	return hold.JoinWarnings(slices.DeleteFunc(slices.Clone(s.Warnings), pending))
 }

@@ -44,7 +44,10 @@ REPLICAS, shown if there are any, is how many of them replicate.`,
 		if err != nil {
 			return r.diagnoseUnavailable(err, func(v view.View) (string, error) {
 				a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListPairs, &witnessv1.ListPairsRequest{Stale: true})
-				return v.List(a.GetPairs(), a.GetAsOf()), err
+				if err == nil { // Not on stdout, where a script would find "armed".
+					r.printStderr("%s", v.List(a.GetPairs(), a.GetAsOf()))
+				}
+				return "", err
 			})
 		}
 		return r.printResponse(a, func(v view.View) string { return v.List(a.GetPairs(), a.GetAsOf()) })

@@ -21,8 +21,10 @@ func TestListWithoutQuorum(t *testing.T) {
 			return send(&witnessv1.ListPairsResponse{Pairs: []*witnessv1.Pair{p}, AsOf: nodetest.Stale()})
 		})
 		c.expect("pair list", exitUnreached, "STALE", "last recorded: armed", "1 pair: 1 unknown", "has no leader")
-		if c.expect("pair list -o json", exitUnreached); c.out.String() != "" {
-			t.Errorf("a script got stored state without asking for it:\n%s", c.out)
+		for _, line := range []string{"pair list", "pair list -o json"} {
+			if c.expect(line, exitUnreached); c.out.String() != "" {
+				t.Errorf("%s: a script got stored state without asking for it:\n%s", line, c.out)
+			}
 		}
 
 		var b strings.Builder

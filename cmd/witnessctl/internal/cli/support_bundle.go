@@ -135,8 +135,8 @@ func (r *runner) commandSource(name, line string) bundle.Source {
 		if down, ok := errors.AsType[*client.UnavailableError](err); !ok || !down.NoLeader {
 			return errors.New(e.Why)
 		}
-		// status and the tables have already printed the view of one node.
-		if cmd.Name() != "status" && settings.Output != outputTable && cmd.Flag("stale") != nil {
+		// status has already printed the view of one node.
+		if cmd.Name() != "status" && cmd.Flag("stale") != nil {
 			if _, err := r.captureCommand(ctx, w, settings, line+" --stale"); err != nil {
 				return fmt.Errorf("the witness has no leader; %s", classifyError(cmd, err).Why)
 			}

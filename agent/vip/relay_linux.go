@@ -23,8 +23,10 @@ import (
 // keeps those SYNs, and passes them on. The new owner answers the client directly, subject to its own fence.
 
 const (
-	// relayTimeout is how long SYNs are passed on after an address's removal.
-	relayTimeout = 2 * time.Second
+	// ownerTimeout is how long SYNs are kept for an address's next owner. By then, clients have repeated them.
+	ownerTimeout = 2 * time.Second
+	// forwardTimeout is how long SYNs are passed on. It covers the new owner's second announcement.
+	forwardTimeout = 300 * time.Millisecond
 	// ownerProbeInterval is the least time between two searches for the next owner.
 	ownerProbeInterval = 10 * time.Millisecond
 
@@ -32,7 +34,7 @@ const (
 )
 
 // captureSYNs starts to queue the SYNs that this host receives for an address. The caller must call relay, which
-// blocks for relayTimeout.
+// blocks until they are passed on or given up.
 func (n hostNetwork) captureSYNs(p binding) (relay func() error, err error) {
 	if !p.hasNeighbors() {
 		return func() error { return nil }, nil
@@ -51,12 +53,11 @@ func (n hostNetwork) captureSYNs(p binding) (relay func() error, err error) {
 	}
 	return func() error {
 		defer conn.Close()
-		deadline := clock.Now().Add(relayTimeout)
-		owner, err := n.awaitOwner(p, deadline)
+		owner, err := n.awaitOwner(p, clock.Now().Add(ownerTimeout))
 		if owner == nil {
 			return err
 		}
-		return forwardSYNs(conn, owner, deadline)
+		return forwardSYNs(conn, owner, clock.Now().Add(forwardTimeout))
 	}, nil
 }
 

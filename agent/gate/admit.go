@@ -177,8 +177,9 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 var (
 	// defaultKeepAlive detects a dead peer after a minute.
 	defaultKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}
-	// partnerKeepAlive detects a cut between two gates after 10 s. A client that waits for a result cannot, because its
-	// own keepalives are answered by the first gate, and its session on the primary may hold locks.
+	// partnerKeepAlive detects a cut between two gates after 10 s, unless data is in flight. A client that waits for a
+	// result cannot, because the first gate answers its keepalives. The primary's gate has no user timeout, which would
+	// cut a slow reader.
 	partnerKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
 )
 

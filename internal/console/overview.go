@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -42,7 +43,7 @@ func (c *Console) pairRows(list []*entry) []row {
 		if current {
 			r.Word, r.Class, r.Note = e.State.Word, c.trustedClass(e.State.Style()), table.Clean(e.State.Note)
 			r.Since, r.Lag = stateDuration(e), view.Lag(e.Pair)
-			if lag, known := view.FlushLag(e.Pair); known {
+			if lag, known := samples.MirrorLag(e.Pair); known {
 				r.Lag = view.Distance(e.Pair, lag)
 			}
 		}

@@ -22,7 +22,7 @@ func TestLagOfALostMirror(t *testing.T) {
 		for _, makeUnknown := range []func(*witnessv1.Pair){
 			nodetest.Silent("db1", time.Minute), func(p *witnessv1.Pair) { p.Copies[0].Unreplicated = 0 },
 		} {
-			b.Set(nodetest.Pair("till", lostMirror, makeUnknown))
+			b.update(nodetest.Pair("till", lostMirror, makeUnknown))
 			b.expectAbsent("/pairs/till", "flush <strong>", "<strong>lag ")
 		}
 	})

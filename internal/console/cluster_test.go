@@ -56,7 +56,7 @@ func TestClusterScreens(t *testing.T) {
 		b.setClusters(nodetest.Cluster("pve"), nfs)
 		b.Say("ListEvents", &witnessv1.ListEventsResponse{Events: []*witnessv1.Event{{Kind: "CLUSTER_NO_VOTE"}}})
 		time.Sleep(2 * time.Second)
-		b.expectPage("/", "(1 down)", "1 cluster of 2 may be down", "nfs1 has not reported for 1m30s", "bad.svg")
+		b.expectPage("/", "(1 down)", "1 cluster of 2 may be down", `chip dead bad" href="/hosts/nfs1"`, "bad.svg")
 		b.expectPage("/clusters?q=PVE2", "1 of 2 clusters", "pve1 and pve2")
 		b.expectPage("/clusters/nfs", "not nfs2; nfs1 unknown", "--host-off nfs1", `bad">CLUSTER_NO_VOTE`, "&lt;script&gt;")
 	})

@@ -92,6 +92,12 @@ func (b *browser) expectPage(path string, texts ...string) string {
 	return page
 }
 
+// update changes a pair, and waits until the console has received it.
+func (b *browser) update(p *witnessv1.Pair, events ...*witnessv1.Event) {
+	b.Set(p, events...)
+	synctest.Wait()
+}
+
 // failedOverPair returns a pair that failed over two minutes ago.
 func failedOverPair() *witnessv1.Pair {
 	return nodetest.Pair("till", nodetest.At("db7", "db8", 1), func(p *witnessv1.Pair) { p.Cost.At = nodetest.Ago(2 * time.Minute) })
@@ -104,7 +110,7 @@ func TestScreens(t *testing.T) {
 	withBrowser(t, console.Options{}, pairs, func(b *browser) {
 		b.Set(failedOverPair(), nodetest.FailedOver(failedOverPair())...)
 		b.Set(failedOverPair(), &witnessv1.Event{Kind: "CHANGE", Call: "Snapshot", By: "ann", At: nodetest.Ago(0)})
-		b.expectPage("/", "1 pair of 602 down", ">orders</a>", "db9001 has not reported for 1m30s", "no, 5 pairs would not",
+		b.expectPage("/", "1 pair of 602 down", ">orders</a>", "db9001 has not reported for 1m30s",
 			"3 of 3 voting nodes are up", "failover to db7")
 		b.expectPage("/pairs", "602 pairs", "page 1 of 7")
 		b.expectPage("/pairs?page=7", "page 7 of 7")

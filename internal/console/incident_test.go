@@ -131,3 +131,33 @@ func TestLostCommitsStandOut(t *testing.T) {
 		}
 	})
 }
+
+func TestOutageIsListedByItsStart(t *testing.T) {
+	const row = `11:59:00 UTC</td><th scope="row"><a href="/pairs/till">`
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{lostPrimary()}, func(b *browser) {
+		b.expectPage("/incidents", row, "ongoing for 1m<")
+		if page := b.expectPage("/", row); strings.Count(page, "db1 has not reported") != 2 {
+			t.Errorf("want the outage in the diagnosis and in the list:\n%s", page)
+		}
+		b.update(nodetest.Pair("till", func(p *witnessv1.Pair) { p.Hosts[0].Report.Serving = false }))
+		b.expectPage("/", row, "no primary serving")
+		p := nodetest.Pair("till", func(p *witnessv1.Pair) { p.Cost.At = nodetest.Ago(time.Minute) })
+		b.update(p, &witnessv1.Event{Kind: "OUTAGE", PairName: "till", Host: "db1", At: nodetest.Ago(0), Request: `{"outage_ms":60000}`})
+		b.expectPage("/incidents", row+"till</a></th><td>outage of db1")
+		b.expectAbsent("/", "ongoing")
+
+		b.update(nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) { p.Hosts[0].Report.Serving = false }))
+		b.expectPage("/", `id="pair-till"><td class="when">2026-11-23 12:00:00`) // and not the start of the pause
+	})
+}
+
+func TestOverviewCountsUnlistedOutages(t *testing.T) {
+	withBrowser(t, console.Options{}, []*witnessv1.Pair{nodetest.Pair("crm", nodetest.Exposed)}, func(b *browser) {
+		b.expectPage("/", "no, 1 pair would not")
+		for _, name := range strings.Split("abcdefghijklmn", "") {
+			b.update(nodetest.Pair(name, nodetest.Silent("db1", time.Minute)))
+		}
+		b.expectPage("/", "2 more pairs are down")
+		b.expectPage("/incidents", "2 more pairs are down")
+	})
+}

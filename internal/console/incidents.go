@@ -28,8 +28,9 @@ type incidentRow struct {
 	Pair, Path, What, At, Cost string
 	Cluster                    bool // Pair names a corosync cluster
 	Missed                     bool // the RTO or RPO was exceeded
-	at                         time.Time
-	Lost                       bool // commits were or may have been lost
+	at, ended                  time.Time
+	Ongoing                    string // says so, and for how long; empty: it has ended
+	Lost                       bool   // commits were or may have been lost
 }
 
 // history caches the list of incidents.
@@ -79,8 +80,30 @@ func (c *Console) readIncidents(ctx context.Context, p *snapshot) history {
 	return h
 }
 
-// incidentRows lists the incidents after a moment, the newest first. A pair's last cost stands in for one that the
-// history does not have yet.
+// ongoingOutages lists the first of the pairs that are down, the worst first, and counts the rest.
+func (c *Console) ongoingOutages(p *snapshot) (rows []incidentRow, more int) {
+	if !p.isCurrent() {
+		return nil, 0
+	}
+	down := p.filterPairs((*entry).Down)
+	for _, e := range down[:min(len(down), overviewRows)] {
+		r := incidentRow{
+			Pair: e.GetName(), What: e.State.Word, At: c.formatTime(e.Since), Ongoing: "ongoing",
+			Cost: table.Clean(view.Diagnose(e.Pair, nil).Why),
+		}
+		if length := stateDuration(e); length != "" {
+			r.Ongoing += " for " + length
+		}
+		if e.AtLeast {
+			r.At = "before " + r.At
+		}
+		rows = append(rows, r)
+	}
+	return rows, len(down) - len(rows)
+}
+
+// incidentRows lists the incidents that ended after a moment, by their start and the newest first. A pair's last cost
+// stands in for one that the history does not have yet.
 func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incidentRow {
 	rows := slices.Clone(h.clusters)
 	listed := map[string]bool{}
@@ -102,7 +125,7 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 			Missed: k.GetOutage().AsDuration() > q.GetRto().AsDuration() || k.GetLoss().AsDuration() > q.GetRpo().AsDuration(),
 		})
 	}
-	rows = slices.DeleteFunc(rows, func(r incidentRow) bool { return !r.at.After(after) })
+	rows = slices.DeleteFunc(rows, func(r incidentRow) bool { return !r.at.After(after) && !r.ended.After(after) })
 	slices.SortStableFunc(rows, func(a, b incidentRow) int { return b.at.Compare(a.at) })
 	rows = rows[:min(len(rows), maxIncidents)]
 	for i := range rows {
@@ -112,12 +135,15 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 }
 
 func recordedIncident(i incident.Incident) incidentRow {
-	r := incidentRow{Pair: i.Pair, at: i.Ended, Missed: i.Missed(), Cost: table.Clean(oldtext.Plain(i.Detail)),
-		What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair)}
+	r := incidentRow{
+		Pair: i.Pair, at: i.Ended.Add(-time.Duration(i.OutageMs) * time.Millisecond), ended: i.Ended, Missed: i.Missed(),
+		Cost: table.Clean(oldtext.Plain(i.Detail)), What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair),
+	}
 	switch i.Kind {
 	case incident.Outage:
 		r.What, r.Path = "outage of "+i.Host+", no failover", ""
-		return r // the event has the cause
+		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost) // the event has the cause
+		return r
 	case incident.BreakGlass:
 		r.What, r.Path = i.Kind, ""
 		r.Cost = "outage and loss unknown; " + oldtext.TrimTitle(r.Cost, i.Kind)
@@ -155,7 +181,7 @@ func clusterIncidents(events []*witnessv1.Event) (rows []incidentRow) {
 
 type incidentsData struct {
 	Clusters []view.Cluster // those that may be down
-	Down     shortList
+	MoreDown int            // pairs that are down and not listed
 	Rows     []incidentRow
 	Trouble  string
 }
@@ -164,8 +190,8 @@ type incidentsData struct {
 func (c *Console) incidentsPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
 	h := c.readIncidents(r.Context(), p)
-	return page{Template: "incidents", Title: "Incidents", Data: incidentsData{
-		Down: c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"), Rows: c.incidentRows(p, h, time.Time{}),
-		Clusters: p.filterClusters(view.Cluster.Down), Trouble: h.readError,
-	}}, nil
+	d := incidentsData{Clusters: p.filterClusters(view.Cluster.Down), Trouble: h.readError}
+	d.Rows, d.MoreDown = c.ongoingOutages(p)
+	d.Rows = append(d.Rows, c.incidentRows(p, h, time.Time{})...)
+	return page{Template: "incidents", Title: "Incidents", Data: d}, nil
 }

@@ -102,21 +102,21 @@ func (c *Console) newShortList(list []*entry, more string) shortList {
 }
 
 type overviewData struct {
-	Known, Current            bool
-	HistoryKnown              bool
-	Headline, Survives        table.Cell
-	All                       int
-	Down, Unprotected, Warned shortList
-	Others                    shortList // the healthy pairs, or all if the data is stale
-	Diagnoses                 []diagnosis
-	NodeProblems              []table.Cell // warnings that are too minor for a diagnosis
-	Tiles                     []tile
-	Map                       siteMap
-	Witness                   table.Cell
-	Incidents                 []incidentRow
-	Silent                    string // the unreachable hosts and the age of their reports
-	SilentHosts               string // how many
-	Clusters                  clusterOverview
+	Known, Current      bool
+	HistoryKnown        bool
+	Headline, Survives  table.Cell
+	All                 int
+	Down, MoreDown      int // all pairs that are down, and those that Incidents omits
+	Unprotected, Warned shortList
+	Others              shortList // the healthy pairs, or all if the data is stale
+	Diagnoses           []diagnosis
+	NodeProblems        []table.Cell // warnings that are too minor for a diagnosis
+	Tiles               []tile
+	Map                 siteMap
+	Witness             table.Cell
+	Incidents           []incidentRow
+	unreachableHosts    int
+	Clusters            clusterOverview
 }
 
 // overviewPage shows what is down, what would not survive another failure, and the witness's quorum.
@@ -124,7 +124,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	p := c.awaitSnapshot(r.Context())
 	d := overviewData{
 		Known: p.asOf != nil, Current: p.isCurrent(), All: len(p.pairs), Witness: quorumCell(p, p.status, p.alone),
-		Down:        c.newShortList(p.filterPairs((*entry).Down), "/pairs?q=is%3Ddown"),
+		Down:        len(p.filterPairs((*entry).Down)),
 		Unprotected: c.newShortList(p.filterPairs((*entry).Unprotected), "/pairs?q=is%3Dunprotected"),
 		Warned:      c.newShortList(p.filterPairs((*entry).Warned), "/pairs?q=is%3Dwarned"),
 		Clusters:    summarizeClusters(p),
@@ -133,7 +133,7 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 	if p.isCurrent() {
 		others = p.filterPairs(func(e *entry) bool { return e.health < healthWarned })
 	} else {
-		d.Down, d.Unprotected, d.Warned = shortList{}, shortList{}, shortList{}
+		d.Down, d.Unprotected, d.Warned = 0, shortList{}, shortList{}
 	}
 	all := summarizeHosts(p)
 	d.Others, d.Tiles, d.Map = c.newShortList(others, "/pairs"), countFleet(p, d.Clusters), drawSiteMap(p, all)
@@ -142,15 +142,10 @@ func (c *Console) overviewPage(r *http.Request) (page, error) {
 		h = c.readIncidents(r.Context(), p)
 	}
 	d.HistoryKnown = p.isCurrent() && !h.read.IsZero() && h.readError == ""
-	d.Incidents = c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
-	d.Incidents = d.Incidents[:min(len(d.Incidents), overviewRows)]
-	silent := slices.DeleteFunc(all, func(m *hostSummary) bool { return !m.Silent })
-	hosts := make([]*view.Host, len(silent))
-	for i, m := range silent {
-		hosts[i] = &m.Host
-	}
-	d.Silent, d.SilentHosts = view.UnreachableHosts(hosts),
-		plural(len(hosts), "host is unreachable", "hosts are unreachable")
+	past := c.incidentRows(p, h, p.asOf.GetAt().AsTime().Add(-24*time.Hour))
+	d.Incidents, d.MoreDown = c.ongoingOutages(p)
+	d.Incidents = append(d.Incidents, past[:min(len(past), overviewRows)]...)
+	d.unreachableHosts = len(slices.DeleteFunc(all, func(m *hostSummary) bool { return !m.Silent }))
 	d.Diagnoses = diagnoseAll(p, p.filterPairs(func(e *entry) bool { return e.health >= healthWarned }))
 	if p.knowsNodes() && len(diagnoseWitness(p)) == 0 {
 		d.NodeProblems = view.ProblemWarnings(p.status)
@@ -172,7 +167,7 @@ func headlineCell(p *snapshot, d overviewData) table.Cell {
 		return table.Cell{Text: "The witness has no leader: the state of the " + subjects + " is unknown", Style: table.Bad}
 	case !p.isCurrent():
 		return table.Cell{Text: "The state of the " + subjects + " is unknown", Style: table.Bad}
-	case d.Down.All > 0 || d.Clusters.Down > 0:
+	case d.Down > 0 || d.Clusters.Down > 0:
 		c = table.Cell{Text: d.countDown(), Style: table.Bad}
 	case !p.knowsClusters():
 		c = table.Cell{Text: "The state of the clusters is unknown", Style: table.Bad}
@@ -184,20 +179,20 @@ func headlineCell(p *snapshot, d overviewData) table.Cell {
 		c = table.Cell{Text: "No outage, a witness node has a problem", Style: problemStyle}
 	case d.All == 0 && d.Clusters.All == 0:
 		c.Text = "There are no pairs"
-	case d.Silent != "":
+	case d.unreachableHosts > 0:
 		c = table.Cell{Text: "No outage", Style: table.Warn}
 	case d.Unprotected.All > 0 || d.Clusters.Unprotected > 0:
 		c.Style = table.Warn
 	}
-	if d.Silent != "" {
-		c.Text += ", " + d.SilentHosts
+	if d.unreachableHosts > 0 {
+		c.Text += ", " + plural(d.unreachableHosts, "host is unreachable", "hosts are unreachable")
 	}
 	return c
 }
 
 func (d overviewData) countDown() string {
 	var parts []string
-	if n := d.Down.All; n > 0 {
+	if n := d.Down; n > 0 {
 		parts = append(parts, plural(n, "pair", "pairs")+" of "+formatCount(d.All)+" down")
 	}
 	if n := d.Clusters.Down; n > 0 {
@@ -207,20 +202,17 @@ func (d overviewData) countDown() string {
 }
 
 // survivalCell shows whether every pair would survive another failure. An unknown state is never shown as yes.
+// The cell is empty while a pair is down, which the headline states.
 func survivalCell(p *snapshot, d overviewData) table.Cell {
 	switch watched := len(p.filterPairs((*entry).Watched)); {
 	case p.status != nil && p.status.GetLeader() == "":
 		return table.Cell{Text: "no, nothing can fail over while the witness has no leader", Style: table.Bad}
 	case !p.isCurrent():
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Bad}
-	case d.Down.All > 0 && d.Unprotected.All == 0:
-		return table.Cell{Text: "no, " + plural(d.Down.All, "pair is", "pairs are") + " down already", Style: table.Bad}
+	case d.Down > 0:
+		return table.Cell{}
 	case d.Unprotected.All > 0:
-		c := table.Cell{Text: "no, " + plural(d.Unprotected.All, "pair", "pairs") + " would not", Style: table.Warn}
-		if d.Down.All > 0 {
-			c.Text, c.Style = c.Text+", and "+plural(d.Down.All, "is", "are")+" down already", table.Bad
-		}
-		return c
+		return table.Cell{Text: "no, " + plural(d.Unprotected.All, "pair", "pairs") + " would not", Style: table.Warn}
 	case !p.hasQuorum():
 		return table.Cell{Text: "unknown: nothing can fail over without a quorum", Style: table.Bad}
 	case watched > 0:

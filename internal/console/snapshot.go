@@ -69,7 +69,7 @@ type entry struct {
 	*witnessv1.Pair
 	State   view.State
 	health  health
-	Since   time.Time // when the state began; zero: not known
+	Since   time.Time // when the state or the outage began; zero: not known
 	AtLeast bool      // Since is only when the console first saw the state
 	rank    int       // see view.Rank
 	tags    []string  // KEY=VALUE tags for searching and grouping
@@ -83,7 +83,10 @@ func newEntry(p *witnessv1.Pair, before *entry) *entry {
 			Note: p.GetMirror() + " is rejoining as the mirror; the pair then arms automatically"}
 	}
 	e.health = health(samples.Classify(p, e.State.Level))
-	same := before != nil && before.State.Word == e.State.Word
+	if e.Down() && !view.PrimaryUnreachable(p) && p.GetProcedure() == nil {
+		e.Since = time.Time{} // it may be the start of a pause, and the response does not date this outage
+	}
+	same := before != nil && (before.State.Word == e.State.Word || before.Down() && e.Down())
 	switch {
 	case same && (e.Since.IsZero() || before.Since.Before(e.Since)): // a new leader has no older reports
 		e.Since, e.AtLeast = before.Since, before.AtLeast

@@ -33,8 +33,8 @@ func TestNotGreenWithAPairDown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBrowser(t, console.Options{}, []*witnessv1.Pair{p}, func(b *browser) {
-				b.expectNoGreen("/", "1 pair of 1 down", "no, 1 pair is down already")
-				b.expectNoGreen("/incidents", "Down now", ">till</a>")
+				b.expectNoGreen("/", "1 pair of 1 down")
+				b.expectNoGreen("/incidents", ">ongoing", ">till</a>")
 			})
 		})
 	}

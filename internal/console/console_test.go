@@ -124,7 +124,7 @@ func TestScreens(t *testing.T) {
 		b.expectPage("/witness", "1 may fail", "w3:7401", "12:00:00 UTC, 0.0s ago, by ann",
 			"w1: 40.0 GB free on its disk; the last Raft commit took 6.2ms")
 		b.expectPage("/incidents", "failover to db7")
-		b.expectPage("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "R5", "3.2s without a primary, nothing lost",
+		b.expectPage("/incidents/0a1b2c3d-9?pair=till", "lease of db8 ended 20ms ago", "<dd>every lease", "3.2s without a primary, nothing lost",
 			"Preceding ten minutes")
 		if w := b.sendRequest(http.MethodGet, "/pairs/nobody", nil); w.Code != http.StatusNotFound {
 			t.Errorf("an unknown pair: status %d", w.Code)

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/witnessd/witnessd/internal/view"
-	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/proto/view/incident"
 )
@@ -131,7 +130,8 @@ func (c *Console) incidentPage(r *http.Request) (page, error) {
 		}
 	}
 	decision := a.decisionEvent()
-	d.Decision, d.Rule = c.newTitledEvent(decision), promotionRule(a, decision)
+	d.Decision = c.newTitledEvent(decision)
+	_, d.Rule = promotionRule(a, decision)
 	d.At, d.What = c.formatTime(decision.GetAt().AsTime()), decision.GetHost()+" became primary of "+d.Pair
 	d.By, d.Cost, d.Timeline = detectedBy(a, decision), a.impactText(), c.drawTimeline(a)
 	d.Lossy, d.Saved = a.promotesReplica() && decision.GetKind() == "PROMOTED", c.eventRows(a.saved)
@@ -153,7 +153,7 @@ func (a *incidentRecord) impactText() string {
 	}
 	for _, e := range slices.Backward(a.events) {
 		if impact := view.EventImpact(e); impact != "" {
-			return table.Clean(impact)
+			return formatText(impact)
 		}
 	}
 	return "unknown"
@@ -177,24 +177,24 @@ func detectedBy(a *incidentRecord, decision *witnessv1.Event) string {
 	return "the witness, and the agent of " + decision.GetHost() + ", whose lease to the old primary had expired"
 }
 
-// promotionRule names the rule of docs/internals/rules.md that allowed the promotion.
-func promotionRule(a *incidentRecord, decision *witnessv1.Event) string {
+// promotionRule returns why the promotion was allowed, and the numbers of those rules in docs/internals/rules.md.
+func promotionRule(a *incidentRecord, decision *witnessv1.Event) (numbers, text string) {
 	switch {
 	case decision.GetKind() != "PROMOTED" && a.promotesReplica():
-		return "none: the replica was not promoted"
+		return "none", "the replica was not promoted"
 	case decision.GetKind() != "PROMOTED":
-		return "none: the mirror was not promoted"
+		return "none", "the mirror was not promoted"
 	case a.hasKind(incident.ForcedPromotion):
-		return "R21: an operator promoted a replica, after primary and mirror had stepped down or were confirmed to be off"
+		return "R21", "an operator promoted a replica, after primary and mirror had stepped down or were confirmed to be off"
 	case a.hasKind(incident.SiteFailover):
-		return "R24: primary and mirror were unreachable, and the last site lease had expired"
+		return "R24", "primary and mirror were unreachable, and the last site lease had expired"
 	case a.hasKind(incident.Forced):
-		return "R14: an operator forced the failover, after the primary had been asked to step down"
+		return "R14", "an operator forced the failover, after the primary had been asked to step down"
 	case steppedDown(decision):
-		return "R9 and R5: the old primary stepped down irrevocably, and the mirror could be promoted"
+		return "R9 and R5", "the old primary stepped down irrevocably, and the mirror could be promoted"
 	default:
-		return "R5: every lease of the old primary had expired, and the mirror confirmed that it had every acknowledged " +
-			"commit"
+		return "R5", "every lease of the old primary had expired, and the mirror confirmed that it had every " +
+			"acknowledged commit"
 	}
 }
 
@@ -220,8 +220,8 @@ func (c *Console) incidentJSON(w http.ResponseWriter, r *http.Request) {
 	if a.promotesReplica() {
 		out["saved"] = list(a.saved)
 	}
-	decision := a.decisionEvent()
-	out["rule"] = promotionRule(a, decision)
+	numbers, text := promotionRule(a, a.decisionEvent())
+	out["rule"] = numbers + ": " + text
 	if a.cost != nil {
 		if raw, err := form.Marshal(a.cost); err == nil {
 			out["cost"] = json.RawMessage(raw)

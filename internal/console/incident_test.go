@@ -161,3 +161,22 @@ func TestOverviewCountsUnlistedOutages(t *testing.T) {
 		b.expectPage("/incidents", "2 more pairs are down")
 	})
 }
+
+func TestOutageIsWordedForPeople(t *testing.T) {
+	p := lostPrimary()
+	withBrowser(t, console.Options{By: "ann"}, nil, func(b *browser) {
+		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: "MODE_CHANGED", By: "ann", Cause: "paused: wait 9m0s"},
+			&witnessv1.Event{Pair: p.GetId(), PairName: "till", Kind: "OUTAGE", At: nodetest.Ago(time.Hour),
+				Cause: "clients were without a primary for 2m4.37s"})
+		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{Asked: "SWITCHOVER",
+			Preconditions: []*witnessv1.Precondition{{Detail: "db1 has not reported for 1m39.83s"}}}}})
+		b.expectPage("/pairs/till", "threshold 5m)", "for 1m39s.", "for 2m04s", "wait 9m0s",
+			"<br>db2 may lack commits that db1 has acknowledged", `<li class="plain"><strong>Writes resumed`)
+		b.expectPage("/incidents", "for 2m04s")
+		b.expectAbsent("/pairs", "no failover: pair is exposed")
+
+		b.update(failedOverPair(), nodetest.FailedOver(failedOverPair())...)
+		b.expectAbsent("/incidents/0a1b2c3d-9?pair=till", "R5")
+		b.expectPage("/incidents/0a1b2c3d-9/json?pair=till", `"rule": "R5: every lease`)
+	})
+}

@@ -137,7 +137,7 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 func recordedIncident(i incident.Incident) incidentRow {
 	r := incidentRow{
 		Pair: i.Pair, at: i.Ended.Add(-time.Duration(i.OutageMs) * time.Millisecond), ended: i.Ended, Missed: i.Missed(),
-		Cost: table.Clean(oldtext.Plain(i.Detail)), What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair),
+		Cost: formatText(oldtext.Plain(i.Detail)), What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair),
 	}
 	switch i.Kind {
 	case incident.Outage:
@@ -155,9 +155,10 @@ func recordedIncident(i incident.Incident) incidentRow {
 		r.Cost = cmp.Or(oldtext.Impact(r.Cost), r.Cost)
 	}
 	if r.Lost = i.LossMs > 0 || i.LossMore; i.Measured && !r.Lost {
-		r.Cost = view.IncidentDowntime(i) + " without a primary, nothing lost"
+		downtime := formatText(view.IncidentDowntime(i))
+		r.Cost = downtime + " without a primary, nothing lost"
 		if i.Unexamined {
-			r.Cost = view.IncidentDowntime(i) + " without a primary, no loss known"
+			r.Cost = downtime + " without a primary, no loss known"
 		}
 	}
 	return r

@@ -42,6 +42,9 @@ func (c *Console) pairRows(list []*entry) []row {
 		}
 		if current {
 			r.Word, r.Class, r.Note = e.State.Word, c.trustedClass(e.State.Style()), table.Clean(e.State.Note)
+			if e.Down() {
+				r.Note = table.Clean(view.Diagnose(e.Pair, nil).Why)
+			}
 			r.Since, r.Lag = stateDuration(e), view.Lag(e.Pair)
 			if lag, known := samples.MirrorLag(e.Pair); known {
 				r.Lag = view.Distance(e.Pair, lag)

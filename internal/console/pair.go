@@ -168,7 +168,7 @@ func isEmptyRow(f view.Fact) bool {
 func failedPreconditions(q *witnessv1.Verdict) (details []string) {
 	for _, c := range q.GetPreconditions() {
 		if !c.GetOk() && !c.GetPrimaryLoss() {
-			details = append(details, table.Clean(c.GetDetail()))
+			details = append(details, formatText(c.GetDetail()))
 		}
 	}
 	return details
@@ -183,6 +183,9 @@ func failoverAnswer(p *witnessv1.Pair, seen *snapshot) (answer table.Cell, why s
 		return table.Cell{Text: "not yet", Style: table.Warn}, p.GetMirror() + " is rejoining"
 	case view.QuorumAtRisk(p):
 		return table.Cell{Text: "not ready", Style: table.Bad}, view.Blocked(p)
+	case !p.GetFailoverReady() && p.GetFailoverBlocked().GetReason() == "EXPOSED":
+		return table.Cell{Text: "no", Style: table.Bad}, p.GetMirror() + " may lack commits that " + p.GetPrimary() +
+			" has acknowledged"
 	case !p.GetFailoverReady():
 		return table.Cell{Text: "no", Style: table.Bad}, view.Blocked(p)
 	case !seen.hasQuorum():

@@ -45,7 +45,7 @@ func TestWaitingCommitsAreDown(t *testing.T) {
 }
 
 func TestIncidentOfPromotedReplica(t *testing.T) {
-	for kind, rule := range map[string]string{"forced promotion": "R21:", "site failover": "R24:"} {
+	for kind, rule := range map[string]string{"forced promotion": "<dd>an operator promoted", "site failover": "<dd>primary and mirror were unreachable"} {
 		p := nodetest.Pair("sales", nodetest.Replicas)
 		event := func(kind, host, procedure, cause string) *witnessv1.Event {
 			return &witnessv1.Event{Kind: kind, Pair: p.GetId(), PairName: "sales", Host: host, Procedure: procedure,

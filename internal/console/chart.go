@@ -17,8 +17,8 @@ const (
 	chartHeight = 100
 	// maxTooltips limits the size of the page. A tooltip that covers several intervals shows their peak.
 	maxTooltips = 120
-	// axisSteps is the number of spaces between the labels of the time axis.
-	axisSteps = 3
+	// maxTicks limits the labels of the time axis to what fits a phone.
+	maxTicks = 4
 )
 
 // charts shows a pair's figures and its state over time, on one time axis.
@@ -26,9 +26,23 @@ type charts struct {
 	Missing      string // why there are none
 	Width        int    // in intervals
 	Length, Zone string
-	Times        []string // evenly spaced labels
+	Ticks        []tick
 	States       []stateSpan
+	Outages      []outageMark
+	Legend       []health // the states that occur
 	Charts       []chart
+	Empty        []chart // those without samples
+}
+
+// tick is a label of the time axis.
+type tick struct {
+	X, Label string // X is a percentage
+}
+
+// outageMark is drawn over the states, at its measured length: an outage is often shorter than an interval.
+type outageMark struct {
+	X, Width float64 // in intervals
+	Text     string
 }
 
 // stateSpan is a run of intervals in the same state.
@@ -40,8 +54,10 @@ type stateSpan struct {
 
 type chart struct {
 	Title, About string
+	WhyEmpty     string
+	clipsPeaks   bool     // rare peaks do not set the scale
 	Scale        []string // labels, from top to bottom
-	Lines        []line   // empty if there are no samples
+	Lines        []line   // only those with samples
 	Tooltips     []tooltip
 }
 
@@ -113,8 +129,10 @@ func (c *Console) drawCharts(p *witnessv1.Pair, w sampleWindow, events []*witnes
 	}
 	h := charts{
 		Width: len(times), Length: view.Duration(length), Zone: start.Add(length).Format("MST"),
-		Times: labelTimes(start, length), States: mergeStates(w.extractStates(events), times),
+		Ticks: labelTimes(start, length), States: mergeStates(w.extractStates(events), times),
+		Outages: c.markOutages(w, events),
 	}
+	h.Legend = h.listStates()
 	newLine := func(name string, figure func(*witnessv1.PairSample) *float32) line {
 		return line{Name: name, samples: w.extractSeries(figure)}
 	}
@@ -122,14 +140,18 @@ func (c *Console) drawCharts(p *witnessv1.Pair, w sampleWindow, events []*witnes
 	replay := newLine("replay", func(s *witnessv1.PairSample) *float32 { return s.ReplayLag })
 	wait := newLine("wait", func(s *witnessv1.PairSample) *float32 { return s.CommitWaitSeconds })
 	rate := newLine("commits", func(s *witnessv1.PairSample) *float32 { return s.CommitRate })
-	h.Charts = []chart{
-		chart{Title: "Commit rate", About: "Write transactions per second on the primary"}.
-			withLines(rateUnit(), times, rate),
-		chart{Title: "Commit latency", About: "Only the wait for the mirror, not the primary's own disk"}.
-			withLines(secondsUnit(), times, wait),
-		chart{Title: "Mirror lag", About: "Not yet on its disk (flush), or not applied (replay)"}.
-			withLines(distanceUnit(p), times, flush, replay),
-	}
+	h.add(chart{
+		Title: "Commit rate", About: "Write transactions per second on the primary",
+		WhyEmpty: "the primary was down, or its engine or agent does not count commits",
+	}.withLines(rateUnit(), times, rate))
+	h.add(chart{
+		Title: "Commit latency", About: "Only the wait for the mirror, not the primary's own disk", clipsPeaks: true,
+		WhyEmpty: "no commit waited for the mirror, or the engine or agent does not measure the wait",
+	}.withLines(secondsUnit(), times, wait))
+	h.add(chart{
+		Title: "Mirror lag", About: "Not yet on its disk (flush), or not applied (replay)",
+		WhyEmpty: "the positions of primary and mirror were not both known",
+	}.withLines(distanceUnit(p), times, flush, replay))
 	var replicas []line
 	for _, r := range p.GetReplicas() {
 		replicas = append(replicas, newLine(view.ReplicaHost(r), func(s *witnessv1.PairSample) *float32 {
@@ -140,22 +162,73 @@ func (c *Console) drawCharts(p *witnessv1.Pair, w sampleWindow, events []*witnes
 		}))
 	}
 	if len(replicas) > 0 {
-		h.Charts = append(h.Charts, chart{Title: "Replica lag", About: "Age of what readers see, beyond any set delay"}.
-			withLines(secondsUnit(), times, replicas...))
+		h.add(chart{
+			Title: "Replica lag", About: "Age of what readers see, beyond any set delay", WhyEmpty: "no replica reported it",
+		}.withLines(secondsUnit(), times, replicas...))
 	}
 	return h
 }
 
-// labelTimes labels an axis that ends at the present.
-func labelTimes(start time.Time, length time.Duration) (labels []string) {
+func (h *charts) add(c chart) {
+	if len(c.Lines) == 0 {
+		h.Empty = append(h.Empty, c)
+	} else {
+		h.Charts = append(h.Charts, c)
+	}
+}
+
+func (h *charts) listStates() (states []health) {
+	for _, s := range h.States {
+		states = append(states, s.Health)
+	}
+	if len(h.Outages) > 0 {
+		states = append(states, healthDown)
+	}
+	slices.Sort(states)
+	return slices.Compact(states)
+}
+
+func (c *Console) markOutages(w sampleWindow, events []*witnessv1.Event) (marks []outageMark) {
+	position := func(t time.Time) float64 { return float64(t.Sub(w.first.Start())) / float64(samples.Interval) }
+	for _, e := range events {
+		length, found := outageEndedBy(e)
+		end := e.GetAt().AsTime()
+		if !found || position(end) < 0 {
+			continue
+		}
+		text := "change of primary"
+		if length > 0 {
+			text = "down for " + view.Duration(length)
+		}
+		const minWidth = 0.01 // a shape without a width gets no outline
+		x := max(0, position(end.Add(-length)))
+		marks = append(marks, outageMark{
+			x, max(position(end)-x, minWidth), text + ", " + end.Add(-length).In(c.view.Zone).Format("15:04:05 MST"),
+		})
+	}
+	return marks
+}
+
+// labelTimes labels round times on an axis that ends at the present. It leaves room at the ends for the label "now" and
+// for the width of the text.
+func labelTimes(start time.Time, length time.Duration) (ticks []tick) {
+	const firstPercent, lastPercent = 4, 82
+	var step time.Duration
+	for _, seconds := range []int{10, 30, 60, 120, 300, 600, 900} {
+		if step = time.Duration(seconds) * time.Second; length <= maxTicks*step {
+			break
+		}
+	}
 	layout := "15:04"
-	if length < 15*time.Minute {
+	if step < time.Minute {
 		layout = time.TimeOnly
 	}
-	for i := range axisSteps {
-		labels = append(labels, start.Add(length*time.Duration(i)/axisSteps).Format(layout))
+	for t := start.Truncate(step); t.Sub(start) < length; t = t.Add(step) {
+		if x := 100 * float64(t.Sub(start)) / float64(length); x >= firstPercent && x <= lastPercent {
+			ticks = append(ticks, tick{fmt.Sprintf("%.1f%%", x), t.Format(layout)})
+		}
 	}
-	return append(labels, "now")
+	return ticks
 }
 
 func mergeStates(states []health, times []string) (spans []stateSpan) {
@@ -171,11 +244,19 @@ func mergeStates(states []health, times []string) (spans []stateSpan) {
 // withLines scales and draws the lines that have samples. times labels the intervals.
 func (c chart) withLines(u unit, times []string, lines ...line) chart {
 	c.Lines = slices.DeleteFunc(lines, func(l line) bool { return slices.Max(l.samples) == noData })
-	var top float64
+	var top, peak float64
 	for _, l := range c.Lines {
-		top = max(top, u.roundUp(slices.Max(l.samples)))
+		highest := slices.Max(l.samples)
+		peak = max(peak, highest)
+		if c.clipsPeaks {
+			highest = l.samples.limitPeak()
+		}
+		top = max(top, u.roundUp(highest))
 	}
 	c.Scale = []string{u.format(top), u.format(top / 2), "0"}
+	if peak > top {
+		c.Scale[0] = "≥ " + c.Scale[0]
+	}
 	for i := range c.Lines {
 		l := &c.Lines[i]
 		l.Path, l.Area = tracePaths(l.samples, top)
@@ -200,7 +281,7 @@ func tracePaths(s series, top float64) (path, area string) {
 		if value == noData {
 			continue
 		}
-		y := chartHeight * (1 - value/top)
+		y := chartHeight * (1 - min(value/top, 1))
 		if run.Len() == 0 {
 			start = x
 			fmt.Fprintf(&run, "M%d %.1f", x, y)

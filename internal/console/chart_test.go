@@ -1,11 +1,16 @@
 package console_test
 
 import (
+	"regexp"
+	"slices"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/console"
+	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
@@ -25,5 +30,37 @@ func TestLagOfALostMirror(t *testing.T) {
 			b.update(nodetest.Pair("till", lostMirror, makeUnknown))
 			b.expectAbsent("/pairs/till", "flush <strong>", "<strong>lag ")
 		}
+	})
+}
+
+// TestHistoryOfAShortFailover: one sample caught the failover, and the next a slow commit.
+func TestHistoryOfAShortFailover(t *testing.T) {
+	p := nodetest.Pair("till")
+	p.Hosts[0].Report.Engine.CommitWait = durationpb.New(900 * time.Microsecond)
+	history := &witnessv1.ListSamplesResponse{}
+	for ago := 220 * time.Second; ago > 0; ago -= samples.Interval {
+		history.Rounds = append(history.Rounds,
+			&witnessv1.SampleRound{At: nodetest.Ago(ago), Pairs: []*witnessv1.PairSample{samples.Measure(p)}})
+	}
+	history.Rounds[10].Pairs[0].Health = witnessv1.PairHealth_PAIR_HEALTH_DOWN
+	history.Rounds[11].Pairs[0].CommitWaitSeconds = new(float32(2))
+	withBrowser(t, console.Options{}, nil, func(b *browser) {
+		b.Say("ListSamples", history)
+		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: "PROCEDURE_DONE", Request: `{"outage_ms":340}`,
+			At: nodetest.Ago(2*time.Minute - 240*time.Millisecond)})
+		page := b.expectPage("/pairs/till", "State: healthy from 11:56:20 UTC; down for 0.3s, 11:57:59 UTC;",
+			`x="9.990" width="0.034"`, "</i>healthy</li>", "</i>down</li>", "<span>≥ 4ms</span>", "peak 2.0s")
+		var ticks []string
+		for _, m := range regexp.MustCompile(`>([\d:]+)</text>`).FindAllStringSubmatch(page, 3) {
+			ticks = append(ticks, m[1])
+		}
+		if !slices.Equal(ticks, []string{"11:57", "11:58", "11:59"}) {
+			t.Errorf("the axis has %v", ticks)
+		}
+
+		slow := nodetest.Pair("till")
+		slow.Hosts[0].Report.Engine.CommitWait = durationpb.New(3 * time.Second)
+		b.update(slow)
+		b.expectPage("/pairs/till", "<span>3.0s</span>") // the present is never clipped
 	})
 }

@@ -48,13 +48,13 @@ func TestCharts(t *testing.T) {
 		b.Set(p, &witnessv1.Event{Pair: p.GetId(), Kind: "PROMOTED", At: nodetest.Ago(55 * time.Second)})
 		page := b.expectPage("/pairs/till", "11:47:00 UTC\nflush: 2.0 kB", "11:52:00 UTC\nflush: no data",
 			"11:47:00 UTC\ncommits: 1234/s", "<span>2000/s</span>", "11:52:00 UTC\ncommits: no data",
-			"11:57:00 UTC\nwait: 1.5ms", "<span>11:45</span>", "State: healthy from 11:45:00 UTC; unknown from 11:50:00 UTC; "+
-				"healthy from 11:55:00 UTC; down from 11:59:00 UTC; healthy from 11:59:10 UTC;")
+			"11:57:00 UTC\nwait: 1.5ms", ">11:50</text>", "State: healthy from 11:45:00 UTC; unknown from 11:50:00 UTC; "+
+				"healthy from 11:55:00 UTC; change of primary, 11:59:05 UTC;")
 		if path := regexp.MustCompile(`class="line" d="[^"]+`).FindString(page); strings.Count(path, "M") != 2 {
 			t.Errorf("want a line in two parts, got %s", path)
 		}
 		b.Say("ListSamples", &witnessv1.ListSamplesResponse{})
-		b.expectPage("/pairs/old", "Not reported in this period") // its agent measures no commit wait
+		b.expectPage("/pairs/old", "Commit latency has no chart: no commit") // its agent measures no commit wait
 	})
 }
 

@@ -39,6 +39,11 @@ func (h health) String() string {
 	return [...]string{"unknown", "healthy", "watched", "warned", "unprotected", "down"}[h]
 }
 
+// Label returns the name of the class in a legend.
+func (h health) Label() string {
+	return [...]string{"no data", "healthy", "only monitored", "with warnings", "unprotected", "down"}[h]
+}
+
 // Style returns the color of the class.
 func (h health) Style() table.Style {
 	return [...]table.Style{table.Faint, table.Good, table.Plain, table.Warn, table.Warn, table.Bad}[h]

@@ -2,13 +2,16 @@ package console
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/witnessd/witnessd/internal/samples"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
+	"github.com/witnessd/witnessd/proto/view/incident"
 )
 
 // sampleWindow holds a pair's samples of consecutive intervals. An interval without a sample has nil.
@@ -59,6 +62,15 @@ type series []float64
 // noData marks a gap in a series. It is below every value.
 const noData = -1
 
+// limitPeak returns the highest value, or less if rare peaks would flatten the rest. It is never below the latest
+// value. The series must have a value.
+func (s series) limitPeak() float64 {
+	const percentile, headroom = 90, 4
+	values := slices.DeleteFunc(slices.Sorted(slices.Values(s)), func(v float64) bool { return v == noData })
+	usual := values[(len(values)-1)*percentile/100]
+	return max(min(slices.Max(values), headroom*usual), s[len(s)-1])
+}
+
 // extractSeries returns one figure of all samples. figure returns nil if a sample lacks it.
 func (w *sampleWindow) extractSeries(figure func(*witnessv1.PairSample) *float32) series {
 	values := slices.Repeat(series{noData}, len(w.samples))
@@ -70,7 +82,22 @@ func (w *sampleWindow) extractSeries(figure func(*witnessv1.PairSample) *float32
 	return values
 }
 
-// extractStates returns the worst state of each interval. Events add what began and ended between two samples.
+// outageEndedBy returns the write downtime that ended with an event. A change of primary has none of its own: its
+// length is in the event that finishes the procedure.
+func outageEndedBy(e *witnessv1.Event) (length time.Duration, found bool) {
+	switch e.GetKind() {
+	case "PROMOTED", "REINSTATED":
+		return 0, true
+	case "OUTAGE", "PROCEDURE_DONE":
+		var figures incident.Incident
+		found = json.Unmarshal([]byte(e.GetRequest()), &figures) == nil && figures.OutageMs > 0
+		return time.Duration(figures.OutageMs) * time.Millisecond, found
+	}
+	return 0, false
+}
+
+// extractStates returns the state of each interval. Events add a loss of protection between two samples. An interval in
+// which a measured outage ended takes the next state, because that outage is drawn at its own length.
 func (w *sampleWindow) extractStates(events []*witnessv1.Event) []health {
 	states := make([]health, len(w.samples))
 	for i, s := range w.samples {
@@ -83,11 +110,14 @@ func (w *sampleWindow) extractStates(events []*witnessv1.Event) []health {
 		if i < 0 || i >= len(states) {
 			continue
 		}
-		switch e.GetKind() {
-		case "PROMOTED", "REINSTATED", "OUTAGE":
-			states[i] = healthDown
-		case "EXPOSED":
+		length, measured := outageEndedBy(e)
+		switch {
+		case length > 0 && states[i] == healthDown && i+1 < len(states):
+			states[i] = states[i+1]
+		case e.GetKind() == "EXPOSED":
 			states[i] = max(states[i], healthUnprotected)
+		case e.GetKind() == "OUTAGE" && !measured: // an earlier release recorded it
+			states[i] = healthDown
 		}
 	}
 	return states

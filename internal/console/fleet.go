@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/witnessd/witnessd/internal/place"
 	"github.com/witnessd/witnessd/internal/view"
@@ -76,8 +77,9 @@ const (
 
 // siteMap shows the hosts and the witness's nodes by site.
 type siteMap struct {
-	Sites []*site
-	More  int // sites that are not shown
+	Sites    []*site
+	More     int    // sites that are not shown
+	Sessions string // what the nodes know of the hosts without a leader
 }
 
 // HasSites reports whether any host or node has a site label.
@@ -124,7 +126,22 @@ func drawSiteMap(p *snapshot, hosts []*hostSummary) siteMap {
 	})
 	shown := list[:min(len(list), mapSites)]
 	slices.SortFunc(shown, func(a, b *site) int { return cmp.Compare(a.Name, b.Name) }) // a site keeps its position
-	return siteMap{shown, len(list) - len(shown)}
+	return siteMap{shown, len(list) - len(shown), countSessions(p)}
+}
+
+// countSessions tells how many agents are connected to each reachable node, or returns "" while there is a leader. The
+// status has only the counts, and a connected agent proves nothing about its database.
+func countSessions(p *snapshot) string {
+	if !p.knowsNodes() || !p.lacksLeader() {
+		return ""
+	}
+	var counts []string
+	for _, n := range p.status.GetNodes() {
+		if n.GetReachable() {
+			counts = append(counts, plural(int(n.GetSessions()), "agent is", "agents are")+" connected to "+n.GetId())
+		}
+	}
+	return strings.Join(counts, ", ")
 }
 
 func (s *site) addHost(m *hostSummary) {

@@ -89,7 +89,7 @@ func TestNoQuorumNamesDeadNodes(t *testing.T) {
 		s := nodetest.Status()
 		s.Leader, s.Ready = "", false
 		for i, n := range s.GetNodes() {
-			n.Leader, n.Reachable = false, i == 0
+			n.Leader, n.Reachable, n.Sessions = false, i == 0, 7
 		}
 		b.Say("GetStatus", s)
 		b.Say("ListPairs", &witnessv1.ListPairsResponse{
@@ -100,12 +100,14 @@ func TestNoQuorumNamesDeadNodes(t *testing.T) {
 			b.expectPage(path, "w1</strong> up, no leader", "w2</strong> unreachable", "w3</strong> unreachable",
 				"start witnessd</code>", "<dt>Or", `id="name">w1, w2, w3<`)
 		}
+		b.expectNoGreen("/", "<p>7 agents are connected to w1. Only a leader")
 		b.Kill("w1:7401")
 		b.Kill("w2:7401")
 		time.Sleep(time.Minute)
 		for _, path := range []string{"/", "/pairs/till", "/witness"} {
 			page := b.sendRequest(http.MethodGet, path, nil).Body.String()
-			if !strings.Contains(page, "start witnessd</code>") || strings.Contains(page, "up, no leader") {
+			if !strings.Contains(page, "start witnessd</code>") || strings.Contains(page, "up, no leader") ||
+				strings.Contains(page, "agents are connected") {
 				t.Errorf("%s: want a next step, and no living node:\n%s", path, page)
 			}
 		}

@@ -83,6 +83,7 @@ func (c *Console) newMux() http.Handler {
 		"/{$}":                   c.overviewPage,
 		"/pairs":                 c.pairsPage,
 		"/pairs/{pair}":          c.pairPage,
+		"/pairs/{pair}/failover": c.failoverPage,
 		"/clusters":              c.clustersPage,
 		"/clusters/{cluster}":    c.clusterPage,
 		"/hosts":                 c.hostsPage,

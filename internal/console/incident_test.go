@@ -2,6 +2,8 @@ package console_test
 
 import (
 	"net/http"
+	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -180,5 +182,20 @@ func TestOutageIsWordedForPeople(t *testing.T) {
 		b.update(failedOverPair(), nodetest.FailedOver(failedOverPair())...)
 		b.expectAbsent("/incidents/0a1b2c3d-9?pair=till", "R5")
 		b.expectPage("/incidents/0a1b2c3d-9/json?pair=till", `"rule": "R5: every lease`)
+	})
+}
+
+func TestForcedFailoverIsOnlyPreviewed(t *testing.T) {
+	p := lostPrimary()
+	withBrowser(t, console.Options{By: "ann"}, []*witnessv1.Pair{p, nodetest.Pair("wiki")}, func(b *browser) {
+		b.expectAbsent("/pairs/wiki", "/failover")
+		token := regexp.MustCompile(`name="token" value="([^"]+)"`).FindStringSubmatch(b.expectPage("/pairs/till/pause"))[1]
+		b.expectPage("/pairs/till", `href="/pairs/till/failover"`)
+		b.Say("ExplainPromotion", &witnessv1.ExplainPromotionResponse{Pair: p, Blocked: &witnessv1.Precondition{Detail: "<b>"}})
+		b.expectPage("/pairs/till/failover", "it would be refused: &lt;b&gt;")
+		w := b.sendRequest(http.MethodPost, "/pairs/till/failover", url.Values{"token": {token}, "epoch": {"7"}})
+		if w.Code != http.StatusNotFound {
+			t.Errorf("a request to force the failover: status %d", w.Code)
+		}
 	})
 }

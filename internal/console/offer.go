@@ -35,12 +35,15 @@ func (c *Console) offerActions(ctx context.Context, explained *witnessv1.Explain
 	case !change.GetOk(): // the other actions need more than a pause does
 		return offers{Refusal: "No change is possible: " + table.Clean(change.GetDetail()) + "."}
 	}
+	if view.StateOf(p).Level == view.Outage && p.GetProcedure() == nil {
+		o.Buttons = append(o.Buttons, button{"failover", "Preview a forced failover"})
+	}
 	o.addIf(switchover.ok || switchover.waivable, button{"switchover", "Switch over"}, "No switchover", switchover)
 	if p.GetPause() != nil {
-		o.Buttons = append(o.Buttons, button{"resume", "Resume"})
+		o.Buttons = append(o.Buttons, button{"resume", "Resume failover"})
 		return o
 	}
-	o.Buttons = append(o.Buttons, button{"pause", "Pause"})
+	o.Buttons = append(o.Buttons, button{"pause", "Pause failover"})
 	addDrill := func(degree witnessv1.DrillDegree, b button, refusal string) {
 		a, err := c.adminClient().ExplainDrill(ctx, &witnessv1.ExplainDrillRequest{Pair: p.GetId(), Degree: degree})
 		o.addIf(err == nil && a.GetVerdict().GetOk(), b, refusal, questionOf(p, a.GetVerdict()))

@@ -117,6 +117,26 @@ func (c *Console) pairPage(r *http.Request) (page, error) {
 	return page{Template: "pair", Title: p.GetName(), Data: d, events: events}, nil
 }
 
+// failoverPage shows the dry run of a forced failover. The console never forces one.
+func (c *Console) failoverPage(r *http.Request) (page, error) {
+	if c.awaitSnapshot(r.Context()).lacksLeader() {
+		return noLeaderPage("Dry run unavailable"), nil
+	}
+	e, err := c.lookUpPair(r.Context(), r.PathValue("pair"))
+	if err != nil {
+		return page{}, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 2*requestTimeout)
+	defer cancel()
+	a, err := c.adminClient().ExplainPromotion(ctx, &witnessv1.ExplainPromotionRequest{Pair: e.GetId()})
+	if err != nil {
+		return page{}, err
+	}
+	return page{Template: "failover", Title: "Forced failover of " + e.GetName(), Data: struct{ Name, Plan string }{
+		e.GetName(), c.view.PromotionPlan(a, ""),
+	}}, nil
+}
+
 // addVerdicts adds the leader's verdicts and the actions that they allow. It returns the pair as of those verdicts.
 func (c *Console) addVerdicts(ctx context.Context, d *pairData, e *entry) *entry {
 	ctx, cancel := context.WithTimeout(ctx, 2*requestTimeout) // the witness may wait 2.5 s for a lost host

@@ -212,7 +212,7 @@ func TestKeyboard(t *testing.T) {
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/pairs/sales-0000"),
 		chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Enter)) // skip to the content
 	for range 10 {
-		if s.run(chromedp.KeyEvent(kb.Tab)); s.value("document.activeElement.textContent") == "Pause…" {
+		if s.run(chromedp.KeyEvent(kb.Tab)); s.value("document.activeElement.textContent") == "Pause failover…" {
 			break
 		}
 	}

@@ -88,6 +88,7 @@ func (s *fixture) breakHosts() {
 	refusal := &witnessv1.Verdict{Asked: "SWITCHOVER", Question: "could db16 take over by a switchover now?",
 		Preconditions: []*witnessv1.Precondition{{Name: "primary is reporting", Detail: "db15 has not reported for 1m30s"}}}
 	s.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: orders, Verdicts: []*witnessv1.Verdict{refusal}})
+	s.Say("ExplainPromotion", &witnessv1.ExplainPromotionResponse{Pair: orders, Unreachable: []string{"db15"}})
 	s.Say("ExplainDrill", &witnessv1.ExplainDrillResponse{Pair: orders, Verdict: refusal})
 }
 

@@ -32,11 +32,17 @@ func TestPictures(t *testing.T) {
 	s.waitUntil(`document.querySelector("#pair-wiki .good")`)
 	s.checkScreens("healthy", "/", "/pairs/sales", "/pairs", "/pairs?by=site", "/hosts", "/hosts/db1", "/witness",
 		"/campaigns", "/campaigns/drain-k3x", "/hosts/db1/drain", "/pairs/sales/switchover", "/pairs/sales/pull-plug")
+	s.run(chromedp.Navigate(s.address + "/pairs/sales"))
+	if s.value(`getComputedStyle(document.getElementById("do-pull-plug")).color`) ==
+		s.value(`getComputedStyle(document.getElementById("do-drill")).color`) {
+		t.Error("pulling the plug looks like any other action")
+	}
 
 	s.breakHosts()
 	s.run(chromedp.Navigate(s.address))
 	s.waitUntil(heading + `.includes("1 pair of 7 down, 1 cluster of 1 may be down")`)
-	s.checkScreens("incident", "/", "/pairs/orders", "/incidents", incidentPath, "/clusters", "/clusters/pve")
+	s.checkScreens("incident", "/", "/pairs/orders", "/incidents", incidentPath, "/clusters", "/clusters/pve",
+		"/pairs/orders/failover")
 
 	s.loseQuorum()
 	s.waitUntil(`document.getElementById("old").textContent.includes("stored state")`)

@@ -85,7 +85,7 @@ func (s *fixture) saveForDocs(url string) {
 		s.waitUntil(fmt.Sprintf("document.querySelector(%q)", last))
 		s.saveScreenshot("../../../docs/images/console-"+name+".png", desktopWidth, last)
 	}
-	save("overview", url, "light", "#its-incidents")
+	save("overview", url, "light", "#its-map")
 	save("pair", s.value("location.origin")+"/pairs/sales", "light", "#its-hour")
 	save("incident", s.value(`document.querySelector(".epochs a").href`), "dark", "#its-steps")
 }
@@ -97,6 +97,19 @@ func (s *fixture) saveScreenshot(file string, width int64, last string) {
 	s.run(chromedp.EmulateViewport(width, get(s, chromedp.Evaluate[int64](bottom))))
 	if err := os.WriteFile(file, get(s, chromedp.CaptureScreenshot()), 0o644); err != nil {
 		s.t.Fatal(err)
+	}
+}
+
+// TestPhone checks that the first screen of a phone has a menu of one line, and a pair.
+func TestPhone(t *testing.T) {
+	s := openWith(t, (*fixture).loadExample)
+	s.run(chromedp.EmulateViewport(phoneWidth, 844), chromedp.Navigate(s.address+"/enter?key=secret"))
+	s.waitUntil(`document.querySelector("#pair-wiki .good")`)
+	if lines := s.value(`new Set([...document.querySelectorAll("header nav a")].map(a => a.offsetTop)).size`); lines != "1" {
+		t.Errorf("the menu has %s lines", lines)
+	}
+	if s.value(`document.querySelector(".pairs tbody th").getBoundingClientRect().bottom < innerHeight`) != "true" {
+		t.Error("no pair is on the first screen")
 	}
 }
 

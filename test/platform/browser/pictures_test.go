@@ -41,8 +41,8 @@ func TestPictures(t *testing.T) {
 	s.breakHosts()
 	s.run(chromedp.Navigate(s.address))
 	s.waitUntil(heading + `.includes("1 pair of 7 down, 1 cluster of 1 may be down")`)
-	s.checkScreens("incident", "/", "/pairs/orders", "/incidents", incidentPath, "/clusters", "/clusters/pve",
-		"/pairs/orders/failover")
+	s.checkScreens("incident", "/", "/pairs/orders", "/pairs/orders/failover", "/incidents", incidentPath,
+		"/clusters", "/clusters/pve")
 
 	s.loseQuorum()
 	s.waitUntil(`document.getElementById("old").textContent.includes("stored state")`)
@@ -120,6 +120,6 @@ func TestTimeZone(t *testing.T) {
 	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Focus(chromedp.CSS("#zone")), chromedp.KeyEvent("a"))
 	s.waitUntil(`document.getElementById("at").textContent.endsWith("21:00:00 JST")`)
 	s.run(chromedp.Navigate(s.address + "/incidents"))
-	s.waitUntil(`document.querySelector(".when").textContent.endsWith("20:38:00 JST")`)
+	s.waitUntil(`document.querySelector(".when").textContent.endsWith("20:37:56 JST")`)
 	s.expectNoConsoleErrors()
 }

@@ -157,7 +157,9 @@ func TestOutageIsListedByItsStart(t *testing.T) {
 
 func TestOverviewCountsUnlistedOutages(t *testing.T) {
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{nodetest.Pair("crm", nodetest.Exposed)}, func(b *browser) {
-		b.expectPage("/", "no, 1 pair would not")
+		if page := b.expectPage("/", "no, 1 pair would not"); strings.Index(page, "its-incidents") < strings.Index(page, "its-next") {
+			t.Errorf("the past comes before a present risk:\n%s", page)
+		}
 		for _, name := range strings.Split("abcdefghijklmn", "") {
 			b.update(nodetest.Pair(name, nodetest.Silent("db1", time.Minute)))
 		}

@@ -49,6 +49,8 @@ func Reword(eventKind, text string) string {
 	switch eventKind {
 	case "EXPOSED":
 		return strings.Replace(text, " serves alone: ", " runs without a synchronous standby: ", 1)
+	case "PRIMARY_DOWN":
+		return strings.Replace(text, "; no failover: pair is exposed: ", "; no failover, because ", 1)
 	case "PROMOTED", "REINSTATED", "REMOVED", "WOULD_FAIL_OVER", "PROCEDURE_STEPPED", "PROCEDURE_DONE",
 		"PROCEDURE_FAILED", "DRILL_STEPPED", "DRILL_FAILED", "CAMPAIGN_FAILED":
 		return Plain(text)

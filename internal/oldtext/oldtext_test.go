@@ -9,6 +9,8 @@ func TestReword(t *testing.T) {
 	const own = "two-step release: v7 was released and failed"
 	for _, tt := range []struct{ kind, text, want string }{
 		{"PROMOTED", "db1 stopped and released epoch 7", "db1 stopped and stepped down in epoch 7"},
+		{"PRIMARY_DOWN", "db1 is down; no failover: pair is exposed: the mirror may lack acknowledged commits",
+			"db1 is down; no failover, because the mirror may lack acknowledged commits"},
 		{"MODE_CHANGED", "mode is now manual: " + own, "mode is now paused: " + own},
 		{"PROCEDURE_FAILED", "step release: canceled by ann: " + own, "step demote: canceled by ann: " + own},
 		{"DRILL_FAILED", "db2 is drained (" + own + ")", ""},

@@ -12,7 +12,7 @@ import (
 )
 
 // For the manual's screenshots, run witnessctl demo --engine postgres, enter "crash db1", "wait", "lose db1",
-// "sleep 20s", "lose db2" and "start db1", and pass the console's URL.
+// "sleep 40s", "lose db2" and "start db1", and pass the console's URL.
 var playgroundURL = flag.String("docs", "", "write the manual's screenshots to docs/images, from the console at this `URL`")
 
 const (

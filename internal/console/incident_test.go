@@ -160,7 +160,7 @@ func TestOverviewCountsUnlistedOutages(t *testing.T) {
 		if page := b.expectPage("/", "no, 1 pair would not"); strings.Index(page, "its-incidents") < strings.Index(page, "its-next") {
 			t.Errorf("the past comes before a present risk:\n%s", page)
 		}
-		for _, name := range strings.Split("abcdefghijklmn", "") {
+		for name := range strings.SplitSeq("abcdefghijklmn", "") {
 			b.update(nodetest.Pair(name, nodetest.Silent("db1", time.Minute)))
 		}
 		b.expectPage("/", "2 more pairs are down")

@@ -195,7 +195,9 @@ func TestText(t *testing.T) {
 		p.GetHosts()[0].GetReport().Complaint = bad
 	})
 	s.Set(p)
-	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/pairs/till"))
+	s.run(chromedp.Navigate(s.address+"/enter?key=secret"), chromedp.Navigate(s.address+"/pairs?q=till"))
+	s.waitUntil(`document.getElementById("pair-till")`) // until then, its page is not found
+	s.run(chromedp.Navigate(s.address + "/pairs/till"))
 	p = nodetest.Pair("till", nodetest.Paused, func(p *witnessv1.Pair) { p.Pause.Reason = "again " + bad })
 	s.Set(p) // arrives through a live update
 	s.waitUntil(`document.querySelector(".diagnosis").textContent.includes("again <img")`)

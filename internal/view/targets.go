@@ -17,7 +17,7 @@ func rtoText(p *witnessv1.Pair) string {
 	if e != nil && e.GetOutageOpen() == "" && p.GetPolicy().GetStrict() {
 		text += "; commits would then wait for a new mirror"
 	}
-	return text + " (target " + target.AsDuration().String() + ")"
+	return text + " (target " + formatSetting(target) + ")"
 }
 
 // rpoText leads with the estimated data loss of a failover. The RPO is only an alert threshold, and must not read as
@@ -32,7 +32,7 @@ func rpoText(p *witnessv1.Pair) string {
 	default:
 		text = estimateText(target, e.GetLoss(), lossDoubt(p), "a failover now would lose the commits of about ")
 	}
-	return text + " (alert threshold " + target.AsDuration().String() + ")"
+	return text + " (alert threshold " + formatSetting(target) + ")"
 }
 
 // lossDoubt returns why a failover may lose more than the estimate, or "".

@@ -18,16 +18,16 @@ func TestTargets(t *testing.T) {
 		estimate *witnessv1.Estimate
 		rto, rpo string
 	}{
-		{nil, "unknown (target 5m0s)", "unknown (alert threshold 5m0s)"},
-		{&witnessv1.Estimate{Outage: short}, "a failover now would take about 4.0s (target 5m0s)",
-			"zero: no acknowledged commit would be lost (alert threshold 5m0s)"},
+		{nil, "unknown (target 5m)", "unknown (alert threshold 5m)"},
+		{&witnessv1.Estimate{Outage: short}, "a failover now would take about 4.0s (target 5m)",
+			"zero: no acknowledged commit would be lost (alert threshold 5m)"},
 		{&witnessv1.Estimate{Outage: long, Loss: long},
-			"a failover now would take about 7m; BEYOND THE TARGET (target 5m0s)",
-			"a failover now would lose the commits of about 7m; BEYOND THE TARGET (alert threshold 5m0s)"},
-		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "cannot be estimated: why (target 5m0s)",
-			"cannot be estimated: why (alert threshold 5m0s)"},
-		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "at least 4.0s now: why (target 5m0s)",
-			"at least 7m now: why; BEYOND THE TARGET (alert threshold 5m0s)"},
+			"a failover now would take about 7m; BEYOND THE TARGET (target 5m)",
+			"a failover now would lose the commits of about 7m; BEYOND THE TARGET (alert threshold 5m)"},
+		{&witnessv1.Estimate{OutageOpen: "why", LossOpen: "why"}, "cannot be estimated: why (target 5m)",
+			"cannot be estimated: why (alert threshold 5m)"},
+		{&witnessv1.Estimate{Outage: short, OutageOpen: "why", Loss: long, LossOpen: "why"}, "at least 4.0s now: why (target 5m)",
+			"at least 7m now: why; BEYOND THE TARGET (alert threshold 5m)"},
 	} {
 		p := nodetest.Pair("sales", func(p *witnessv1.Pair) { p.Estimate = test.estimate })
 		if rtoText(p) != test.rto || rpoText(p) != test.rpo {

@@ -191,13 +191,16 @@ func (h *charts) listStates() (states []health) {
 func (c *Console) markOutages(w sampleWindow, events []*witnessv1.Event) (marks []outageMark) {
 	position := func(t time.Time) float64 { return float64(t.Sub(w.first.Start())) / float64(samples.Interval) }
 	for _, e := range events {
-		length, found := outageEndedBy(e)
-		end := e.GetAt().AsTime()
+		figures, found := outageEndedBy(e)
+		end, length := e.GetAt().AsTime(), time.Duration(figures.OutageMs)*time.Millisecond
 		if !found || position(end) < 0 {
 			continue
 		}
 		text := "change of primary"
-		if length > 0 {
+		switch {
+		case length > 0 && figures.OutageMore:
+			text = "down for at least " + view.Duration(length)
+		case length > 0:
 			text = "down for " + view.Duration(length)
 		}
 		const minWidth = 0.01 // a shape without a width gets no outline

@@ -22,8 +22,8 @@ func TestLagOfALostMirror(t *testing.T) {
 	}
 	withBrowser(t, console.Options{}, []*witnessv1.Pair{nodetest.Pair("till", lostMirror)}, func(b *browser) {
 		b.Say("ListSamples", &witnessv1.ListSamplesResponse{})
-		b.expectPage("/pairs/till", "flush <strong>12.0 MB", "<strong>lag 12.0 MB")
-		b.expectPage("/pairs", `"lag">12.0 MB`)
+		b.expectPage("/pairs/till", "flush <strong>12.0 MB", "<strong>lag at least 12.0 MB")
+		b.expectPage("/pairs", `"lag">detached, at least 12.0 MB`)
 		for _, makeUnknown := range []func(*witnessv1.Pair){
 			nodetest.Silent("db1", time.Minute), func(p *witnessv1.Pair) { p.Copies[0].Unreplicated = 0 },
 		} {

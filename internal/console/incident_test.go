@@ -176,9 +176,9 @@ func TestOutageIsWordedForPeople(t *testing.T) {
 				Cause: "clients were without a primary for 2m4.37s"})
 		b.Say("ExplainPair", &witnessv1.ExplainPairResponse{Pair: p, Verdicts: []*witnessv1.Verdict{{Asked: "SWITCHOVER",
 			Preconditions: []*witnessv1.Precondition{{Detail: "db1 has not reported for 1m39.83s"}}}}})
-		b.expectPage("/pairs/till", "threshold 5m)", "for 1m39s.", "for 2m04s", "wait 9m0s",
+		b.expectPage("/pairs/till", "threshold 5m)", "for 1m40s.", "for 2m5s", "wait 9m0s",
 			"<br>db2 may lack commits that db1 has acknowledged", `<li class="plain"><strong>Writes resumed`)
-		b.expectPage("/incidents", "for 2m04s")
+		b.expectPage("/incidents", "for 2m5s")
 		b.expectAbsent("/pairs", "no failover: pair is exposed")
 
 		b.update(failedOverPair(), nodetest.FailedOver(failedOverPair())...)

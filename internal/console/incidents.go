@@ -129,7 +129,7 @@ func (c *Console) incidentRows(p *snapshot, h history, after time.Time) []incide
 	slices.SortStableFunc(rows, func(a, b incidentRow) int { return b.at.Compare(a.at) })
 	rows = rows[:min(len(rows), maxIncidents)]
 	for i := range rows {
-		rows[i].At = c.formatTime(rows[i].at)
+		rows[i].At += c.formatTime(rows[i].at)
 	}
 	return rows
 }
@@ -138,6 +138,9 @@ func recordedIncident(i incident.Incident) incidentRow {
 	r := incidentRow{
 		Pair: i.Pair, at: i.Ended.Add(-time.Duration(i.OutageMs) * time.Millisecond), ended: i.Ended, Missed: i.Missed(),
 		Cost: formatText(oldtext.Plain(i.Detail)), What: i.Kind + " to " + i.Host, Path: incidentPath(i.Procedure, i.Pair),
+	}
+	if i.OutageMore {
+		r.At = "before "
 	}
 	switch i.Kind {
 	case incident.Outage:

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
-	"github.com/witnessd/witnessd/internal/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -45,10 +44,7 @@ func (c *Console) pairRows(list []*entry) []row {
 			if e.Down() {
 				r.Note = table.Clean(view.Diagnose(e.Pair, nil).Why)
 			}
-			r.Since, r.Lag = stateDuration(e), view.Lag(e.Pair)
-			if lag, known := samples.MirrorLag(e.Pair); known {
-				r.Lag = view.Distance(e.Pair, lag)
-			}
+			r.Since, r.Lag = stateDuration(e), view.DescribeMirrorLag(e.Pair)
 		}
 		rows = append(rows, r)
 	}

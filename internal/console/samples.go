@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -84,16 +83,14 @@ func (w *sampleWindow) extractSeries(figure func(*witnessv1.PairSample) *float32
 
 // outageEndedBy returns the write downtime that ended with an event. A change of primary has none of its own: its
 // length is in the event that finishes the procedure.
-func outageEndedBy(e *witnessv1.Event) (length time.Duration, found bool) {
+func outageEndedBy(e *witnessv1.Event) (figures incident.Incident, found bool) {
 	switch e.GetKind() {
 	case "PROMOTED", "REINSTATED":
-		return 0, true
+		found = true
 	case "OUTAGE", "PROCEDURE_DONE":
-		var figures incident.Incident
 		found = json.Unmarshal([]byte(e.GetRequest()), &figures) == nil && figures.OutageMs > 0
-		return time.Duration(figures.OutageMs) * time.Millisecond, found
 	}
-	return 0, false
+	return figures, found
 }
 
 // extractStates returns the state of each interval. Events add a loss of protection between two samples. An interval in
@@ -110,9 +107,9 @@ func (w *sampleWindow) extractStates(events []*witnessv1.Event) []health {
 		if i < 0 || i >= len(states) {
 			continue
 		}
-		length, measured := outageEndedBy(e)
+		figures, measured := outageEndedBy(e)
 		switch {
-		case length > 0 && states[i] == healthDown && i+1 < len(states):
+		case figures.OutageMs > 0 && states[i] == healthDown && i+1 < len(states):
 			states[i] = states[i+1]
 		case e.GetKind() == "EXPOSED":
 			states[i] = max(states[i], healthUnprotected)

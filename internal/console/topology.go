@@ -3,7 +3,6 @@ package console
 import (
 	"slices"
 
-	"github.com/witnessd/witnessd/internal/samples"
 	"github.com/witnessd/witnessd/internal/view"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
@@ -49,9 +48,6 @@ func drawTopology(p *witnessv1.Pair, seen *snapshot) topology {
 	t := topology{Source: newBox(source), Quorum: table.Cell{Text: "quorum unknown", Style: table.Bad}}
 	for _, c := range standbys {
 		t.Standbys = append(t.Standbys, newBox(c))
-	}
-	if lag, known := samples.MirrorLag(p); known {
-		t.Standbys[0].Lag = view.Distance(p, lag)
 	}
 	if seen.isTrusted() {
 		t.Quorum = table.Cell{Text: "has quorum", Style: table.Faint}

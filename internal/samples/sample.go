@@ -29,7 +29,7 @@ func (b Bucket) Start() time.Time { return time.UnixMilli(int64(b) * Interval.Mi
 // Measure returns a sample of a pair from the leader's current view, which must have its AsOf set.
 func Measure(p *witnessv1.Pair) *witnessv1.PairSample {
 	s := &witnessv1.PairSample{Pair: p.GetId(), Health: Classify(p, view.StateOf(p).Level)}
-	if lag, known := MirrorLag(p); known {
+	if lag, known := view.MirrorLag(p); known {
 		s.FlushLag = new(float32(lag))
 	}
 	if lag, known := view.ReplayLag(p); known {
@@ -48,20 +48,6 @@ func Measure(p *witnessv1.Pair) *witnessv1.PairSample {
 		}
 	}
 	return s
-}
-
-// MirrorLag returns how much of the primary's WAL or binlog the mirror lacks. For a disconnected mirror that is the
-// distance from its last report. It is unknown without a current report of the primary, which may still be committing.
-func MirrorLag(p *witnessv1.Pair) (lag uint64, known bool) {
-	if lag, known = view.FlushLag(p); known {
-		return lag, true
-	}
-	for _, c := range p.GetCopies() {
-		if c.GetHost() == p.GetMirror() && view.Serves(p) {
-			return c.GetUnreplicated(), c.GetUnreplicated() > 0 // zero may also mean unknown
-		}
-	}
-	return 0, false
 }
 
 func setReplicaLag(s *witnessv1.PairSample, host string, seconds float32) {

@@ -162,18 +162,18 @@ func Duration(d time.Duration) string {
 }
 
 // longDuration matches a minute or more as [time.Duration] prints it, unless it is part of a name or a flag.
-var longDuration = regexp.MustCompile(`(^|[ (])((?:\d+h)?\d+m[\d.]+s)\b`)
+var longDuration = regexp.MustCompile(`(^|[ (])((?:\d+h)?\d+m[\d.]+s)($|[ ,;:)]|\.(?: |$))`)
 
-// ShortenDurations rewrites durations such as 5m0s and 1m39.83s in a text as [Duration] does. Nodes cannot do that
-// for events, because all releases must derive the same history from the Raft log.
+// ShortenDurations rewrites durations such as 5m0s and 1m39.83s in a text as 5m and 1m40s. It rounds up, because they
+// may bound a loss. Nodes cannot do that for events, because all releases must derive the same history from the log.
 func ShortenDurations(text string) string {
 	return longDuration.ReplaceAllStringFunc(text, func(match string) string {
 		parts := longDuration.FindStringSubmatch(match)
 		d, err := time.ParseDuration(parts[2])
-		if err != nil {
+		if err != nil || d.String() != parts[2] {
 			return match
 		}
-		return parts[1] + Duration(d)
+		return parts[1] + formatExactly((d + time.Second - 1).Truncate(time.Second)) + parts[3]
 	})
 }
 
@@ -182,10 +182,14 @@ func formatSetting(d *durationpb.Duration) string {
 	if d == nil {
 		return "-"
 	}
-	if exact := d.AsDuration(); exact%time.Minute != 0 || exact == 0 || exact >= 48*time.Hour {
-		return exact.String()
+	return formatExactly(d.AsDuration())
+}
+
+func formatExactly(d time.Duration) string {
+	if d%time.Minute != 0 || d == 0 || d >= 48*time.Hour {
+		return d.String()
 	}
-	return Duration(d.AsDuration())
+	return Duration(d)
 }
 
 // formatTime formats a timestamp in the view's zone.

@@ -78,7 +78,8 @@ func spareStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: spareCountdown(p), Style: table.Warn}
 	case p.GetNextSpare() != "":
 		return table.Cell{Style: table.Good,
-			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %v", p.GetNextSpare(), spareTimeout(p))}
+			Text: fmt.Sprintf("ready: %s would replace a lost mirror after %s", p.GetNextSpare(),
+				formatExactly(spareTimeout(p)))}
 	}
 	for _, c := range p.GetReplicas() {
 		switch {
@@ -125,7 +126,8 @@ func siteStatus(p *witnessv1.Pair) table.Cell {
 			Text: p.GetSiteStandby() + " would take over, with an unknown loss: it has not caught up since it restarted"}
 	}
 	return table.Cell{Style: table.Good,
-		Text: fmt.Sprintf("ready: %s would take over, and lose at most %v of commits", p.GetSiteStandby(), siteLimit(p))}
+		Text: fmt.Sprintf("ready: %s would take over, and lose at most %s of commits", p.GetSiteStandby(),
+			formatExactly(siteLimit(p)))}
 }
 
 // safeguardSettings continues a policy's text with the settings that are in use or differ from their defaults.

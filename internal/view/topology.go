@@ -34,11 +34,11 @@ func Topology(p *witnessv1.Pair) (primary Copy, standbys []Copy) {
 		if source.GetCommits() == commitsHeld && !CommitsWait(p) && mirror.State.Style == table.Good {
 			mirror.Link.Style = table.Good
 		}
-		if lag, known := FlushLag(p); known {
-			mirror.Lag = Distance(p, lag)
-		}
 	case source != nil:
 		mirror.Link = table.Cell{Text: "not connected", Style: table.Bad}
+	}
+	if _, known := MirrorLag(p); known {
+		mirror.Lag = formatMirrorLag(p)
 	}
 	if Attaching(p) && !mirror.Streaming {
 		mirror.State, mirror.Link.Style = table.Cell{Text: "rejoining", Style: table.Warn}, table.Warn
@@ -127,4 +127,34 @@ func Targets(p *witnessv1.Pair) []Fact {
 		rows.addText("RPO", rpoText(p))
 	}
 	return rows
+}
+
+// MirrorLag returns how much of the primary's WAL or binlog the mirror lacks. For a disconnected mirror that is a lower
+// bound, from its last report. It is unknown without a current report of the primary, which may still be committing.
+func MirrorLag(p *witnessv1.Pair) (lag uint64, known bool) {
+	if lag, known = FlushLag(p); known || !Serves(p) {
+		return lag, known
+	}
+	lag = findCopy(p, p.GetMirror()).GetUnreplicated()
+	return lag, lag > 0 // zero may also mean unknown
+}
+
+// DescribeMirrorLag is [Lag] with the size of a disconnected mirror's lag.
+func DescribeMirrorLag(p *witnessv1.Pair) string {
+	_, isKnown := MirrorLag(p)
+	switch _, isConnected := FlushLag(p); {
+	case !isKnown:
+		return Lag(p)
+	case isConnected:
+		return formatMirrorLag(p)
+	}
+	return Lag(p) + ", " + formatMirrorLag(p)
+}
+
+func formatMirrorLag(p *witnessv1.Pair) string {
+	lag, _ := MirrorLag(p)
+	if _, isConnected := FlushLag(p); !isConnected {
+		return "at least " + Distance(p, lag)
+	}
+	return Distance(p, lag)
 }

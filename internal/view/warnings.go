@@ -155,16 +155,17 @@ func describeCritical(p *witnessv1.Pair) string {
 // Beforehand shows the warnings and expected promotion time of a host that is about to become primary, if there
 // are any, and whether the primary may be killed.
 func (v View) Beforehand(p *witnessv1.Pair, target string) string {
-	return v.renderBeforehand(p, cmp.Or(target, p.GetMirror()), func(Remark) bool { return false })
+	return v.renderBeforehand(p, cmp.Or(target, p.GetMirror()))
 }
 
 // BeforeRestart is Beforehand for a rolling restart. It omits the warnings that only ask for that restart.
 func (v View) BeforeRestart(p *witnessv1.Pair) string {
-	return v.renderBeforehand(p, p.GetMirror(), func(m Remark) bool { return m.Code == "restart_pending" })
+	return v.renderBeforehand(p, p.GetMirror(), "restart_pending")
 }
 
-func (v View) renderBeforehand(p *witnessv1.Pair, name string, omit func(Remark) bool) string {
-	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name && m.Code != codeFenceChosen && !omit(m) })
+func (v View) renderBeforehand(p *witnessv1.Pair, name string, omit ...string) string {
+	omit = append(omit, codeFenceChosen)
+	text := v.renderWarnings(p, func(m Remark) bool { return m.Host == name && !slices.Contains(omit, m.Code) })
 	if text != "" {
 		text = v.renderParagraph(name+" would become primary, and has warnings:", "", table.Warn) + text
 	}

@@ -16,3 +16,8 @@ func (c Config) OpenAtRest() (open []string, err error) { return c.ExposedFiles(
 //
 // Deprecated: use [Config.CheckCertificateHost].
 func (c Config) IsOf(k *identity.Keeper) error { return c.CheckCertificateHost(k) }
+
+// Discover is [DiscoverAlsoIn] without a further directory.
+//
+// Deprecated: use [DiscoverAlsoIn].
+func Discover() ([]Instance, error) { return DiscoverAlsoIn("") }

@@ -168,11 +168,9 @@ func (i Instance) UserID() uint32 {
 	return uint32(os.Geteuid())
 }
 
-// Discover returns the databases on this host that setup can configure, in the registry's order. Once a database is
-// found, errors from further engines are ignored, because their servers may belong to other software.
-func Discover() ([]Instance, error) { return DiscoverAlsoIn("") }
-
-// DiscoverAlsoIn is Discover with the absolute path of a data directory that may be outside the usual locations.
+// DiscoverAlsoIn returns the databases on this host that setup can configure, in the registry's order. Once a database
+// is found, errors from further engines are ignored, because their servers may belong to other software. dataDir,
+// unless it is empty, is the absolute path of a data directory that may be outside the usual locations.
 func DiscoverAlsoIn(dataDir string) ([]Instance, error) {
 	var found []Instance
 	for _, spec := range engines.All(new(Instance).engineSections()) {

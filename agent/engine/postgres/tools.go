@@ -32,13 +32,11 @@ func NewExaminer(cfg Config, logger *slog.Logger) (engine.Examiner, error) {
 	return doctor.New(inst), nil
 }
 
-// Find returns a configuration for each PostgreSQL instance on this host. Only the advertised address is missing.
-func Find() ([]Config, error) { return setup.Find() }
-
-// FindAlsoIn is Find for a host that may have a stopped instance in dir, outside the usual locations.
+// FindAlsoIn returns a configuration for each PostgreSQL instance on this host. Only the advertised address is missing.
+// dir, unless it is empty, may hold a stopped instance outside the usual locations.
 func FindAlsoIn(dir string) ([]Config, error) { return setup.Find(dir) }
 
-// Inspect completes a result of Find by asking the server.
+// Inspect completes a result of FindAlsoIn by asking the server.
 func Inspect(ctx context.Context, cfg Config) (Config, error) { return setup.Inspect(ctx, cfg) }
 
 // ListEffects describes what joining a pair changes on this host.

@@ -171,7 +171,7 @@ func TestMoveInAndBack(t *testing.T) {
 // checkDiscovery checks that setup would find the values of the lab's configuration by itself.
 func (l testLab) checkDiscovery() {
 	l.t.Helper()
-	found, err := postgres.Find()
+	found, err := postgres.FindAlsoIn("")
 	must(l.t, err)
 	for _, h := range l.hosts {
 		config := ""

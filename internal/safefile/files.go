@@ -41,6 +41,12 @@ func ReplaceIf(may func() error, path string, content []byte, durable bool) erro
 	return err
 }
 
+// Exists is also true if the file is inaccessible, so that the attempt to use it reports why.
+func Exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // Remove removes a file. A missing file is not an error.
 func Remove(path string) error {
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {

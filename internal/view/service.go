@@ -1,10 +1,6 @@
 package view
 
-import "os"
-
-// inContainer reports whether this program runs in one of the project's images. The other nodes and hosts are then
-// assumed to be containers too, which have neither systemd nor sudo.
-func inContainer() bool { return os.Getenv("WITNESS_CONTAINER") != "" }
+import "github.com/witnessd/witnessd/internal/containerenv"
 
 // ServiceAction is what an operator does with a node or an agent.
 type ServiceAction string
@@ -16,10 +12,11 @@ const (
 	ReadServiceLog ServiceAction = "logs"
 )
 
-// ServiceStep returns a step that acts on the systemd unit of a program, or on its container.
+// ServiceStep returns a step that acts on the systemd unit of a program, or on its container. If this program runs
+// in a container, the other nodes and hosts are assumed to do so too.
 func ServiceStep(text, host, unit string, action ServiceAction) NextStep {
 	switch {
-	case inContainer(): // The container's name is not known.
+	case containerenv.IsInside(): // The container's name is not known.
 		return NextStep{Text: text + " (for the container of " + host + ": docker compose " + string(action) + " SERVICE)"}
 	case action == ReadServiceLog:
 		return NextStep{Text: text, Command: "sudo journalctl -u " + unit + " -n 50", Host: host}
@@ -29,7 +26,7 @@ func ServiceStep(text, host, unit string, action ServiceAction) NextStep {
 
 // AsRoot returns a command line that runs a command as root on Linux.
 func AsRoot(command string) string {
-	if inContainer() {
+	if containerenv.IsInside() {
 		return command
 	}
 	return "sudo " + command

@@ -14,6 +14,7 @@ import (
 	"github.com/witnessd/witnessd/agent/doctor"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/shareddir"
 	"github.com/witnessd/witnessd/internal/clustertoken"
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
@@ -73,7 +74,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		runOnCluster(t, want, qnetdConf, func(t *testing.T, a, _ *fakeNode) {
 			change(a)
 			expectError(t, a.runJoin(Options{}), want)
-			if a.agentRuns || exists(a.config.StateDir) {
+			if a.agentRuns || safefile.Exists(a.config.StateDir) {
 				t.Error("the node was changed")
 			}
 		})
@@ -85,7 +86,7 @@ func TestJoin(t *testing.T) {
 		a.writeFile("default/sbd", "SBD_WATCHDOG_TIMEOUT=20\n")
 		a.check(a.runJoin(Options{DryRun: true}))
 		a.expectConf(twoNodeConf, 1)
-		if a.agentRuns || exists(a.config.StateDir) || !strings.Contains(a.output.String(), "-  two_node: 1") {
+		if a.agentRuns || safefile.Exists(a.config.StateDir) || !strings.Contains(a.output.String(), "-  two_node: 1") {
 			t.Errorf("want only a diff, got\n%s", &a.output)
 		}
 	})

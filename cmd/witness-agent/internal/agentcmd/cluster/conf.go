@@ -31,7 +31,7 @@ type conf struct {
 
 func (n *node) loadConf() (c conf, err error) {
 	c.path = n.config.Cluster.CorosyncConf
-	if dir := filepath.Join(n.etc, "pve"); exists(dir) {
+	if dir := filepath.Join(n.etc, "pve"); safefile.Exists(dir) {
 		c.path, c.shared = filepath.Join(dir, "corosync.conf"), true
 	}
 	if c.file, err = corosync.Load(c.path); err != nil {

@@ -51,7 +51,7 @@ func Enroll(ctx context.Context, out io.Writer, path string, token clustertoken.
 
 func (n *node) obtainCertificate(ctx context.Context, token identity.Token) error {
 	files := n.config.TLS
-	if exists(files.Cert) {
+	if safefile.Exists(files.Cert) {
 		if err := n.checkCertificate(); err != nil {
 			return err
 		}
@@ -61,7 +61,7 @@ func (n *node) obtainCertificate(ctx context.Context, token identity.Token) erro
 		n.printf("certificate: keeping the existing %s; token %s was not needed", files.Cert, token.ID)
 		return nil
 	}
-	if exists(files.Key) { // from an interrupted enrollment
+	if safefile.Exists(files.Key) { // from an interrupted enrollment
 		if err := os.Rename(files.Key, files.Key+".unused"); err != nil {
 			return err
 		}

@@ -9,9 +9,7 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -160,13 +158,7 @@ func (n *node) removeState(names ...string) error {
 	return safefile.SyncDir(n.config.StateDir)
 }
 
-func (n *node) hasState(name string) bool { return exists(n.statePath(name)) }
-
-// exists is also true if the file is inaccessible, so that the attempt to use it reports why.
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return !errors.Is(err, fs.ErrNotExist)
-}
+func (n *node) hasState(name string) bool { return safefile.Exists(n.statePath(name)) }
 
 // lock excludes other commands, and the agent's own attempts, until the file is closed.
 func (n *node) lock(ctx context.Context) (held *os.File, err error) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/test/need"
 )
 
@@ -17,7 +18,7 @@ import (
 func (f *fakeNode) describeState() string {
 	text := fmt.Sprintln(f.readFile("corosync.conf"), f.loaded, f.qdevice, f.agentRuns, f.enabled,
 		f.readFile("agent.yaml"), f.hasState(joinFile), f.hasState(undoFile), f.hasState(leaveFile), f.hasState(formerFile))
-	if exists(filepath.Join(f.etc, "pve")) { // Proxmox needs a higher version for every change
+	if safefile.Exists(filepath.Join(f.etc, "pve")) { // Proxmox needs a higher version for every change
 		return regexp.MustCompile(`config_version: \d+`).ReplaceAllString(text, "")
 	}
 	return text

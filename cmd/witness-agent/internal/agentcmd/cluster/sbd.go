@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
@@ -65,7 +66,7 @@ func (s sbd) checkTimeout(syncTimeout time.Duration) error {
 }
 
 func (n *node) loadSBD() (s sbd, err error) {
-	if s.path = filepath.Join(n.etc, "default", "sbd"); !exists(s.path) {
+	if s.path = filepath.Join(n.etc, "default", "sbd"); !safefile.Exists(s.path) {
 		s.path = filepath.Join(n.etc, "sysconfig", "sbd")
 	}
 	raw, err := textfile.Read(s.path)

@@ -28,6 +28,9 @@ func (h *host) configure() (err error) {
 	if h.image, err = findImage(); err != nil {
 		return err
 	}
+	if h.volume, err = findVolume(h.image.officialDataDir()); err != nil {
+		return err
+	}
 	text, err := os.ReadFile(h.config)
 	if errors.Is(err, os.ErrNotExist) || bytes.HasPrefix(text, []byte(generatedMark)) {
 		err = h.writeConfig()
@@ -45,18 +48,15 @@ func (h *host) configure() (err error) {
 	if err := checkCapabilities(h.c.Fence.Level); err != nil {
 		return err
 	}
-	v, err := findVolume(h.image.officialDataDir())
-	if err == nil && v.dataDir == h.dataDir {
-		err = v.arrange(h.image, h.log)
+	if h.volume.dataDir == h.dataDir {
+		if err := h.volume.arrange(h.image, h.log); err != nil {
+			return err
+		}
 	}
-	return cmp.Or(err, h.image.configureServer(h.dataDir))
+	return h.image.configureServer(h.dataDir)
 }
 
 func (h *host) writeConfig() error {
-	v, err := findVolume(h.image.officialDataDir())
-	if err != nil {
-		return err
-	}
 	if len(h.witness) == 0 {
 		return errors.New("name the witness's nodes with --witness")
 	}
@@ -64,7 +64,7 @@ func (h *host) writeConfig() error {
 	if err != nil {
 		return fmt.Errorf("get the host name: %w", err)
 	}
-	name := cmp.Or(h.host, hostname)
+	name, v := cmp.Or(h.host, hostname), h.volume
 	address := cmp.Or(h.address, name)
 	text, err := json.MarshalIndent(section{ // JSON is YAML.
 		"host": name, "state_dir": v.agentPath("state"), "witness": section{"endpoints": h.witness},

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
+	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -46,8 +47,9 @@ func TestExistingDatabaseIsMovedDown(t *testing.T) {
 		v := volume{root, filepath.Join(root, dataDirName)}
 		err := v.moveDataDown("PG_VERSION", self, io.Discard)
 		rows, _ := os.ReadFile(filepath.Join(v.dataDir, "base/1"))
-		if (err != nil) != c.refused || string(rows) != "rows" || !exists(v.agentPath("x")) ||
-			!exists(filepath.Join(v.dataDir, "PG_VERSION")) || exists(filepath.Join(root, "PG_VERSION")) != c.refused {
+		if (err != nil) != c.refused || string(rows) != "rows" || !safefile.Exists(v.agentPath("x")) ||
+			!safefile.Exists(filepath.Join(v.dataDir, "PG_VERSION")) ||
+			safefile.Exists(filepath.Join(root, "PG_VERSION")) != c.refused {
 			t.Errorf("%s: error %v, rows %q", name, err, rows)
 		}
 	}

@@ -155,11 +155,9 @@ func (h *host) initialize(ctx context.Context) error {
 	if entries, _ := os.ReadDir(h.dataDir); len(entries) > 0 {
 		return fmt.Errorf("%s has files, but no %s; restore the rest, or move them away", h.dataDir, h.image.dataMarker())
 	}
-	if v, err := findVolume(h.image.officialDataDir()); err == nil {
-		if other := v.findOtherDatabase(h.image.dataMarker()); other != "" {
-			return fmt.Errorf("%s is empty, but the volume has a database in %s; use the image of its version and "+
-				"point the data directory there, or move it out of the volume", h.dataDir, other)
-		}
+	if other := h.volume.findOtherDatabase(h.image.dataMarker()); other != "" {
+		return fmt.Errorf("%s is empty, but the volume has a database in %s; use the image of its version and "+
+			"point the data directory there, or move it out of the volume", h.dataDir, other)
 	}
 	printLine(h.log, "initializing a new database in %s", h.dataDir)
 	s, err := h.newServer(h.dataDir + initializingSuffix)

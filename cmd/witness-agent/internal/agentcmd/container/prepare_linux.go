@@ -37,6 +37,7 @@ type host struct {
 	options
 	log     io.Writer
 	image   image
+	volume  volume
 	c       config.Config
 	dataDir string
 }
@@ -52,7 +53,7 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	}
 	i := h.c.Instances[0]
 	_, hasEpoch, err := state.In(h.c.StateDir, h.c.RunDir).Epoch(i.Name).Load()
-	if err != nil || hasEpoch || exists(filepath.Join(h.dataDir, i.Spec().Setup.PairedMarker)) {
+	if err != nil || hasEpoch || safefile.Exists(filepath.Join(h.dataDir, i.Spec().Setup.PairedMarker)) {
 		return nil //nolint:nilerr // The agent reports a damaged file, with its remedy.
 	}
 	if o.mirror {
@@ -69,7 +70,7 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 		printLine(log, "this host's pair exists, so no database is initialized; the agent takes its role from the witness")
 		return nil
 	}
-	if !exists(filepath.Join(h.dataDir, h.image.dataMarker())) {
+	if !safefile.Exists(filepath.Join(h.dataDir, h.image.dataMarker())) {
 		if err := h.initialize(ctx); err != nil {
 			return fmt.Errorf("initialize the database: %w", err)
 		}
@@ -104,7 +105,7 @@ func (h *host) await(ctx context.Context, what string, try func(context.Context)
 // enroll reads the token anew for each attempt, so that a spent or expired one can be replaced.
 func (h *host) enroll(ctx context.Context) error {
 	switch {
-	case exists(h.c.TLS.Cert):
+	case safefile.Exists(h.c.TLS.Cert):
 		return nil
 	case h.tokenFile == "":
 		return cmdio.UsageError(fmt.Errorf("%s does not exist: pass --token-file, with the output of \"witnessctl token "+
@@ -184,9 +185,4 @@ func checkCapabilities(level string) error {
 			"processes: add it (cap_add, --cap-add)"))
 	}
 	return errors.Join(missing...)
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return !errors.Is(err, os.ErrNotExist)
 }

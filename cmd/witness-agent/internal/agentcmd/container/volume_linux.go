@@ -14,15 +14,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/internal/containerenv"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// The entries of a volume that is mounted on the official data directory. The dot keeps them apart from MariaDB's
-// databases, in whose directories it is encoded.
-const (
-	agentDirName = ".witness-agent"
-	dataDirName  = "db.data"
-)
+// dataDirName is the data's place in a volume that is mounted on the official data directory. No MariaDB database has a
+// directory with a dot.
+const dataDirName = "db.data"
 
 // volume is the file system that outlives the container.
 type volume struct {
@@ -79,7 +77,9 @@ func (v volume) findOtherDatabase(marker string) string {
 	return ""
 }
 
-func (v volume) agentPath(name string) string { return filepath.Join(v.root, agentDirName, name) }
+func (v volume) agentPath(name string) string {
+	return filepath.Join(v.root, containerenv.AgentDir, name)
+}
 
 // arrange lets the database's user create directories beside the data. The volume itself belongs to root and is
 // sticky, so that this user cannot replace the agent's files.
@@ -104,10 +104,10 @@ func (v volume) arrange(img image, log io.Writer) error {
 
 // moveDataDown takes over a volume of the official image. The marker moves last, so an interrupted move resumes.
 func (v volume) moveDataDown(marker string, user *syscall.Credential, log io.Writer) error {
-	if v.dataDir != filepath.Join(v.root, dataDirName) || !exists(filepath.Join(v.root, marker)) {
+	if v.dataDir != filepath.Join(v.root, dataDirName) || !safefile.Exists(filepath.Join(v.root, marker)) {
 		return nil
 	}
-	if exists(filepath.Join(v.dataDir, marker)) {
+	if safefile.Exists(filepath.Join(v.dataDir, marker)) {
 		return errors.New("both hold a database; move the one that is not needed out of the volume")
 	}
 	printLine(log, "moving the existing database into %s", v.dataDir)
@@ -120,7 +120,7 @@ func (v volume) moveDataDown(marker string, user *syscall.Credential, log io.Wri
 			unix.RENAME_NOREPLACE)
 	}
 	for _, e := range entries {
-		if slices.Contains([]string{marker, dataDirName, agentDirName, "lost+found"}, e.Name()) {
+		if slices.Contains([]string{marker, dataDirName, containerenv.AgentDir, "lost+found"}, e.Name()) {
 			continue
 		}
 		if err := move(e.Name()); err != nil {

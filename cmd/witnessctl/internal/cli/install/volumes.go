@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/usage"
 	"github.com/witnessd/witnessd/cmd/witnessctl/output"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/containerenv"
 	"github.com/witnessd/witnessd/proto/identity"
 	"github.com/witnessd/witnessd/proto/identity/authority"
 )
@@ -25,9 +26,7 @@ import (
 const (
 	// nodeVolume is where a node's container mounts its volume.
 	nodeVolume = "/var/lib/witnessd"
-	// hostFiles is the directory of a host's volume that "witness-agent container" keeps for the agent.
-	hostFiles = ".witness-agent"
-	adminName = "admin"
+	adminName  = "admin"
 )
 
 // Volumes are those of a witness and its hosts, mounted below one directory. Every node has the CA and every host the
@@ -64,7 +63,7 @@ func (v Volumes) Provision(now time.Time) (output.InitResult, error) {
 	}
 	password, err := v.loadOrCreatePassword()
 	for _, name := range v.Hosts {
-		if dir := filepath.Join(v.Dir, name, hostFiles); err == nil {
+		if dir := filepath.Join(v.Dir, name, containerenv.AgentDir); err == nil {
 			err = errors.Join(p.writeIdentity(identity.Identity{Kind: identity.Host, Name: name}, filepath.Join(dir, "tls")),
 				i.writeFile(certs.File{Path: filepath.Join(dir, "password"), Content: password, Mode: 0o600}, false))
 		}
@@ -104,7 +103,7 @@ func (v Volumes) checkOneWitness(a *authority.Authority) error {
 		paths = append(paths, filepath.Join(name, "etc", signingCA), filepath.Join(name, "etc", defaultTLS.ca()))
 	}
 	for _, name := range v.Hosts {
-		paths = append(paths, filepath.Join(name, hostFiles, defaultTLS.ca()))
+		paths = append(paths, filepath.Join(name, containerenv.AgentDir, defaultTLS.ca()))
 	}
 	for _, path := range paths {
 		if trusted, err := readIfExists(v.Dir, path); err != nil || trusted != nil && !bytes.Contains(trusted, a.CertPEM()) {
@@ -118,7 +117,8 @@ func (v Volumes) checkOneWitness(a *authority.Authority) error {
 
 func (v Volumes) loadOrCreatePassword() ([]byte, error) {
 	for _, name := range v.Hosts {
-		if password, err := readIfExists(v.Dir, name, hostFiles, "password"); err != nil || password != nil {
+		password, err := readIfExists(v.Dir, name, containerenv.AgentDir, "password")
+		if err != nil || password != nil {
 			return password, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/internal/cli/certs"
+	"github.com/witnessd/witnessd/internal/containerenv"
 )
 
 func TestProvision(t *testing.T) {
@@ -31,7 +32,7 @@ func TestProvision(t *testing.T) {
 	}
 	readSecrets := func(node, host string) string {
 		ca, _ := readIfExists(v.Dir, node, "etc", signingKey)
-		password, _ := readIfExists(v.Dir, host, hostFiles, "password")
+		password, _ := readIfExists(v.Dir, host, containerenv.AgentDir, "password")
 		return string(ca) + string(password)
 	}
 	all := slices.Concat(v.Nodes, v.Hosts, []string{adminName})

@@ -161,6 +161,19 @@ func (e *Engine) repeatAcknowledgment(ctx context.Context, mirror sqlconn.Replic
 	return e.inst.Acknowledge(ctx, last.Name(), uint32(min(last.Size(), math.MaxUint32)))
 }
 
+// closeReplacedDumps closes the earlier connection of a standby that has reconnected. The server only marks that dump
+// thread as killed, and makes the new one wait for its end. If the standby's former address is gone, the thread would
+// stay in its write until net_write_timeout, a minute by default.
+func (e *Engine) closeReplacedDumps(ctx context.Context, r *process.Run, all []sqlconn.Row) {
+	for _, found := range all {
+		if found["command"] == "Killed" && found["state"] == "Writing to net" && e.accounts().Contains(found["user"]) {
+			e.inNewSession(ctx, r, "close a replaced connection", func(ctx context.Context, s *sqlconn.Session) error {
+				return s.Kill(ctx, found["id"])
+			})
+		}
+	}
+}
+
 // killDumps terminates the dump threads whose accounts chosen selects.
 func killDumps(ctx context.Context, s *sqlconn.Session, all []sqlconn.Row, chosen func(user string) bool) (err error) {
 	for _, found := range all {

@@ -279,6 +279,7 @@ func (e *Engine) observePrimary(
 func (e *Engine) observeReceivers(
 	ctx context.Context, r *process.Run, status sqlconn.SemiSyncStatus, all []sqlconn.Row, state *engine.State,
 ) (err error) {
+	e.closeReplacedDumps(ctx, r, all)
 	who := sqlconn.BinlogReadersIn(all, e.accounts())
 	why := who.DescribeForeign(status.Clients)
 	if who.Former > 0 && status.Clients > uint64(len(who.Own)) {

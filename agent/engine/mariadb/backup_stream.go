@@ -28,6 +28,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/priority"
 )
@@ -43,7 +44,9 @@ import (
 const (
 	// backupStartTimeout is how long the primary's engine may take to start sending.
 	backupStartTimeout = 30 * time.Second
-	// requestRetryDelay is the pause before a request that was killed is repeated.
+	// receiverConnectTimeout bounds one attempt to connect to the receiver, with the TLS handshake.
+	receiverConnectTimeout = 3 * time.Second
+	// requestRetryDelay is the pause before a request that was killed, or a connection that has failed, is repeated.
 	requestRetryDelay = 100 * time.Millisecond
 )
 
@@ -180,14 +183,27 @@ func (f *rejoin) extractBackup(ctx context.Context, conn io.Reader, size int64, 
 // progressInterval is the time between progress reports.
 const progressInterval = time.Second
 
-// streamBackup sends a backup of the running server.
-func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *transfer) error {
+// connectReceiver connects to the host that has requested a backup. It retries for as long as that host waits, because
+// a request is served only once. A host with a new address is not reached until this one has resolved its name again,
+// and the fence's change to that address can silently drop a connection that has just begun.
+func connectReceiver(ctx context.Context, wanted backup.Request) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, backupStartTimeout)
+	defer cancel()
+	for {
+		conn, err := dialReceiver(ctx, wanted)
+		if err == nil || clock.Sleep(ctx, requestRetryDelay) != nil {
+			return conn, err
+		}
+	}
+}
+
+func dialReceiver(ctx context.Context, wanted backup.Request) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Scale(ctx, receiverConnectTimeout))
+	defer cancel()
 	plain, err := dial.Context(ctx, "tcp", wanted.Address)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer plain.Close()
-	defer context.AfterFunc(ctx, func() { _ = plain.Close() })()
 	conn := tls.Client(plain, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		//nolint:gosec // The single-use certificate has no CA; the request pins its fingerprint.
@@ -199,6 +215,15 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 			return nil
 		},
 	})
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = plain.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// streamBackup sends a backup of the running server.
+func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *transfer) error {
 	l, _ := e.inst.ReadLayout(ctx) // mariadb-backup reports unreadable option files.
 	size, parts := l.Measure(wanted.Linked)
 	text, err := json.Marshal(backup.Header{
@@ -208,6 +233,12 @@ func (e *Engine) streamBackup(ctx context.Context, wanted backup.Request, t *tra
 	if err != nil {
 		return err
 	}
+	conn, err := connectReceiver(ctx, wanted)
+	if err != nil {
+		return err
+	}
+	defer conn.NetConn().Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })()
 	if err := backup.WriteFrame(conn, text); err != nil {
 		return err
 	}

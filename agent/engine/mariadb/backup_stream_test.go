@@ -4,12 +4,15 @@ package mariadb
 
 import (
 	"context"
+	"crypto/tls"
+	"net"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/backup"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 )
 
@@ -52,4 +55,30 @@ func TestCloneWithKiller(t *testing.T) {
 		t.Errorf("with a killer of idle sessions: got %v, want the cause", err)
 	}
 	check(t, follow(func(sqlconn.Row) bool { return false }))
+}
+
+// TestSenderOutlastsSilentConnection checks that a request is not lost with the first connection to its receiver.
+func TestSenderOutlastsSilentConnection(t *testing.T) {
+	t.Parallel()
+	certificate, fingerprint, err := backup.NewCertificate()
+	check(t, err)
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	check(t, err)
+	var receiver sync.WaitGroup
+	defer receiver.Wait()
+	defer listener.Close()
+	receiver.Go(func() {
+		silent, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer silent.Close()
+		if conn, err := listener.Accept(); err == nil {
+			config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
+			_, _ = tls.Server(conn, config).HandshakeContext(t.Context()), conn.Close()
+		}
+	})
+	conn, err := connectReceiver(t.Context(), backup.Request{Address: listener.Addr().String(), Certificate: fingerprint})
+	check(t, err)
+	check(t, conn.NetConn().Close())
 }

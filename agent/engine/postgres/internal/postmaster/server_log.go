@@ -38,6 +38,9 @@ func ReadFrom(name string, from int64) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if from > info.Size() { // It was rotated.
+		from = 0
+	}
 	from = max(from, info.Size()-LogTail)
 	text, err := io.ReadAll(io.NewSectionReader(f, from, LogTail))
 	return string(text), err

@@ -3,6 +3,8 @@
 package postmaster
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -22,5 +24,15 @@ func TestCauseOf(t *testing.T) {
 		if got := CauseOf(strings.Split(log, "\n")); got != want {
 			t.Errorf("got %q\nwant %q", got, want)
 		}
+	}
+}
+
+func TestReadFromRotatedLog(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "log")
+	if err := os.WriteFile(name, []byte("new"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := ReadFrom(name, 100); text != "new" || err != nil {
+		t.Errorf("got %q, %v", text, err)
 	}
 }

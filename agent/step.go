@@ -32,6 +32,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 	now := a.clock()
 	i.fences.RecordEvent(&i.state, ev, now)
 	i.routes.RecordEvent(&i.state, ev, now)
+	cause := ev
 	_, observed := ev.(hold.EngineObserved)
 	for n := 0; n <= ticksToSettle; n++ {
 		did, err := a.stepOnce(ctx, i, ev)
@@ -47,6 +48,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		i.fences.CoverNewAddresses(ctx, &i.state)
 	}
 	i.fences.UpdateReaders(&i.state)
+	i.reviewRelease(ctx, cause, now)
 	return nil
 }
 

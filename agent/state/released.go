@@ -1,0 +1,37 @@
+package state
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// ReleasedFile records that the removal of a pair has handed its primary back as an ordinary database. A missing epoch
+// file does not show that: it may be lost, or the instance may have been the mirror. While the epoch file exists, the
+// removal can still be canceled.
+type ReleasedFile struct{ path string }
+
+// Released returns an instance's file.
+func (m Store) Released(instance string) ReleasedFile {
+	return ReleasedFile{path: filepath.Join(m.stateDir, instance+".released")}
+}
+
+// Write creates the file. Its text is for the operator.
+func (f ReleasedFile) Write(pair string) error {
+	text := "This instance was the primary of pair " + pair + " when that was removed, and is an ordinary database.\n"
+	if err := safefile.Replace(f.path, []byte(text), true); err != nil {
+		return fmt.Errorf("record that the database was handed back: %w", err)
+	}
+	return nil
+}
+
+// Exists is false if the file is inaccessible.
+func (f ReleasedFile) Exists() bool {
+	_, err := os.Stat(f.path)
+	return err == nil
+}
+
+// Remove deletes the file, if there is one.
+func (f ReleasedFile) Remove() error { return safefile.Remove(f.path) }

@@ -35,8 +35,9 @@ func (a *Agent) reportHostStatus() hoststatus.Report {
 func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.Instance {
 	published := a.buildStatus(i, now)
 	st, e := published.Status, published.Status.Engine
+	lease := cmp.Or(i.state.File.Longest, maxObservationAge) // An instance in no pair has none.
 	isRecent := func(sent hold.Instant) bool {
-		return sent != 0 && now.Sub(sent) <= i.state.File.Longest+a.heartbeat.reportInterval
+		return sent != 0 && now.Sub(sent) <= lease+a.heartbeat.reportInterval
 	}
 	s := hoststatus.Instance{
 		Name: i.name, Pair: st.Name, Running: e.Running, Watched: e.Watched, Progress: e.Step,

@@ -227,12 +227,11 @@ func checkGate(i config.Instance, running bool) Finding {
 	return f
 }
 
-// checkWatchdog checks only the configured device. systemd's watchdog settings are visible only to the agent process.
+// checkWatchdog checks only the configured device. The watchdog of systemd or a container is visible only to the agent process.
 func checkWatchdog(c config.Fence) Finding {
 	f := Finding{Check: "watchdog", Result: Good}
 	if c.WatchdogDevice == "" {
-		f.Detail = "no device (fence.watchdog_device); the unit configures systemd's watchdog, and pair show reports if " +
-			"it is on"
+		f.Detail = "no device (fence.watchdog_device); pair show reports if a hung agent is restarted"
 		return f
 	}
 	// Opening the device would start it.

@@ -1,7 +1,9 @@
 package agentcmd
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/containerenv"
 )
 
 // withConfig adds --config to cmd and passes the loaded configuration to run.
@@ -19,6 +22,10 @@ func withConfig(cmd *cobra.Command, run func(*cobra.Command, config.Config) erro
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(*path)
+		if errors.Is(err, fs.ErrNotExist) && containerenv.IsInside() {
+			err = fmt.Errorf("%w; a database container writes it at its start, so run this in the running container, or "+
+				"read the log of one that has stopped: docker compose logs SERVICE", err)
+		}
 		if err != nil {
 			return cmdio.UsageError(err)
 		}

@@ -43,3 +43,12 @@ func TestConfigCheckStderr(t *testing.T) {
 		t.Errorf("error %v, stderr %q", err, &stderr)
 	}
 }
+
+func TestDoctorBesideAStoppedContainer(t *testing.T) {
+	t.Setenv("WITNESS_CONTAINER", "1")
+	cmd := Command()
+	cmd.SetArgs([]string{"doctor", "--config", filepath.Join(t.TempDir(), "missing.yaml")})
+	if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), "docker compose logs") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -229,6 +229,9 @@ func (h host) diagnoseUnpaired(s hoststatus.Instance) view.Diagnosis {
 	d := view.Diagnosis{Level: view.Attention, Clients: "not affected by the agent, which does not control this database"}
 	problem := cmp.Or(describeDatabase(s), s.Blocker, s.Warning)
 	switch {
+	case s.Pair == "" && !s.WitnessReachable: // A host that has lost its disk is still in its pair.
+		d.Why = joinCauses("the witness has not answered this agent, so it does not know whether it has a pair", problem)
+		d.Steps = []view.NextStep{h.agentStep("ask again in 15 s if the agent has just started", "status"), h.doctorStep()}
 	case s.Pair == "":
 		d.Why = joinCauses("the agent knows of no pair for it, so there is no failover", problem)
 		d.Steps = []view.NextStep{h.doctorStep(),

@@ -51,6 +51,16 @@ func TestEveryState(t *testing.T) {
 	}
 }
 
+// A host that has lost its disk knows no pair until the witness admits its new agent.
+func TestOnlyTheWitnessTellsThatThereIsNoPair(t *testing.T) {
+	for _, answered := range []bool{false, true} {
+		text := section{Diagnosis: host{}.diagnoseInstance(hoststatus.Instance{WitnessReachable: answered})}.render(0)
+		if strings.Contains(text, "pair create") != answered {
+			t.Errorf("the witness has answered: %t\n%s", answered, text)
+		}
+	}
+}
+
 func TestBreakGlassShowsTheError(t *testing.T) {
 	s := hoststatus.Instance{Role: hoststatus.Primary, BreakGlassAllowed: true, Error: "this copy is outdated"}
 	if why := (host{}).diagnoseInstance(s).Why; !strings.Contains(why, s.Error) {

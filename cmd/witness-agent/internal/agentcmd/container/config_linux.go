@@ -41,10 +41,10 @@ func (h *host) configure() (err error) {
 	if h.c, err = config.Load(h.config); err != nil {
 		return err
 	}
-	if len(h.c.Instances) != 1 || h.c.Instances[0].Spec().Setup == nil {
-		return fmt.Errorf("%s must have one instance, of this image's database", h.config)
+	if h.db, err = openDatabase(h.c); err != nil {
+		return err
 	}
-	h.dataDir = h.c.Instances[0].Spec().CurrentDataDir()
+	h.dataDir = h.db.dataDir()
 	if err := checkCapabilities(h.c.Fence.Level); err != nil {
 		return err
 	}

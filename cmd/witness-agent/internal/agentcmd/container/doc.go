@@ -7,5 +7,6 @@
 // Everything else, the configuration included, is derived from the arguments at each start.
 //
 // A new database is initialized only if the witness and the partner have both just confirmed that there is no pair.
-// No server is ever started here on data that an agent has managed.
+// No server is started here on data that an agent has managed, unless the agent has recorded that the removal of its
+// pair handed it back (database_linux.go).
 package container

@@ -24,6 +24,8 @@ type image interface {
 	officialDataDir() string
 	// dataMarker is the entry that every initialized data directory has.
 	dataMarker() string
+	// gateMarker is an entry that a pair's data directory has until the removal of the pair hands it back.
+	gateMarker() string
 	// describeInstance returns the entry of the configuration's instances.
 	describeInstance(dataDir, address string) section
 	// configureServer writes what the server needs outside the volume.
@@ -31,9 +33,12 @@ type image interface {
 
 	// createFiles initializes an empty data directory.
 	createFiles(ctx context.Context, s server) error
-	// serverCommand runs a server that listens only on its socket, and pingCommand succeeds once it does.
+	// serverCommand runs a server. With privateOptions it listens only on its socket, and pingCommand succeeds once it
+	// does. stopSignal shuts it down cleanly, without waiting for clients.
 	serverCommand(dataDir string) []string
+	privateOptions() []string
 	pingCommand() []string
+	stopSignal() syscall.Signal
 	// createDatabase applies the variables for users and the database.
 	createDatabase(ctx context.Context, s server) error
 	// clientCommand runs the SQL on its standard input in that database.
@@ -92,7 +97,10 @@ type server struct {
 func (s server) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", s.log, s.log
-	cmd.Env = append(append(os.Environ(), "PGDATA="+s.dataDir), s.env...)
+	cmd.Env = append(os.Environ(), s.env...)
+	if os.Getenv("PGDATA") != "" {
+		cmd.Env = append(cmd.Env, "PGDATA="+s.dataDir)
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user}
 	return cmd
 }
@@ -121,7 +129,7 @@ func (h *host) withServer(ctx context.Context, dataDir string, do func(server) e
 	if err != nil {
 		return err
 	}
-	cmd := s.command(context.WithoutCancel(ctx), h.image.serverCommand(dataDir)...)
+	cmd := s.command(context.WithoutCancel(ctx), append(h.image.serverCommand(dataDir), h.image.privateOptions()...)...)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the server: %w", err)
 	}
@@ -141,7 +149,7 @@ func (h *host) withServer(ctx context.Context, dataDir string, do func(server) e
 	if err == nil {
 		err = do(s)
 	}
-	_ = cmd.Process.Signal(syscall.SIGTERM) // It fails if the server has exited, which result tells.
+	_ = cmd.Process.Signal(h.image.stopSignal()) // It fails if the server has exited, which result tells.
 	if stopErr := <-result; stopErr != nil && err == nil {
 		err = fmt.Errorf("stop the server: %w", stopErr)
 	}
@@ -187,6 +195,12 @@ func (h *host) initialize(ctx context.Context) error {
 // scriptDir is where the official images look for initialization scripts.
 const scriptDir = "/docker-entrypoint-initdb.d"
 
+// shellScriptRunner runs or sources the script $0. Its arguments are the client, for a function that the official
+// images give to sourced scripts.
+const shellScriptRunner = `sql_client=("$@"); set --
+docker_process_sql() { "${sql_client[@]}" "$@"; }
+if [ -x "$0" ]; then "$0"; else . "$0"; fi`
+
 // runScripts runs a directory's scripts in the order of their names.
 func runScripts(ctx context.Context, s server, dir string, client []string) error {
 	entries, err := os.ReadDir(dir)
@@ -203,7 +217,7 @@ func runScripts(ctx context.Context, s server, dir string, client []string) erro
 			}
 		}
 		if strings.HasSuffix(path, ".sh") {
-			args = []string{"bash", "-e", "-o", "pipefail", "-c", `if [ -x "$0" ]; then "$0"; else . "$0"; fi`, path}
+			args = append([]string{"bash", "-e", "-o", "pipefail", "-c", shellScriptRunner, path}, client...)
 		}
 		if args == nil {
 			printLine(s.log, "ignoring %s", path)

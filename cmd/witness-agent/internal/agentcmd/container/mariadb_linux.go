@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // mariaDBImage is the official mariadb image.
@@ -20,6 +21,7 @@ const mariaDBOptions = "/etc/mysql/mariadb.conf.d/60-witness-container.cnf"
 func (mariaDBImage) userName() string        { return "mysql" }
 func (mariaDBImage) officialDataDir() string { return "/var/lib/mysql" }
 func (mariaDBImage) dataMarker() string      { return "mysql" }
+func (mariaDBImage) gateMarker() string      { return "witness-agent.json" }
 
 func (mariaDBImage) describeInstance(dataDir, address string) section {
 	return section{"name": "main", "engine": "mariadb", "mariadb": section{
@@ -36,8 +38,10 @@ func (mariaDBImage) configureServer(dataDir string) error {
 			return err
 		}
 	}
-	//nolint:gosec // The server reads it as its own user.
-	return os.WriteFile(mariaDBOptions, fmt.Appendf(nil, "[mariadbd]\ndatadir = %s\n", dataDir), 0o644)
+	// The binlog continues after the pair's removal. Otherwise a new pair could not tell that this copy is newer than
+	// the former mirror's, and might replace it.
+	text := fmt.Appendf(nil, "[mariadbd]\ndatadir = %s\nlog_bin = witness-bin\n", dataDir)
+	return os.WriteFile(mariaDBOptions, text, 0o644) //nolint:gosec // The server reads it as its own user.
 }
 
 // readMariaDBVariable prefers MARIADB_NAME to MYSQL_NAME, and sets both.
@@ -60,8 +64,11 @@ func (mariaDBImage) createFiles(ctx context.Context, s server) error {
 }
 
 func (mariaDBImage) serverCommand(dataDir string) []string {
-	return []string{"mariadbd", "--datadir=" + dataDir, "--skip-networking", "--skip-log-bin"}
+	return []string{"mariadbd", "--datadir=" + dataDir}
 }
+
+func (mariaDBImage) privateOptions() []string   { return []string{"--skip-networking", "--skip-log-bin"} }
+func (mariaDBImage) stopSignal() syscall.Signal { return syscall.SIGTERM }
 
 // pingCommand also succeeds if the login is refused.
 func (mariaDBImage) pingCommand() []string {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // postgresImage is the official postgres image.
@@ -23,6 +24,7 @@ func newPostgres() (image, error) {
 func (postgresImage) userName() string             { return "postgres" }
 func (postgresImage) officialDataDir() string      { return os.Getenv("PGDATA") }
 func (postgresImage) dataMarker() string           { return "PG_VERSION" }
+func (postgresImage) gateMarker() string           { return "standby.signal" }
 func (postgresImage) configureServer(string) error { return nil }
 
 func (p postgresImage) describeInstance(dataDir, address string) section {
@@ -78,8 +80,10 @@ func addHBARule(dataDir, rule string) error {
 }
 
 func (postgresImage) serverCommand(dataDir string) []string {
-	return []string{"postgres", "-D", dataDir, "-c", "listen_addresses="}
+	return []string{"postgres", "-D", dataDir}
 }
+func (postgresImage) privateOptions() []string   { return []string{"-c", "listen_addresses="} }
+func (postgresImage) stopSignal() syscall.Signal { return syscall.SIGINT }
 
 func (p postgresImage) pingCommand() []string { return p.psql("postgres", "--command", "select") }
 

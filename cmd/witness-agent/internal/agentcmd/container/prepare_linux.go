@@ -19,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/link"
-	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/setup"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -39,10 +38,11 @@ type host struct {
 	image   image
 	volume  volume
 	c       config.Config
+	db      database
 	dataDir string
 }
 
-// prepareHost makes the container ready for the agent. A host that is in a pair needs nobody else for that.
+// prepareHost makes the container ready for the agent. A host that is or was in a pair needs nobody else for that.
 func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	h := &host{options: o, log: log}
 	if err := h.configure(); err != nil {
@@ -51,12 +51,12 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	if err := h.await(ctx, "a certificate", h.enroll); err != nil {
 		return err
 	}
-	i := h.c.Instances[0]
-	_, hasEpoch, err := state.In(h.c.StateDir, h.c.RunDir).Epoch(i.Name).Load()
+	i := h.db.instance
+	_, hasEpoch, err := h.db.store.Epoch(i.Name).Load()
 	if err != nil || hasEpoch || safefile.Exists(filepath.Join(h.dataDir, i.Spec().Setup.PairedMarker)) {
 		return nil //nolint:nilerr // The agent reports a damaged file, with its remedy.
 	}
-	if o.mirror {
+	if o.mirror || h.db.isReleased() {
 		return nil
 	}
 	var paired bool

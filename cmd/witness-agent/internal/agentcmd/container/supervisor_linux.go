@@ -9,11 +9,13 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/hangup"
 	"github.com/witnessd/witnessd/internal/logqueue"
@@ -44,7 +46,7 @@ type supervisor struct {
 }
 
 // supervise runs this program with prepareArgs, and then the agent until the container is stopped.
-func supervise(ctx context.Context, prepareArgs []string, config string, stderr io.Writer) error {
+func supervise(ctx context.Context, prepareArgs []string, configPath string, stderr io.Writer) error {
 	program, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
@@ -52,8 +54,25 @@ func supervise(ctx context.Context, prepareArgs []string, config string, stderr 
 	hangup.Ignore()              // SIGHUP reloads the official image, so it must not end this one.
 	logs := logqueue.New(stderr) // A log reader that hangs must not delay a restart.
 	defer logs.Flush(flushTimeout)
-	s := &supervisor{program: program, config: config, log: logs}
+	s := &supervisor{program: program, config: configPath, log: logs}
 	return s.run(ctx, prepareArgs)
+}
+
+// maintainDatabase does for the database what the agent does not. It runs beside the supervisor's loop, which must not
+// wait for a disk.
+func (s *supervisor) maintainDatabase(ctx context.Context, agentEnded <-chan struct{}) {
+	c, err := config.Load(s.config)
+	var db database
+	if err == nil {
+		db, err = openDatabase(c)
+	}
+	if err != nil {
+		s.printf("%v", err)
+		return
+	}
+	db.maintain(ctx, s.log)
+	<-agentEnded
+	db.stopUnpaired(s.log)
 }
 
 func (s *supervisor) run(ctx context.Context, prepareArgs []string) error {
@@ -72,6 +91,11 @@ func (s *supervisor) run(ctx context.Context, prepareArgs []string) error {
 	if s.child, err = s.start(nil, prepareArgs...); err != nil {
 		return err
 	}
+	var maintenance sync.WaitGroup
+	ended := make(chan struct{})
+	defer maintenance.Wait()
+	defer close(ended)
+	beginMaintenance := sync.OnceFunc(func() { maintenance.Go(func() { s.maintainDatabase(ctx, ended) }) })
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 	for stop := ctx.Done(); ; {
@@ -81,6 +105,9 @@ func (s *supervisor) run(ctx context.Context, prepareArgs []string) error {
 			s.forwardStop()
 		case message := <-notifications:
 			s.handleNotification(message)
+			if s.everReady { // From now on, only a stop ends the container.
+				beginMaintenance()
+			}
 		case <-ticker.C:
 			s.handleTick()
 		case <-exits:

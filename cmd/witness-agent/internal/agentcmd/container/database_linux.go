@@ -1,0 +1,166 @@
+package container
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/internal/safefile"
+)
+
+// database does what a machine leaves to the database's package: it runs the server after its pair was removed, and
+// rotates the server's log.
+type database struct {
+	image    image
+	instance config.Instance
+	store    state.Store
+}
+
+func openDatabase(c config.Config) (database, error) {
+	img, err := findImage()
+	if err != nil {
+		return database{}, err
+	}
+	if len(c.Instances) != 1 || c.Instances[0].Spec().Setup == nil {
+		return database{}, fmt.Errorf("%s must have one instance, of this image's database", c.File)
+	}
+	return database{image: img, instance: c.Instances[0], store: state.In(c.StateDir, c.RunDir)}, nil
+}
+
+func (d database) dataDir() string { return d.instance.Spec().CurrentDataDir() }
+
+// isReleased reports whether the database is an ordinary one, which may accept writes without a lease. The agent must
+// have recorded that and forgotten the pair, and the data must agree.
+func (d database) isReleased() bool {
+	_, hasEpoch, err := d.store.Epoch(d.instance.Name).Load()
+	if err != nil || hasEpoch || !d.store.Released(d.instance.Name).Exists() {
+		return false
+	}
+	has := func(name string) bool { return safefile.Exists(filepath.Join(d.dataDir(), name)) }
+	return has(d.image.dataMarker()) && !has(d.image.gateMarker())
+}
+
+const (
+	maintenanceInterval = time.Second
+	// serverRestartDelay keeps a server that cannot start from flooding the log.
+	serverRestartDelay = 5 * time.Second
+)
+
+// maintain works until ctx ends.
+func (d database) maintain(ctx context.Context, log io.Writer) {
+	var started time.Time
+	for logged := ""; ctx.Err() == nil; _ = clock.Sleep(ctx, maintenanceInterval) {
+		err := rotateLog(d.instance.Spec().DataDir+".log", maxLogSize)
+		if clock.Since(started) > serverRestartDelay && d.isReleased() && d.findServer() == 0 {
+			printLine(log, "starting the database without failover, because its pair was removed")
+			started, err = clock.Now(), errors.Join(err, d.startServer(ctx))
+		}
+		if err != nil && err.Error() != logged {
+			logged = err.Error()
+			printLine(log, "%v", err)
+		}
+	}
+}
+
+// startServer starts a server that logs to the container's log, as in the official image. The supervisor reaps it.
+func (d database) startServer(ctx context.Context) error {
+	user, err := lookupUser(d.image.userName())
+	if err != nil {
+		return err
+	}
+	s := server{dataDir: d.dataDir(), user: user, log: os.Stderr}
+	cmd := s.command(context.WithoutCancel(ctx), d.image.serverCommand(s.dataDir)...)
+	cmd.Dir, cmd.SysProcAttr.Setsid = s.dataDir, true
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start the database: %w", err)
+	}
+	return cmd.Process.Release()
+}
+
+// stopUnpaired shuts down a server that the agent has left running because it is in no pair. A pair's server is killed
+// with the container instead: a shutdown could confirm commits that still wait for the mirror.
+func (d database) stopUnpaired(log io.Writer) {
+	file, _, err := d.store.Epoch(d.instance.Name).Load()
+	unpaired := err == nil && file.Epoch == 0 || d.store.Released(d.instance.Name).Exists()
+	if !unpaired || d.findServer() == 0 {
+		return
+	}
+	printLine(log, "stopping the database, which is in no pair")
+	// A server that is just starting may miss a signal. The container's runtime limits the wait.
+	for pid := d.findServer(); pid != 0; pid = d.findServer() {
+		_ = unix.Kill(pid, d.image.stopSignal()) // It may have exited meanwhile.
+		time.Sleep(pingInterval)
+	}
+}
+
+// findServer returns the ID of the server's main process, or 0. A PID file would not do, because each start of a
+// container uses the same IDs.
+func (d database) findServer() int {
+	dir, err := os.Stat(d.dataDir())
+	if err != nil {
+		return 0
+	}
+	name := []byte("(" + d.image.serverCommand("")[0] + ") ")
+	parents := map[int]int{}
+	processes, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
+	for _, path := range processes {
+		stat, _ := os.ReadFile(path + "/stat") // It is empty if the process has exited.
+		_, rest, _ := bytes.Cut(stat, name)
+		fields := strings.Fields(string(rest))
+		if len(fields) < 2 {
+			continue
+		}
+		if cwd, err := os.Stat(path + "/cwd"); err == nil && os.SameFile(cwd, dir) {
+			pid, _ := strconv.Atoi(filepath.Base(path))
+			parents[pid], _ = strconv.Atoi(fields[1])
+		}
+	}
+	for pid, parent := range parents {
+		if _, isWorker := parents[parent]; !isWorker {
+			return pid
+		}
+	}
+	return 0
+}
+
+// maxLogSize is the size at which the server's log is rotated, in bytes.
+const maxLogSize = 16 << 20
+
+// rotateLog moves the end of a log that has reached limit to the suffix .1, and empties the log. The server appends, so
+// it need not reopen the file. The database's user can write to the directory, so no link is followed.
+func rotateLog(path string, limit int64) error {
+	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("rotate the server's log: %w", err)
+	}
+	defer f.Close()
+	var info unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &info); err != nil || info.Size < limit || info.Nlink != 1 {
+		return err
+	}
+	_ = os.Remove(path + ".1") // If it stays, the next call fails.
+	old, err := os.OpenFile(path+".1", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		_, err = io.Copy(old, io.NewSectionReader(f, info.Size-limit, 2*limit))
+		err = errors.Join(err, old.Close())
+	}
+	if err = errors.Join(err, f.Truncate(0)); err != nil { // A full disk needs the space more than the copy.
+		return fmt.Errorf("rotate the server's log: %w", err)
+	}
+	return nil
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,13 +32,13 @@ const (
 // engine is what differs between the Compose files.
 type engine struct {
 	file, base, volume, port string
-	hostnameSQL              string
+	user, hostnameSQL        string
 	connect                  func(ctx context.Context, address, password string) (workload.Session, error)
 }
 
 var engines = map[string]engine{
 	"postgres": {
-		"compose.yaml", "postgres:18", "/var/lib/postgresql", "5432", "select pg_read_file('/etc/hostname')",
+		"compose.yaml", "postgres:18", "/var/lib/postgresql", "5432", "postgres", "select pg_read_file('/etc/hostname')",
 		func(ctx context.Context, address, password string) (workload.Session, error) {
 			config, err := pgconn.ParseConfig("postgres://app:" + password + "@" + address + "/app?sslmode=disable")
 			if err != nil {
@@ -47,7 +48,7 @@ var engines = map[string]engine{
 		},
 	},
 	"mariadb": {
-		"mariadb.yaml", "mariadb:11.8", "/var/lib/mysql", "3306", "select @@hostname",
+		"mariadb.yaml", "mariadb:11.8", "/var/lib/mysql", "3306", "mysql", "select @@hostname",
 		func(ctx context.Context, address, password string) (workload.Session, error) {
 			config := mysql.NewConfig()
 			config.Net, config.Addr, config.User, config.Passwd, config.DBName = "tcp", address, "app", password, "app"
@@ -72,7 +73,7 @@ func (l *lab) scale(limit time.Duration) time.Duration { return limit * time.Dur
 
 func otherHost(host string) string { return map[string]string{"db1": "db2", "db2": "db1"}[host] }
 
-// runRows starts the project, runs the chosen rows, and judges the history.
+// runRows starts the project, and runs the chosen rows.
 func (l *lab) runRows(ctx context.Context, chosen *regexp.Regexp) error {
 	began := time.Now()
 	if err := l.compose(ctx, "up", "--detach"); err != nil {
@@ -82,14 +83,33 @@ func (l *lab) runRows(ctx context.Context, chosen *regexp.Regexp) error {
 		return err
 	}
 	fmt.Printf("%-28s armed after %4.1f s\n", "up", time.Since(began).Seconds())
+	isSkipped := func(r row) bool { return !chosen.MatchString(r.name) }
+	if err := l.readPassword(ctx); err != nil {
+		return err
+	}
+	if err := l.runFaults(ctx, slices.DeleteFunc(l.listRows(), isSkipped)); err != nil {
+		return err
+	}
+	for _, r := range slices.DeleteFunc(l.listLifecycleRows(), isSkipped) {
+		began := time.Now()
+		if err := r.run(ctx); err != nil {
+			return fmt.Errorf("%s: %w", r.name, err)
+		}
+		fmt.Printf("%-28s passed after %4.1f s\n", r.name, time.Since(began).Seconds())
+	}
+	return nil
+}
+
+// runFaults runs rows while clients commit, and judges the history.
+func (l *lab) runFaults(ctx context.Context, rows []row) error {
+	if len(rows) == 0 {
+		return nil
+	}
 	if err := l.startClients(ctx); err != nil {
 		return err
 	}
 	defer l.clients.Stop()
-	for _, r := range l.listRows() {
-		if !chosen.MatchString(r.name) {
-			continue
-		}
+	for _, r := range rows {
 		if err := l.runRow(ctx, r); err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
@@ -158,11 +178,13 @@ func (l *lab) readAddresses(ctx context.Context) error {
 	return err
 }
 
+func (l *lab) readPassword(ctx context.Context) (err error) {
+	l.password, err = l.execIn(ctx, "db1", "cat", l.volume+"/.witness-agent/password")
+	return err
+}
+
 // startClients gives each host clients of its own, which a proxy would keep away from a second primary.
-func (l *lab) startClients(ctx context.Context) (err error) {
-	if l.password, err = l.execIn(ctx, "db1", "cat", l.volume+"/.witness-agent/password"); err != nil {
-		return err
-	}
+func (l *lab) startClients(ctx context.Context) error {
 	l.clients = workload.Loop{
 		Dialect: workload.For(l.name), Interval: 20 * time.Millisecond, Timeout: 5 * time.Second, First: 1,
 		Connect: func(ctx context.Context, host string, _ bool) (workload.Session, error) {

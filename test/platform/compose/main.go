@@ -2,8 +2,8 @@
 
 // Command compose runs the files of deploy/compose under Podman, with stand-ins for the official images. While clients
 // commit on both hosts, it applies each fault to each container, deletes each volume, and restarts everything. The pair
-// must arm again by itself each time, and the checker judges the whole history. It needs root, and what make tools
-// FOR=compose installs.
+// must arm again by itself each time, and the checker judges the whole history. Then it removes the pair, and tries
+// other first starts. It needs root, and what make tools FOR=compose installs.
 //
 // Podman runs in namespaces of this program, so the containers and their firewall rules end with it.
 package main

@@ -39,6 +39,9 @@ func (l *lab) listRows() []row {
 		}, handoverPause},
 		{"kill agent", func(ctx context.Context) error { return l.signalAgent(ctx, "KILL") }, handoverPause},
 		{"freeze agent", l.freezeAgent, 0},
+		{"SIGHUP", func(ctx context.Context) error {
+			return errors.Join(podman(ctx, "kill", "--signal=HUP", l.container(l.primary)), clock.Sleep(ctx, faultDuration))
+		}, handoverPause},
 		{"fence trusts no stranger", l.checkFence, 0},
 	}
 	for _, fault := range []string{"stop", "kill", "restart", "recreate", "pause", "disconnect"} {

@@ -1,0 +1,136 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/witnessd/witnessd/internal/clock"
+	"github.com/witnessd/witnessd/test/internal/poll"
+)
+
+const testdata = "test/platform/compose/testdata/"
+
+// listLifecycleRows returns the rows that end the pair, and so run after its history was judged.
+func (l *lab) listLifecycleRows() []row {
+	return []row{
+		{name: "remove pair", run: l.removePair},
+		{name: "first start with scripts", run: func(ctx context.Context) error { return l.startAnew(ctx, "script") }},
+		{name: "first start with data", run: func(ctx context.Context) error { return l.startAnew(ctx, "official") }},
+		{name: "anonymous volume", run: l.startWithoutVolume},
+	}
+}
+
+// query runs statements on a host, and returns the first value of the last one, if any.
+func (l *lab) query(ctx context.Context, host string, statements ...string) (value string, err error) {
+	if err := l.readAddresses(ctx); err != nil {
+		return "", err
+	}
+	ip, _ := l.addresses.Load(host)
+	s, err := l.connectTo(ctx, host, fmt.Sprint(ip))
+	if err != nil {
+		return "", err
+	}
+	defer s.Close()
+	var rows [][]string
+	for _, statement := range statements {
+		if rows, err = s.Query(ctx, statement); err != nil {
+			return "", err
+		}
+	}
+	if len(rows) == 0 {
+		return "", nil
+	}
+	return rows[0][0], nil
+}
+
+var crashRecovery = regexp.MustCompile(`(?i)not properly shut down|crash recovery`)
+
+// removePair requires that the former primary is an ordinary database, which needs no witness, and that the former
+// mirror stays stopped. That is db1, which pair.yaml names as the first primary of the pair that the next "up" creates.
+func (l *lab) removePair(ctx context.Context) error {
+	if l.primary != "db2" {
+		_, err := l.ctl(ctx, "pair", "switchover", pairName)
+		if err := errors.Join(err, l.awaitArmed(ctx, time.Now())); err != nil {
+			return err
+		}
+	}
+	const create = "create table if not exists released (n int)"
+	primary, mirror := l.container("db2"), l.container("db1")
+	if _, err := l.ctl(ctx, "pair", "remove", pairName); err != nil {
+		return err
+	}
+	for n, restart := range []func() error{
+		func() error { return podman(ctx, "restart", "--time=100", primary, mirror) },
+		func() error { return l.compose(ctx, "up", "--detach", "--no-deps", "--force-recreate", l.primary) },
+		func() error {
+			return errors.Join(l.compose(ctx, "stop", "w1", "w2", "w3"), podman(ctx, "kill", primary),
+				podman(ctx, "start", primary))
+		},
+	} {
+		if err := restart(); err != nil {
+			return err
+		}
+		if err := poll.Every(ctx, 500*time.Millisecond, l.scale(15*time.Second), func() error {
+			_, errHealth := l.execIn(ctx, l.primary, "witness-agent", "container", "health")
+			_, err := l.query(ctx, l.primary, create, "insert into released values (1)")
+			return errors.Join(errHealth, err)
+		}); err != nil {
+			return fmt.Errorf("restart %d: %w", n+1, err)
+		}
+		log, err := execute(ctx, "bash", "-c", `podman logs "$0" 2>&1`, primary)
+		if killed := n == 2; err != nil || !killed && crashRecovery.MatchString(log) {
+			return errors.Join(err, fmt.Errorf("restart %d was no clean shutdown", n+1))
+		}
+	}
+	err := errors.Join(l.compose(ctx, "up", "--detach", "--no-recreate"), clock.Sleep(ctx, 3*faultDuration))
+	if _, errMirror := l.query(ctx, "db1"); errMirror == nil {
+		return errors.New("the former mirror is running")
+	}
+	_, errPrimary := l.query(ctx, "db2", "insert into released values (2)")
+	return errors.Join(err, errPrimary)
+}
+
+// startAnew replaces the project with one whose variables are in files, and requires the row that origin has left: the
+// initialization scripts, or the official image.
+func (l *lab) startAnew(ctx context.Context, origin string) error {
+	if err := l.removeAll(ctx); err != nil {
+		return err
+	}
+	if origin == "official" {
+		script, err := os.ReadFile(testdata + "official-volume.sh")
+		if err := errors.Join(err, podman(ctx, "run", "--rm", "--network=none", "--user", l.user, "--volume",
+			l.resource("db1")+":"+l.volume, "docker.io/library/"+l.base, "bash", "-c", string(script))); err != nil {
+			return err
+		}
+	}
+	err := l.compose(ctx, "--file", testdata+"first-start.yaml", "up", "--detach")
+	if err == nil {
+		err = l.awaitArmed(ctx, time.Now())
+	}
+	if l.password = "app"; err == nil && origin != "official" {
+		err = l.readPassword(ctx)
+	}
+	if err == nil {
+		_, err = l.ctl(ctx, "pair", "switchover", pairName)
+	}
+	if err != nil {
+		return err
+	}
+	found, err := l.query(ctx, "db2", "select origin from seeded")
+	return errors.Join(err, poll.Want(found == origin, "the clone has %q instead of %q", found, origin))
+}
+
+func (l *lab) startWithoutVolume(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, l.scale(15*time.Second))
+	defer cancel()
+	_, err := execute(ctx, "podman", "run", "--rm", "--network=none", "--cap-add=NET_ADMIN,SYS_PTRACE",
+		"localhost/witnessd-"+l.name, "--witness=w1", "--partner=db2")
+	return poll.Want(strings.Contains(fmt.Sprint(err), "is an anonymous volume"), "got %v", err)
+}

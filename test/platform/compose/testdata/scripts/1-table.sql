@@ -1,0 +1,1 @@
+create table seeded (origin varchar(20));

@@ -22,7 +22,8 @@ func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
 		case lineage.Unknown:
 		}
 		return fmt.Sprintf("%s, which does not show who has more; nothing was touched: if this lasts, and %s was the "+
-			"last to accept writes, move the data directory of %s away", text, r.Primary, r.Mirror)
+			"last to accept writes, move the data directory of %s away; otherwise remove the pair and create it with %[3]s "+
+			"as primary", text, r.Primary, r.Mirror)
 	})
 }
 
@@ -65,6 +66,12 @@ const maxCountedTimeline = 10_000
 // compareFirstPositions is compareFirstCopies if a history is missing. A higher timeline proves nothing by itself,
 // because MariaDB draws its numbers at random.
 func compareFirstPositions(p, m *Engine) lineage.Relation {
+	// A former MariaDB primary has no position while it is stopped, or runs without its binlog. It may have accepted
+	// writes since its pair was removed, unless only the other host is accepting them now.
+	onlyPrimaryRuns := p.runsAsPrimary() && !m.runsAsPrimary()
+	if m.Position == 0 && p.Position > 0 && !onlyPrimaryRuns {
+		return lineage.Unknown
+	}
 	further := m.Position > p.Position
 	ahead := m.Timeline > p.Timeline || further && (m.Timeline == p.Timeline || m.runsAsPrimary())
 	mirrorEnd := lineage.Point{Series: p.History.End().Series, Branch: m.Timeline, Offset: m.Position}

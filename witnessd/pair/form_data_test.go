@@ -49,6 +49,12 @@ func TestMeasureFirstGap(t *testing.T) {
 		"neither has one":        {Engine{Timeline: 9e8, Position: 10}, Engine{Timeline: 3e8, Position: 20}, older},
 		"base backup":            {holding(true, at{9, 20}), Engine{Timeline: 9, Position: 10, Stopped: true}, newer},
 		"old copy, higher ID":    {holding(true, at{9, 10}, at{3, 20}), Engine{Timeline: 9, Position: 10}, newer},
+
+		"former primary is stopped":     {holding(true, at{9, 10}), Engine{Stopped: true}, unknown},
+		"former primary has no binlog":  {holding(true, at{9, 10}), Engine{Timeline: 1, Commits: "alone"}, unknown},
+		"and the former mirror runs":    {running, Engine{Timeline: 1, Commits: "alone"}, unknown},
+		"stopped copy of a running one": {running, Engine{Stopped: true}, newer},
+		"neither had a binlog":          {Engine{Stopped: true}, Engine{Stopped: true}, newer},
 	} {
 		if got := compareFirstCopies(&test.primary, &test.mirror); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)

@@ -58,12 +58,7 @@ func (r Replacement) Contents() ([]string, error) {
 
 // Interrupted reports whether a Commit is unfinished.
 func (r Replacement) Interrupted() bool {
-	return exists(filepath.Join(r.Staging(), formatFile)) && !exists(filepath.Join(r.Dir, formatFile))
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return !errors.Is(err, fs.ErrNotExist)
+	return safefile.Exists(filepath.Join(r.Staging(), formatFile)) && !safefile.Exists(filepath.Join(r.Dir, formatFile))
 }
 
 // Begin removes the uncommitted files of an earlier attempt.
@@ -84,7 +79,7 @@ func (r Replacement) Commit(old *Offline) (kept string, err error) {
 		}
 		err = errors.Join(err, old.Close()) // from here on no node can start on the directory
 	}
-	if err == nil && exists(leaving) {
+	if err == nil && safefile.Exists(leaving) {
 		kept, err = r.moveAside(leaving)
 	}
 	if err == nil {
@@ -106,7 +101,7 @@ func (r Replacement) moveAside(leaving string) (string, error) {
 		return "", err
 	}
 	name := ReplacedPrefix + clock.Now().UTC().Format(fileTimeLayout)
-	for exists(filepath.Join(r.Dir, name)) {
+	for safefile.Exists(filepath.Join(r.Dir, name)) {
 		name += "+"
 	}
 	kept := filepath.Join(r.Dir, name)

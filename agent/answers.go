@@ -128,7 +128,6 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 	if err := a.step(ctx, i, hold.Forget{Superseded: superseded}); err != nil {
 		return err
 	}
-	i.setReleased(ctx, i.released && !superseded)
 	i.upkeep.LeavePair(ctx, left, a.clock())
 	// Remove the rules first: without the epoch file, a restarted agent would not know that they exist.
 	i.fences.RemoveRules(ctx)

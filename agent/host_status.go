@@ -35,7 +35,8 @@ func (a *Agent) reportHostStatus() hoststatus.Report {
 func (a *Agent) reportInstanceStatus(i *instance, now hold.Instant) hoststatus.Instance {
 	published := a.buildStatus(i, now)
 	st, e := published.Status, published.Status.Engine
-	lease := cmp.Or(i.state.File.Longest, maxObservationAge) // An instance in no pair has none.
+	// An instance in no pair has no lease, so an answer stays recent for as long as an observation does.
+	lease := cmp.Or(i.state.File.Longest, maxObservationAge)
 	isRecent := func(sent hold.Instant) bool {
 		return sent != 0 && now.Sub(sent) <= lease+a.heartbeat.reportInterval
 	}

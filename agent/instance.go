@@ -42,8 +42,7 @@ type instance struct {
 	marked   hold.Mark // the mark file's content
 	unmarked bool      // the mark could not be written last time
 
-	releasedFile state.ReleasedFile
-	released     bool // it exists
+	unmanaged unmanagedRecord
 
 	fence      *fence.Fence // calls stopNow when the lease expires; safe for concurrent use
 	fences     *fencing.Instance
@@ -60,9 +59,8 @@ type instance struct {
 func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.Engine) (*instance, error) {
 	i := &instance{
 		name: c.Name, config: c, engine: eng, log: a.log.With("instance", c.Name),
-		file: a.store.Epoch(c.Name), mark: a.store.Mark(c.Name), releasedFile: a.store.Released(c.Name),
+		file: a.store.Epoch(c.Name), mark: a.store.Mark(c.Name), unmanaged: loadUnmanagedRecord(a.store.Unmanaged(c.Name)),
 	}
-	i.released = i.releasedFile.Exists()
 	for _, console := range c.PgBouncer.Consoles {
 		i.poolers = append(i.poolers, pooler.ConsoleAddress(console))
 	}

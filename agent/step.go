@@ -48,7 +48,7 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		i.fences.CoverNewAddresses(ctx, &i.state)
 	}
 	i.fences.UpdateReaders(&i.state)
-	i.reviewRelease(ctx, cause, now)
+	i.recordUnmanaged(ctx, cause, now)
 	return nil
 }
 

@@ -4,33 +4,46 @@ import (
 	"context"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/agent/state"
 )
 
-// reviewRelease keeps the instance's released file up to date after a step. The file is written before the witness
-// learns that the database was handed back, so it exists when "pair remove" returns. It is removed when a pair claims
-// the database again.
-func (i *instance) reviewRelease(ctx context.Context, ev hold.Event, now hold.Instant) {
-	switch ev.(type) {
-	case hold.EngineDone, hold.WitnessResponse:
-		if i.state.File.Epoch > 0 { // A pair that is still forming has not touched the database.
-			i.setReleased(ctx, i.state.Report(now).Unmanaged)
-		}
-	}
+// unmanagedRecord keeps an instance's [state.UnmanagedFile] up to date.
+type unmanagedRecord struct {
+	file           state.UnmanagedFile
+	wanted, exists bool
+	failing        bool // the last attempt to change the file failed, which was logged
 }
 
-func (i *instance) setReleased(ctx context.Context, released bool) {
-	var err error
-	switch {
-	case released == i.released:
-		return
-	case released:
-		err = i.releasedFile.Write(i.state.File.Name)
-	default:
-		err = i.releasedFile.Remove()
+func loadUnmanagedRecord(file state.UnmanagedFile) unmanagedRecord {
+	exists := file.Exists()
+	return unmanagedRecord{file: file, wanted: exists, exists: exists}
+}
+
+// recordUnmanaged runs after each step. The file is written before the witness learns that the database was handed
+// back, so it exists when "pair remove" returns. It is removed when a pair claims the database again. A change that
+// has failed is retried, also after the pair is gone.
+func (i *instance) recordUnmanaged(ctx context.Context, ev hold.Event, now hold.Instant) {
+	r := &i.unmanaged
+	switch ev := ev.(type) {
+	case hold.EngineDone, hold.WitnessResponse:
+		if i.state.File.Epoch > 0 { // A pair that is still forming has not touched the database.
+			r.wanted = i.state.Report(now).Unmanaged
+		}
+	case hold.Forget:
+		r.wanted = r.wanted && !ev.Superseded
 	}
-	if err != nil {
-		i.log.WarnContext(ctx, "could not record whether the database has left its pair", "error", err)
+	if r.wanted == r.exists {
 		return
 	}
-	i.released = released
+	update := r.file.Remove
+	if r.wanted {
+		update = r.file.Write
+	}
+	err := update()
+	if err == nil {
+		r.exists = r.wanted
+	} else if !r.failing {
+		i.log.WarnContext(ctx, "could not record whether the database has left its pair; retrying", "error", err)
+	}
+	r.failing = err != nil
 }

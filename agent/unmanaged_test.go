@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -8,7 +10,7 @@ import (
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
 
-func TestOnlyACompletedRemovalReleases(t *testing.T) {
+func TestOnlyACompletedRemovalIsRecorded(t *testing.T) {
 	t.Parallel()
 	handBack := func(h *testHost) {
 		sole := leasedAnswer()
@@ -31,14 +33,19 @@ func TestOnlyACompletedRemovalReleases(t *testing.T) {
 		next.Pair = "p-2"
 		h.w.set(func() { h.w.pairs = []*witnessv1.PairAnswer{next} })
 	}
+	// A directory that is not empty cannot be replaced by a file.
+	blocked := func(h *testHost) string { return filepath.Join(h.state, "main.unmanaged") }
+	block := func(h *testHost) { _ = os.MkdirAll(filepath.Join(blocked(h), "x"), 0o700) }
+	unblock := func(h *testHost) { _ = os.RemoveAll(blocked(h)) }
 	stop, start := (*testHost).stop, (*testHost).start
 	type steps = []func(*testHost)
 	for name, c := range map[string]struct {
-		steps    steps
-		released bool
+		steps     steps
+		unmanaged bool
 	}{
 		"removed":               {steps{handBack, forget}, true},
 		"removed while stopped": {steps{handBack, stop, forget, start}, true},
+		"the first write fails": {steps{block, handBack, forget, unblock}, true},
 		"removed by force":      {steps{forget}, false},
 		"canceled":              {steps{handBack, stop, cancel, start, forget}, false},
 		"in a new pair":         {steps{handBack, forget, stop, start, join}, false},
@@ -51,8 +58,8 @@ func TestOnlyACompletedRemovalReleases(t *testing.T) {
 					time.Sleep(2 * time.Second)
 				}
 				h.stop()
-				if got := state.In(h.state, h.run).Released("main").Exists(); got != c.released {
-					t.Errorf("released: %v", got)
+				if got := state.In(h.state, h.run).Unmanaged("main").Exists(); got != c.unmanaged {
+					t.Errorf("unmanaged: %v", got)
 				}
 			})
 		})

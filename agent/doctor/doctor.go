@@ -227,7 +227,8 @@ func checkGate(i config.Instance, running bool) Finding {
 	return f
 }
 
-// checkWatchdog checks only the configured device. The watchdog of systemd or a container is visible only to the agent process.
+// checkWatchdog checks only the configured device. The watchdog of systemd or a container is visible only to the
+// agent process.
 func checkWatchdog(c config.Fence) Finding {
 	f := Finding{Check: "watchdog", Result: Good}
 	if c.WatchdogDevice == "" {

@@ -8,19 +8,19 @@ import (
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// ReleasedFile records that the removal of a pair has handed its primary back as an ordinary database. A missing epoch
+// UnmanagedFile records that the removal of a pair has handed its primary back as an ordinary database. A missing epoch
 // file does not show that: it may be lost, or the instance may have been the mirror. While the epoch file exists, the
 // removal can still be canceled.
-type ReleasedFile struct{ path string }
+type UnmanagedFile struct{ path string }
 
-// Released returns an instance's file.
-func (m Store) Released(instance string) ReleasedFile {
-	return ReleasedFile{path: filepath.Join(m.stateDir, instance+".released")}
+// Unmanaged returns an instance's file.
+func (m Store) Unmanaged(instance string) UnmanagedFile {
+	return UnmanagedFile{path: filepath.Join(m.stateDir, instance+".unmanaged")}
 }
 
 // Write creates the file. Its text is for the operator.
-func (f ReleasedFile) Write(pair string) error {
-	text := "This instance was the primary of pair " + pair + " when that was removed, and is an ordinary database.\n"
+func (f UnmanagedFile) Write() error {
+	const text = "This instance was the primary when its pair was removed, and is an ordinary database.\n"
 	if err := safefile.Replace(f.path, []byte(text), true); err != nil {
 		return fmt.Errorf("record that the database was handed back: %w", err)
 	}
@@ -28,10 +28,10 @@ func (f ReleasedFile) Write(pair string) error {
 }
 
 // Exists is false if the file is inaccessible.
-func (f ReleasedFile) Exists() bool {
+func (f UnmanagedFile) Exists() bool {
 	_, err := os.Stat(f.path)
 	return err == nil
 }
 
 // Remove deletes the file, if there is one.
-func (f ReleasedFile) Remove() error { return safefile.Remove(f.path) }
+func (f UnmanagedFile) Remove() error { return safefile.Remove(f.path) }

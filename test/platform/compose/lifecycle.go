@@ -89,12 +89,24 @@ func (l *lab) removePair(ctx context.Context) error {
 			return errors.Join(err, fmt.Errorf("restart %d was no clean shutdown", n+1))
 		}
 	}
-	err := errors.Join(l.compose(ctx, "up", "--detach", "--no-recreate"), clock.Sleep(ctx, 3*faultDuration))
-	if _, errMirror := l.query(ctx, "db1"); errMirror == nil {
-		return errors.New("the former mirror is running")
+	return l.createPairAgain(ctx)
+}
+
+// createPairAgain requires that db2 keeps its rows and accepts writes while a new pair names the outdated db1 as its
+// primary.
+func (l *lab) createPairAgain(ctx context.Context) error {
+	for n, start := range [][]string{{"up", "--detach", "--force-recreate"}, {"restart", "--timeout=100", "db2"}} {
+		if err := errors.Join(l.compose(ctx, start...), clock.Sleep(ctx, 3*faultDuration)); err != nil {
+			return err
+		}
+		if _, err := l.query(ctx, "db1"); err == nil {
+			return errors.New("the former mirror is running")
+		}
+		if _, err := l.query(ctx, "db2", "insert into released values (2)"); err != nil {
+			return fmt.Errorf("start %d beside a new pair: %w", n+1, err)
+		}
 	}
-	_, errPrimary := l.query(ctx, "db2", "insert into released values (2)")
-	return errors.Join(err, errPrimary)
+	return nil
 }
 
 // startAnew replaces the project with one whose variables are in files, and requires the row that origin has left: the
@@ -110,17 +122,16 @@ func (l *lab) startAnew(ctx context.Context, origin string) error {
 			return err
 		}
 	}
-	err := l.compose(ctx, "--file", testdata+"first-start.yaml", "up", "--detach")
-	if err == nil {
-		err = l.awaitArmed(ctx, time.Now())
+	if err := l.compose(ctx, "--file", testdata+"first-start.yaml", "up", "--detach"); err != nil {
+		return err
 	}
-	if l.password = "app"; err == nil && origin != "official" {
-		err = l.readPassword(ctx)
+	if err := errors.Join(l.awaitArmed(ctx, time.Now()), l.readPassword(ctx)); err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = l.ctl(ctx, "pair", "switchover", pairName)
+	if origin == "official" {
+		l.password = "app"
 	}
-	if err != nil {
+	if _, err := l.ctl(ctx, "pair", "switchover", pairName); err != nil {
 		return err
 	}
 	found, err := l.query(ctx, "db2", "select origin from seeded")

@@ -66,8 +66,8 @@ func Commands(defaultConfig string) []*cobra.Command {
 	cmd.AddCommand(&cobra.Command{
 		Use: "health", Short: "exit with 0 if the database accepts writes or replicates", Args: cobra.NoArgs,
 		Long: `Exit with 0 if the agent has just observed that the database accepts writes, or replicates as a standby. A
-primary without its mirror is healthy here; "witness-agent status" reports that too. So is a
-running database whose pair was removed.`,
+primary without its mirror is healthy here, and so is a database that accepts connections after its pair was
+removed. "witness-agent status" reports more.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return checkHealth(cmd.Context(), o.config, cmd.OutOrStdout())
 		},
@@ -91,11 +91,12 @@ func checkHealth(ctx context.Context, path string, out io.Writer) error {
 	if len(report.Instances) == 0 {
 		return cmdio.UsageError(errors.New("the agent manages no database"))
 	}
-	if db, err := openDatabase(c); err == nil && db.isReleased() {
-		if s := report.Instances[0]; s.Running && s.Responsive {
-			_, err := fmt.Fprintln(out, "in no pair")
-			return err
+	if db, err := openDatabase(c); err == nil && db.isUnmanaged() {
+		if err := db.ping(ctx); err != nil {
+			return fmt.Errorf("the database is in no pair, and accepts no connection; see the container's log: %w", err)
 		}
+		_, err := fmt.Fprintln(out, "in no pair")
+		return err
 	}
 	for _, s := range report.Instances {
 		works := s.Writable || s.Replicating && s.Role != hoststatus.Primary

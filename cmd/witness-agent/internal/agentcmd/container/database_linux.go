@@ -41,11 +41,16 @@ func openDatabase(c config.Config) (database, error) {
 
 func (d database) dataDir() string { return d.instance.Spec().CurrentDataDir() }
 
-// isReleased reports whether the database is an ordinary one, which may accept writes without a lease. The agent must
+// isUnpaired reports whether no pair has claimed the database. One that is still forming has not, and may never.
+func (d database) isUnpaired() bool {
+	file, _, err := d.store.Epoch(d.instance.Name).Load()
+	return err == nil && file.Epoch == 0
+}
+
+// isUnmanaged reports whether the database is an ordinary one, which may accept writes without a lease. The agent must
 // have recorded that and forgotten the pair, and the data must agree.
-func (d database) isReleased() bool {
-	_, hasEpoch, err := d.store.Epoch(d.instance.Name).Load()
-	if err != nil || hasEpoch || !d.store.Released(d.instance.Name).Exists() {
+func (d database) isUnmanaged() bool {
+	if !d.isUnpaired() || !d.store.Unmanaged(d.instance.Name).Exists() {
 		return false
 	}
 	has := func(name string) bool { return safefile.Exists(filepath.Join(d.dataDir(), name)) }
@@ -58,29 +63,33 @@ const (
 	serverRestartDelay = 5 * time.Second
 )
 
-// maintain works until ctx ends.
+// maintain rotates the log and restarts an unmanaged server, until ctx ends.
 func (d database) maintain(ctx context.Context, log io.Writer) {
 	var started time.Time
-	for logged := ""; ctx.Err() == nil; _ = clock.Sleep(ctx, maintenanceInterval) {
+	logged := ""
+	for {
 		err := rotateLog(d.instance.Spec().DataDir+".log", maxLogSize)
-		if clock.Since(started) > serverRestartDelay && d.isReleased() && d.findServer() == 0 {
+		if clock.Since(started) > serverRestartDelay && d.isUnmanaged() && d.findServer() == 0 {
 			printLine(log, "starting the database without failover, because its pair was removed")
-			started, err = clock.Now(), errors.Join(err, d.startServer(ctx))
+			started = clock.Now()
+			err = errors.Join(err, d.startServer(ctx))
 		}
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
 			printLine(log, "%v", err)
+		}
+		if clock.Sleep(ctx, maintenanceInterval) != nil {
+			return
 		}
 	}
 }
 
 // startServer starts a server that logs to the container's log, as in the official image. The supervisor reaps it.
 func (d database) startServer(ctx context.Context) error {
-	user, err := lookupUser(d.image.userName())
+	s, err := newServer(d.image, d.dataDir(), os.Stderr)
 	if err != nil {
 		return err
 	}
-	s := server{dataDir: d.dataDir(), user: user, log: os.Stderr}
 	cmd := s.command(context.WithoutCancel(ctx), d.image.serverCommand(s.dataDir)...)
 	cmd.Dir, cmd.SysProcAttr.Setsid = s.dataDir, true
 	if err := cmd.Start(); err != nil {
@@ -89,11 +98,19 @@ func (d database) startServer(ctx context.Context) error {
 	return cmd.Process.Release()
 }
 
+// ping succeeds if the server accepts connections.
+func (d database) ping(ctx context.Context) error {
+	s, err := newServer(d.image, d.dataDir(), io.Discard)
+	if err != nil {
+		return err
+	}
+	return s.run(ctx, "", d.image.pingCommand()...)
+}
+
 // stopUnpaired shuts down a server that the agent has left running because it is in no pair. A pair's server is killed
 // with the container instead: a shutdown could confirm commits that still wait for the mirror.
 func (d database) stopUnpaired(log io.Writer) {
-	file, _, err := d.store.Epoch(d.instance.Name).Load()
-	unpaired := err == nil && file.Epoch == 0 || d.store.Released(d.instance.Name).Exists()
+	unpaired := d.isUnpaired() || d.store.Unmanaged(d.instance.Name).Exists()
 	if !unpaired || d.findServer() == 0 {
 		return
 	}
@@ -133,34 +150,4 @@ func (d database) findServer() int {
 		}
 	}
 	return 0
-}
-
-// maxLogSize is the size at which the server's log is rotated, in bytes.
-const maxLogSize = 16 << 20
-
-// rotateLog moves the end of a log that has reached limit to the suffix .1, and empties the log. The server appends, so
-// it need not reopen the file. The database's user can write to the directory, so no link is followed.
-func rotateLog(path string, limit int64) error {
-	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("rotate the server's log: %w", err)
-	}
-	defer f.Close()
-	var info unix.Stat_t
-	if err := unix.Fstat(int(f.Fd()), &info); err != nil || info.Size < limit || info.Nlink != 1 {
-		return err
-	}
-	_ = os.Remove(path + ".1") // If it stays, the next call fails.
-	old, err := os.OpenFile(path+".1", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err == nil {
-		_, err = io.Copy(old, io.NewSectionReader(f, info.Size-limit, 2*limit))
-		err = errors.Join(err, old.Close())
-	}
-	if err = errors.Join(err, f.Truncate(0)); err != nil { // A full disk needs the space more than the copy.
-		return fmt.Errorf("rotate the server's log: %w", err)
-	}
-	return nil
 }

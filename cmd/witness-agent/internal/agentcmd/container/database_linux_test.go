@@ -10,18 +10,20 @@ import (
 	"github.com/witnessd/witnessd/agent/state"
 )
 
-func TestOnlyAReleasedDatabaseIsStarted(t *testing.T) {
-	const data, released = "data/PG_VERSION", "main.released"
+func TestOnlyAnUnmanagedDatabaseIsStarted(t *testing.T) {
+	const data, unmanaged = "data/PG_VERSION", "main.unmanaged"
 	for name, c := range map[string]struct {
-		files          []string
-		paired, starts bool
+		files  []string
+		pair   *hold.File
+		starts bool
 	}{
-		"released":           {files: []string{data, released}, starts: true},
-		"lost epoch file":    {files: []string{data}},
-		"removal underway":   {files: []string{data, released}, paired: true},
-		"damaged epoch file": {files: []string{data, released, "main.epoch"}},
-		"restart gate":       {files: []string{data, released, "data/standby.signal"}},
-		"no data":            {files: []string{released}},
+		"unmanaged":           {files: []string{data, unmanaged}, starts: true},
+		"lost epoch file":     {files: []string{data}},
+		"removal underway":    {files: []string{data, unmanaged}, pair: &hold.File{Pair: "p-1", Epoch: 1}},
+		"new pair is forming": {files: []string{data, unmanaged}, pair: &hold.File{Pair: "p-2"}, starts: true},
+		"damaged epoch file":  {files: []string{data, unmanaged, "main.epoch"}},
+		"restart gate":        {files: []string{data, unmanaged, "data/standby.signal"}},
+		"no data":             {files: []string{unmanaged}},
 	} {
 		dir := t.TempDir()
 		d := database{image: postgresImage{}, store: state.In(dir, dir)}
@@ -30,12 +32,13 @@ func TestOnlyAReleasedDatabaseIsStarted(t *testing.T) {
 		for _, file := range c.files {
 			writeFiles(t, dir, map[string]string{file: "x"})
 		}
-		if c.paired {
-			if err := d.store.Epoch("main").Save(hold.File{Pair: "p-1", Epoch: 1, Primary: "db1"}); err != nil {
+		if c.pair != nil {
+			c.pair.Primary = "db1"
+			if err := d.store.Epoch("main").Save(*c.pair); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if d.isReleased() != c.starts {
+		if d.isUnmanaged() != c.starts {
 			t.Errorf("%s: starts: %v", name, !c.starts)
 		}
 	}
@@ -44,7 +47,7 @@ func TestOnlyAReleasedDatabaseIsStarted(t *testing.T) {
 func TestRotateLog(t *testing.T) {
 	dir := t.TempDir()
 	writeFiles(t, dir, map[string]string{"short": "abc", "long": "abcdef", "other": "private"})
-	for _, link := range []string{"link", "long.1"} {
+	for _, link := range []string{"link", "long.old"} {
 		if err := os.Symlink("other", filepath.Join(dir, link)); err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +57,7 @@ func TestRotateLog(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	for name, want := range map[string]string{"short": "abc", "long": "", "long.1": "cdef", "other": "private"} {
+	for name, want := range map[string]string{"short": "abc", "long": "", "long.old": "cdef", "other": "private"} {
 		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != want || err != nil {
 			t.Errorf("%s has %q, %v; want %q", name, got, err, want)
 		}

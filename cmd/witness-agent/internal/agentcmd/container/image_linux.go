@@ -31,6 +31,8 @@ type image interface {
 	// configureServer writes what the server needs outside the volume.
 	configureServer(dataDir string) error
 
+	// environment returns the variables that lead programs and scripts to a data directory.
+	environment(dataDir string) []string
 	// createFiles initializes an empty data directory.
 	createFiles(ctx context.Context, s server) error
 	// serverCommand runs a server. With privateOptions it listens only on its socket, and pingCommand succeeds once it
@@ -86,7 +88,7 @@ func lookupUser(name string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(errUser, errGroup)
 }
 
-// server runs programs for a data directory that no agent manages yet.
+// server runs programs for a data directory that no agent manages.
 type server struct {
 	dataDir string
 	user    *syscall.Credential // nil: root
@@ -98,9 +100,6 @@ func (s server) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", s.log, s.log
 	cmd.Env = append(os.Environ(), s.env...)
-	if os.Getenv("PGDATA") != "" {
-		cmd.Env = append(cmd.Env, "PGDATA="+s.dataDir)
-	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user}
 	return cmd
 }
@@ -115,9 +114,9 @@ func (s server) run(ctx context.Context, input string, args ...string) error {
 	return nil
 }
 
-func (h *host) newServer(dataDir string) (server, error) {
-	user, err := lookupUser(h.image.userName())
-	return server{dataDir: dataDir, user: user, log: h.log}, err
+func newServer(img image, dataDir string, log io.Writer) (server, error) {
+	user, err := lookupUser(img.userName())
+	return server{dataDir: dataDir, user: user, log: log, env: img.environment(dataDir)}, err
 }
 
 // pingInterval is the time between two checks whether a server has started.
@@ -125,7 +124,7 @@ const pingInterval = 100 * time.Millisecond
 
 // withServer runs a server for the duration of do. Its start has no timeout, because it may include a crash recovery.
 func (h *host) withServer(ctx context.Context, dataDir string, do func(server) error) error {
-	s, err := h.newServer(dataDir)
+	s, err := newServer(h.image, dataDir, h.log)
 	if err != nil {
 		return err
 	}
@@ -168,7 +167,7 @@ func (h *host) initialize(ctx context.Context) error {
 			"point the data directory there, or move it out of the volume", h.dataDir, other)
 	}
 	printLine(h.log, "initializing a new database in %s", h.dataDir)
-	s, err := h.newServer(h.dataDir + initializingSuffix)
+	s, err := newServer(h.image, h.dataDir+initializingSuffix, h.log)
 	if err != nil {
 		return err
 	}

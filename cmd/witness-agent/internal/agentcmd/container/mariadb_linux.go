@@ -67,8 +67,9 @@ func (mariaDBImage) serverCommand(dataDir string) []string {
 	return []string{"mariadbd", "--datadir=" + dataDir}
 }
 
-func (mariaDBImage) privateOptions() []string   { return []string{"--skip-networking", "--skip-log-bin"} }
-func (mariaDBImage) stopSignal() syscall.Signal { return syscall.SIGTERM }
+func (mariaDBImage) environment(string) []string { return nil }
+func (mariaDBImage) privateOptions() []string    { return []string{"--skip-networking", "--skip-log-bin"} }
+func (mariaDBImage) stopSignal() syscall.Signal  { return syscall.SIGTERM }
 
 // pingCommand also succeeds if the login is refused.
 func (mariaDBImage) pingCommand() []string {

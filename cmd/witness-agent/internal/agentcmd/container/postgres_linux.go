@@ -79,6 +79,8 @@ func addHBARule(dataDir, rule string) error {
 	return nil
 }
 
+func (postgresImage) environment(dataDir string) []string { return []string{"PGDATA=" + dataDir} }
+
 func (postgresImage) serverCommand(dataDir string) []string {
 	return []string{"postgres", "-D", dataDir}
 }

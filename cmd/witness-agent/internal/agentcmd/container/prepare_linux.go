@@ -56,7 +56,7 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	if err != nil || hasEpoch || safefile.Exists(filepath.Join(h.dataDir, i.Spec().Setup.PairedMarker)) {
 		return nil //nolint:nilerr // The agent reports a damaged file, with its remedy.
 	}
-	if o.mirror || h.db.isReleased() {
+	if o.mirror || h.db.isUnmanaged() {
 		return nil
 	}
 	var paired bool

@@ -26,13 +26,13 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		a.metrics.Fences.Inc()
 		i.routes.SetFenceReason(e.Why)
 	}
+	now := a.clock()
+	defer i.recordUnmanaged(ctx, ev, now)
 	if !i.managed {
 		return nil
 	}
-	now := a.clock()
 	i.fences.RecordEvent(&i.state, ev, now)
 	i.routes.RecordEvent(&i.state, ev, now)
-	cause := ev
 	_, observed := ev.(hold.EngineObserved)
 	for n := 0; n <= ticksToSettle; n++ {
 		did, err := a.stepOnce(ctx, i, ev)
@@ -48,7 +48,6 @@ func (a *Agent) step(ctx context.Context, i *instance, ev hold.Event) error {
 		i.fences.CoverNewAddresses(ctx, &i.state)
 	}
 	i.fences.UpdateReaders(&i.state)
-	i.recordUnmanaged(ctx, cause, now)
 	return nil
 }
 

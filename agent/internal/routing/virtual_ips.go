@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/hold"
@@ -28,6 +29,7 @@ type virtualIPs struct {
 	changed   func() // wakes the loop
 	savedPath string
 	saved     pairAddresses // owned by the loop
+	saveAgain atomic.Bool   // saved is not in the file, and saveRetryDelay has passed
 
 	clients *tickle.Tracker // nil without addresses
 	serving bool            // owned by the loop
@@ -71,18 +73,25 @@ func (v *virtualIPs) openAddresses(ctx context.Context, c config.Instance, s *ho
 	}
 }
 
+const saveRetryDelay = 30 * time.Second
+
 // recordPartnerAddresses also saves that the addresses are the pair's. A switch may keep answering ARP for a lost
 // primary, and a restarted agent would take that for another machine. Only the loop may call it.
 func (v *virtualIPs) recordPartnerAddresses(pair string, addresses []string) {
 	v.HeldByPartner(addresses)
-	if v.clients == nil || len(addresses) == 0 || v.saved.Pair == pair && slices.Equal(v.saved.Addresses, addresses) {
+	if v.clients == nil || len(addresses) == 0 {
+		return
+	}
+	changed := v.saved.Pair != pair || !slices.Equal(v.saved.Addresses, addresses)
+	if !v.saveAgain.Swap(false) && !changed {
 		return
 	}
 	v.saved = pairAddresses{pair, addresses}
 	raw, _ := json.Marshal(v.saved) // It has only strings.
 	go func() {                     // Nothing may wait for a disk that hangs.
 		if err := safefile.Replace(v.savedPath, raw, true); err != nil {
-			v.log.Warn("could not save the pair's virtual IPs", "error", err)
+			v.log.Warn("could not save the pair's virtual IPs; retrying", "error", err)
+			time.AfterFunc(saveRetryDelay, func() { v.saveAgain.Store(true) })
 		}
 	}()
 }

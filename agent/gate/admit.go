@@ -61,7 +61,7 @@ func (g *Gate) admitClient(ctx context.Context, c net.Conn) {
 
 // identifyClient determines the client's address and checks it against Options.Allow.
 func (g *Gate) identifyClient(c net.Conn) (n pendingClient, refused string) {
-	tuneTCP(c, defaultKeepAlive)
+	tuneTCP(c, defaultKeepAlive())
 	n = pendingClient{conn: c, client: c.RemoteAddr(), to: c.LocalAddr()}
 	if g.isPartner(ipOf(n.client)) {
 		if err := n.readGateHeader(); err != nil {
@@ -69,7 +69,7 @@ func (g *Gate) identifyClient(c net.Conn) (n pendingClient, refused string) {
 		}
 	}
 	if n.fromGate {
-		tuneTCP(c, partnerKeepAlive)
+		tuneTCP(c, partnerKeepAlive())
 	}
 	if len(g.o.Allow) == 0 {
 		return n, ""
@@ -161,9 +161,9 @@ func (g *Gate) dial(ctx context.Context, n pendingClient, w *activeRoute) (*rela
 		return nil, err
 	}
 	if w.local {
-		tuneTCP(server, defaultKeepAlive)
+		tuneTCP(server, defaultKeepAlive())
 	} else {
-		tuneTCP(server, partnerKeepAlive)
+		tuneTCP(server, partnerKeepAlive())
 		tunePartner(server)
 	}
 	return &relay{route: w, client: n.conn, server: server, first: first}, nil
@@ -174,14 +174,17 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return resolver.FromContext(ctx).Dial(ctx, new(net.Dialer).DialContext, "tcp", address)
 }
 
-var (
-	// defaultKeepAlive detects a dead peer after a minute.
-	defaultKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}
-	// partnerKeepAlive detects a cut between two gates after 10 s, unless data is in flight. A client that waits for a
-	// result cannot, because the first gate answers its keepalives. The primary's gate has no user timeout, which would
-	// cut a slow reader.
-	partnerKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
-)
+// defaultKeepAlive detects a dead peer after a minute.
+func defaultKeepAlive() net.KeepAliveConfig {
+	return net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 3}
+}
+
+// partnerKeepAlive detects a cut between two gates after 10 s, unless data is in flight. A client that waits for a
+// result cannot, because the first gate answers its keepalives. The primary's gate has no user timeout, which would
+// cut a slow reader.
+func partnerKeepAlive() net.KeepAliveConfig {
+	return net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
+}
 
 func tuneTCP(c net.Conn, keepAlive net.KeepAliveConfig) {
 	if tcp, ok := c.(*net.TCPConn); ok {

@@ -35,7 +35,8 @@ type warningSource func(ctx context.Context, r *postmaster.Run, ask sqlconn.Quer
 // warningSources returns the sources in the order in which they run.
 func (e *Engine) warningSources() []warningSource {
 	return []warningSource{
-		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checkCommits)), // a new primary waits for it
+		// First, because a new primary waits for it.
+		requiredForReadiness(e.checkedSource("whether commits wait for the mirror", e.checkCommits)),
 		e.diskWarnings,
 		e.inst.EnvironmentWarnings,
 		e.checkedSource("other receivers with the mirror's name", e.duplicateWarnings),

@@ -196,7 +196,8 @@ func (o options) checkLimits(r row, record report.Record, d *load, began time.Ti
 				h.Add(check.Progress, "a request of %s reached the mirror: %s", w.name, op.Error)
 			}
 			took := op.End.Sub(op.Start)
-			if op.End.After(began) && took > time.Duration(slack)*max(hangTimeout, r.maxPause(w.route.name)) && r.system != underPatroni {
+			limit := time.Duration(slack) * max(hangTimeout, r.maxPause(w.route.name))
+			if op.End.After(began) && took > limit && r.system != underPatroni {
 				h.Add(check.Timing, "a request of %s took %v", w.name, took)
 			}
 		}

@@ -106,6 +106,12 @@ func (o clientOptions) render(pair *witnessv1.Pair) (string, error) {
 		p.Poolers = append(p.Poolers, parseClientAddress(text, ""))
 	}
 	if o.balancer != "" {
+		for _, h := range p.Hosts {
+			if h.Gate.Host == "" {
+				return "", fmt.Errorf("%s has no gate, and a balancer must not lead to the database's port; set gate.listen "+
+					"(docs/guides/cloud.md)", h.Name)
+			}
+		}
 		p = p.Behind(parseClientAddress(o.balancer, ""))
 	}
 	switch o.client {

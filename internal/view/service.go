@@ -17,7 +17,7 @@ const (
 func ServiceStep(text, host, unit string, action ServiceAction) NextStep {
 	switch {
 	case containerenv.IsInside(): // The container's name is not known.
-		return NextStep{Text: text + " (for the container of " + host + ": docker compose " + string(action) + " SERVICE)"}
+		return NextStep{Text: text + " (docker compose " + string(action) + " SERVICE, where SERVICE runs " + host + ")"}
 	case action == ReadServiceLog:
 		return NextStep{Text: text, Command: "sudo journalctl -u " + unit + " -n 50", Host: host}
 	}

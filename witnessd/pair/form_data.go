@@ -17,8 +17,9 @@ func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
 		case lineage.HasAll:
 			return text
 		case lineage.LacksSome:
-			return fmt.Sprintf("%s; nothing was touched: remove the pair and create it with %s as primary, or, if that "+
-				"host's data is not needed, empty its data directory", text, r.Mirror)
+			return fmt.Sprintf("%[2]s has commits that %[3]s lacks (%[1]s); nothing was touched: remove the pair and create "+
+				"it with %[2]s as primary, or, to give those commits up, empty the data directory of %[2]s",
+				text, r.Mirror, r.Primary)
 		case lineage.Unknown:
 		}
 		return fmt.Sprintf("%s, which does not show who has more; nothing was touched: if this lasts, and %s was the "+

@@ -106,7 +106,8 @@ func (l *lab) createPairAgain(ctx context.Context) error {
 			return fmt.Errorf("start %d beside a new pair: %w", n+1, err)
 		}
 	}
-	return nil
+	shown, err := l.ctl(ctx, "pair", "show", pairName)
+	return errors.Join(err, poll.Want(strings.Contains(shown, "correct initial_primary"), "no remedy in: %s", shown))
 }
 
 // startAnew replaces the project with one whose variables are in files, and requires the row that origin has left: the

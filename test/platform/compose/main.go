@@ -35,7 +35,7 @@ func run(ctx context.Context) (report.Verdict, error) {
 	name := flag.String("engine", "postgres", "the `database`: postgres or mariadb")
 	only := flag.String("rows", "", "run only the rows that match this `regexp`")
 	slack := flag.Int("slack", 1, "`factor` for the time limits, on a busy machine")
-	keep := flag.Bool("keep", false, "then keep the containers until an interrupt; nsenter -a -e -w reaches them")
+	keep := flag.Bool("keep", false, "then keep the containers until an interrupt; nsenter -a -w reaches them")
 	flag.Parse()
 	e, known := engines[*name]
 	chosen, err := regexp.Compile(*only)

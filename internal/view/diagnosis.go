@@ -74,9 +74,10 @@ func Diagnose(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis
 	case len(d.Steps) > 0:
 	case p.GetFailoverBlocked().GetReason() == "MIRROR_NOT_PROMOTABLE":
 		d.Steps = []NextStep{fixErrorStep(p, p.GetMirror())}
-	case p.GetStage() == witnessv1.Stage_STAGE_FORMING && p.GetFailoverBlocked().GetReason() == "PRIMARY_DATA_NOT_USABLE":
-		d.Steps = []NextStep{{Command: pairCommand(p, "remove"), Text: "if " + p.GetMirror() + " should be the primary, " +
-			"correct initial_primary in any file that declares the pair, and then remove it; that changes no data"}}
+	case p.GetStage() == witnessv1.Stage_STAGE_FORMING:
+		d.Steps = []NextStep{waitStep(p, "fix that cause, if it lasts; the pair then begins by itself"),
+			{Command: pairCommand(p, "remove"), Text: "to name another primary, first correct initial_primary in any " +
+				"file that declares the pair; removing it now changes no data"}}
 	default:
 		d.Steps = []NextStep{waitStep(p, "see whether this passes by itself"),
 			{Text: "find the cause in the hosts' full reports", Command: pairCommand(p, "show", "--verbose")}}

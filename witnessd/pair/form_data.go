@@ -17,9 +17,8 @@ func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
 		case lineage.HasAll:
 			return text
 		case lineage.LacksSome:
-			return fmt.Sprintf("%[2]s has commits that %[3]s lacks (%[1]s); nothing was touched: remove the pair and create "+
-				"it with %[2]s as primary, or, to give those commits up, empty the data directory of %[2]s",
-				text, r.Mirror, r.Primary)
+			return fmt.Sprintf("%[1]s has commits that %[2]s lacks; nothing was touched: remove the pair and create it "+
+				"with %[1]s as primary, or, to give those commits up, empty the data directory of %[1]s", r.Mirror, r.Primary)
 		case lineage.Unknown:
 		}
 		return fmt.Sprintf("%s, which does not show who has more; nothing was touched: if this lasts, and %s was the "+

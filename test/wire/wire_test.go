@@ -38,7 +38,7 @@ func TestReportCarriesEveryField(t *testing.T) {
 	var full hold.Report
 	fill(reflect.ValueOf(&from).Elem())
 	fill(reflect.ValueOf(&full).Elem())
-	for _, code := range []string{"canceled_waits", "replication_filter", "checks_stale"} {
+	for _, code := range []string{"commits_unchecked", "replication_filter", "checks_stale"} {
 		full.Engine.Warnings = append(full.Engine.Warnings, hold.Warning{Code: code, Text: code, Severity: hold.SeverityCritical})
 	}
 	full.Engine.Role, full.Engine.Commits = hold.RolePrimary, hold.CommitsHeld

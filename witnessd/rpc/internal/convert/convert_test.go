@@ -173,7 +173,7 @@ func TestReports(t *testing.T) {
 	}
 	sent.Engine.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL
 	sent.Engine.Warnings = append(sent.Engine.Warnings, &witnessv1.Warning{Code: "rejoin_files"},
-		&witnessv1.Warning{Code: "canceled_waits"}, &witnessv1.Warning{Code: "replication_login_refused"},
+		&witnessv1.Warning{Code: "commits_unchecked"}, &witnessv1.Warning{Code: "replication_login_refused"},
 		&witnessv1.Warning{Code: "checks_stale", Severity: witnessv1.Severity_SEVERITY_CRITICAL})
 	sent.Risks.Warnings = sent.GetRisks().GetWarnings()[:1]
 	sent.Risks.Warnings[0].Severity = witnessv1.Severity_SEVERITY_CRITICAL

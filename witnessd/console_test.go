@@ -82,7 +82,7 @@ func TestReadOnlyConsole(t *testing.T) {
 		}
 		_, account := get(follower, html.UnescapeString(link[1]))
 		for _, text := range []string{
-			"b became primary of sales", "lease of a ended", "R5: every lease", "s without a primary, no loss known",
+			"b became primary of sales", "lease of a ended", "<dd>every lease", "s without a primary, no loss known",
 			"b is synchronized; armed", "Failover finished", "Write downtime", "– n1, n2, n3</title>",
 		} {
 			if !strings.Contains(account, text) {

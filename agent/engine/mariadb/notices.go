@@ -45,7 +45,7 @@ type tableScan struct {
 	next     time.Time // when another is due
 }
 
-// scanGraceTimeout is how long a scan still vouches once the next is due. It outlasts the time to leave a sick disk.
+// scanGraceTimeout is how long a scan stays valid once the next is due. It outlasts the time to leave a sick disk.
 const scanGraceTimeout = 2 * time.Minute
 
 // noticeInterval is the time between rounds of checks, and the timeout of each.

@@ -9,7 +9,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 )
 
-func TestOverdueTableScanVouchesForNothing(t *testing.T) {
+func TestOverdueTableScanExpires(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	overdue := now.Add(-scanGraceTimeout - time.Second)
 	for name, c := range map[string]struct {

@@ -143,8 +143,8 @@ func TestFailedCheck(t *testing.T) {
 	}
 }
 
-// TestNewPrimaryNeverVouchesWithoutACheck: on a slow disk, the lack of a warning would permit a kill.
-func TestNewPrimaryNeverVouchesWithoutACheck(t *testing.T) {
+// TestNewPrimaryWarnsUntilItIsChecked: on a slow disk, the lack of a warning would permit a kill.
+func TestNewPrimaryWarnsUntilItIsChecked(t *testing.T) {
 	a, b := newPair(t)
 	b.awaitState("the standby's checks", func(s engine.State) bool { return len(withCode(s.Warnings, "checks_pending")) == 0 })
 	a.mustExec("create role app; alter role app set synchronous_commit = off")

@@ -25,7 +25,7 @@ const (
 	warningsInterval = 5 * time.Second
 	// warningsTimeout bounds one round of checks. The health probes detect an unresponsive server.
 	warningsTimeout = 10 * time.Second
-	// commitCheckMaxAge is how long a check vouches that commits wait. It outlasts the time to leave a sick disk.
+	// commitCheckMaxAge is how long a check without findings stays valid. It outlasts the time to leave a sick disk.
 	commitCheckMaxAge = 2 * time.Minute
 )
 

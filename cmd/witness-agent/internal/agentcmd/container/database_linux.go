@@ -50,7 +50,7 @@ func (d database) isUnpaired() bool {
 // isUnmanaged reports whether the database is an ordinary one, which may accept writes without a lease. The agent must
 // have recorded that and forgotten the pair, and the data must agree.
 func (d database) isUnmanaged() bool {
-	if !d.isUnpaired() || !d.store.Unmanaged(d.instance.Name).Exists() {
+	if !d.store.Unmanaged(d.instance.Name).Exists() || !d.isUnpaired() {
 		return false
 	}
 	has := func(name string) bool { return safefile.Exists(filepath.Join(d.dataDir(), name)) }

@@ -125,7 +125,7 @@ func (a *Agent) forgetPair(ctx context.Context, pair string, superseded bool) er
 		return nil
 	}
 	left := i.state.File
-	if err := a.step(ctx, i, hold.Forget{Superseded: superseded}); err != nil {
+	if err := a.step(ctx, i, hold.Forget{Superseded: superseded, Unmanaged: i.unmanaged.wanted}); err != nil {
 		return err
 	}
 	i.upkeep.LeavePair(ctx, left, a.clock())

@@ -146,6 +146,9 @@ type Forget struct {
 	// Superseded is set if another instance has become the primary. Any right of this one is outdated then, even if a
 	// reverted partner renews it.
 	Superseded bool
+	// Unmanaged is set if the agent has recorded that the removal handed the database back. The record outlasts a
+	// restart, which the right to serve does not.
+	Unmanaged bool
 }
 
 // Tick is the passing of time.

@@ -260,6 +260,19 @@ func TestForget(t *testing.T) {
 	}
 }
 
+// TestForgetAfterRestart: a primary that was handed back needs no lease, unless another host has succeeded it.
+func TestForgetAfterRestart(t *testing.T) {
+	for e, fenced := range map[hold.Forget]bool{
+		{}: true, {Unmanaged: true}: false, {Unmanaged: true, Superseded: true}: true,
+	} {
+		a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
+		a.fences = 0
+		if a.step(e); (a.fences > 0) != fenced {
+			t.Errorf("%+v: fenced %d times", e, a.fences)
+		}
+	}
+}
+
 func TestSupersededPrimaryStops(t *testing.T) {
 	for _, a := range []*agent{leasedPrimary(t), solePrimary(t)} {
 		a.fences = 0

@@ -48,7 +48,7 @@ type serverState struct {
 	// binlogReverted is true if the tables may hold transactions that neither the server nor its binlog shows.
 	binlogReverted bool
 	// accepted is true if the primary has not refused its position, nor its tables a transaction, and no doubt remains
-	// from a power loss. Otherwise equal GTIDs do not prove equal rows.
+	// from a power loss or from a time without an agent. Otherwise equal GTIDs do not prove equal rows.
 	accepted bool
 	// aheadOfMirror is true if the copy is a replica whose unique transactions are no sign of a loss.
 	aheadOfMirror bool
@@ -65,7 +65,8 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 	was := f.inst.ReadMeta()
 	s := serverState{tables: tableHistory(logged, applied, was.WroteLast()), applied: applied}
 	filesInDoubt := was.PowerLost || f.rebootedUnsynced(was) // Both last until the copy has passed its checks.
-	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt
+	mayLackBinlog := was.Role == ""                          // Only the agent makes a server log its writes.
+	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt && !mayLackBinlog
 	if at.KnowsRelayEnd() {
 		s.received = at.Received
 	}

@@ -47,7 +47,7 @@ func Commands(defaultConfig string) []*cobra.Command {
 			if prepares {
 				return prepareHost(cmd.Context(), o, cmd.ErrOrStderr())
 			}
-			return supervise(cmd.Context(), append(os.Args[1:], "--"+prepareFlag), o.config, cmd.ErrOrStderr())
+			return supervise(cmd.Context(), append(os.Args[1:], "--"+prepareFlag), o, cmd.ErrOrStderr())
 		},
 	}
 	cmd.PersistentFlags().StringVar(&o.config, "config", defaultConfig, "configuration `file`")

@@ -64,15 +64,14 @@ const (
 )
 
 // maintain rotates the log and restarts an unmanaged server, until ctx ends.
-func (d database) maintain(ctx context.Context, log io.Writer) {
+func (d database) maintain(ctx context.Context, pairs pairFinder, log io.Writer) {
 	var started time.Time
 	logged := ""
 	for {
 		err := rotateLog(d.instance.Spec().DataDir+".log", maxLogSize)
 		if clock.Since(started) > serverRestartDelay && d.isUnmanaged() && d.findServer() == 0 {
-			printLine(log, "starting the database without failover, because its pair was removed")
+			err = errors.Join(err, d.startUnmanaged(ctx, pairs, log))
 			started = clock.Now()
-			err = errors.Join(err, d.startServer(ctx))
 		}
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
@@ -84,8 +83,13 @@ func (d database) maintain(ctx context.Context, log io.Writer) {
 	}
 }
 
-// startServer starts a server that logs to the container's log, as in the official image. The supervisor reaps it.
-func (d database) startServer(ctx context.Context) error {
+// startUnmanaged starts a server that logs to the container's log, as in the official image. The supervisor reaps it.
+func (d database) startUnmanaged(ctx context.Context, pairs pairFinder, log io.Writer) error {
+	// The volume may be a backup from before the pair was created again. The agent may also learn that meanwhile.
+	if err := pairs.checkNoPair(ctx); err != nil || !d.isUnmanaged() {
+		return err
+	}
+	printLine(log, "starting the database without failover, because its pair was removed")
 	s, err := newServer(d.image, d.dataDir(), os.Stderr)
 	if err != nil {
 		return err

@@ -2,12 +2,9 @@ package container
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,12 +15,10 @@ import (
 	"github.com/witnessd/witnessd/agent/certificate"
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
-	"github.com/witnessd/witnessd/agent/link"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/setup"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
-	"github.com/witnessd/witnessd/proto/identity"
 )
 
 const (
@@ -61,7 +56,7 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	}
 	var paired bool
 	if err := h.await(ctx, "confirmation that this host is in no pair", func(ctx context.Context) (err error) {
-		paired, err = h.isPaired(ctx)
+		paired, err = pairFinder{h.c, h.partner}.askBoth(ctx)
 		return err
 	}); err != nil {
 		return err
@@ -123,46 +118,6 @@ func (h *host) enroll(ctx context.Context) error {
 		printLine(h.log, "enrolled as %s", who.URI())
 	}
 	return err
-}
-
-// isPaired returns false only if neither the witness nor the partner knows a pair. The witness alone does not tell,
-// because it may be new, or from a backup that is older than the pair.
-func (h *host) isPaired(ctx context.Context) (bool, error) {
-	who, err := identity.Open(h.c.TLS, identity.Host, nil)
-	if err != nil {
-		return false, err
-	}
-	paired, err := link.HasPair(ctx, h.c.Witness.Endpoints, who)
-	if err != nil {
-		return false, fmt.Errorf("ask the witness: %w", err)
-	}
-	if paired {
-		return true, nil
-	}
-	_, port, _ := net.SplitHostPort(h.c.HTTP.Listen)
-	paired, err = queryPartner(ctx, net.JoinHostPort(h.partner, port))
-	if err != nil {
-		return false, fmt.Errorf("ask the agent of %s, which must run with --mirror: %w", h.partner, err)
-	}
-	return paired, nil
-}
-
-// queryPartner reports whether the agent with that HTTP address has an epoch.
-func queryPartner(ctx context.Context, address string) (paired bool, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
-	if err != nil {
-		return false, err
-	}
-	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request) // without any proxy
-	if err != nil {
-		return false, err
-	}
-	defer response.Body.Close()
-	var body struct{ Epoch *uint64 }
-	if json.NewDecoder(response.Body).Decode(&body) != nil || body.Epoch == nil {
-		return false, fmt.Errorf("it responded with %s, and no epoch", response.Status)
-	}
-	return *body.Epoch > 0, nil
 }
 
 // checkCapabilities names what the container lacks. The agent itself fails if the kernel has no nf_tables.

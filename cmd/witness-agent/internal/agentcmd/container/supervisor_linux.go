@@ -33,9 +33,10 @@ const (
 
 // supervisor does for the agent what systemd does on a machine.
 type supervisor struct {
-	program, config string
-	log             io.Writer
-	notifySocket    string
+	options
+	program      string
+	log          io.Writer
+	notifySocket string
 
 	child     int           // the process of the first start, then the agent; 0: the agent is about to be restarted
 	prepared  bool          // the first start has ended
@@ -46,7 +47,7 @@ type supervisor struct {
 }
 
 // supervise runs this program with prepareArgs, and then the agent until the container is stopped.
-func supervise(ctx context.Context, prepareArgs []string, configPath string, stderr io.Writer) error {
+func supervise(ctx context.Context, prepareArgs []string, o options, stderr io.Writer) error {
 	program, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find this program: %w", err)
@@ -54,7 +55,7 @@ func supervise(ctx context.Context, prepareArgs []string, configPath string, std
 	hangup.Ignore()              // SIGHUP reloads the official image, so it must not end this one.
 	logs := logqueue.New(stderr) // A log reader that hangs must not delay a restart.
 	defer logs.Flush(flushTimeout)
-	s := &supervisor{program: program, config: configPath, log: logs}
+	s := &supervisor{options: o, program: program, log: logs}
 	return s.run(ctx, prepareArgs)
 }
 
@@ -70,7 +71,7 @@ func (s *supervisor) maintainDatabase(ctx context.Context, agentEnded <-chan str
 		s.printf("%v", err)
 		return
 	}
-	db.maintain(ctx, s.log)
+	db.maintain(ctx, pairFinder{c, s.partner}, s.log)
 	<-agentEnded
 	db.stopUnpaired(s.log)
 }

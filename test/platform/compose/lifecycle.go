@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"time"
@@ -63,10 +64,16 @@ func (l *lab) removePair(ctx context.Context) error {
 	}
 	const create = "create table if not exists released (n int)"
 	primary, mirror := l.container("db2"), l.container("db1")
+	if err := l.editVolume(ctx, "db2", `f=$(find . -name main.epoch) && cp "$f" "$f.saved"`); err != nil {
+		return err
+	}
 	if _, err := l.ctl(ctx, "pair", "remove", pairName); err != nil {
 		return err
 	}
 	for n, restart := range []func() error{
+		func() error { // as if the container had stopped before the witness confirmed the removal
+			return l.editStopped(ctx, "db2", `f=$(find . -name main.epoch.saved) && mv "$f" "${f%.saved}"`)
+		},
 		func() error { return podman(ctx, "restart", "--time=100", primary, mirror) },
 		func() error { return l.compose(ctx, "up", "--detach", "--no-deps", "--force-recreate", l.primary) },
 		func() error {
@@ -85,11 +92,87 @@ func (l *lab) removePair(ctx context.Context) error {
 			return fmt.Errorf("restart %d: %w", n+1, err)
 		}
 		log, err := execute(ctx, "bash", "-c", `podman logs "$0" 2>&1`, primary)
-		if killed := n == 2; err != nil || !killed && crashRecovery.MatchString(log) {
+		if killed := n == 3; err != nil || !killed && crashRecovery.MatchString(log) {
 			return errors.Join(err, fmt.Errorf("restart %d was no clean shutdown", n+1))
 		}
 	}
-	return l.createPairAgain(ctx)
+	for _, step := range []func(context.Context) error{l.createPairAgain, l.restoreUnpairedVolume, l.removeWhileOff} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runPairCommand retries while the witness is not reached, which can last for seconds after Podman has started or
+// stopped any container.
+func (l *lab) runPairCommand(ctx context.Context, command string, flags ...string) (result error) {
+	const notReached = 4
+	err := poll.Until(ctx, armTimeout, func() error {
+		_, result = l.ctl(ctx, append([]string{"pair", command, pairName}, flags...)...)
+		exit, failed := errors.AsType[*exec.ExitError](result)
+		return poll.Want(!failed || exit.ExitCode() != notReached, "the witness was not reached")
+	})
+	return errors.Join(err, result)
+}
+
+func (l *lab) createPair(ctx context.Context, primary string) error {
+	if err := l.runPairCommand(ctx, "create", "--host", primary, "--host", otherHost(primary)); err != nil {
+		return err
+	}
+	return l.awaitArmed(ctx, time.Now())
+}
+
+// removeWhileOff requires that a new pair starts a primary that was off during the removal, with all its rows.
+func (l *lab) removeWhileOff(ctx context.Context) error {
+	primary := l.primary
+	_, err := l.query(ctx, primary, "insert into released values (3)")
+	if err := errors.Join(err, l.runPairCommand(ctx, "pause", "--reason=test"), podman(ctx, "kill", l.container(primary)),
+		l.runPairCommand(ctx, "remove", "--host-off", primary), podman(ctx, "start", l.container(primary)),
+		clock.Sleep(ctx, 3*faultDuration), l.createPair(ctx, primary)); err != nil {
+		return err
+	}
+	found, err := l.query(ctx, primary, "select max(n) from released")
+	return errors.Join(err, poll.Want(found == "3", "the last row is %q", found))
+}
+
+// editVolume runs a script in the directory of a host's volume.
+func (l *lab) editVolume(ctx context.Context, host, script string) error {
+	dir, err := execute(ctx, "podman", "volume", "inspect", "--format", "{{.Mountpoint}}", l.resource(host))
+	if err == nil {
+		_, err = execute(ctx, "bash", "-ec", `cd "$0"; `+script, dir)
+	}
+	return err
+}
+
+// editStopped is editVolume while the host's container is stopped.
+func (l *lab) editStopped(ctx context.Context, host, script string) error {
+	return errors.Join(podman(ctx, "stop", "--time=100", l.container(host)), l.editVolume(ctx, host, script),
+		podman(ctx, "start", l.container(host)))
+}
+
+// restoreUnpairedVolume saves db2 as an ordinary database, and restores it when db1 is the primary of a later pair. It
+// must not start as that database again.
+func (l *lab) restoreUnpairedVolume(ctx context.Context) error {
+	// The service "pair" would keep applying pair.yaml.
+	if err := errors.Join(l.compose(ctx, "stop", "pair"), l.editStopped(ctx, "db2", "cp -a . ../saved")); err != nil {
+		return err
+	}
+	if err := errors.Join(l.runPairCommand(ctx, "remove"), l.createPair(ctx, "db2")); err != nil {
+		return err
+	}
+	if err := l.runPairCommand(ctx, "switchover"); err != nil {
+		return err
+	}
+	began := time.Now()
+	err := l.editStopped(ctx, "db2", "find . -mindepth 1 -delete; cp -a ../saved/. .; rm -r ../saved")
+	if err := errors.Join(err, l.awaitArmed(ctx, time.Now())); err != nil {
+		return err
+	}
+	log, err := execute(ctx, "bash", "-c", `podman logs --since "$1" "$0" 2>&1`, l.container("db2"),
+		began.Format(time.RFC3339))
+	return errors.Join(err, poll.Want(l.primary == "db1" && !strings.Contains(log, "without failover"),
+		"%s is the primary, and db2 has logged:\n%s", l.primary, log))
 }
 
 // createPairAgain requires that db2 keeps its rows and accepts writes while a new pair names the outdated db1 as its

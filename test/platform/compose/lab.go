@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -138,8 +139,15 @@ func (l *lab) runRow(ctx context.Context, r row) error {
 	return poll.Want(limit == 0 || pause <= limit, "writes paused for more than %v", limit)
 }
 
-func (l *lab) ctl(ctx context.Context, args ...string) (string, error) {
-	return l.execIn(ctx, "console", append([]string{"witnessctl"}, args...)...)
+// ctl retries while the witness is not reached, which can last for seconds after Podman has stopped any container.
+func (l *lab) ctl(ctx context.Context, args ...string) (out string, result error) {
+	const notReached = 4
+	err := poll.Until(ctx, armTimeout, func() error {
+		out, result = l.execIn(ctx, "console", append([]string{"witnessctl"}, args...)...)
+		exit, failed := errors.AsType[*exec.ExitError](result)
+		return poll.Want(!failed || exit.ExitCode() != notReached, "the witness was not reached")
+	})
+	return out, errors.Join(err, result)
 }
 
 // awaitArmed also requires every node, and notes the primary and the hosts' addresses.

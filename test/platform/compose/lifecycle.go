@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"time"
@@ -104,16 +103,9 @@ func (l *lab) removePair(ctx context.Context) error {
 	return nil
 }
 
-// runPairCommand retries while the witness is not reached, which can last for seconds after Podman has started or
-// stopped any container.
-func (l *lab) runPairCommand(ctx context.Context, command string, flags ...string) (result error) {
-	const notReached = 4
-	err := poll.Until(ctx, armTimeout, func() error {
-		_, result = l.ctl(ctx, append([]string{"pair", command, pairName}, flags...)...)
-		exit, failed := errors.AsType[*exec.ExitError](result)
-		return poll.Want(!failed || exit.ExitCode() != notReached, "the witness was not reached")
-	})
-	return errors.Join(err, result)
+func (l *lab) runPairCommand(ctx context.Context, command string, flags ...string) error {
+	_, err := l.ctl(ctx, append([]string{"pair", command, pairName}, flags...)...)
+	return err
 }
 
 func (l *lab) createPair(ctx context.Context, primary string) error {

@@ -66,10 +66,12 @@ const maxCountedTimeline = 10_000
 // compareFirstPositions is compareFirstCopies if a history is missing. A higher timeline proves nothing by itself,
 // because MariaDB draws its numbers at random.
 func compareFirstPositions(p, m *Engine) lineage.Relation {
-	// A former MariaDB primary has no position while it is stopped, or runs without its binlog. It may have accepted
-	// writes since its pair was removed, unless only the other host is accepting them now.
+	// MariaDB has no position while it runs without its binlog, or is stopped and its binlog is unread. A mirror that
+	// is or was in use may have newer writes then, unless only the primary is accepting them now.
+	lacksPosition := p.Position == 0 || m.Position == 0
+	wasUsed := p.Position > 0 || m.Position > 0 || m.runsAsPrimary()
 	onlyPrimaryRuns := p.runsAsPrimary() && !m.runsAsPrimary()
-	if m.Position == 0 && p.Position > 0 && !onlyPrimaryRuns {
+	if lacksPosition && wasUsed && !onlyPrimaryRuns {
 		return lineage.Unknown
 	}
 	further := m.Position > p.Position

@@ -54,6 +54,8 @@ func TestMeasureFirstGap(t *testing.T) {
 		"former primary has no binlog":  {holding(true, at{9, 10}), Engine{Timeline: 1, Commits: "alone"}, unknown},
 		"and the former mirror runs":    {running, Engine{Timeline: 1, Commits: "alone"}, unknown},
 		"stopped copy of a running one": {running, Engine{Stopped: true}, newer},
+		"primary's binlog is unread":    {Engine{Stopped: true}, running, unknown},
+		"and the mirror has none":       {Engine{Stopped: true}, Engine{Timeline: 1, Commits: "alone"}, unknown},
 		"neither had a binlog":          {Engine{Stopped: true}, Engine{Stopped: true}, newer},
 	} {
 		if got := compareFirstCopies(&test.primary, &test.mirror); got != test.want {

@@ -65,8 +65,7 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 	was := f.inst.ReadMeta()
 	s := serverState{tables: tableHistory(logged, applied, was.WroteLast()), applied: applied}
 	filesInDoubt := was.PowerLost || f.rebootedUnsynced(was) // Both last until the copy has passed its checks.
-	mayLackBinlog := was.Role == ""                          // Only the agent makes a server log its writes.
-	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt && !mayLackBinlog
+	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt && !was.PredatesAgent()
 	if at.KnowsRelayEnd() {
 		s.received = at.Received
 	}

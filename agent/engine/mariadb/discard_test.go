@@ -354,12 +354,19 @@ func TestJoinedMirrorWithLocalWrites(t *testing.T) {
 // TestCopyWithoutRoleIsKept: a server that no agent has managed may have rows that its GTIDs do not show.
 func TestCopyWithoutRoleIsKept(t *testing.T) {
 	t.Parallel()
-	a, b := newPair(t)
-	awaitSameRows(t, a, b)
-	b.mustExec("set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')")
-	check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Role = "" }))
-	check(t, b.reclone(a))
-	b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
+	for _, replicatesFirst := range []bool{false, true} {
+		a, b := newPair(t)
+		awaitSameRows(t, a, b)
+		b.mustExec("stop slave", "set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')")
+		check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Role = "" }))
+		if replicatesFirst {
+			if steps := b.followWith(a, a.asPeer()); strings.Contains(steps, "clone") {
+				t.Fatalf("rejoined by %q", steps)
+			}
+		}
+		check(t, b.reclone(a))
+		b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
+	}
 }
 
 // TestPurgedErrantTransaction: the local write has the sequence number of an acknowledged commit, which must not count

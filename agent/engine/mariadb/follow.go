@@ -312,6 +312,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	// recorded.
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Behind, n.Unchecked = n.Behind || n.Role != instance.WasMirror, true
+		n.Inherited = n.PredatesAgent()
 	}); err != nil {
 		return err
 	}

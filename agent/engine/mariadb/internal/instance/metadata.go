@@ -75,6 +75,8 @@ type Meta struct {
 	RelayKept uint64 `json:"relay_kept,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
+	// Inherited is true of a copy that began to replicate with data from before any agent, instead of a clone.
+	Inherited bool `json:"inherited,omitempty"`
 	// Unchecked is true from the start of replication until the standby has passed its check.
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
@@ -98,6 +100,9 @@ const (
 
 // WroteLast reports whether the instance's last role was the primary's.
 func (n Meta) WroteLast() bool { return n.Role == WasPrimary || n.Role == HandedOver }
+
+// PredatesAgent reports whether the copy may have run without an agent, and so with rows that no binlog shows.
+func (n Meta) PredatesAgent() bool { return n.Inherited || n.Role == "" }
 
 // LossAccepted reports whether an operator has deleted the metadata to use the data whatever it lacks. A restored
 // backup has no metadata either, but it also lacks the spare, which only a copy with a role gets.

@@ -339,8 +339,8 @@ func (s *State) handleForget(e Forget, o *out) {
 	}
 	// A lease that the witness has never backed may come from a partner that was reverted to before this host left.
 	unconfirmed := !s.haveRecord && s.run.mark == Mark{}
-	hasRight := e.Unmanaged || s.allowed && !s.isOverridden() && !unconfirmed
-	lacksRight := !hasRight || e.Superseded
+	holdsRight := s.allowed && !s.isOverridden() && !unconfirmed
+	lacksRight := e.Superseded || !holdsRight && !e.Unmanaged
 	copying := s.engine.Running && s.engine.Role == RoleMirror
 	if s.File.Epoch > 0 && !copying && lacksRight {
 		// Removing the pair must not open a database that may be running as a primary without a right. A pair that

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -139,15 +140,15 @@ func TestWhenTheContainerEnds(t *testing.T) {
 	}
 }
 
-func TestWithoutWitnessOnlyAPairedPartnerBlocksAnUnmanagedStart(t *testing.T) {
-	for body, blocks := range map[string]bool{`{"epoch": 0}`: false, `{"epoch": 7}`: true, "": false} {
+func TestWithoutWitnessOnlyAPairedPartnerIsCertain(t *testing.T) {
+	for body, paired := range map[string]bool{`{"epoch": 0}`: false, `{"epoch": 7}`: true, "": false} {
 		partner := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, body)
 		}))
 		f := pairFinder{partner: "127.0.0.1"} // It has no certificate to ask the witness with.
 		f.c.HTTP.Listen = partner.Listener.Addr().String()
-		if err := f.checkNoPair(t.Context()); (err != nil) != blocks {
-			t.Errorf("%q: got %v", body, err)
+		if evidence, err := f.findPair(t.Context(), time.Minute); (evidence != "") != paired || (err == nil) != paired {
+			t.Errorf("%q: got %q, %v", body, evidence, err)
 		}
 		partner.Close()
 	}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
@@ -61,6 +62,8 @@ const (
 	maintenanceInterval = time.Second
 	// serverRestartDelay keeps a server that cannot start from flooding the log.
 	serverRestartDelay = 5 * time.Second
+	// answerTimeout is how long an absent witness, and then an absent partner, delays an unmanaged server.
+	answerTimeout = 3 * time.Second
 )
 
 // maintain rotates the log and restarts an unmanaged server, until ctx ends.
@@ -85,9 +88,14 @@ func (d database) maintain(ctx context.Context, pairs pairFinder, log io.Writer)
 
 // startUnmanaged starts a server that logs to the container's log, as in the official image. The supervisor reaps it.
 func (d database) startUnmanaged(ctx context.Context, pairs pairFinder, log io.Writer) error {
-	// The volume may be a backup from before the pair was created again. The agent may also learn that meanwhile.
-	if err := pairs.checkNoPair(ctx); err != nil || !d.isUnmanaged() {
-		return err
+	evidence, unanswered := pairs.findPair(ctx, answerTimeout)
+	switch {
+	case evidence != "":
+		return errors.New("the database waits for its role, because the volume may be an old backup: " + evidence)
+	case ctx.Err() != nil || !d.isUnmanaged(): // The agent may have joined a pair meanwhile.
+		return ctx.Err()
+	case unanswered != nil: // An ordinary database must not depend on a witness or a partner.
+		printLine(log, "assuming that no new pair was created: %s", engine.OneLine(unanswered.Error()))
 	}
 	printLine(log, "starting the database without failover, because its pair was removed")
 	s, err := newServer(d.image, d.dataDir(), os.Stderr)

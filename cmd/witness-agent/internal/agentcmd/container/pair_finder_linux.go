@@ -3,6 +3,7 @@ package container
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -19,38 +20,24 @@ type pairFinder struct {
 	partner string
 }
 
-// askBoth returns false only if neither the witness nor the partner knows a pair. The witness alone does not tell,
-// because it may be new, or from a backup that is older than the pair.
-func (f pairFinder) askBoth(ctx context.Context) (paired bool, err error) {
-	if paired, err = f.askWitness(ctx); err != nil || paired {
-		return paired, err
+// findPair says who knows a pair, and what to do if that is wrong. It returns "" and no error only if both the witness
+// and the partner know none. The witness alone does not tell, because it may be new, or from a backup that is older
+// than the pair. timeout applies to each.
+func (f pairFinder) findPair(ctx context.Context, timeout time.Duration) (evidence string, err error) {
+	ask := func(source func(context.Context) (bool, error)) bool {
+		question, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		paired, unanswered := source(question)
+		err = errors.Join(err, unanswered)
+		return paired
 	}
-	return f.askPartner(ctx)
-}
-
-// answerTimeout limits each question of checkNoPair, and so delays a database that runs without a witness.
-const answerTimeout = 3 * time.Second
-
-// checkNoPair fails if the host is known to be in a pair. An ordinary database must start without a witness, so no
-// answer is no failure. The witness's answer prevails, because the partner may have joined another pair.
-func (f pairFinder) checkNoPair(ctx context.Context) error {
-	for _, source := range []struct {
-		name string
-		ask  func(context.Context) (bool, error)
-	}{{"the witness", f.askWitness}, {"the agent of " + f.partner, f.askPartner}} {
-		question, cancel := context.WithTimeout(ctx, answerTimeout)
-		paired, err := source.ask(question)
-		cancel()
-		switch {
-		case err != nil:
-		case paired:
-			return fmt.Errorf("the volume is from a time without a pair, but %s knows one, so the database waits for "+
-				"its role; if there is no witness any more, stop %s", source.name, f.partner)
-		default:
-			return nil
-		}
+	if ask(f.askWitness) {
+		return "the witness has a pair with this host; if it should not, run witnessctl pair remove", nil
 	}
-	return ctx.Err()
+	if ask(f.askPartner) {
+		return f.partner + " is in a pair; if this host is certainly not part of it, change --partner", nil
+	}
+	return "", err
 }
 
 func (f pairFinder) askWitness(ctx context.Context) (paired bool, err error) {

@@ -54,14 +54,14 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	if o.mirror || h.db.isUnmanaged() {
 		return nil
 	}
-	var paired bool
+	var evidence string
 	if err := h.await(ctx, "confirmation that this host is in no pair", func(ctx context.Context) (err error) {
-		paired, err = pairFinder{h.c, h.partner}.askBoth(ctx)
+		evidence, err = pairFinder{h.c, h.partner}.findPair(ctx, requestTimeout)
 		return err
 	}); err != nil {
 		return err
 	}
-	if paired {
+	if evidence != "" {
 		printLine(log, "this host's pair exists, so no database is initialized; the agent takes its role from the witness")
 		return nil
 	}

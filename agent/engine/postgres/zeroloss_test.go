@@ -23,7 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// These tests show what an acknowledged commit does and does not guarantee. docs/reference/guarantees.md lists
+// These tests show what an acknowledged commit does and does not guarantee. docs/guarantees.md lists
 // each case.
 
 // waitingCommit is a statement on a connection of its own whose commit waits for the mirror.

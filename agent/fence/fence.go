@@ -4,6 +4,20 @@
 // [Fence] is the level "engine": a goroutine with its own timer stops the database. It does not depend on the
 // agent's loop or disk, but fails if the agent is killed or frozen. [Kernel] works even then. The gate and the
 // watchdog are separate packages.
+//
+// The kernel's rules exempt the partner's address, so that replication outlasts the lease. A program on the new
+// primary's host could therefore reach a fenced old primary, so that host blocks its own programs and forwarded
+// traffic from the partner's database. Only the agent and the database's OS user may connect. The rules cover one
+// port in one network namespace, so that they block no other service.
+//
+// The kernel accepts a request to open a port only within 100 ms of its preparation, so an agent that was suspended
+// in between cannot apply an expired lease. The lease's safety margin covers that time. A port that is open without
+// expiry gets its timeout back, confirmed by the kernel, before the agent asks the witness to arm the pair.
+//
+// Withholding drops only packets with data, so keepalives end no session. Before a fenced port opens again, the
+// sockets that still hold answers are destroyed. Without CONFIG_INET_DIAG_DESTROY, the port instead stays closed
+// until the fence has reset them: about 5 s with the default profile, 16 s with "patient", and 21 s after a restart
+// of the agent.
 package fence
 
 import (

@@ -3,6 +3,24 @@
 //
 // A branch is what one server wrote between its promotion and its stop: a timeline in PostgreSQL, a server_id in
 // MariaDB. Two copies that hold a branch up to the same offset have the same commits up to there.
+//
+// # Marks
+//
+// A [Mark] is the last position known to be acknowledged. The partner and the witness keep it to detect a host whose
+// disks went back. Neither a commit nor a promotion waits for a mark, so marks lag behind the latest commit:
+//
+//   - in the partner's agent, by one health check and one heartbeat, which is about 0.6 s by default;
+//   - in the witness's leader, by one health check and one report interval;
+//   - in the Raft log, by a further 5 s, or 10 ms times the number of pairs if that is more. Marks are also logged
+//     with every change of the pair, and when the primary stops reporting;
+//   - in a restored witness, by the age of its backup, until an agent that has kept running reports a later mark.
+//
+// A revert by less than the lag of the marks that a host can reach is not detected in time. A failover or switchover
+// therefore reports an unknown loss if the mirror restarted between its last replication and the end of its promotion.
+//
+// An accepted loss voids the marks, as does a restore of the witness if a remaining host has no epoch file. Until the
+// new primary's first mark, no revert of that host is detected. A site failover closes this gap by marking what the
+// spare last reported.
 package lineage
 
 import "slices"

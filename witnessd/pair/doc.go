@@ -15,4 +15,26 @@
 //
 // The package does not know which node leads, does not confirm leadership (raftstore and arbiter enforce rule
 // R2), and never blocks.
+//
+// # Chosen limits
+//
+// Most exceptions in docs/known-limits.md lie in the database, the hardware or an operator's decision. These are
+// chosen:
+//
+//   - A pair fails over despite a warning, so that a wrong check cannot block it. A restarted MariaDB mirror is
+//     promoted before its check, because that check needs the primary.
+//   - An exposed primary commits to one disk, so that writes continue without the mirror.
+//   - A switchover from a sick disk skips the handover and has a failover's exceptions, so that clients do not wait
+//     for that disk. A slow disk still gets a handover in a strict pair, or after a warning that commits bypass the
+//     mirror.
+//   - The mirror may grant a booted primary its lease, so that a pair without replicas can reboot without the witness.
+//   - A machine takes over the name of a host that has been unreachable for a lease, so that hosts can reboot or move
+//     to other hardware unattended.
+//   - A node may start from an old disk, and a witness be recovered, without the other nodes.
+//   - A site standby that has restarted still takes over, so that the site fails over unattended.
+//   - The mirror's name is no secret, so replication needs nothing beyond its login. Clients may connect to a
+//     mirror to read, although an administrator can write there.
+//   - An unrelated, newer database in the primary's directory is accepted, so that a restore or upgrade in place needs
+//     no confirmation. The agent keeps no file in tablespaces, and so misses their revert.
+//   - Older agents and nodes take part without the newer safeguards, so that upgrades need no downtime.
 package pair

@@ -23,8 +23,8 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 )
 
-// These tests show what an acknowledged commit does and does not guarantee. docs/guarantees.md lists
-// each case.
+// These tests show what an acknowledged commit does and does not guarantee. docs/known-limits.md lists
+// each exception.
 
 // waitingCommit is a statement on a connection of its own whose commit waits for the mirror.
 type waitingCommit struct {

@@ -10,7 +10,7 @@ import (
 	"github.com/witnessd/witnessd/test/internal/check"
 )
 
-// This file turns the exceptions in docs/guarantees.md into permits.
+// This file turns the exceptions in docs/known-limits.md into permits.
 
 // setback is an instant at which a host may have lost the commits since to.
 type setback struct {

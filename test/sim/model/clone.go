@@ -31,7 +31,7 @@ func (s *state) cloneIncumbent(x side) bool {
 }
 
 // isRecognizable reports whether the witness and the partner can both know that the original runs. Otherwise they
-// cannot distinguish a clone from a reboot, and docs/guarantees.md promises nothing.
+// cannot distinguish a clone from a reboot (docs/known-limits.md).
 func (s *state) isRecognizable(x side) bool {
 	runs := func(x side) bool { return s.hosts[x].alive && !s.hosts[x].frozen && s.hosts[x].managed }
 	witnessed := func(x side) bool { return runs(x) && s.cuts&(toWitness(x)|fromWitness(x)) == 0 }

@@ -30,7 +30,7 @@ func (a *agent) knowsItIsCopy() bool {
 }
 
 // isRecognizable reports whether the witness and every running partner have recently answered the original.
-// Otherwise they cannot distinguish a copy from a reboot, and docs/guarantees.md promises nothing.
+// Otherwise they cannot distinguish a copy from a reboot (docs/known-limits.md).
 func (a *agent) isRecognizable() bool {
 	e := a.e
 	for _, h := range a.parts {

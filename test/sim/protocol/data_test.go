@@ -146,7 +146,7 @@ func (a *agent) snapshotDisks() (revert func()) {
 		a.powerOff()
 		for i, was := range hosts {
 			h, db := a.parts[i], &databases[i]
-			void := h.hasUnrecordedOverride() // no other machine has marks of it; see docs/guarantees.md
+			void := h.hasUnrecordedOverride() // no other machine has marks of it; see docs/known-limits.md
 			h.file, h.known, h.w.reverted = was.file, was.known, true
 			h.db.log, h.db.data, h.db.branch, h.db.done = slices.Clip(db.log), db.data, db.branch, len(db.log)
 			h.db.system, h.db.pending, h.db.timeline, h.db.damagedAt = db.system, db.pending, db.timeline, h.w.now

@@ -239,7 +239,7 @@ func (h *host) wipe() {
 func loseEpochFiles(s *schedule, r *rand.Rand) {
 	one := s.anyPart(r)
 	for _, h := range pick(r, []*host{one}, one.parts) {
-		if !h.hasUnrecordedOverride() { // nothing else knows of that break glass; see docs/guarantees.md
+		if !h.hasUnrecordedOverride() { // nothing else knows of that break glass; see docs/known-limits.md
 			h.loseFile()
 		}
 	}

@@ -8,6 +8,9 @@
 // A tickle does no harm to a connection that exists at both ends, so an outdated list is safe. A firewall that
 // tracks connections drops a tickle unless both of its numbers are behind the real ones. So each of four rounds guesses
 // another pair of halves of the number space. Delivery is not guaranteed: a stricter firewall drops all four.
+//
+// The primary's agent sends the list of connections only to the mirror's agent, which keeps it in memory. So a promoted
+// replica, or an agent that restarted after the loss, sends no tickles. The list may lack the youngest connections.
 package tickle
 
 import (

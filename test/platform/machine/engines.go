@@ -44,7 +44,7 @@ end`,
 	},
 	"mariadb": {
 		name: "mariadb", image: "-mariadb", unit: "mariadb.service", connect: connectMariaDB, ping: "mariadb -e 'do 1'",
-		setupGap: startAgain, // docs/engines/mariadb.md allows some seconds
+		setupGap: startAgain, // docs/guides/mariadb-setup.md says that commits pause
 		site: `printf '[mariadbd]\nbind-address = 0.0.0.0\nlog_bin\nlog_slave_updates\nbinlog_format = ROW\n' \
 	>/etc/mysql/mariadb.conf.d/90-site.cnf
 systemctl disable --now mariadb.socket && systemctl restart mariadb`,

@@ -32,6 +32,7 @@ import (
 	"github.com/witnessd/witnessd/agent/link/partner"
 	"github.com/witnessd/witnessd/agent/state"
 	"github.com/witnessd/witnessd/agent/watchdog"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/resolver"
 	"github.com/witnessd/witnessd/internal/safefile"
@@ -188,7 +189,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	defer cancel()
 	a.hooks = openHooks(ctx, a.config.Hooks, a.log, a.events)
 	defer closeHooks(a.hooks, a.log)
-	a.programs = operations.OpenPrograms(ctx, a.config, filepath.Join(a.config.StateDir, "program"), a.log,
+	a.programs = operations.OpenPrograms(ctx, a.config, filepath.Join(a.config.StateDir, agentfile.Program), a.log,
 		func() { a.post(nudge{}) })
 	defer a.programs.Close()
 	// This precedes every health check and database start: from here on, clients connect only under a write lease.

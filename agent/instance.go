@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/agent/pooler"
 	"github.com/witnessd/witnessd/agent/state"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // instance is one database instance and its pair. The loop owns its fields unless noted otherwise.
@@ -105,7 +106,7 @@ func (a *Agent) connectParts(ctx context.Context, i *instance, file hold.File) {
 	}
 	unroutedPath := ""
 	if len(a.config.Hooks) > 0 {
-		unroutedPath = filepath.Join(a.config.RunDir, i.name+".unrouted")
+		unroutedPath = filepath.Join(a.config.RunDir, i.name+agentfile.Unrouted)
 	}
 	i.writer = epochWriter{write: i.file.Save, spawn: i.writing.Go, changed: reportNow}
 	i.routes = routing.New(ctx, routing.Options{

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/config"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -66,7 +67,7 @@ func Guard(ctx context.Context, c config.Config, o Options) error {
 	return nil
 }
 
-func guardLock(c config.Config) string { return filepath.Join(c.StateDir, "guard.lock") }
+func guardLock(c config.Config) string { return filepath.Join(c.StateDir, agentfile.GuardLock) }
 
 // fenceOnEveryExpiry fences the instance whenever its lease has expired.
 func (w *watch) fenceOnEveryExpiry(ctx context.Context) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/link/internal/wire"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
@@ -36,7 +37,7 @@ type KnownNodes struct {
 }
 
 // KnownNodesFile returns the path of the learned nodes' file in a state directory.
-func KnownNodesFile(stateDir string) string { return filepath.Join(stateDir, "witness-nodes.json") }
+func KnownNodesFile(stateDir string) string { return filepath.Join(stateDir, agentfile.WitnessNodes) }
 
 // LoadKnownNodes reads the file. A missing file means none.
 func LoadKnownNodes(path string) (KnownNodes, error) {

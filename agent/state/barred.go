@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -28,7 +29,7 @@ type BarredFile struct{ path, boot string }
 
 // Barred returns an instance's BarredFile.
 func (m Store) Barred(instance string) BarredFile {
-	return BarredFile{path: filepath.Join(m.stateDir, instance+".barred"), boot: m.boot}
+	return BarredFile{path: filepath.Join(m.stateDir, instance+agentfile.Barred), boot: m.boot}
 }
 
 type storedBarred struct {

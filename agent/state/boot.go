@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -33,7 +34,7 @@ func CheckBoot() error {
 func sameBoot(stored, current string) bool { return current != "" && stored == current }
 
 // bootNamePath returns the file that holds the first boot of this release in the run directory, and that boot's name.
-func (m Store) bootNamePath() string { return filepath.Join(m.runDir, "boot") }
+func (m Store) bootNamePath() string { return filepath.Join(m.runDir, agentfile.Boot) }
 
 // nameBoot returns the name of the current boot in files and in the incarnation.
 //
@@ -60,7 +61,7 @@ func (m Store) nameBoot() string {
 func (m Store) hasFileOfThisBoot(name string) bool {
 	entries, _ := os.ReadDir(m.runDir)
 	for _, entry := range entries {
-		if !strings.HasSuffix(entry.Name(), ".mark") && !strings.HasSuffix(entry.Name(), ".answered") {
+		if !strings.HasSuffix(entry.Name(), agentfile.Mark) && !strings.HasSuffix(entry.Name(), agentfile.Answered) {
 			continue
 		}
 		raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name()))

@@ -7,10 +7,11 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-func (m Store) duplicatePath() string { return filepath.Join(m.stateDir, "duplicate") }
+func (m Store) duplicatePath() string { return filepath.Join(m.stateDir, agentfile.Duplicate) }
 
 // IsCopyOf reports whether this machine was found to be a clone of the host (rule R17). It returns false once the
 // machine has been given its own host name. A file that is unreadable, empty or cut short may have named this host.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -33,7 +34,7 @@ func (m Store) RenewIncarnation() error {
 	return safefile.Replace(m.saltPath(), []byte(rand.Text()), false)
 }
 
-func (m Store) saltPath() string { return filepath.Join(m.runDir, "incarnation-salt") }
+func (m Store) saltPath() string { return filepath.Join(m.runDir, agentfile.IncarnationSalt) }
 
 // saveBootName makes the result of nameBoot final, because its evidence depends on the wall clock and on files that
 // come and go. After a failure the next agent process weighs the evidence again.

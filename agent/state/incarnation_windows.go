@@ -5,13 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // Incarnation identifies this boot of this machine (rule R17). It survives an agent restart. Windows has only a
 // boot counter, which is equal on two clones of one image, so the agent generates a random value once per boot.
 func (m Store) Incarnation() (string, error) {
-	path, prefix := filepath.Join(m.runDir, "incarnation"), m.boot+"\n"
+	path, prefix := filepath.Join(m.runDir, agentfile.Incarnation), m.boot+"\n"
 	raw, _ := safefile.Read(path)
 	if id, ok := strings.CutPrefix(string(raw), prefix); ok && id != "" {
 		return id, nil
@@ -23,5 +24,5 @@ func (m Store) Incarnation() (string, error) {
 
 // RenewIncarnation gives the next agent process another incarnation, as a boot would (rule R31).
 func (m Store) RenewIncarnation() error {
-	return safefile.Remove(filepath.Join(m.runDir, "incarnation"))
+	return safefile.Remove(filepath.Join(m.runDir, agentfile.Incarnation))
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -58,7 +59,9 @@ func (m MarkFile) Clear() error {
 }
 
 // stoppedPath returns the file that records a manual stop of the database during this boot.
-func (m MarkFile) stoppedPath() string { return strings.TrimSuffix(m.path, ".mark") + ".stopped" }
+func (m MarkFile) stoppedPath() string {
+	return strings.TrimSuffix(m.path, agentfile.Mark) + agentfile.Stopped
+}
 
 // WasStopped reports whether the previous agent process recorded a manual stop of the database.
 func (m MarkFile) WasStopped() bool { return m.hasFlag(m.stoppedPath()) }
@@ -66,7 +69,9 @@ func (m MarkFile) WasStopped() bool { return m.hasFlag(m.stoppedPath()) }
 // NoteStopped records or clears a manual stop.
 func (m MarkFile) NoteStopped(is bool) error { return m.setFlag(m.stoppedPath(), is) }
 
-func (m MarkFile) answeredPath() string { return strings.TrimSuffix(m.path, ".mark") + ".answered" }
+func (m MarkFile) answeredPath() string {
+	return strings.TrimSuffix(m.path, agentfile.Mark) + agentfile.Answered
+}
 
 // WasAnswered reports whether the witness has answered an earlier agent process during this boot (rule R22).
 func (m MarkFile) WasAnswered() bool { return m.hasFlag(m.answeredPath()) }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -13,7 +14,7 @@ type RetiredFile struct{ Path string }
 
 // Retired returns an instance's file.
 func (m Store) Retired(instance string) RetiredFile {
-	return RetiredFile{Path: filepath.Join(m.stateDir, instance+".retired")}
+	return RetiredFile{Path: filepath.Join(m.stateDir, instance+agentfile.Retired)}
 }
 
 // Write creates the file. Its text is for the operator.

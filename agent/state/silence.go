@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/witnessd/witnessd/agent/hold"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -20,7 +21,7 @@ type SilenceFile struct{ path, boot string }
 
 // Silence returns an instance's SilenceFile.
 func (m Store) Silence(instance string) SilenceFile {
-	return SilenceFile{path: filepath.Join(m.runDir, instance+".silence"), boot: m.boot}
+	return SilenceFile{path: filepath.Join(m.runDir, instance+agentfile.Silence), boot: m.boot}
 }
 
 type storedSilence struct {

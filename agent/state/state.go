@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -31,19 +32,23 @@ func In(stateDir, runDir string) Store {
 
 // Epoch returns an instance's epoch file.
 func (m Store) Epoch(instance string) EpochFile {
-	return EpochFile{path: filepath.Join(m.stateDir, instance+".epoch")}
+	return EpochFile{path: filepath.Join(m.stateDir, instance+agentfile.Epoch)}
 }
 
 // Mark returns an instance's mark file.
 func (m Store) Mark(instance string) MarkFile {
-	return MarkFile{path: filepath.Join(m.runDir, instance+".mark"), boot: m.boot}
+	return MarkFile{path: filepath.Join(m.runDir, instance+agentfile.Mark), boot: m.boot}
 }
 
 // Held returns the path of the file that exists while an instance's PgBouncer may be paused.
-func (m Store) Held(instance string) string { return filepath.Join(m.stateDir, instance+".held") }
+func (m Store) Held(instance string) string {
+	return filepath.Join(m.stateDir, instance+agentfile.Held)
+}
 
 // VirtualIPs returns the path of the file with the virtual IPs of an instance's pair.
-func (m Store) VirtualIPs(instance string) string { return filepath.Join(m.stateDir, instance+".vip") }
+func (m Store) VirtualIPs(instance string) string {
+	return filepath.Join(m.stateDir, instance+agentfile.VirtualIPs)
+}
 
 // Lock excludes a second agent: two loops with one epoch file would make conflicting promises.
 func (m Store) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
@@ -51,12 +56,12 @@ func (m Store) Lock() (*os.File, error) { return safefile.Lock(m.lockPath()) }
 // InUse reports whether an agent is running.
 func (m Store) InUse() bool { return safefile.IsLocked(m.lockPath()) }
 
-func (m Store) lockPath() string { return filepath.Join(m.stateDir, "lock") }
+func (m Store) lockPath() string { return filepath.Join(m.stateDir, agentfile.Lock) }
 
 // AgentID reads or creates the state directory's ID, which distinguishes two agents that claim the same host.
 // An empty file gets a new ID, which the witness accepts once the former one has stopped reporting.
 func (m Store) AgentID() (string, error) {
-	path := filepath.Join(m.stateDir, "agent-id")
+	path := filepath.Join(m.stateDir, agentfile.AgentID)
 	raw, err := os.ReadFile(path)
 	if id := trimLine(raw); err == nil && id != "" {
 		return id, nil

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -24,7 +25,7 @@ type UnconfirmedFile struct{ Path string }
 
 // Unconfirmed returns an instance's UnconfirmedFile.
 func (m Store) Unconfirmed(instance string) UnconfirmedFile {
-	return UnconfirmedFile{Path: filepath.Join(m.stateDir, instance+".unconfirmed")}
+	return UnconfirmedFile{Path: filepath.Join(m.stateDir, instance+agentfile.Unconfirmed)}
 }
 
 // Load returns no reports if the file is missing.

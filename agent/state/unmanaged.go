@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -15,7 +16,7 @@ type UnmanagedFile struct{ path string }
 
 // Unmanaged returns an instance's file.
 func (m Store) Unmanaged(instance string) UnmanagedFile {
-	return UnmanagedFile{path: filepath.Join(m.stateDir, instance+".unmanaged")}
+	return UnmanagedFile{path: filepath.Join(m.stateDir, instance+agentfile.Unmanaged)}
 }
 
 // Write creates the file. Its text is for the operator.

@@ -7,11 +7,13 @@ import (
 	"net/netip"
 	"strconv"
 	"time"
+
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // JoinFile is the file in the agent's state directory that marks an unfinished join. The agent reports its content to
 // the partner.
-const JoinFile = "cluster-join"
+const JoinFile = agentfile.ClusterJoin
 
 // Settings are the values of a file that concern a quorum device, with corosync's defaults filled in.
 type Settings struct {

@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -224,5 +225,5 @@ func (f *rejoin) recordDiscarded(ctx context.Context, s summary) error {
 	if err != nil {
 		return err
 	}
-	return f.siblingDirs().AppendBeside(".discarded", string(line))
+	return f.siblingDirs().AppendBeside(agentfile.Discarded, string(line))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -86,7 +87,7 @@ func (e *Engine) observeFilters(filters []string, state *engine.State) {
 // skippedRowsWarning reports that this host was promoted although it had skipped rows. Both hosts have the same GTIDs,
 // so nothing else shows the difference. The record is a file of its own, which the operator deletes.
 func (e *Engine) skippedRowsWarning() ([]engine.Warning, error) {
-	name, filters := e.inst.StateFile(".filtered"), e.inst.ReadMeta().PromotedWith
+	name, filters := e.inst.StateFile(agentfile.Filtered), e.inst.ReadMeta().PromotedWith
 	var err error
 	if filters == "" {
 		text, err := os.ReadFile(name)

@@ -27,6 +27,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/priority"
 )
@@ -54,7 +55,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if err != nil {
 		return nil, fmt.Errorf("start the server: %w", err)
 	}
-	e.incident.settings.NoteStart(e.inst.StateFile(".started"), e.readHostSettings(options))
+	e.incident.settings.NoteStart(e.inst.StateFile(agentfile.Started), e.readHostSettings(options))
 	cmd, err := e.serverCommand(set, truncate)
 	if err != nil {
 		return nil, err

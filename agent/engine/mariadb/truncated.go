@@ -17,6 +17,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // The truncation of a crashed primary's binlog also removes acknowledged commits that InnoDB had not flushed yet. The
@@ -25,7 +26,7 @@ import (
 
 const (
 	// truncatedFile is that copy, in the format of a binlog.
-	truncatedFile = "witness-agent.truncated"
+	truncatedFile = agentfile.Truncated
 	// maxTruncated is how many transactions are copied. Each prepare flushes all earlier commits, so a truncation
 	// removes only transactions that were committing at the same time.
 	maxTruncated = 10_000

@@ -18,6 +18,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/repair"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -59,7 +60,7 @@ func (e *Engine) pollCopyCheck(ctx context.Context, r *postmaster.Run) copycheck
 // runCopyCheck is one round. The state directory names the run that has passed, so that a restart of the agent neither
 // repeats nor skips the check.
 func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.Result {
-	c, file := &e.copyCheck, e.inst.StateFile(".checked")
+	c, file := &e.copyCheck, e.inst.StateFile(agentfile.Checked)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.cancel.Store(&cancel)

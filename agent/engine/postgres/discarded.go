@@ -23,6 +23,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/saved"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -230,7 +231,7 @@ func (f *follower) recordDiscarded(ctx context.Context, step string, s walreport
 	f.reportProgress(engine.Progress{Step: "keep-aside", Detail: s.Sentence()})
 	line, err := json.Marshal(s.Discarded)
 	if err == nil {
-		err = f.inst.Beside().AppendBeside(".discarded", string(line))
+		err = f.inst.Beside().AppendBeside(agentfile.Discarded, string(line))
 	}
 	if err != nil {
 		f.log.WarnContext(ctx, "could not record the discarded WAL", slog.Any("error", err))

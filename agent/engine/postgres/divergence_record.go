@@ -12,6 +12,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walreport"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -24,7 +25,7 @@ type divergenceRecord struct {
 	Common  pgwal.Point `json:"common"`
 }
 
-func (f *follower) divergenceFile() string { return f.inst.StateFile(".diverged") }
+func (f *follower) divergenceFile() string { return f.inst.StateFile(agentfile.Divergence) }
 
 func (f *follower) saveDivergence(lost *walreport.Divergence) error {
 	text, err := json.Marshal(divergenceRecord{f.peer.Host, lost.Own.End(), lost.Common})

@@ -12,6 +12,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -51,7 +52,7 @@ func (e *Engine) updateEarlyCrash(c pgwal.Control) {
 	}
 }
 
-func (e *Engine) earlyCrashFile() string { return e.inst.StateFile(".crashed") }
+func (e *Engine) earlyCrashFile() string { return e.inst.StateFile(agentfile.Crashed) }
 
 // loadEarlyCrash returns the record in the file, or none if that is missing or damaged.
 func (e *Engine) loadEarlyCrash() earlyCrash {

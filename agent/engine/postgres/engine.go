@@ -28,6 +28,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/walend"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/agent/internal/emergency"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
@@ -179,7 +180,8 @@ func newEngine(cfg Config, logger *slog.Logger) (*Engine, error) {
 	e.actionConn.LockTimeout = actionLockTimeout
 	e.promotePlan, e.releasePlan, e.handoverPlan = e.newPromotePlan(), e.newReleasePlan(), e.newHandoverPlan()
 	e.walEnd.Log, e.walEnd.Go = logger, e.goCancelable
-	e.canceled.File, e.canceled.DataDir, e.canceled.Boot = inst.StateFile(".canceled"), inst.Cfg.DataDir, clock.BootID()
+	e.canceled.File = inst.StateFile(agentfile.Canceled)
+	e.canceled.DataDir, e.canceled.Boot = inst.Cfg.DataDir, clock.BootID()
 	e.earlyCrash = e.loadEarlyCrash()
 	e.watcher, err = process.NewWatcher()
 	return e, err

@@ -25,6 +25,7 @@ import (
 	"github.com/witnessd/witnessd/agent/internal/emergency"
 	"github.com/witnessd/witnessd/agent/internal/timeouts"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -301,7 +302,7 @@ func (e *Engine) noteConfigRows(ctx context.Context, r *postmaster.Run, files ch
 		e.warnings.Expire()
 		e.health.expireLogin()
 	}
-	if name := e.inst.StateFile(".settings"); save && name != "" {
+	if name := e.inst.StateFile(agentfile.Settings); save && name != "" {
 		err := safefile.Replace(name, []byte(valid), false)
 		if err != nil {
 			e.log.WarnContext(ctx, "could not save the last valid settings for the agent's next start", slog.Any("error", err))
@@ -315,7 +316,7 @@ func (e *Engine) validSettings(r *postmaster.Run) string {
 	text := e.known.valid
 	e.known.mu.Unlock()
 	if text == "" {
-		saved, _ := os.ReadFile(e.inst.StateFile(".settings")) // An earlier agent may have saved them.
+		saved, _ := os.ReadFile(e.inst.StateFile(agentfile.Settings)) // An earlier agent may have saved them.
 		text = string(saved)
 	}
 	if !strings.HasPrefix(text, r.RunNote()) {

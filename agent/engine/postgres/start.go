@@ -22,6 +22,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/priority"
 )
 
@@ -63,7 +64,7 @@ func (e *Engine) startStandby(ctx context.Context, s pgconf.RunSettings) (*postm
 		return nil, err
 	}
 	e.choosePreload(ctx)
-	e.startSettings.NoteStart(e.inst.StateFile(".started"), e.readHostSettings())
+	e.startSettings.NoteStart(e.inst.StateFile(agentfile.Started), e.readHostSettings())
 	diagnostic, err := e.treatFailedStart(ctx, raised)
 	if err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -38,7 +39,7 @@ func (h heldSince) covers(primary engine.Peer, common, end pgwal.Point) bool {
 		h.Timeline == common.Timeline && h.Timeline == end.Timeline && h.Position <= common.At
 }
 
-func (e *Engine) heldSinceFile() string { return e.inst.StateFile(".synchronous") }
+func (e *Engine) heldSinceFile() string { return e.inst.StateFile(agentfile.Synchronous) }
 
 // recordHeld is called after commits were seen to wait. A failure only costs a warning after the next failover.
 func (e *Engine) recordHeld(ctx context.Context, r *postmaster.Run, peer engine.Peer) {

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/rescue"
 	"github.com/witnessd/witnessd/agent/engine/sqlserver/tools"
 	"github.com/witnessd/witnessd/deploy"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
@@ -67,7 +68,7 @@ func postgresSpec(c *postgres.Config) Spec {
 		SetDefaults:  func() { *c = postgres.Default() },
 		Validate:     c.Validate,
 		Open: func(statePrefix string, log *slog.Logger) (engine.Engine, error) {
-			c.StateFile = statePrefix + ".reached"
+			c.StateFile = statePrefix + agentfile.Reached
 			return postgres.NewUpgradable(*c, log)
 		},
 		CheckSecrets: func(instance string) error {
@@ -119,7 +120,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 				"data_dir": c.DataDir, "config_file": c.ConfigFile, "socket": c.Socket, "os_user": c.OSUser,
 				"listen_addresses": c.ListenAddresses,
 			},
-			PairedMarker: "witness-agent.json",
+			PairedMarker: agentfile.MariaDBMeta,
 			Vacate: func(ctx context.Context, _ string, force, dry bool) ([]engine.Fix, error) {
 				return mariadb.Vacate(ctx, *c, force, dry)
 			},
@@ -145,7 +146,7 @@ func sqlServerSpec[E engine.Engine](
 		SetDefaults:   func() { *c = sqlserver.Default() },
 		Validate:      func() error { return c.Validate(mode) },
 		Open: func(statePrefix string, log *slog.Logger) (engine.Engine, error) {
-			c.StateFile = statePrefix + ".sqlserver"
+			c.StateFile = statePrefix + agentfile.SQLServer
 			return open(*c, log)
 		},
 		Normalize: c.NormalizeEnums,

@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // clonesSuffix names the file that records clones which have not produced a working mirror yet. It is next to the
 // data directory, so that it survives both a clone and an agent restart.
-const clonesSuffix = ".clones"
+const clonesSuffix = agentfile.Clones
 
 // cloneHistory describes the clones since this host was last a working mirror.
 type cloneHistory struct {

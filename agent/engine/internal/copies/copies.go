@@ -15,6 +15,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -26,7 +27,7 @@ type Place struct {
 }
 
 // divergedInfix is part of the name of a replaced data directory.
-const divergedInfix = ".diverged-"
+const divergedInfix = agentfile.Saved
 
 // BeforeSetupInfix names a data directory that setup has moved. It differs from divergedInfix, which suggests lost
 // transactions.

@@ -13,11 +13,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/discard"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // savingSuffix names the directory that Extract is filling. The originals of its files are still in place.
-const savingSuffix = ".saving"
+const savingSuffix = agentfile.Saving
 
 // Description is an engine's account of saved data.
 type Description struct {

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // savedArgument is an option from an adopted server's command line, such as one from its unit's MYSQLD_OPTS.
@@ -61,7 +62,7 @@ func (in *Instance) SaveArguments(ctx context.Context, pid int) error {
 	return dir.Ensure(filepath.Base(in.argumentsFile()), append(text, '\n'))
 }
 
-func (in *Instance) argumentsFile() string { return in.StateFile(".arguments") }
+func (in *Instance) argumentsFile() string { return in.StateFile(agentfile.Arguments) }
 
 // loadArguments reads the saved command line once, so that a later start does not depend on the state disk.
 func (in *Instance) loadArguments() error {

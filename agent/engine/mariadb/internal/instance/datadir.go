@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Path returns the path of a file in the data directory.
@@ -41,7 +42,7 @@ func (in *Instance) StateFile(extension string) string {
 const (
 	CloningSuffix = copies.CloningSuffix // a clone is being written
 	ClonedSuffix  = copies.ClonedSuffix  // complete, about to replace the data directory
-	DivergedInfix = ".diverged-"         // replaced, kept for its transactions
+	DivergedInfix = agentfile.Saved      // replaced, kept for its transactions
 )
 
 // DataState classifies the data directory. If it holds no usable database, the string explains why.

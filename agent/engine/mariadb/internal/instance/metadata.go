@@ -12,11 +12,12 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
 // MetaFile is the engine's file in the data directory. MariaDB would treat a subdirectory as a database.
-const MetaFile = "witness-agent.json"
+const MetaFile = agentfile.MariaDBMeta
 
 // Meta is the state that the engine needs while the server is stopped. It belongs to the data, so a clone gets its
 // own.

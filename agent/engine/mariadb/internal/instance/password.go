@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/textfile"
 )
 
@@ -21,7 +22,7 @@ var ErrNoPassword = errors.New("this host has no password for the replication ac
 
 // passwordFile returns the path of the replication password: the configured file, or the agent's own.
 func (in *Instance) passwordFile() string {
-	return cmp.Or(in.cfg.ReplicationPasswordFile, in.StateFile(".replication"))
+	return cmp.Or(in.cfg.ReplicationPasswordFile, in.StateFile(agentfile.Replication))
 }
 
 // ReplicationPassword returns the stored replication password, or ErrNoPassword.

@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // The programs that the engine uses, by their names since 10.5.
@@ -118,7 +119,7 @@ func ErrorLines(output string) string {
 }
 
 // EnvironmentFile returns the file that stores the environment of an adopted server.
-func (in *Instance) EnvironmentFile() string { return in.StateFile(".environment") }
+func (in *Instance) EnvironmentFile() string { return in.StateFile(agentfile.Environment) }
 
 // Environment returns the environment for the server and its tools. An unreadable environment file is skipped, because
 // a missing variable is better than no server. The engine warns about it separately.

@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Layout is the arrangement of one instance's files.
@@ -245,7 +246,7 @@ func hasFiles(dir string) bool {
 }
 
 // vacantFile marks a data directory from which setup has removed the database.
-const vacantFile = "witness-vacant"
+const vacantFile = agentfile.Vacant
 
 // IsVacant reports whether a data directory holds no part of a database, and either only links and empty directories,
 // or what setup has left there.

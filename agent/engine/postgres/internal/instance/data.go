@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Suffixes of directories beside the data directory. A directory gets such a name before it becomes unusable, and the
@@ -21,7 +22,7 @@ const (
 	RewindingSuffix = ".rewinding"         // pg_rewind is changing it
 	CloningSuffix   = copies.CloningSuffix // pg_basebackup is writing it
 	ClonedSuffix    = copies.ClonedSuffix  // complete, about to replace the data directory
-	DivergedInfix   = ".diverged-"         // replaced, kept for its transactions
+	DivergedInfix   = agentfile.Saved      // replaced, kept for its transactions
 )
 
 // Data classifies the data directory's content, with a reason if it is not a usable database.

@@ -19,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/postmaster"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/warning"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Environment returns the environment for the server and its tools. It skips an unreadable source, because a
@@ -30,7 +31,7 @@ func (in *Instance) Environment() []string {
 
 // environmentLayers returns the sources of variables, the weakest first, and an error for those that are unreadable.
 func (in *Instance) environmentLayers() ([]map[string]string, error) {
-	adopted, errAdopted := owner.LoadEnvironment(in.StateFile(".environment"))
+	adopted, errAdopted := owner.LoadEnvironment(in.StateFile(agentfile.Environment))
 	// pg_ctl sets the first for one start. The others would take precedence over what the agent tells libpq.
 	for _, name := range []string{"PG_GRANDPARENT_PID", "PGPASSWORD", "PGHOSTADDR", "PGSERVICE"} {
 		delete(adopted, name)
@@ -52,7 +53,7 @@ func (in *Instance) EnvironmentWarnings(context.Context, *postmaster.Run, sqlcon
 // SaveEnvironment records the environment of a server that is not managed yet, or that an earlier release
 // adopted. A later manual start does not overwrite it with an operator's shell variables.
 func (in *Instance) SaveEnvironment(r *postmaster.Run) {
-	file := in.StateFile(".environment")
+	file := in.StateFile(agentfile.Environment)
 	if file == "" || r.Managed || in.HasGate() && (!r.Adopted.Load() || fsutil.Exists(file)) {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/fileattr"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -56,7 +57,7 @@ func (in *Instance) PlaceFile() string {
 	if in.Cfg.StateFile == "" {
 		return ""
 	}
-	return strings.TrimSuffix(in.Cfg.StateFile, filepath.Ext(in.Cfg.StateFile)) + ".place"
+	return strings.TrimSuffix(in.Cfg.StateFile, filepath.Ext(in.Cfg.StateFile)) + agentfile.Place
 }
 
 // SaveMounts records the mount points of a running server's data.

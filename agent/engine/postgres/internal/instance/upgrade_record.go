@@ -16,6 +16,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine/internal/copies"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // A major upgrade changes an instance's binaries and, where paths contain the version, its directories. The agent's
@@ -24,7 +25,7 @@ import (
 // BeforeUpgradeSuffix names the old version's data directory, which is moved beside the new one.
 const BeforeUpgradeSuffix = ".before-upgrade"
 
-const upgradeInfix = ".upgrade-to-"
+const upgradeInfix = agentfile.Upgrade
 
 // UpgradePhase is how far an upgrade has come.
 type UpgradePhase string

@@ -19,6 +19,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/config"
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/corosync"
 	"github.com/witnessd/witnessd/internal/safefile"
@@ -27,10 +28,10 @@ import (
 // Files in the state directory.
 const (
 	joinFile   = corosync.JoinFile
-	leaveFile  = "cluster-leave"       // an unfinished leave
-	formerFile = "cluster-former.conf" // corosync.conf before the join; it exists until the node has left
-	undoFile   = "cluster-join-undo"   // an undoRecord; valid only beside joinFile
-	lockFile   = "cluster-switch.lock"
+	leaveFile  = agentfile.ClusterLeave    // an unfinished leave
+	formerFile = agentfile.ClusterFormer   // corosync.conf before the join; it exists until the node has left
+	undoFile   = agentfile.ClusterJoinUndo // an undoRecord; valid only beside joinFile
+	lockFile   = agentfile.ClusterLock
 )
 
 const (

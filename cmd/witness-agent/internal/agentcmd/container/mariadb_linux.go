@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // mariaDBImage is the official mariadb image.
@@ -21,7 +23,7 @@ const mariaDBOptions = "/etc/mysql/mariadb.conf.d/60-witness-container.cnf"
 func (mariaDBImage) userName() string        { return "mysql" }
 func (mariaDBImage) officialDataDir() string { return "/var/lib/mysql" }
 func (mariaDBImage) dataMarker() string      { return "mysql" }
-func (mariaDBImage) gateMarker() string      { return "witness-agent.json" }
+func (mariaDBImage) gateMarker() string      { return agentfile.MariaDBMeta }
 
 func (mariaDBImage) describeInstance(dataDir, address string) section {
 	return section{"name": "main", "engine": "mariadb", "mariadb": section{

@@ -13,6 +13,7 @@ groups:
           or (witness_agent_certificate_expires_seconds - time() and witness_agent_certificate_renew_by_seconds < time())
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           do: "Replace the certificate files (docs/guides/certificates.md); no restart is needed. After expiry, open connections keep working but new ones fail. On an agent, the log shows why renewal failed."
       - alert: WitnessCertificateExpired
@@ -21,6 +22,7 @@ groups:
           or witness_agent_certificate_expires_seconds - time() < 0
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "The certificate of {{ $labels.instance }} has expired: new connections fail"
           do: "Replace the certificate files now: a primary loses its write lease if its agent or the nodes restart."
       - alert: WitnessCAExpires
@@ -30,12 +32,14 @@ groups:
           or (witness_agent_ca_expires_seconds - time() and (witness_agent_ca_renew_by_seconds > 0) < time())
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "A CA certificate that {{ $labels.instance }} depends on expires in {{ $value | humanizeDuration }}"
           do: "witnessctl status (nodes) and pair show (hosts) name it and its file. Renew the CA certificate or change to a new CA (docs/guides/certificates.md); a new certificate from the same CA does not help."
       - alert: WitnessCAExpired
         expr: (witnessd_ca_expires_seconds > 0) < time() or (witness_agent_ca_expires_seconds > 0) < time()
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "A CA certificate that {{ $labels.instance }} depends on has expired: new connections fail"
           do: "Replace it now (docs/guides/certificates.md): a primary whose agent or nodes restart loses its lease."
       - alert: WitnessCertificateTrouble
@@ -43,6 +47,7 @@ groups:
         for: 1m # the files may briefly mismatch while they are being replaced
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "Some certificate files of {{ $labels.instance }} are not in effect: its next start may fail, or revoked certificates may be accepted"
           do: "Fix the files before the next restart. The error is in the log, and in witnessctl status (nodes) or pair show (hosts). Verify the fix with witness-agent doctor."
       - alert: WitnessHostWantsAttention
@@ -50,12 +55,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/warnings.md
           summary: "The agent on {{ $labels.instance }} is working but reports a warning"
           do: "See the warning in witnessctl pair show."
       - alert: WitnessInsecure
         expr: witnessd_insecure == 1 or witness_agent_insecure == 1
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "{{ $labels.instance }} runs with --insecure and accepts unauthenticated requests"
           do: "Unless this is a test system, enable TLS: docs/guides/certificates.md, from --insecure to TLS."
       - alert: WitnessTurnsAway
@@ -64,6 +71,7 @@ groups:
           or increase(witness_agent_turned_away_total[10m]) > 20
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/certificates.md
           summary: "{{ $labels.instance }} is rejecting callers ({{ $labels.reason }})"
           do: "The log identifies most of them. Reason handshake: an expired or revoked certificate, or a port scanner. Reason stranger: a host requested a lease from an agent that is not its partner."
   - name: witness-data
@@ -77,6 +85,7 @@ groups:
           witness_agent_warning_info{code=~"saved_data|diverged_data_kept", severity="critical"}[5m]))
         labels: {severity: critical}
         annotations:
+          runbook: docs/on-call/saved-commits.md
           summary: "{{ or $labels.host $labels.instance }} has saved commits that the primary lacks, and that clients may have seen succeed"
           do: "witnessctl pair show names the directory. Review its commits and apply what is needed to the primary, then move or delete the directory."
   - name: witness-nodes
@@ -89,6 +98,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/recovery.md
           summary: "{{ $labels.instance }} has no recent backup"
           do: "witnessctl status shows the cause: a full disk, an unwritable directory, or no leader. See docs/guides/recovery.md."
       - alert: WitnessNodeDiskLow
@@ -96,6 +106,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/sizing.md
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free for its data directory"
           do: "Free some space, or lower backup.keep. Backups stop at 64 MiB, and the node stops when the disk is full."
       - alert: WitnessNodeNotVoting
@@ -103,12 +114,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/nodes.md
           summary: "{{ $labels.instance }} runs but does not count towards the quorum"
           do: "It may be empty, belong to another witness, or be cut off from the others: see witnessctl status and docs/guides/nodes.md."
       - alert: WitnessNodeCritical
         expr: witnessd_node_problem_info{severity="critical"} == 1
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations.md
           summary: "{{ $labels.instance }} has a problem that already affects failovers or acknowledged changes: {{ $labels.code }}"
           do: "witnessctl status names the cause and the remedy."
       - alert: WitnessNodeProblem
@@ -116,5 +129,6 @@ groups:
         for: 2m # outlasts the restart of another node, and the replacement of certificate files
         labels: {severity: warning}
         annotations:
+          runbook: docs/operations.md
           summary: "{{ $labels.instance }} has a problem that may stop a later failover: {{ $labels.code }}"
           do: "witnessctl status names the cause and the remedy. Stop no other node until it is fixed."

@@ -17,10 +17,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: w, pair: sales, host: db1}
             exp_annotations:
+              runbook: docs/on-call/saved-commits.md
               summary: "db1 has saved commits that the primary lacks, and that clients may have seen succeed"
               do: &do "witnessctl pair show names the directory. Review its commits and apply what is needed to the primary, then move or delete the directory."
           - exp_labels: {severity: critical, job: a, instance: db4, instance_name: main}
             exp_annotations:
+              runbook: docs/on-call/saved-commits.md
               summary: "db4 has saved commits that the primary lacks, and that clients may have seen succeed"
               do: *do
       - {alertname: WitnessCommitsMayBeLost, eval_time: 17m, exp_alerts: []}
@@ -36,6 +38,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: w, instance: n1, code: log_lost}
             exp_annotations:
+              runbook: docs/operations.md
               summary: "n1 has a problem that already affects failovers or acknowledged changes: log_lost"
               do: "witnessctl status names the cause and the remedy."
       - {alertname: WitnessNodeProblem, eval_time: 1m, exp_alerts: []}
@@ -44,6 +47,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: w, instance: n2, code: clock}
             exp_annotations:
+              runbook: docs/operations.md
               summary: "n2 has a problem that may stop a later failover: clock"
               do: "witnessctl status names the cause and the remedy. Stop no other node until it is fixed."
       - {alertname: WitnessNodeCritical, eval_time: 6m, exp_alerts: []}

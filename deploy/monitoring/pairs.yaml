@@ -12,6 +12,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/on-call/lost-primary.md
           summary: "Pair {{ $labels.pair }} is down: no host accepts writes"
           do: "witnessctl pair show {{ $labels.pair }} reports what each host is waiting for. If the primary is permanently lost and the mirror may lack commits, an operator must decide: witnessctl pair failover --help."
       - alert: WitnessPairServesTwice
@@ -19,6 +20,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/on-call/split-brain.md
           summary: "Split brain: two hosts of pair {{ $labels.pair }} report that they accept writes"
           do: "Disconnect clients from the host that witnessctl pair show {{ $labels.pair }} does not list as primary. Keep its data: it may hold the only copy of some commits."
       - alert: WitnessPairNotReady
@@ -28,6 +30,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations.md
           summary: >-
             Pair {{ $labels.pair }} has not been ready to fail over for 15 minutes
             {{- with query (printf "witnessd_pair_failover_blocked_info{job=%q, pair=%q}" $labels.job $labels.pair) -}}
@@ -37,6 +40,7 @@ groups:
         expr: max by (job, pair, host, address, copy_address) (witnessd_pair_host_duplicate_info)
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/fencing.md
           summary: "Two machines run as host {{ $labels.host }} of pair {{ $labels.pair }}: the original at {{ $labels.address }}, and a copy at {{ $labels.copy_address }}"
           do: "The copy is fenced. Switch it off, or disable its agent: docs/reference/fencing.md, copies of a host."
       - alert: WitnessPairAtRisk
@@ -49,6 +53,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
+          runbook: docs/reference/warnings.md
           summary: "A failover of pair {{ $labels.pair }} would lose rows or lock clients out: {{ $labels.code }} on {{ $labels.host }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessHostSick
@@ -58,6 +63,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/busy-and-sick-hosts.md
           summary: "Host {{ $labels.host }} of pair {{ $labels.pair }} is sick, so commits are slow or unprotected: {{ $labels.code }}"
           do: "witnessctl pair show {{ $labels.pair }} names the fault and the next command."
       - alert: WitnessReplicaSick
@@ -67,6 +73,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/busy-and-sick-hosts.md
           summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} is sick, and may fall behind: {{ $labels.code }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessHostNotFenced
@@ -74,6 +81,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook: docs/reference/fencing.md
           summary: "The fence of {{ $labels.host }} (pair {{ $labels.pair }}) fell back to level engine: split brain is possible if its agent fails"
           do: "witness-agent doctor on that host shows what the kernel fence lacks, usually CAP_NET_ADMIN. To accept the risk, set fence.level to engine."
       - alert: WitnessAgentsDisconnected
@@ -84,6 +92,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook: docs/reference/security.md
           summary: "The agent on {{ $labels.host }} cannot reach its partner in pair {{ $labels.pair }}: a healthy primary may stop while the witness is unreachable"
           do: "Open the agents' link port (7412 by default) in both directions. witnessctl pair show {{ $labels.pair }} names the address."
       - alert: WitnessClientsNotRouted
@@ -93,6 +102,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/clients.md
           summary: "Clients may not reach the primary of pair {{ $labels.pair }}: {{ $labels.code }} on {{ $labels.host }}"
           do: "witnessctl pair show {{ $labels.pair }} has the error. Fix its cause, and the agent retries."
       - alert: WitnessPairIncomplete
@@ -104,6 +114,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/warnings.md
           summary: "A replica or a PgBouncer of pair {{ $labels.pair }} is not working as configured: {{ $labels.code }} on {{ $labels.host }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessHostProblem
@@ -114,6 +125,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/warnings.md
           summary: "The agent on {{ $labels.host }} (pair {{ $labels.pair }}) cannot resolve a name or write its log: {{ $labels.code }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessPairPaused
@@ -121,6 +133,7 @@ groups:
         for: 12h
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/switchover.md
           summary: "Pair {{ $labels.pair }} has been paused for 12 hours: automatic failover is off"
           do: "witnessctl pair show {{ $labels.pair }} reports who paused it and why. To resume: witnessctl pair resume {{ $labels.pair }}."
       - alert: WitnessAgentSilent
@@ -128,6 +141,7 @@ groups:
         for: 4m
         labels: {severity: critical}
         annotations:
+          runbook: docs/operations.md
           summary: "The agent on {{ $labels.host }} (pair {{ $labels.pair }}) has been unreachable for 5 minutes"
           do: "Check that the host is up, then check systemctl status witness-agent and the agent's log. witness-agent doctor tests connectivity to the nodes."
   - name: witness-replicas
@@ -137,6 +151,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/replicas.md
           summary: "Commits on strict pair {{ $labels.pair }} are waiting, because it has no synchronous standby"
           do: "Bring the mirror back, or make a replica the mirror: witnessctl pair replace-mirror {{ $labels.pair }} --host REPLICA. To commit with one copy instead, turn strict off: witnessctl pair set --help."
       - alert: WitnessReplicaNotReplicating
@@ -144,6 +159,7 @@ groups:
         for: 14m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/replicas.md
           summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} has been unreachable or not replicating for 15 minutes"
           do: "witnessctl pair show {{ $labels.pair }} reports the reason, or the progress of its clone. If the host is gone for good: witnessctl replica remove {{ $labels.pair }} --host {{ $labels.host }}."
       - alert: WitnessReplicaLag
@@ -154,6 +170,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/replicas.md
           summary: "Replica {{ $labels.host }} of pair {{ $labels.pair }} lags by {{ $value | humanizeDuration }}, not counting a configured delay"
           do: "Check for long queries, paused replay, a slow disk or a slow network link: witnessctl pair show {{ $labels.pair }}."
       - alert: WitnessNoUsableSpare
@@ -161,6 +178,7 @@ groups:
         for: 29m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/replicas.md
           summary: "For 30 minutes, no spare of pair {{ $labels.pair }} has been ready to replace its mirror"
           do: "witnessctl pair explain {{ $labels.pair }} shows the reason. Fix the spare, or add one: witnessctl replica add {{ $labels.pair }} --host HOST --spare."
       - alert: WitnessPairMisplaced
@@ -168,6 +186,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/sites.md
           summary: "For 15 minutes, primary and mirror of pair {{ $labels.pair }} have not been where they should be: {{ $labels.code }}"
           do: "witnessctl pair show {{ $labels.pair }} has the warning and its remedy."
       - alert: WitnessSiteFailoverNotReady
@@ -178,6 +197,7 @@ groups:
         for: 14m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/sites.md
           summary: "For 15 minutes, pair {{ $labels.pair }} has not been ready to fail over to its other site"
           do: "witnessctl pair explain {{ $labels.pair }} shows the reason. Usually the spare in the other site is unreachable or lags."
   - name: witness-clusters
@@ -190,6 +210,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/corosync.md
           summary: "No node of cluster {{ $labels.cluster_name }} reports quorum: its resources may be stopped"
           do: "witnessctl cluster explain {{ $labels.cluster_name }} shows what each node is waiting for. If the node that had the vote is off, an operator must decide: witnessctl cluster force --help."
       - alert: WitnessClusterNotReady
@@ -198,6 +219,7 @@ groups:
         for: 14m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/corosync.md
           summary: "For 15 minutes, cluster {{ $labels.cluster_name }} has not been ready to lose a node"
           do: "witnessctl cluster show {{ $labels.cluster_name }} has the reason. Usually a node or its corosync-qdevice is down, the nodes are split, or the second node has not enrolled."
       - alert: WitnessClusterAgentSilent
@@ -207,6 +229,7 @@ groups:
         for: 4m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/corosync.md
           summary: "The agent on {{ $labels.host }} (cluster {{ $labels.cluster_name }}) has been unreachable for 5 minutes"
           do: "Check that the host is up, then check systemctl status witness-agent and the agent's log. Without its agent, a node gets no vote."
       - alert: WitnessClusterWarning
@@ -217,6 +240,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/corosync.md
           summary: "Cluster {{ $labels.cluster_name }} is ready, but has the warning {{ $labels.code }}"
           do: "witnessctl cluster show {{ $labels.cluster_name }} has the warning and its remedy."
   - name: witness-targets
@@ -228,6 +252,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/guides/drills.md
           summary: "The mirror of pair {{ $labels.pair }} lacks {{ $value | humanizeDuration }} of commits, which exceeds the RPO"
           do: "Bring the mirror back, or find out why it lags: witnessctl pair show {{ $labels.pair }}. Do not restart or move the primary until the mirror has caught up. witnessctl pair set --rpo changes the target."
       - alert: WitnessRTOAtRisk
@@ -237,6 +262,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/drills.md
           summary: "A failover of pair {{ $labels.pair }} would take {{ $value | humanizeDuration }}, which exceeds the RTO"
           do: "The usual cause is replay lag on the mirror: check for long queries, paused replay or a slow disk (witnessctl pair show {{ $labels.pair }}). witnessctl pair set --rto changes the target."
       - alert: WitnessTargetMissed
@@ -248,6 +274,7 @@ groups:
           and max by (job, pair) (last_over_time(witnessd_pair_promotion_timestamp_seconds[5m])) > time() - 3600
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/drills.md
           summary: "The last failover of pair {{ $labels.pair }} exceeded its RTO or RPO: {{ $value | humanizeDuration }}"
           do: "witnessctl events --pair {{ $labels.pair }} lists each step with its time. Any lost commits are saved on the former primary's host; pair show names the directory."
       - alert: WitnessDrillFailed
@@ -255,6 +282,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/drills.md
           summary: "The last drill of pair {{ $labels.pair }} did not complete or lost data: failover is unverified"
           do: "witnessctl events --lasting --pair {{ $labels.pair }} shows the cause, and pair show whether the pair failed back. Fix the cause and repeat the drill: witnessctl pair drill {{ $labels.pair }}."
   - name: witness-places
@@ -264,6 +292,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/nodes.md
           summary: "Both hosts of pair {{ $labels.pair }} share the failure domain {{ $labels.place }}"
           do: "Move one host, or replace the mirror: witnessctl pair replace-mirror --help. If this is intended, silence the alert."
       - alert: WitnessNodesInOnePlace
@@ -271,6 +300,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/nodes.md
           summary: "Several witness nodes share the failure domain {{ $labels.place }}: losing it may prevent all failovers"
           do: "witnessctl status lists the nodes, and witnessctl what-if --lose {{ $labels.place }} predicts the effect on each pair. Move a node. If this is intended, silence the alert."
   - name: witness-nodes
@@ -280,6 +310,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
+          runbook: docs/on-call/lost-quorum.md
           summary: "The witness has no leader: failover is unavailable, and armed primaries accept writes only while they can reach their mirror"
           do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Restart no database. witness-agent status on a host shows whether its database accepts writes."
       - alert: WitnessNodeGone
@@ -287,6 +318,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/nodes.md
           summary: "Prometheus cannot scrape node {{ $labels.instance }}"
           do: "Check systemctl status witnessd on the node. A three-node witness loses quorum if one more node fails. After node remove, this alert resolves within an hour."
       - alert: WitnessNodeBehind
@@ -294,6 +326,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook: docs/guides/nodes.md
           summary: "Node {{ $labels.instance }} is {{ $value }} Raft log entries behind"
           do: "Its disk or network is slow, or it was partitioned. Treat it as down until it has caught up: check witnessctl status, and do not restart other nodes."
       - alert: WitnessDiskSlow
@@ -301,11 +334,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/sizing.md
           summary: "The median Raft commit latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           do: "Check the nodes' disks (iostat -x 5): a failover waits for two Raft commits. Put the data directory on a dedicated disk. witnessctl node transfer moves leadership off a slow node."
       - alert: WitnessOverloaded
         expr: sum by (job) (increase(witnessd_changes_put_off_total[10m])) > 0
         labels: {severity: warning}
         annotations:
+          runbook: docs/reference/sizing.md
           summary: "So many hosts failed at once that failovers, or commits on primaries that lost their mirror, were queued"
           do: "The queue usually clears within 30 seconds. Until then, witnessctl pair list shows the affected pairs as down or not ready, and a primary without a mirror may stop briefly. Give the nodes more CPUs: docs/reference/sizing.md."

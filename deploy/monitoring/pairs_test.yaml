@@ -44,6 +44,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: w, pair: sales}
             exp_annotations:
+              runbook: docs/operations.md
               summary: "Pair sales has not been ready to fail over for 15 minutes: MIRROR_SILENT"
               do: "witnessctl pair explain sales shows the reason. Usually the mirror is down or being re-cloned; pair show reports its progress."
 
@@ -159,6 +160,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: w}
             exp_annotations:
+              runbook: docs/on-call/lost-quorum.md
               summary: "The witness has no leader: failover is unavailable, and armed primaries accept writes only while they can reach their mirror"
               do: "Bring back a majority of the nodes: witnessctl status shows which are reachable. Restart no database. witness-agent status on a host shows whether its database accepts writes."
 
@@ -227,6 +229,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: w, pair: late}
             exp_annotations:
+              runbook: docs/guides/drills.md
               summary: "The last failover of pair late exceeded its RTO or RPO: 6m 0s"
               do: "witnessctl events --pair late lists each step with its time. Any lost commits are saved on the former primary's host; pair show names the directory."
 
@@ -302,6 +305,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: w, pair: sales, host: db1, address: 192.0.2.1, copy_address: 192.0.2.9}
             exp_annotations:
+              runbook: docs/reference/fencing.md
               summary: "Two machines run as host db1 of pair sales: the original at 192.0.2.1, and a copy at 192.0.2.9"
               do: "The copy is fenced. Switch it off, or disable its agent: docs/reference/fencing.md, copies of a host."
 

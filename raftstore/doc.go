@@ -40,4 +40,10 @@
 //
 // All durations in this package use this node's Go monotonic clock. Safety depends on none of them: they decide
 // when to give up, never who leads.
+//
+// # Founding a group
+//
+// A new group needs all its members, because two empty nodes cannot tell a first start from two lost disks. The group's
+// ID is a hash of the members' directory IDs, so it needs no log entry. It is sent in Raft fields that older releases
+// ignore.
 package raftstore

@@ -1,5 +1,9 @@
 // Package admission authenticates incoming connections and limits them per peer, so that one peer cannot affect
 // the others. Nodes and agents both use it.
+//
+// Load alone never refuses a connection. A retry would cost another handshake, so agents wait in the listen backlog. At
+// the limit of handshakes the longest idle one is dropped, because dropping the oldest would let reconnecting agents
+// evict each other. Among established connections the oldest is dropped, so that stale ones cannot lock a host out.
 package admission
 
 import (

@@ -1,6 +1,8 @@
 // Package console is the web console. It shows what is down, which pairs would not survive another failure, and
 // why. It uses only the public API, and caches the witness's state so that no page has to fetch thousands of
 // pairs.
+//
+// Pages are rendered on the server, so the console works without JavaScript and needs no second toolchain.
 package console
 
 import (

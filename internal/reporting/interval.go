@@ -7,6 +7,10 @@
 // still serves.
 //
 // The package is pure, so the agent, the simulation and the benchmark run the same code.
+//
+// The interval follows the host count, not the load, so it cannot oscillate and a new leader knows it. Each host
+// announces its own interval, so releases can mix. Mirrors keep a second session too, or thousands of them would need a
+// handshake just when a site is lost.
 package reporting
 
 import "time"

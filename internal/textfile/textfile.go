@@ -1,5 +1,8 @@
 // Package textfile reads the files that people write: configuration, certificates, passwords and tokens, in whatever
 // form Notepad, PowerShell or a web page has left them.
+//
+// YAML is decoded here, on top of the library's parser, so that a key's type decides how its value is read, at a
+// bounded cost.
 package textfile
 
 import (

@@ -3,6 +3,18 @@
 // decides from the answers what corosync-qdevice, the client, is told.
 //
 // The package is pure. Comments cite the rules of docs/internals/rules.md.
+//
+// # Design
+//
+//   - The client connects to the local agent, not to the nodes. It drops its vote when its connection breaks, and never
+//     tries the address after one that does not respond.
+//   - The agent answers every echo itself, and sends a NACK when its lease expires. If the leader had to confirm each
+//     echo, one slow election would break the connection. The price is a longer wait in an automatic handover (rule
+//     C5).
+//   - A ring of both nodes gets no ACK, because it is quorate anyway. If the ring broke first, corosync would apply the
+//     ACK in the next ring, and the loser of the split would be quorate until the client's next poll.
+//   - Only ffsplit is offered. With lms, a client keeps its vote over a broken connection, so the vote would be no
+//     lease.
 package vote
 
 import "fmt"

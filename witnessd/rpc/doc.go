@@ -21,4 +21,7 @@
 //   - A mutating call is forwarded again only if it is known not to have reached a leader.
 //   - Every refusal has a reason code, a message and, where possible, a remedy. Only package apierr maps reasons
 //     to gRPC codes.
+//
+// Sessions use grpc-go, at five goroutines each. The alternative would be our own HTTP/2 server in front of every
+// lease.
 package rpc

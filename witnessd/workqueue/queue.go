@@ -8,6 +8,10 @@
 //
 // A change needs a slot, and the queue is asked for one before the pair decides, so no decision is ever undone.
 // Heartbeats need no slot. The package is pure, so the arbiter and the simulation run the same code.
+//
+// Leases precede exposures, because a stopped primary is worse than waiting commits. Mass failovers are queued, or new
+// primaries would lose their first lease to the load. The price is that a new leader waits one lease before it decides
+// the rest. Giving up a site standby is never queued, because the primary would stop, and neither is a cluster's vote.
 package workqueue
 
 import "github.com/witnessd/witnessd/witnessd/pair"

@@ -2,6 +2,10 @@
 
 // Command corosync measures the witness as the quorum device of real corosync and Pacemaker clusters, beside
 // corosync-qnetd. It needs root and the packages of make tools. docs/internals/testing.md describes the method.
+//
+// A stand-in for systemd keeps the agent's sockets and restarts it after 100 ms. It neither kills a frozen agent nor
+// restarts qdevice. One fault has no row: if qdevice is restarted while corosync forms a new ring, it exits with "Can't
+// set master wins" before it connects to any server, also with qnetd. Debian's unit then restarts it.
 package main
 
 import (

@@ -3,6 +3,9 @@
 // Layouts tests that the agent takes a host as it is. A seed draws the layout of each host. The test records what is
 // visible from outside, takes the pair through its whole life, and compares after each step. A difference that
 // docs/reference/hosts.md does not list is a failure. Run it as root, in the module's directory.
+//
+// Of the database's own files, only owner, mode and disk at the top of the data directory are compared. The hosts have
+// no systemd, and an extended attribute stands in for an SELinux label. Layouts that the manual excludes are not drawn.
 package main
 
 import (

@@ -8,6 +8,11 @@
 // names the cause, and testdata/not-ready.txt lists it. A healthy primary is never stopped.
 //
 // It needs root. See docs/internals/testing.md.
+//
+// Up to 48 values share a trial, and a failing batch is bisected. Another seed mixes them differently. Constant and
+// session-only settings are left out, as are those that test/internal/sysvar names. A value that breaks a server even
+// without an agent is listed as unusable. The list in not-ready.txt is incomplete, so a fault that it lacks makes the
+// sweep inconclusive. A run needs up to 5 GB of memory for its files.
 package main
 
 import (

@@ -6,6 +6,37 @@
 //
 // Names that begin with + describe the lab, and a duration by itself is a pause. A command runs in the background. An
 // action is repaired after its duration, or else by the next repair or settle; every plan ends with a settle.
+//
+// # Damaged standbys
+//
+// A seed of the kind damage harms the mirror's files, rows, schema or accounts, or changes one host's setting. If the
+// pair is then ready for 5 s, the lab cuts the primary's power. The checker requires:
+//
+//   - The workload goes on with every acknowledged row, and both copies end the same. Only a new warning that names the
+//     cause beforehand excuses a failure, and only a critical one excuses a lost commit.
+//   - A pair that stays not ready has a warning with the cause and a remedy, and becomes ready after that remedy.
+//   - Each host is cloned automatically at most once, and never for a setting.
+//
+// Three kinds of damage are exempt from the first rule, because only a full read can find them: rows changed with the
+// binlog off, a garbled page in the middle of a table, and files changed under a running server. No path, address or
+// command is drawn as a setting, and nothing reads template0 or MariaDB's sys schema.
+//
+// # Surroundings
+//
+// A seed impairs one thing that nodes and agents depend on, and then cuts the power of the leader and the primary
+// together. Writes must resume within the lease plus 5 s. A slow disk adds 80 times its delay, up to 30 s. These faults
+// must be survived: dead or slow name servers, a blocked log, an fsync delay of up to 250 ms, a clock that is wrong by
+// up to a day, and a bad certificate renewal without a restart. A worse fault excuses a late failover only if the
+// witness had named the machine and the cause. Nothing excuses a lost commit.
+//
+// The fsync delay uses seccomp and needs Linux 5.19. A wrong clock needs a special build, so it is inconclusive with
+// other programs. Databases replicate by address.
+//
+// # Busy and sick hosts
+//
+// With +hardware, each host has a cgroup and an emulated disk of 3,000 IOPS. These plans need a quiet machine, because
+// a starved emulation is a sick disk. They do not cover memory pressure, a hypervisor's steal time, or separate disks
+// for the WAL or a tablespace.
 package action
 
 import (

@@ -9,6 +9,9 @@
 //
 // The exit code is 0 if every search has finished, 1 for a violation, 2 for a usage error, and 3 if the result is
 // inconclusive because a search reached the limit on states.
+//
+// Time advances in steps of 1 s, with a lease of 3 s. In the large searches all faults end together. With -wide they
+// end one by one, but most searches then do not finish.
 package main
 
 import (

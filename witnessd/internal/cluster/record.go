@@ -12,6 +12,12 @@
 // A vote stops no resource. Only the cluster's own fencing does that.
 //
 // Comments cite the rules of docs/internals/rules.md.
+//
+// # Design
+//
+//   - Revisions order the reports, because ring numbers start over when a node is reinstalled (rule C2).
+//   - The holder wins a tie, however qdevice is configured. Moving the vote would stop resources.
+//   - An administrator names a cluster's hosts. Otherwise any host with a certificate could join and take the vote.
 package cluster
 
 import (

@@ -134,6 +134,9 @@ const (
 	// **Deleting it accepts the loss of any commits that this copy lacks;** the `.spare` file beside it then shows that.
 	// If lost: The copy can be promoted although it lacks commits.
 	MariaDBMeta = "witness-agent.json"
+	// DataStamp matches a stamp beside the binlog, which shows that neither disk has been reverted.
+	// If lost: A revert of one of the two disks may go undetected, or the standby is cloned.
+	DataStamp = "witness-agent.json.stamp"
 	// Truncated has a crashed primary's last commits, until the host has caught up, is cloned or is promoted.
 	// If lost: Those commits cannot be saved if the primary lacks them.
 	Truncated = "witness-agent.truncated"
@@ -147,6 +150,27 @@ const (
 	// Saved is followed by a time. It has data that was saved before a rewind or clone.
 	// If lost: If `pair show` named the directory, the only copy of some commits may be lost.
 	Saved = ".diverged-"
+	// BeforeSetup is followed by a time. It has the database that `setup` has replaced.
+	// If lost: That database is gone.
+	BeforeSetup = ".before-setup-"
+	// Cloning is an unfinished clone.
+	// If lost: The clone begins again.
+	Cloning = ".cloning"
+	// Cloned is a complete clone that is about to replace the data directory.
+	// If lost: The standby is cloned again.
+	Cloned = ".cloned"
+	// Rewinding is PostgreSQL's data directory while `pg_rewind` changes it.
+	// If lost: The standby is cloned.
+	Rewinding = ".rewinding"
+	// OwnFiles has the host's configuration files and certificates during a rewind.
+	// If lost: If the rewind is interrupted, the host keeps the primary's files instead of its own.
+	OwnFiles = ".own-files"
+	// HostFiles has the host's other files during a rewind.
+	// If lost: They are not put back into the data directory.
+	HostFiles = ".host-files"
+	// Trial is the directory in which MariaDB's configuration is tried.
+	// If lost: It is recreated.
+	Trial = ".trial"
 	// Saving is an unfinished copy of diverged WAL or transactions.
 	// If lost: The originals are still in place.
 	Saving = ".saving"

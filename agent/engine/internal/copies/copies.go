@@ -31,7 +31,7 @@ const divergedInfix = agentfile.Saved
 
 // BeforeSetupInfix names a data directory that setup has moved. It differs from divergedInfix, which suggests lost
 // transactions.
-const BeforeSetupInfix = ".before-setup-"
+const BeforeSetupInfix = agentfile.BeforeSetup
 
 // Resolve follows symlinks, because server processes are identified by the real path of their data directory. The
 // directory itself may be missing.

@@ -10,12 +10,13 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // Suffixes of a clone beside the data directory. They are a stored format: after a crash, they show how far it got.
 const (
-	CloningSuffix = ".cloning" // being written
-	ClonedSuffix  = ".cloned"  // complete and on disk, about to replace the data directory
+	CloningSuffix = agentfile.Cloning // being written
+	ClonedSuffix  = agentfile.Cloned  // complete and on disk, about to replace the data directory
 )
 
 // Source holds an engine's steps of [Clones.Replace], in their order.

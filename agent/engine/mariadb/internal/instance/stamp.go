@@ -13,6 +13,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/layout"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -22,7 +23,7 @@ import (
 // any crash, the binlog's number lies between Previous and Number of the data directory's stamp.
 
 // stampFile is the stamp in the data directory. It is not part of Meta, from which an earlier release would drop it.
-const stampFile = MetaFile + ".stamp"
+const stampFile = agentfile.DataStamp
 
 // stamp is a stored format. The one beside the binlog has only Number.
 type stamp struct {

@@ -17,12 +17,13 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
 const (
 	// trialSuffix names the directory of RunTrial, beside the data directory.
-	trialSuffix = ".trial"
+	trialSuffix = agentfile.Trial
 	// defaultSystemFiles is the default of innodb_data_file_path.
 	defaultSystemFiles = "ibdata1:12M:autoextend"
 	// trialPollInterval is the time between two logins at a trial server that is starting.

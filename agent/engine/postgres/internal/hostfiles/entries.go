@@ -20,11 +20,12 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
+	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/fileattr"
 )
 
 // StashSuffix names the directory beside the data directory that holds the host's entries during a rewind.
-const StashSuffix = ".host-files"
+const StashSuffix = agentfile.HostFiles
 
 var (
 	// transientFile matches what describes one run or one copy of the database.

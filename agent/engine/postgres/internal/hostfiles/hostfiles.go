@@ -15,6 +15,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // pg_rewind and pg_basebackup bring every file of the partner's data directory, including its configuration and
@@ -22,7 +23,7 @@ import (
 
 // OwnFilesSuffix names the file beside the data directory that holds the host's own files during a rewind, in case the
 // agent dies before it has written them back.
-const OwnFilesSuffix = ".own-files"
+const OwnFilesSuffix = agentfile.OwnFiles
 
 // maxOwnFileSize keeps a log or a dump that some setting names from being taken for configuration.
 const maxOwnFileSize = 16 << 20

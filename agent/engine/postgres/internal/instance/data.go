@@ -19,7 +19,7 @@ import (
 // Suffixes of directories beside the data directory. A directory gets such a name before it becomes unusable, and the
 // data directory's name only when it is complete. What a crash leaves behind is thus recognizable and is never started.
 const (
-	RewindingSuffix = ".rewinding"         // pg_rewind is changing it
+	RewindingSuffix = agentfile.Rewinding  // pg_rewind is changing it
 	CloningSuffix   = copies.CloningSuffix // pg_basebackup is writing it
 	ClonedSuffix    = copies.ClonedSuffix  // complete, about to replace the data directory
 	DivergedInfix   = agentfile.Saved      // replaced, kept for its transactions

@@ -7,5 +7,9 @@
 // place and the script that grants permissions can be tested against them.
 //
 // The package was built from Microsoft's documentation and tested against a fake (package sqlservertest), not
-// against SQL Server. docs/reference/sql-server.md lists what must be validated on a real server.
+// against SQL Server. docs/guides/sql-server-conformance.md says how to validate it on a real server.
+//
+// Where the documentation is unclear, the fake has a switch (model.Behavior), and both answers are tested.
+// "make demo ENGINE=sqlserver-mirroring" and ENGINE=sqlserver-ag print the write downtime on the fake. A real server
+// adds its own time, mainly for redo, and a group that loses a host waits for about its SESSION_TIMEOUT.
 package sqlserver

@@ -19,6 +19,11 @@
 // process is killed, and with it everything else on the instance. A group that was created with a write lease ends
 // service by itself when the agent no longer renews it.
 //
+// # Repairs
+//
+// RESUME can discard data, so the engine resumes only databases that were suspended by a redo, apply or capture error.
+// It also rejoins the configuration-only replica after a restart or failover, which is why it needs a login there.
+//
 // Groups and replicas are identified by their GUIDs, never by the names of hosts.
 //
 // The package is built from Microsoft's documentation and tested against a fake (package sqlservertest), not against

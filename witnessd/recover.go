@@ -220,7 +220,7 @@ func (r *recovery) checkAnswers(answers []*witnessv1.GetStatusResponse) error {
 				"stop the other nodes, move THEIR data directories away, and repeat", answer.GetNode())
 		case answer.GetLeader() != "":
 			return fmt.Errorf("node %s answers and has a leader, so a witness exists and nothing was changed. Start this "+
-				"node, or if that witness was recovered, join it with an empty data directory (docs/guides/recovery.md)",
+				"node, or if that witness was recovered, join it with an empty data directory (docs/on-call/lost-quorum.md)",
 				answer.GetNode())
 		case isVoter(answer, answer.GetNode()):
 			running = append(running, answer.GetNode())

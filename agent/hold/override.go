@@ -29,7 +29,7 @@ func (s *State) OverrideRefusal(now Instant) string {
 	case s.File.Duplicate:
 		return DuplicateMessage
 	case s.IsReplica():
-		return "this host is a replica, which only the witness can promote; see docs/guides/recovery.md"
+		return "this host is a replica, which only the witness can promote; see docs/on-call/lost-quorum.md"
 	case s.witnessReachable(now) || now < s.claim.blocked:
 		return "the witness answers; use witnessctl pair explain, and witnessctl pair failover if it is needed"
 	case s.peer.met && now.Sub(s.peer.seen) <= s.File.Longest:

@@ -85,7 +85,7 @@ func diagnoseQuorum(s *witnessv1.GetStatusResponse, hosts string) Diagnosis {
 		Text: "meanwhile, see whether the database accepts writes, and whether an emergency start (break glass) applies"})
 	if s != nil && s.GetLeader() == "" {
 		d.Steps = append(d.Steps, NextStep{Text: "only if most nodes have permanently lost their data or changed their " +
-			"addresses, use witnessd recover (docs/guides/recovery.md)"})
+			"addresses, use witnessd recover (docs/on-call/lost-quorum.md)"})
 	}
 	return d
 }
@@ -138,7 +138,7 @@ func nodeSteps(s *witnessv1.GetStatusResponse) (steps []NextStep) {
 	}
 	bringBack(voters, "which loses nothing", action)
 	// Former nodes that are started with their data continue as a second witness, so the command must not start them.
-	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/guides/recovery.md); "+
+	bringBack(others, "but after a restore or recovery only with an empty data directory (docs/on-call/lost-quorum.md); "+
 		"to see why it is down", ReadServiceLog)
 	for _, n := range s.GetNodes() {
 		if participationWarning(s, n) != "" {

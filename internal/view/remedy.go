@@ -156,7 +156,7 @@ func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 			return agentStep(p, host, "doctor", remedy)
 		}
 		if p.GetStage() == witnessv1.Stage_STAGE_RESTORED {
-			effect = "; if its disks were reverted, read docs/guides/recovery.md first"
+			effect = "; if its disks were reverted, read docs/on-call/restore-witness.md first"
 		}
 	case advice.BringBackPrimary:
 		effect = ": writes then resume, and nothing on its disk is lost"
@@ -175,7 +175,6 @@ func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 }
 
 func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
-	const recoveryGuide = "docs/guides/recovery.md, After a recovery or a restore"
 	host, other := s.GetHost(), s.GetOther()
 	e := findHost(p, host).GetReport().GetEngine()
 	doctor := func(text string) NextStep { return agentStep(p, host, "doctor", text) }
@@ -185,10 +184,11 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 			" now, and keep its data, which may hold the only copy of some commits; then see why it accepts writes")
 	case advice.CheckWitness:
 		return NextStep{Command: "witnessctl status",
-			Text: "leave the databases alone; check that these nodes are the current witness, and follow " + recoveryGuide}
+			Text: "leave the databases alone; check that these nodes are the current witness, and follow " +
+				"docs/guides/recovery.md, An agent is ahead of the witness"}
 	case advice.CheckAdoption:
 		return NextStep{Command: pairCommand(p, "explain"),
-			Text: "if this lasts, do what the failed checks say; see " + recoveryGuide}
+			Text: "if this lasts, do what the failed checks say; see docs/on-call/restore-witness.md"}
 	case advice.CheckDisk:
 		return NextStep{Text: "check the data disk of " + host + ", which shows no database: it may have the commits"}
 	case advice.CheckCopies:

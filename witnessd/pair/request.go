@@ -168,7 +168,7 @@ func checkCallIsCurrent(r Record, w Watch, e AdminCall) *Refusal {
 		return refuse(ReasonRemoved, "", "pair %s was removed", r.Name)
 	case why != "":
 		// Each command raises the revision, so a record that has lost history would eventually appear up to date.
-		return refuse(ReasonAhead, "see docs/guides/recovery.md", "%s", why)
+		return refuse(ReasonAhead, "see docs/guides/recovery.md, An agent is ahead of the witness", "%s", why)
 	case e.Revision != 0 && e.Revision != r.Revision:
 		return StaleRevision(r, e.Revision)
 	case e.Epoch != 0 && e.Epoch != r.Epoch:

@@ -430,7 +430,7 @@ func noteSuspended(r Record, w Watch, why string) (Watch, []Action) {
 	}
 	w.noted = r.Epoch + 1
 	cause := "decisions suspended: " + why +
-		"; this witness was restored or has lost data: see docs/guides/recovery.md"
+		"; this witness was restored or has lost data: see docs/guides/recovery.md, An agent is ahead of the witness"
 	return propose(r, w, Note{Kind: FactDecisionsSuspended, Cause: cause}, 0, nil)
 }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/witnessd/witnessd/witnessd/ledger"
 )
 
-// checkRestore replaces all nodes from a backup taken under load, following docs/guides/recovery.md. Every node must
-// then have the backup's pairs. A corrupt backup must be rejected and leave no files.
+// checkRestore replaces all nodes from a backup taken under load, following docs/on-call/restore-witness.md. Every node
+// must then have the backup's pairs. A corrupt backup must be rejected and leave no files.
 func (w *witness) checkRestore(ctx context.Context, t *testing.T, backup []byte) {
 	then := ledger.New()
 	if _, err := raftstore.Restore(raftstore.Restoration{

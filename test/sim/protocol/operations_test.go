@@ -66,7 +66,7 @@ func forceFenced(s *schedule, r *rand.Rand) {
 // forceReplica models an operator whose word is true when it is given. The members may boot right afterwards.
 func forceReplica(s *schedule, r *rand.Rand) {
 	w := s.pairs[0]
-	// Before a break glass is recorded, recovery.md lets no other host continue while the survivor has its epoch file.
+	// Before a break glass is recorded, break-glass.md lets no other host continue while the survivor has its epoch file.
 	if w.record.Replicas == nil || slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride) {
 		return
 	}

@@ -135,7 +135,7 @@ func noLeaderAdvice(a *witnessv1.GetStatusResponse) string {
 		check = "check witnessd on " + strings.Join(down, " and ") + ", and the network between the nodes"
 	}
 	return check + "; if most nodes have permanently lost their data or changed their addresses, use witnessd " +
-		"recover (docs/guides/recovery.md); " + advice.Subject{}.NoLeaderHint()
+		"recover (docs/on-call/lost-quorum.md); " + advice.Subject{}.NoLeaderHint()
 }
 
 // findLeaderStatus queries the other nodes, in case the first is cut off from the leader. alone is set if the result

@@ -29,7 +29,7 @@ restore, the witness makes no decision for a pair until both agents have reporte
 
 --backup FILE only writes a backup for "witnessd restore".
 
-See docs/guides/recovery.md.`
+See docs/on-call/lost-quorum.md, and for changed addresses docs/guides/recovery.md.`
 
 func recoverCommand() *cobra.Command {
 	var path string

@@ -47,7 +47,9 @@ be higher than that of every earlier restore. The default is the number of minut
 restore again with a --generation above the first part of the agent's revision.
 
 The backup may predate some failovers. The witness therefore makes no decision for a pair until its longest lease has
-expired and both agents have reported their state; see "witnessctl pair explain".`,
+expired and both agents have reported their state; see "witnessctl pair explain".
+
+See docs/on-call/restore-witness.md.`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot == "" {

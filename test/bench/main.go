@@ -1,5 +1,6 @@
 // Command bench takes measurements in the lab. They need a quiet machine. Each has its own -h:
 //
+//	go run ./test/bench busy      pauses and needless failovers of an overloaded primary, beside Patroni
 //	go run ./test/bench drain     write downtime while a host with many primaries is drained
 //	go run ./test/bench idle      CPU and memory of an idle pair, also beside another release
 //	go run ./test/bench sick      throughput with a slow or hung disk on the primary, beside Patroni
@@ -22,7 +23,7 @@ import (
 
 func main() {
 	measurements := map[string]func(context.Context, []string) error{
-		"drain": drain.Run, "idle": idle.Run, "sick": sick.Run, "speed": speed.Run,
+		"busy": sick.RunBusy, "drain": drain.Run, "idle": idle.Run, "sick": sick.Run, "speed": speed.Run,
 	}
 	if len(os.Args) < 2 || measurements[os.Args[1]] == nil {
 		fmt.Fprintln(os.Stderr, "bench: name one of", slices.Sorted(maps.Keys(measurements)))

@@ -48,12 +48,21 @@ type Client struct {
 	Brief bool     // closes its session after each statement
 	Libpq bool     // a psql process for each session, instead of pgx; only outside of the hosts
 	Plain bool     // it only appends, so that each of its requests is one short commit
+	// Pooled keeps it from opening another session while a statement is slow, as the limit of a pool does.
+	Pooled bool
 	// Timeout is when it cancels a statement, as a driver does; 0: never. It excludes Libpq.
 	Timeout time.Duration
 	// Interval is the pause between its statements; 0: 5 ms.
 	Interval time.Duration
 
 	outside *namespace // set when it runs
+}
+
+func (c *Client) answerTimeout() time.Duration {
+	if c.Pooled {
+		return time.Hour
+	}
+	return answerTimeout
 }
 
 // Answer is one statement that a server answered.
@@ -331,7 +340,7 @@ func (c *Clients) runStatements(ctx context.Context, client *Client, s *session,
 	// not answer it.
 	for first := true; ctx.Err() == nil && (first || !s.parked.Load()); first = false {
 		c.beginStatement(ctx, client)
-		s.busy.Store(new(time.Now().Add(answerTimeout)))
+		s.busy.Store(new(time.Now().Add(client.answerTimeout())))
 		op := c.nextOp(client)
 		err := run(&op)
 		c.recordOp(client, op)

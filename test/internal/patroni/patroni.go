@@ -87,6 +87,8 @@ func (c Cluster) configureMember(h *fleet.Host, etcd string) error {
 		"name": h.Name, "address": h.Machine().Address().String(), "etcd": etcd, "data": data, "bin": bin,
 		"home": home, "socket": h.Path(fleet.SocketDir), "config": data,
 	}
+	settings, _ := json.Marshal(c.Lab.Spec.Setup.Settings) // Strings can always be encoded.
+	values["settings"] = strings.Replace(string(settings), "null", "{}", 1)
 	if h.Made.Outside {
 		values["config"] = h.Path(fleet.ConfigDir)
 	}

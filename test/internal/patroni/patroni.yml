@@ -11,7 +11,7 @@ bootstrap:
     retry_timeout: 3
     primary_start_timeout: 0
     synchronous_mode: true
-    postgresql: {use_pg_rewind: true}
+    postgresql: {use_pg_rewind: true, parameters: $settings}
   initdb: [no-sync]
 postgresql:
   listen: 0.0.0.0:5432

@@ -66,7 +66,7 @@ var e2eJobs = []job{
 // They write nothing that git tracks: results resume only while the checkout is unchanged.
 var nightlyJobs = []job{
 	{"exploration", 80 * minute, sideBySide,
-		"build_release a78fe27b; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
+		"build_release 70e5065e; " + explore + `-seed $SEED -for 1h -release "$OUT-release"`},
 	{"properties", 10 * minute, once, "RAPID_SEED=$SEED RAPID_CHECKS=3000 " +
 		"gotest ./agent/hold ./agent/link ./internal/pulse ./witnessd/ledger ./witnessd/pair"},
 	{"planted-bugs", 30 * minute, once, long + "./test/e2e/explore"},
@@ -106,6 +106,7 @@ var nightlyJobs = []job{
 	{"scale-rest", 20 * minute, once, "GOGC=100 run bench/scale -agents 10000 -steady 2m " +
 		"-without return,screens,storm,storm-kill,site,site-kill,return-kill"},
 	{"idle", 5 * minute, inTurn, "run bench idle -engine $ENGINE -for 40s"},
+	{"busy-host", 25 * minute, once, `run bench busy -logs "$OUT-logs"`},
 	{"sick-disk", 60 * minute, once, `run bench sick -logs "$OUT-logs"`},
 	{"armed-cost", 70 * minute, once, "run e2e/movein -throughput -runs 230 -seconds 3"},
 

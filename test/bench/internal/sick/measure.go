@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/internal/clock"
@@ -26,14 +27,36 @@ const (
 type sample struct {
 	before, after float64       // commits a second, before the fault and at its end
 	recovery      time.Duration // until half of before was back
+	pause         time.Duration // the longest without a commit
+	disconnected  bool          // a client lost its session, as in a failover or restart
 	checked       check.Result
 }
 
+// fault is something that happens to the primary's host.
+type fault struct {
+	text    string
+	prepare func(*fleet.Spec)
+	pooled  bool // see [fleet.Client]
+	// apply lasts for length, and returns when the fault began.
+	apply func(ctx context.Context, primary *fleet.Host, length time.Duration) (began time.Time, err error)
+}
+
+func slowDisk(text string, speed blockdev.Speed) fault {
+	return fault{
+		text: text, prepare: func(s *fleet.Spec) { s.EmulatedDisks = true },
+		apply: func(ctx context.Context, h *fleet.Host, length time.Duration) (time.Time, error) {
+			began := time.Now()
+			return began, errors.Join(h.SetDiskSpeed(speed), clock.Sleep(ctx, length), h.SetDiskSpeed(blockdev.Healthy()))
+		},
+	}
+}
+
 // measure runs one fault in a new lab.
-func measure(ctx context.Context, o options, label, subject string, fault blockdev.Speed) (one sample, err error) {
+func measure(ctx context.Context, o options, label, subject string, f fault) (one sample, err error) {
 	spec := fleet.Spec{Packaged: true, Policy: []string{"--leave-sick"}, Options: fleet.Options{
-		Engine: subject, Namespaces: true, RunInMemory: true, EmulatedDisks: true, Programs: o.programs,
+		Engine: subject, Namespaces: true, RunInMemory: true, Programs: o.programs,
 	}}
+	f.prepare(&spec)
 	if subject == underPatroni {
 		spec.Engine, spec.Unmanaged = postgres, true
 	}
@@ -54,15 +77,16 @@ func measure(ctx context.Context, o options, label, subject string, fault blockd
 			return one, err
 		}
 	}
-	return injectFault(ctx, lab, fault, o.length)
+	return injectFault(ctx, lab, f, o.length)
 }
 
-func injectFault(ctx context.Context, lab *fleet.Lab, fault blockdev.Speed, length time.Duration) (sample, error) {
+func injectFault(ctx context.Context, lab *fleet.Lab, f fault, length time.Duration) (sample, error) {
 	primary, mirror := lab.Pair.Hosts[0], lab.Pair.Hosts[1]
 	var list []*fleet.Client
 	for range writers {
 		list = append(list, &fleet.Client{
 			Plain: true, To: []string{primary.Database, mirror.Database}, Name: fleet.BothDatabases, Interval: thinkTime,
+			Pooled: f.pooled,
 		})
 	}
 	clients, err := lab.Pair.Run(ctx, primary, list)
@@ -74,8 +98,8 @@ func injectFault(ctx context.Context, lab *fleet.Lab, fault blockdev.Speed, leng
 	if err := errors.Join(primary.SyncDisk(), mirror.SyncDisk(), clock.Sleep(ctx, warmUpDelay+healthyPeriod)); err != nil {
 		return sample{}, err
 	}
-	began := time.Now()
-	err = errors.Join(primary.SetDiskSpeed(fault), clock.Sleep(ctx, length), primary.SetDiskSpeed(blockdev.Healthy()))
+	healthyUntil := time.Now()
+	began, err := f.apply(ctx, primary, length)
 	if err != nil {
 		return sample{}, err
 	}
@@ -83,7 +107,9 @@ func injectFault(ctx context.Context, lab *fleet.Lab, fault blockdev.Speed, leng
 	for _, a := range clients.Answers() {
 		times = append(times, a.At.Sub(began))
 	}
-	one := sample{before: times.rate(-healthyPeriod, 0), after: times.rate(length-steadyPeriod, length)}
+	one := sample{disconnected: slices.ContainsFunc(clients.Losses(), func(l fleet.Loss) bool { return l.At.After(began) })}
+	one.before = times.rate(healthyUntil.Sub(began)-healthyPeriod, healthyUntil.Sub(began))
+	one.after, one.pause = times.rate(length-steadyPeriod, length), times.findLongestPause(length)
 	if one.before == 0 {
 		return one, errors.New("the healthy pair has acknowledged no commit")
 	}

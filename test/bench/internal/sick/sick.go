@@ -1,12 +1,15 @@
 // Package sick measures how soon clients recover from a primary whose disk is slow or hung, with witnessd and Patroni.
+// It also measures the opposite, a primary that is merely busy and should stay.
 //
 //	go run ./test/bench sick -runs 3
+//	go run ./test/bench busy -runs 3
 //
 // Each run has a new lab, because witnessd leaves a sick primary at most once an hour. A missed time is only printed; a
 // finding of the checker, such as a lost commit, is an error.
 package sick
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -34,35 +37,47 @@ var subjects = map[string]string{
 	postgres: "witnessd, PostgreSQL", mariadb: "witnessd, MariaDB", underPatroni: "Patroni, tuned",
 }
 
-var faults = map[string]struct {
-	text  string
-	speed blockdev.Speed
-}{
-	"slow": {"10 IOPS", blockdev.Speed{IOPS: 10}},
-	"hung": {"hung", blockdev.Speed{Hung: true}},
+// layout has a table's columns. The first two name the fault and the subject, and format returns the others.
+type layout struct {
+	header []string
+	format func([]sample) []string
 }
 
-// Run parses the flags of this mode and measures.
-func Run(ctx context.Context, args []string) error {
-	var o options
-	flags := flag.NewFlagSet("bench sick", flag.ExitOnError)
-	subjectList := flags.String("subjects", "postgres,mariadb,patroni", "comma list; an engine stands for witnessd on it")
-	faultList := flags.String("faults", "slow,hung", "comma list of what happens to the primary's disk")
+func newFlags(name string) (*options, *flag.FlagSet) {
+	o, flags := &options{}, flag.NewFlagSet(name, flag.ExitOnError)
 	flags.IntVar(&o.runs, "runs", 3, "runs of each fault and subject")
 	flags.DurationVar(&o.length, "for", time.Minute, "how long each fault lasts")
 	flags.StringVar(&o.programs, "programs", "", "directory of the programs to run; empty: those of this module are built")
 	flags.StringVar(&o.logs, "logs", "", "directory for the logs of each run; empty: none")
+	return o, flags
+}
+
+// Run parses the flags of this mode and measures.
+func Run(ctx context.Context, args []string) error {
+	o, flags := newFlags("bench sick")
+	subjectList := flags.String("subjects", "postgres,mariadb,patroni", "comma list; an engine stands for witnessd on it")
+	faultList := flags.String("faults", "slow,hung", "comma list of what happens to the primary's disk")
 	_ = flags.Parse(args) // exits on error
+	known := map[string]fault{
+		"slow": slowDisk("10 IOPS", blockdev.Speed{IOPS: 10}), "hung": slowDisk("hung", blockdev.Speed{Hung: true}),
+	}
 	subjectNames, errSubjects := parseList(*subjectList, subjects)
-	faultNames, errFaults := parseList(*faultList, faults)
+	faultNames, errFaults := parseList(*faultList, known)
 	if err := errors.Join(errSubjects, errFaults); err != nil {
 		return err
 	}
-	if o.runs < 1 || o.length < 2*steadyPeriod {
-		return fmt.Errorf("-runs must be positive, and -for at least %v", 2*steadyPeriod)
+	var faults []fault
+	for _, name := range faultNames {
+		faults = append(faults, known[name])
 	}
-	defer fleet.EnableCache()()
-	return compareSubjects(ctx, o, subjectNames, faultNames)
+	return compareSubjects(ctx, *o, subjectNames, faults, layout{
+		header: []string{"primary's disk", "subject", "half the throughput is back after", "slowest run"},
+		format: func(samples []sample) []string {
+			recovery := func(s sample) time.Duration { return s.recovery }
+			slowest := slices.MaxFunc(samples, func(a, b sample) int { return cmp.Compare(a.recovery, b.recovery) })
+			return []string{formatRecovery(median(samples, recovery)), formatRecovery(slowest.recovery)}
+		},
+	})
 }
 
 func parseList[V any](list string, known map[string]V) ([]string, error) {
@@ -75,48 +90,56 @@ func parseList[V any](list string, known map[string]V) ([]string, error) {
 	return names, nil
 }
 
-func compareSubjects(ctx context.Context, o options, subjectNames, faultNames []string) error {
+func compareSubjects(ctx context.Context, o options, subjectNames []string, faults []fault, l layout) error {
+	if o.runs < 1 || o.length < 2*steadyPeriod {
+		return fmt.Errorf("-runs must be positive, and -for at least %v", 2*steadyPeriod)
+	}
+	defer fleet.EnableCache()()
 	var table strings.Builder
+	header := slices.Concat(l.header, []string{"commits a second before", "at the end", "lost commits in all runs"})
 	fmt.Fprintf(&table, "Runs of each row: %d. The fault lasts %.0f s. Figures are medians.\n\n%s", o.runs,
-		o.length.Seconds(), report.FormatHeader("primary's disk", "subject", "half the throughput is back after",
-			"slowest run", "commits a second before", "at the end", "lost commits in all runs"))
+		o.length.Seconds(), report.FormatHeader(header...))
 	var findings []error
-	for _, fault := range faultNames {
+	for _, f := range faults {
 		for _, subject := range subjectNames {
 			var samples []sample
 			for run := range o.runs {
-				label := fmt.Sprintf("%s-%s-%d", subject, fault, run+1)
-				one, err := measure(ctx, o, label, subject, faults[fault].speed)
+				label := fmt.Sprintf("%s-%s-%d", subject, strings.ReplaceAll(f.text, " ", "-"), run+1)
+				one, err := measure(ctx, o, label, subject, f)
 				if err != nil {
 					return errors.Join(append(findings, fmt.Errorf("%s: %w", label, err))...)
 				}
-				fmt.Printf("%s: back after: %s; %.0f, then %.0f commits a second; %d lost\n", label,
-					formatRecovery(one.recovery), one.before, one.after, one.checked.Lost)
+				fmt.Print(l.formatRow(label, subject, []sample{one}))
 				if err := one.checked.Err(); err != nil {
 					findings = append(findings, fmt.Errorf("%s: %w", label, err))
 				}
 				samples = append(samples, one)
 			}
-			table.WriteString(formatRow(faults[fault].text, subjects[subject], samples))
+			table.WriteString(l.formatRow(f.text, subjects[subject], samples))
 		}
 	}
 	fmt.Print(&table)
 	return errors.Join(append(findings, report.SaveTable(table.String()))...)
 }
 
-func formatRow(fault, subject string, samples []sample) string {
-	var recoveries []time.Duration
-	var before, after []float64
-	lost, middle := 0, len(samples)/2
+func (l layout) formatRow(fault, subject string, samples []sample) string {
+	lost := 0
 	for _, s := range samples {
-		recoveries, before, after = append(recoveries, s.recovery), append(before, s.before), append(after, s.after)
 		lost += s.checked.Lost
 	}
-	slices.Sort(recoveries)
-	slices.Sort(before)
-	slices.Sort(after)
-	return report.FormatRow(fault, subject, formatRecovery(recoveries[middle]), formatRecovery(slices.Max(recoveries)),
-		fmt.Sprintf("%.0f", before[middle]), fmt.Sprintf("%.0f", after[middle]), fmt.Sprint(lost))
+	return report.FormatRow(slices.Concat([]string{fault, subject}, l.format(samples), []string{
+		fmt.Sprintf("%.0f", median(samples, func(s sample) float64 { return s.before })),
+		fmt.Sprintf("%.0f", median(samples, func(s sample) float64 { return s.after })), fmt.Sprint(lost),
+	})...)
+}
+
+func median[V cmp.Ordered](samples []sample, field func(sample) V) V {
+	var values []V
+	for _, s := range samples {
+		values = append(values, field(s))
+	}
+	slices.Sort(values)
+	return values[len(values)/2]
 }
 
 func formatRecovery(d time.Duration) string {

@@ -34,3 +34,14 @@ func (c commits) findRecovery(rate float64, until time.Duration) time.Duration {
 	}
 	return recovery
 }
+
+// findLongestPause returns the longest time without a commit between the fault and until.
+func (c commits) findLongestPause(until time.Duration) (longest time.Duration) {
+	var last time.Duration
+	for _, at := range c {
+		if at > 0 && at < until {
+			longest, last = max(longest, at-last), at
+		}
+	}
+	return max(longest, until-last)
+}

@@ -27,3 +27,11 @@ func TestFindRecovery(t *testing.T) {
 		}
 	}
 }
+
+func TestFindLongestPause(t *testing.T) {
+	for want, times := range map[time.Duration]commits{10: {-20, 30}, 6: {-9, 6, 8}, 5: {1, 6, 7}, 7: {1, 3, 40}} {
+		if got := times.findLongestPause(10); got != want {
+			t.Errorf("%v: got %v, want %v", times, got, want)
+		}
+	}
+}

@@ -139,7 +139,7 @@ func describeWait(p *witnessv1.Pair, s *witnessv1.AdviceStep) string {
 	default:
 	}
 	if !s.GetLossless() {
-		text += ", and may lack commits"
+		text += "; the new primary may lack commits"
 	}
 	return text
 }

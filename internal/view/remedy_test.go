@@ -58,7 +58,7 @@ func TestWordingOfSteps(t *testing.T) {
 	for step, want := range map[*witnessv1.AdviceStep]string{
 		off:      `^before you give up any data.*--dry-run; or MAY LOSE COMMITS: .*first switch off db1.*--accept-loss$`,
 		behind:   `db2 reports more data, so accept no loss on db1`,
-		doubtful: `^wait: db2 takes over automatically, and may lack commits`,
+		doubtful: `^wait: db2 takes over automatically; the new primary may lack commits`,
 		// A node of a later release, and a field that was forgotten.
 		lossyStep("new_step", "db2"):                 `^MAY LOSE COMMITS: upgrade witnessctl.*\(new_step db2\)$`,
 		lossyStep(advice.Resume, ""):                 `^MAY LOSE COMMITS: `,

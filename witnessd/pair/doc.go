@@ -6,7 +6,7 @@
 //     [Watch].
 //
 // The package has no clock and does no I/O. Time is passed in as an [Instant] of the leader's boot-time clock,
-// and the record changes only through the Raft log. Comments cite the rules of docs/internals/rules.md (R1 to R32)
+// and the record changes only through the Raft log. Comments cite the rules of docs/internals/rules.md (R1 to R33)
 // where the code enforces them.
 //
 // To follow a heartbeat, read handleReport and then answerHeartbeat, which grants leases. To follow a failover,

@@ -114,7 +114,7 @@ func ProfilePolicy(name string) (Policy, bool) {
 }
 
 // MinimumGuard is the shortest guard that the engine-level fence can keep: killing a database server takes
-// up to 200 ms on a busy host (measured, docs/reference/timing.md).
+// up to 200 ms on a busy host.
 const MinimumGuard = timing.MinimumGuard
 
 // MaximumLease limits the lease, and with it every wait that safety requires.

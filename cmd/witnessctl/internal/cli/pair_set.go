@@ -40,7 +40,7 @@ transaction. A value below --mirror-timeout has no effect.
 
 --spare-after is how long the mirror may be gone before a spare (see "witnessctl replica") replaces it.
 
---strict never acknowledges a commit that the mirror lacks. The price: without a mirror, also after a
+--strict makes commits wait for a mirror however long that takes. The price: without a mirror, also after a
 failover, writes stop until it returns or a spare replaces it.
 
 --site-failover lets the witness promote a spare in another site, the site standby, if primary and mirror are

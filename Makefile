@@ -77,7 +77,7 @@ e2e: ## real servers; needs root (RUN=job|test|row ENGINE= SEED= LIST=1)
 nightly: ## the long suites, for hours; resumes; needs root (RUN=job LIST=1)
 	@$(JOBS) -nightly $(call flag,run,RUN)
 
-results: ## write the finished nightly jobs into docs/reference/results.md
+results: ## write the finished nightly jobs into the pages of results and the README's chart
 	@go run ./test/tools/jobs -results
 
 tools: ## install what e2e needs, on Debian 12 (FOR=nightly adds the rest)

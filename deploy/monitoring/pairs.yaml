@@ -210,7 +210,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          runbook: docs/guides/corosync.md
+          runbook: docs/guides/corosync.md#when-a-node-has-no-vote
           summary: "No node of cluster {{ $labels.cluster_name }} reports quorum: its resources may be stopped"
           do: "witnessctl cluster explain {{ $labels.cluster_name }} shows what each node is waiting for. If the node that had the vote is off, an operator must decide: witnessctl cluster force --help."
       - alert: WitnessClusterNotReady
@@ -219,7 +219,7 @@ groups:
         for: 14m
         labels: {severity: critical}
         annotations:
-          runbook: docs/guides/corosync.md
+          runbook: docs/guides/corosync.md#when-a-node-has-no-vote
           summary: "For 15 minutes, cluster {{ $labels.cluster_name }} has not been ready to lose a node"
           do: "witnessctl cluster show {{ $labels.cluster_name }} has the reason. Usually a node or its corosync-qdevice is down, the nodes are split, or the second node has not enrolled."
       - alert: WitnessClusterAgentSilent
@@ -229,7 +229,7 @@ groups:
         for: 4m
         labels: {severity: critical}
         annotations:
-          runbook: docs/guides/corosync.md
+          runbook: docs/guides/corosync.md#when-a-node-has-no-vote
           summary: "The agent on {{ $labels.host }} (cluster {{ $labels.cluster_name }}) has been unreachable for 5 minutes"
           do: "Check that the host is up, then check systemctl status witness-agent and the agent's log. Without its agent, a node gets no vote."
       - alert: WitnessClusterWarning
@@ -240,7 +240,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          runbook: docs/guides/corosync.md
+          runbook: docs/guides/corosync.md#when-a-node-has-no-vote
           summary: "Cluster {{ $labels.cluster_name }} is ready, but has the warning {{ $labels.code }}"
           do: "witnessctl cluster show {{ $labels.cluster_name }} has the warning and its remedy."
   - name: witness-targets

@@ -57,7 +57,7 @@ func selectRows(patterns string) ([]row, error) {
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("no row matches %q; see docs/reference/results.md#clusters", pattern)
+			return nil, fmt.Errorf("no row matches %q; see docs/reference/all-results.md#clusters", pattern)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !wanted[r.name] }), nil

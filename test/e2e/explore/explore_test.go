@@ -29,7 +29,7 @@ func TestMatrixShowsMissedLimit(t *testing.T) {
 }
 
 func TestRows(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/results.md")
+	page, err := os.ReadFile("../../../docs/reference/all-results.md")
 	if err != nil {
 		t.Fatal(err)
 	}

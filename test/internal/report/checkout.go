@@ -22,11 +22,11 @@ func identifyCheckout() string {
 		failed = errors.Join(failed, err)
 		return string(out)
 	}
-	const results, readme = ":/!docs/reference/results.md", ":/!README.md"
+	const results, chart = ":/!docs/reference/*results.md", ":/!docs/images/comparison.svg"
 	commit := strings.TrimSpace(git("describe", "--always", "--abbrev=8"))
-	changes := []byte(git("diff", "--binary", "--no-ext-diff", "HEAD", "--", ":/", results, readme))
+	changes := []byte(git("diff", "--binary", "--no-ext-diff", "HEAD", "--", ":/", results, chart))
 	untracked := git("ls-files", "-z", "--others", "--exclude-standard", "--exclude=*.jsonl", "--exclude=*.log",
-		"--", ":/", results, readme)
+		"--", ":/", results, chart)
 	for name := range strings.FieldsFuncSeq(untracked, func(r rune) bool { return r == 0 }) {
 		content, _ := os.ReadFile(name) // the compiler could not read it either
 		changes = fmt.Appendf(changes, "%q %x", name, sha256.Sum256(content))

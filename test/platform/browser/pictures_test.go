@@ -15,6 +15,9 @@ import (
 // "sleep 40s", "lose db2" and "start db1", and pass the console's URL.
 var playgroundURL = flag.String("docs", "", "write the manual's screenshots to docs/images, from the console at this `URL`")
 
+// For the README's screenshot, enter only "crash db1" and "wait".
+var healthyURL = flag.String("readme", "", "write the README's screenshot to docs/images, from the console at this `URL`")
+
 const (
 	desktopWidth = 1280
 	phoneWidth   = 390
@@ -26,7 +29,12 @@ const (
 func TestPictures(t *testing.T) {
 	s := openWith(t, (*fixture).loadExample)
 	if *playgroundURL != "" {
-		s.saveForDocs(*playgroundURL)
+		s.saveForDocs("overview", *playgroundURL, "light", "#its-map")
+		s.saveForDocs("pair", s.value("location.origin")+"/pairs/sales", "light", "#its-hour")
+		s.saveForDocs("incident", s.value(`document.querySelector(".epochs a").href`), "dark", "#its-steps")
+	}
+	if *healthyURL != "" {
+		s.saveForDocs("healthy", *healthyURL, "light", "#its-map")
 	}
 	s.run(chromedp.Navigate(s.address + "/enter?key=secret"))
 	s.waitUntil(`document.querySelector("#pair-wiki .good")`)
@@ -77,17 +85,12 @@ func (s *fixture) setScreen(scheme string, width int64) {
 	s.run(chromedp.EmulateViewport(width, 900))
 }
 
-func (s *fixture) saveForDocs(url string) {
+func (s *fixture) saveForDocs(name, url, scheme, last string) {
 	s.t.Helper()
-	save := func(name, url, scheme, last string) {
-		s.setScreen(scheme, desktopWidth)
-		s.run(chromedp.Navigate(url))
-		s.waitUntil(fmt.Sprintf("document.querySelector(%q)", last))
-		s.saveScreenshot("../../../docs/images/console-"+name+".png", desktopWidth, last)
-	}
-	save("overview", url, "light", "#its-map")
-	save("pair", s.value("location.origin")+"/pairs/sales", "light", "#its-hour")
-	save("incident", s.value(`document.querySelector(".epochs a").href`), "dark", "#its-steps")
+	s.setScreen(scheme, desktopWidth)
+	s.run(chromedp.Navigate(url))
+	s.waitUntil(fmt.Sprintf("document.querySelector(%q)", last))
+	s.saveScreenshot("../../../docs/images/console-"+name+".png", desktopWidth, last)
 }
 
 // saveScreenshot saves the page down to the element that the selector last finds.

@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "rewrite the list of alerts")
 
 const alertsHeader = `# Alerts
 
-<!-- written by: go test ./test/static/docs -run TestAlerts -update -->
+<!-- written by: go test ./test/static/docs -update -->
 
 These are the alerts of the Prometheus rules in [deploy/monitoring](../../deploy/monitoring).
 [Monitoring](../guides/monitoring.md) shows how to load them. Each alert has its page in the annotation ` + "`runbook`" + `.
@@ -79,6 +79,6 @@ func TestAlerts(t *testing.T) {
 		}
 	}
 	if stored, err := os.ReadFile(path); err != nil || string(stored) != page.String() {
-		t.Errorf("%s is out of date (%v): run go test ./test/static/docs -run TestAlerts -update", path, err)
+		t.Errorf("%s is out of date (%v): run go test ./test/static/docs -update", path, err)
 	}
 }

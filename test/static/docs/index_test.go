@@ -134,5 +134,5 @@ func (x *index) hasPathEnding(suffix string) bool {
 
 // hasRow reports whether the page of results shows a measurement of the row. A final "*" is a wildcard.
 func (x *index) hasRow(name string) bool {
-	return strings.Contains(x.files["docs/reference/results.md"], "\n| "+strings.TrimSuffix(name+" |", "* |"))
+	return strings.Contains(x.files["docs/reference/all-results.md"], "\n| "+strings.TrimSuffix(name+" |", "* |"))
 }

@@ -17,9 +17,12 @@ import (
 )
 
 const (
-	historyPath = "bin/results.jsonl" // every finished nightly job, of any selection and commit
-	pagePath    = "docs/reference/results.md"
-	readmePath  = "README.md"
+	historyPath  = "bin/results.jsonl" // every finished nightly job, of any selection and commit
+	summaryPath  = "docs/reference/results.md"
+	appendixPath = "docs/reference/all-results.md"
+	chartPath    = "docs/images/comparison.svg"
+	// pageBreak joins the two pages, so that a section may be on either.
+	pageBreak = "\f"
 )
 
 // result is a finished nightly job, with the Markdown that it has passed to [report.SaveTable].
@@ -59,7 +62,7 @@ func describeHardware() string {
 	return fmt.Sprintf("%d cores (%s)", runtime.NumCPU(), model)
 }
 
-// publishResults updates the page from the history, and the README from the page.
+// publishResults updates the pages from the history, and the chart from the pages.
 func publishResults(jobs []job) error {
 	raw, err := os.ReadFile(historyPath)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -73,14 +76,18 @@ func publishResults(jobs []job) error {
 		}
 		history = append(history, r)
 	}
-	old, errPage := os.ReadFile(pagePath)
-	readme, errReadme := os.ReadFile(readmePath)
-	if err := errors.Join(errPage, errReadme); err != nil {
+	summary, errSummary := os.ReadFile(summaryPath)
+	appendix, errAppendix := os.ReadFile(appendixPath)
+	if err := errors.Join(errSummary, errAppendix); err != nil {
 		return err
 	}
-	page := updatePage(string(old), jobs, history)
-	return errors.Join(os.WriteFile(pagePath, []byte(page), 0o644),
-		os.WriteFile(readmePath, []byte(updateReadme(string(readme), page)), 0o644))
+	first, second, _ := strings.Cut(updatePage(string(summary)+pageBreak+string(appendix), jobs, history), pageBreak)
+	err = errors.Join(os.WriteFile(summaryPath, []byte(first), 0o644), os.WriteFile(appendixPath, []byte(second), 0o644))
+	chart, errChart := drawChart(first)
+	if err := errors.Join(err, errChart); err != nil {
+		return err
+	}
+	return os.WriteFile(chartPath, []byte(chart), 0o644)
 }
 
 // updatePage writes each job's latest verdict and table. What the page has stays unless the history has something
@@ -101,8 +108,8 @@ func updatePage(page string, jobs []job, history []result) string {
 			}
 			verdict = formatVerdict(report.VerdictOf(r.Record), commit == r.Commit && strings.Contains(verdict, "failed"))
 			if commit, date, hardware = r.Commit, started, r.Hardware; r.Table != "" {
-				page = replaceSection(page, name, fmt.Sprintf("Commit %s, `%s`, %s: %s.\n\n%s",
-					commit, r.Command, hardware, verdict, r.Table))
+				origin := fmt.Sprintf("Commit %s, `%s`, %s: %s.\n\n", commit, r.Command, hardware, verdict)
+				page = replaceTable(page, name, origin, r.Table)
 			}
 		}
 		rows = append(rows, fmt.Sprintf("| %s | %s | %s | %s | %s |", name, verdict, commit, date, hardware))
@@ -129,11 +136,16 @@ func listRunNames(jobs []job) (names []string) {
 	return names
 }
 
-// updateReadme copies the comparison with Patroni, which is what the job apps has above its first heading.
-func updateReadme(readme, page string) string {
-	_, apps, _ := cutSection(page, "apps")
-	comparison, _, _ := strings.Cut(apps, "\n#")
-	return replaceSection(readme, "apps", comparison)
+// detailsSuffix names a section that takes a job's table from its first heading on.
+const detailsSuffix = " in detail"
+
+func replaceTable(page, name, origin, table string) string {
+	if _, _, after := cutSection(page, name+detailsSuffix); after != "" {
+		var details string
+		table, details, _ = strings.Cut(table, "\n#")
+		page = replaceSection(page, name+detailsSuffix, origin+"#"+details)
+	}
+	return replaceSection(page, name, origin+table)
 }
 
 // cutSection splits a page around the text between a section's markers. Without them, after is empty.

@@ -26,15 +26,16 @@ func readFile(t *testing.T, path string) string {
 }
 
 func TestPublishedPagesAreCurrent(t *testing.T) {
-	page, readme := readFile(t, "../../../"+pagePath), readFile(t, "../../../"+readmePath)
-	if updatePage(page, nightlyJobs, nil) != page || updateReadme(readme, page) != readme {
-		t.Error("the table of jobs or the README's comparison is stale: run make results")
+	page := readFile(t, "../../../"+summaryPath) + readFile(t, "../../../"+appendixPath)
+	chart, err := drawChart(page)
+	if updatePage(page, nightlyJobs, nil) != page || chart != readFile(t, "../../../"+chartPath) {
+		t.Errorf("the table of jobs or the chart is stale (%v): run make results", err)
 	}
-	if updatePage(page, nil, nil) == page || updateReadme(readme, "") == readme {
-		t.Error("the table of jobs or the README's comparison has lost its markers")
+	if updatePage(page, nil, nil) == page {
+		t.Error("the table of jobs has lost its markers")
 	}
 	for _, m := range regexp.MustCompile(`<!-- make results: (.*) -->`).FindAllStringSubmatch(page, -1) {
-		if m[1] != "jobs" && !slices.Contains(listRunNames(nightlyJobs), m[1]) {
+		if m[1] != "jobs" && !slices.Contains(listRunNames(nightlyJobs), strings.TrimSuffix(m[1], detailsSuffix)) {
 			t.Errorf("no nightly job writes the section %s", m[1])
 		}
 	}
@@ -68,17 +69,25 @@ func TestUpdatePage(t *testing.T) {
 }
 
 func TestTableReachesPages(t *testing.T) {
+	summary, appendix := readFile(t, "../../../"+summaryPath), readFile(t, "../../../"+appendixPath)
 	t.Chdir(t.TempDir())
-	jobs := []job{{"apps", minute, once, `printf "comparison $SEED\n### details\n" >$` + report.TableVariable}}
+	const table = `| event | VIP, default settings | tuned Patroni |\n| switchover | $SEED.5 s, 1 failed | 2 s |\n` +
+		`| crash | 1 s | 2 s |\n| lost host (3) | 1 s | 2 s |\n\n### details\n`
+	jobs := []job{{"apps", minute, once, `printf "` + table + `" >$` + report.TableVariable}}
 	_, err := options{nightly: true, dir: "bin/night", seed: 7}.runJobs(t.Context(), jobs, io.Discard)
-	if err := errors.Join(err, os.MkdirAll("docs/reference", 0o755), os.WriteFile(pagePath, []byte(emptyPage), 0o644),
-		os.WriteFile(readmePath, []byte(emptyPage), 0o644), publishResults(jobs)); err != nil {
+	appendix = replaceSection(appendix, "jobs", "") // The published dates may be later than this machine's clock.
+	if err := errors.Join(err, os.MkdirAll("docs/reference", 0o755), os.MkdirAll("docs/images", 0o755),
+		os.WriteFile(summaryPath, []byte(summary), 0o644), os.WriteFile(appendixPath, []byte(appendix), 0o644),
+		publishResults(jobs)); err != nil {
 		t.Fatal(err)
 	}
-	for path, end := range map[string]string{pagePath: "### details", readmePath: "\n<!-- end"} {
-		want := "Commit \\S+, `make nightly RUN=apps SEED=7`, \\d+ cores .*: passed.\n\ncomparison 7\n" + end
+	const origin = "Commit \\S+, `make nightly RUN=apps SEED=7`, \\d+ cores .*: passed.\n\n"
+	for path, want := range map[string]string{
+		summaryPath: origin + `(\|.*\n){4}\n<!-- end`, appendixPath: origin + "### details\n\n<!-- end",
+		chartPath: `width="105" .*>7.5 s<`,
+	} {
 		if got := readFile(t, path); !regexp.MustCompile(want).MatchString(got) {
-			t.Errorf("%s lacks %q:\n%s", path, want, got)
+			t.Errorf("%s lacks %q", path, want)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func main() {
 	flag.StringVar(&o.engine, "engine", "", "only the jobs of this engine")
 	flag.Uint64Var(&o.seed, "seed", 0, "the seed of every job (default: a fresh one for each)")
 	flag.IntVar(&o.slack, "slack", 2, "multiplies the limits of downtime")
-	publish := flag.Bool("results", false, "only write the finished nightly jobs into "+pagePath)
+	publish := flag.Bool("results", false, "only write the finished nightly jobs into "+summaryPath)
 	flag.Parse()
 	if o.dir = "bin/e2e"; o.nightly {
 		o.dir = "bin/nightly"

@@ -211,9 +211,8 @@ To list the records and their changes, run in this directory:
 Rows cannot be selected from WAL. summary.json lists the changed tables by tablespace/database/filenode
 (select pg_filenode_relation(tablespace, filenode), where the default tablespace counts as 0).
 `
-	WholeText = `Contents: the whole data directory, unchanged. To query its rows, copy it to a
-machine that clients cannot reach, delete postmaster.pid, standby.signal and the
-agent's include line at the end of postgresql.conf in the copy, and start the copy on
-another port. Never start it in place of the pair's database.
+	WholeText = `Contents: the whole data directory, unchanged. To query its rows, start a copy of it
+on another port, as docs/on-call/saved-commits.md shows. Never start it in place of the
+pair's database.
 `
 )

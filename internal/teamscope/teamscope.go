@@ -1,6 +1,6 @@
 // Package teamscope has the gRPC metadata with which a user who is limited by labels accepts that a call covers only
 // the team's pairs. Earlier releases denied those calls, and their clients would take a filtered list of campaigns for
-// the complete one.
+// the complete one. The metadata is no security boundary: the certificate's labels decide what a user may do.
 package teamscope
 
 import (

@@ -8,9 +8,9 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// Limits of a YAML file, stated in docs/reference/configuration.md. Each is checked before the stage whose cost it
-// bounds: the lexer allocates some 200 bytes for each token, and the parser is quadratic in the keys of a mapping
-// and stores the whole path of keys with each value.
+// Limits of a YAML file; docs/reference/configuration.md states the main ones. Each is checked before the stage whose
+// cost it bounds: the lexer allocates some 200 bytes for each token, and the parser is quadratic in the keys of a
+// mapping and stores the whole path of keys with each value.
 const (
 	maxLines       = 50_000
 	maxPunctuation = 100_000

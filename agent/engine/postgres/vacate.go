@@ -104,6 +104,13 @@ func (v *vacater) vacate(ctx context.Context) error {
 		v.recordStart(ctx)
 	}
 	v.done = doctor.PrepareForClone(ctx, v.inst, v.actionConn, r, v.partner, v.dry)
+	if r == nil && v.cfg.ConfigFile != "" { // Only a running server shows what the files that outlast the clone lack.
+		v.done = append(v.done, engine.Fix{
+			What: "skip pg_hba.conf and the settings, because the server is stopped: once the pair exists, run " +
+				"witness-agent doctor --fix here",
+			How: "nothing",
+		})
+	}
 	if v.dry {
 		v.done = append(v.done, engine.Fix{
 			What: "stop the server, and move the cluster to " + v.cfg.DataDir + copies.BeforeSetupInfix + "TIME",

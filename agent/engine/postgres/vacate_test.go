@@ -5,6 +5,7 @@ package postgres
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -95,6 +96,10 @@ func TestVacate(t *testing.T) {
 	check(t, os.Rename(moved, cfg.DataDir))
 	if _, err := vacate(false); err == nil || !strings.Contains(err.Error(), "start it") {
 		t.Errorf("a stopped cluster: %v", err)
+	}
+	planned, err := PlanVacate(timeoutContext(t, eventTimeout), cfg, partner, true)
+	if err != nil || !slices.ContainsFunc(planned, func(f engine.Fix) bool { return strings.Contains(f.What, "--fix") }) {
+		t.Errorf("a stopped cluster's files are skipped without a word: %+v, %v", planned, err)
 	}
 	d.ctl(t, "start")
 	d.mustExec("create table customers (n int)")

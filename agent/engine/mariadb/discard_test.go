@@ -369,6 +369,25 @@ func TestCopyWithoutRoleIsKept(t *testing.T) {
 	}
 }
 
+// TestMirrorOfEarlierPairIsCloned: between two pairs, the primary can take writes that its GTIDs do not show.
+func TestMirrorOfEarlierPairIsCloned(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	a.mustRelease()
+	awaitSameRows(t, a, b)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	a.mustExec("set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')")
+	peer := a.asPeer()
+	peer.Pair = "later"
+	for _, wantsClone := range []bool{true, false} {
+		if steps := b.followWith(a, peer); strings.Contains(steps, "clone") != wantsClone {
+			t.Errorf("rejoined by %q", steps)
+		}
+		awaitSameRows(t, a, b)
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	}
+}
+
 // TestPurgedErrantTransaction: the local write has the sequence number of an acknowledged commit, which must not count
 // as applied.
 func TestPurgedErrantTransaction(t *testing.T) {

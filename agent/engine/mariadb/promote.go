@@ -335,7 +335,7 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	if p.serving && p.keepReleased {
 		mirror := e.currentMirror()
-		return errors.Join(e.stopHolding(ctx, p.run), e.recordPartner(mirror.Host, mirror.Mirror))
+		return errors.Join(e.stopHolding(ctx, p.run), e.recordPartner(mirror, mirror.Mirror))
 	}
 	err := e.enableSemiSync(ctx, p.run, p.stopEvicting == nil)
 	keepsServing := err != nil && p.serving && (errors.Is(err, errFormerMirror) || e.hasDamagedTables(ctx))

@@ -82,6 +82,8 @@ type Meta struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
 	Events string `json:"events,omitempty"`
+	// Pair is the ID of the pair in which the copy last had a partner.
+	Pair string `json:"pair,omitempty"`
 	// Partner is the host that this one last replicated from or had as its mirror.
 	Partner string `json:"partner,omitempty"`
 	// Mirror (HOST=INSTANCE) and Epoch are from this host's last term as the primary. Epoch is 0 without replicas.

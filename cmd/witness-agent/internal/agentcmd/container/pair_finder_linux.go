@@ -35,7 +35,7 @@ func (f pairFinder) findPair(ctx context.Context, timeout time.Duration) (eviden
 		return "the witness has a pair with this host; if it should not, run witnessctl pair remove", nil
 	}
 	if ask(f.askPartner) {
-		return f.partner + " is in a pair; if this host is certainly not part of it, change --partner", nil
+		return f.partner + " is in a pair; if this host is certainly not part of it, stop it or change --partner", nil
 	}
 	return "", err
 }

@@ -118,7 +118,7 @@ const (
 	// If lost: The server starts without those arguments.
 	Arguments = ".arguments"
 	// Replication has MariaDB's replication password, unless `replication_password_file` is set.
-	// If lost: The agent gets the password from its partner's agent at the next rejoin.
+	// If lost: A standby gets the password from its partner's agent, and a primary generates a new one.
 	Replication = ".replication"
 	// Filtered shows that MariaDB was promoted after using a replication filter. Delete it after recovering the rows.
 	// If lost: The warning `promoted_with_filter` ends.
@@ -135,7 +135,7 @@ const (
 	// If lost: The copy can be promoted although it lacks commits.
 	MariaDBMeta = "witness-agent.json"
 	// DataStamp matches a stamp beside the binlog, which shows that neither disk has been reverted.
-	// If lost: A revert of one of the two disks may go undetected, or the standby is cloned.
+	// If lost: A revert of one of the two disks may go undetected.
 	DataStamp = "witness-agent.json.stamp"
 	// Truncated has a crashed primary's last commits, until the host has caught up, is cloned or is promoted.
 	// If lost: Those commits cannot be saved if the primary lacks them.
@@ -162,11 +162,11 @@ const (
 	// Rewinding is PostgreSQL's data directory while `pg_rewind` changes it.
 	// If lost: The standby is cloned.
 	Rewinding = ".rewinding"
-	// OwnFiles has the host's configuration files and certificates during a rewind.
-	// If lost: If the rewind is interrupted, the host keeps the primary's files instead of its own.
+	// OwnFiles has the host's configuration files and certificates during a rewind, and from `setup` to the first clone.
+	// If lost: The host may keep the primary's files instead of its own.
 	OwnFiles = ".own-files"
 	// HostFiles has the host's other files during a rewind.
-	// If lost: They are not put back into the data directory.
+	// If lost: Their only copy may be gone.
 	HostFiles = ".host-files"
 	// Trial is the directory in which MariaDB's configuration is tried.
 	// If lost: It is recreated.
@@ -177,6 +177,9 @@ const (
 	// Upgrade is followed by a version. Its `.json` file has the state of a major upgrade of PostgreSQL. **Keep it.**
 	// If lost: The agent uses the paths in its configuration again, which may be the old version's.
 	Upgrade = ".upgrade-to-"
+	// BeforeUpgrade is the data directory of PostgreSQL's version before a major upgrade.
+	// If lost: The old version's data is gone.
+	BeforeUpgrade = ".before-upgrade"
 	// Discarded is a log of the data that rejoins have saved or discarded.
 	// If lost: It is recreated.
 	Discarded = ".discarded"
@@ -194,7 +197,7 @@ const (
 	// If lost: The agent's next restart counts as a reboot.
 	Incarnation = "incarnation"
 	// IncarnationSalt shows that the machine was reverted to a snapshot with memory.
-	// If lost: The agent's next restart counts as a reboot.
+	// If lost: The witness may not notice the revert.
 	IncarnationSalt = "incarnation-salt"
 )
 

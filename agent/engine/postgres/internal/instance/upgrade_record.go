@@ -23,7 +23,7 @@ import (
 // configuration file stays as it is: a record beside the new data directory tells every command where the instance is.
 
 // BeforeUpgradeSuffix names the old version's data directory, which is moved beside the new one.
-const BeforeUpgradeSuffix = ".before-upgrade"
+const BeforeUpgradeSuffix = agentfile.BeforeUpgrade
 
 const upgradeInfix = agentfile.Upgrade
 

@@ -4,7 +4,7 @@
 // A file's comment says what it holds and, after "If lost:", what an operator must expect without it.
 package agentfile
 
-// Files of a host: state_dir/
+// Files of a host: "state_dir/".
 const (
 	// AgentID distinguishes agents with the same host name.
 	// If lost: A new ID is refused until the old one has not reported for 10 s.
@@ -30,7 +30,7 @@ const (
 	Program = "program"
 )
 
-// Files of a corosync node: state_dir/
+// Files of a corosync node: "state_dir/".
 const (
 	// ClusterJoin marks an unfinished `witness-agent cluster join`.
 	// If lost: The join is not resumed or undone. Run it again.
@@ -49,7 +49,7 @@ const (
 	ClusterLock = "cluster-switch.lock"
 )
 
-// Files of each database: state_dir/INSTANCE
+// Files of each database: "state_dir/INSTANCE".
 const (
 	// Epoch is the epoch file, which records who is the primary and whether this host has stepped down. **Never restore
 	// an old copy.** Files with longer names that begin the same reserve or test disk space, and are recreated.
@@ -81,7 +81,7 @@ const (
 	Barred = ".barred"
 )
 
-// Files of a PostgreSQL server: state_dir/INSTANCE
+// Files of a PostgreSQL server: "state_dir/INSTANCE".
 const (
 	// Reached has the mirror's highest WAL position. **Deleting it while it blocks a promotion accepts the loss.**
 	// If lost: Only the partner and the witness can detect a revert of the data.
@@ -112,7 +112,7 @@ const (
 	Synchronous = ".synchronous"
 )
 
-// Files of a MariaDB or SQL Server instance: state_dir/INSTANCE
+// Files of a MariaDB or SQL Server instance: "state_dir/INSTANCE".
 const (
 	// Arguments has an adopted MariaDB server's arguments. Restart the agent after you edit or delete it.
 	// If lost: The server starts without those arguments.
@@ -128,7 +128,7 @@ const (
 	SQLServer = ".sqlserver"
 )
 
-// Files in MariaDB's data directory: DATA_DIR/
+// Files in MariaDB's data directory: "DATA_DIR/".
 const (
 	// MariaDBMeta has the server's last role and partner. While it exists, systemd does not start the server.
 	// **Deleting it accepts the loss of any commits that this copy lacks;** the `.spare` file beside it then shows that.
@@ -145,7 +145,7 @@ const (
 	Vacant = "witness-vacant"
 )
 
-// Files beside the data directory: DATA_DIR
+// Files beside the data directory: "DATA_DIR".
 const (
 	// Saved is followed by a time. It has data that was saved before a rewind or clone.
 	// If lost: If `pair show` named the directory, the only copy of some commits may be lost.
@@ -188,7 +188,7 @@ const (
 	Clones = ".clones"
 )
 
-// Files of a host that end with a reboot: run_dir/
+// Files of a host that end with a reboot: "run_dir/".
 const (
 	// Boot records how this boot is recognized.
 	// If lost: In a container, the agent's next restart can count as a reboot.
@@ -201,7 +201,7 @@ const (
 	IncarnationSalt = "incarnation-salt"
 )
 
-// Files of each database that end with a reboot: run_dir/INSTANCE
+// Files of each database that end with a reboot: "run_dir/INSTANCE".
 const (
 	// Mark says how long the database may stay open across a restart of the agent.
 	// If lost: After such a restart, the database is fenced until the witness answers.

@@ -36,7 +36,7 @@ func formatPage(t *testing.T) string {
 	page.WriteString(header)
 	for _, decl := range source.Decls {
 		group := decl.(*ast.GenDecl)
-		title, prefix, _ := strings.Cut(text(group.Doc), ": ")
+		title, prefix, _ := strings.Cut(strings.TrimSuffix(text(group.Doc), `".`), `: "`)
 		fmt.Fprintf(&page, "\n## %s\n\n| file | purpose | if it is lost |\n|---|---|---|\n", title)
 		for _, spec := range group.Specs {
 			file := spec.(*ast.ValueSpec)

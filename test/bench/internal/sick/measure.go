@@ -107,7 +107,8 @@ func injectFault(ctx context.Context, lab *fleet.Lab, f fault, length time.Durat
 	for _, a := range clients.Answers() {
 		times = append(times, a.At.Sub(began))
 	}
-	one := sample{disconnected: slices.ContainsFunc(clients.Losses(), func(l fleet.Loss) bool { return l.At.After(began) })}
+	var one sample
+	one.disconnected = slices.ContainsFunc(clients.Losses(), func(l fleet.Loss) bool { return l.At.After(began) })
 	one.before = times.rate(healthyUntil.Sub(began)-healthyPeriod, healthyUntil.Sub(began))
 	one.after, one.pause = times.rate(length-steadyPeriod, length), times.findLongestPause(length)
 	if one.before == 0 {

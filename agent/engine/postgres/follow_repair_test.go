@@ -23,8 +23,11 @@ func (h *host) climbLadder(primary *host) (clones int, err error) {
 	h.t.Helper()
 	for end := time.Now().Add(2 * eventTimeout); time.Now().Before(end); time.Sleep(time.Second) {
 		var cloned int
+		// A server can exit before the engine has seen it recover. That attempt proves no fault of the copy, and so
+		// repeats an earlier block. The agent goes on trying.
+		wasBlocked := errors.Is(err, repair.ErrBlocked)
 		cloned, err = h.followCountingClones(1, eventTimeout, primary)
-		if clones += cloned; errors.Is(err, engine.ErrNeedsClone) || errors.Is(err, repair.ErrBlocked) {
+		if clones += cloned; errors.Is(err, engine.ErrNeedsClone) || wasBlocked && errors.Is(err, repair.ErrBlocked) {
 			return clones, err
 		}
 		if err == nil && h.awaitCheck().Following {

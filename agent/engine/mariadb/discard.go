@@ -65,7 +65,8 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 	was := f.inst.ReadMeta()
 	s := serverState{tables: tableHistory(logged, applied, was.WroteLast()), applied: applied}
 	filesInDoubt := was.PowerLost || f.rebootedUnsynced(was) // Both last until the copy has passed its checks.
-	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt && !was.PredatesAgent()
+	mayHaveUnloggedRows := was.PredatesAgent() || was.PredatesPair(f.peer.Pair)
+	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt && !mayHaveUnloggedRows
 	if at.KnowsRelayEnd() {
 		s.received = at.Received
 	}

@@ -374,8 +374,7 @@ func TestMirrorOfEarlierPairIsCloned(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	a.mustRelease()
-	awaitSameRows(t, a, b)
-	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	awaitSameRows(t, a, b) // The mirror keeps streaming, as if its agent had missed the removal.
 	a.mustExec("set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')")
 	peer := a.asPeer()
 	peer.Pair = "later"
@@ -386,6 +385,7 @@ func TestMirrorOfEarlierPairIsCloned(t *testing.T) {
 		awaitSameRows(t, a, b)
 		check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	}
+	b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
 }
 
 // TestPurgedErrantTransaction: the local write has the sequence number of an acknowledged commit, which must not count

@@ -373,7 +373,7 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 		return "", err
 	case was.Written:
 		return errWritten.Error(), nil
-	case was.Pair != "" && was.Pair != f.peer.Pair:
+	case was.PredatesPair(f.peer.Pair):
 		return "this copy is from an earlier pair, and its primary may have run without a binlog since", nil
 	case filtered:
 		return "this copy has run with " + was.Filtered + " and may lack rows", nil

@@ -107,6 +107,9 @@ func (n Meta) WroteLast() bool { return n.Role == WasPrimary || n.Role == Handed
 // PredatesAgent reports whether the copy may have run without an agent, and so with rows that no binlog shows.
 func (n Meta) PredatesAgent() bool { return n.Inherited || n.Role == "" }
 
+// PredatesPair reports whether the copy is from another pair. Writes between two pairs may be in no binlog.
+func (n Meta) PredatesPair(id string) bool { return n.Pair != "" && n.Pair != id }
+
 // LossAccepted reports whether an operator has deleted the metadata to use the data whatever it lacks. A restored
 // backup has no metadata either, but it also lacks the spare, which only a copy with a role gets.
 func (in *Instance) LossAccepted(n Meta) bool {

@@ -383,9 +383,9 @@ func TestMirrorOfEarlierPairIsCloned(t *testing.T) {
 			t.Errorf("rejoined by %q", steps)
 		}
 		awaitSameRows(t, a, b)
+		b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
 		check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	}
-	b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
 }
 
 // TestPurgedErrantTransaction: the local write has the sequence number of an acknowledged commit, which must not count

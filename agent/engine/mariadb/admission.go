@@ -3,7 +3,6 @@
 package mariadb
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,10 +55,9 @@ type admission struct {
 }
 
 // recordPartner records the host that this one replicates from or, unless mirror is empty, has as its mirror.
-func (e *Engine) recordPartner(peer engine.Peer, mirror string) error {
-	t, host := e.currentTopology(), peer.Host
+func (e *Engine) recordPartner(host, mirror string) error {
+	t := e.currentTopology()
 	return e.inst.UpdateMeta(func(n *instance.Meta) {
-		n.Pair = cmp.Or(peer.Pair, n.Pair)
 		if host == "" || n.Role == "" {
 			return
 		}
@@ -104,7 +102,7 @@ func (e *Engine) updateAccounts(ctx context.Context, r *process.Run, s *sqlconn.
 	if mode != admitReplicas {
 		mirror = e.currentMirror()
 	}
-	if err := e.recordPartner(mirror, mirror.Mirror); err != nil {
+	if err := e.recordPartner(mirror.Host, mirror.Mirror); err != nil {
 		return err
 	}
 	c := &accountChange{Accounts: e.accountsFor(mirror), session: s}

@@ -180,7 +180,7 @@ func (f *rejoin) prepareBackup(ctx context.Context, dir string) error {
 	was := f.inst.ReadMeta() // Former mirrors know this host, whatever data it has.
 	return f.inst.WriteMetaIn(dir, instance.Meta{
 		SystemID: f.up.systemID, Role: instance.WasMirror, Behind: true, Begin: begin, Fresh: true, Unchecked: true,
-		Pair: f.peer.Pair, Partner: was.Partner, Mirror: was.Mirror, Dedicated: was.Dedicated,
+		Pair: f.peer.Pair, ClonedIn: f.peer.Pair, Partner: was.Partner, Mirror: was.Mirror, Dedicated: was.Dedicated,
 	})
 }
 

@@ -47,8 +47,8 @@ type serverState struct {
 	received binlog.Position // nil if the server does not know the end of its relay log
 	// binlogReverted is true if the tables may hold transactions that neither the server nor its binlog shows.
 	binlogReverted bool
-	// accepted is true if the primary has not refused its position, nor its tables a transaction, and no doubt remains
-	// from a power loss or from a time without an agent. Otherwise equal GTIDs do not prove equal rows.
+	// accepted is true if the primary has not refused its position, nor its tables a transaction, no doubt remains
+	// from a power loss, and the copy was cloned in this pair. Otherwise equal GTIDs do not prove equal rows.
 	accepted bool
 	// aheadOfMirror is true if the copy is a replica whose unique transactions are no sign of a loss.
 	aheadOfMirror bool
@@ -65,7 +65,7 @@ func (f *rejoin) queryServerState(ctx context.Context) (serverState, error) {
 	was := f.inst.ReadMeta()
 	s := serverState{tables: tableHistory(logged, applied, was.WroteLast()), applied: applied}
 	filesInDoubt := was.PowerLost || f.rebootedUnsynced(was) // Both last until the copy has passed its checks.
-	mayHaveUnloggedRows := was.PredatesAgent() || was.PredatesPair(f.peer.Pair)
+	mayHaveUnloggedRows := was.ClonedIn == "" || was.ClonedIn != f.peer.Pair
 	s.accepted = at.Code != codeNotInLog && at.ApplyError == "" && !filesInDoubt && !mayHaveUnloggedRows
 	if at.KnowsRelayEnd() {
 		s.received = at.Received

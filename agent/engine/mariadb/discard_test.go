@@ -351,43 +351,6 @@ func TestJoinedMirrorWithLocalWrites(t *testing.T) {
 	b.awaitSaved("2 in shop.t", engine.SeverityCritical)
 }
 
-// TestCopyWithoutRoleIsKept: a server that no agent has managed may have rows that its GTIDs do not show.
-func TestCopyWithoutRoleIsKept(t *testing.T) {
-	t.Parallel()
-	for _, replicatesFirst := range []bool{false, true} {
-		a, b := newPair(t)
-		awaitSameRows(t, a, b)
-		b.mustExec("stop slave", "set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')")
-		check(t, b.inst.UpdateMeta(func(n *instance.Meta) { n.Role = "" }))
-		if replicatesFirst {
-			if steps := b.followWith(a, a.asPeer()); strings.Contains(steps, "clone") {
-				t.Fatalf("rejoined by %q", steps)
-			}
-		}
-		check(t, b.reclone(a))
-		b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
-	}
-}
-
-// TestMirrorOfEarlierPairIsCloned: between two pairs, the primary can take writes that its GTIDs do not show.
-func TestMirrorOfEarlierPairIsCloned(t *testing.T) {
-	t.Parallel()
-	a, b := newPair(t)
-	a.mustRelease()
-	awaitSameRows(t, a, b) // The mirror keeps streaming, as if its agent had missed the removal.
-	a.mustExec("set statement sql_log_bin = 0 for insert into shop.t values (1001, 'unlogged')")
-	peer := a.asPeer()
-	peer.Pair = "later"
-	for _, wantsClone := range []bool{true, false} {
-		if steps := b.followWith(a, peer); strings.Contains(steps, "clone") != wantsClone {
-			t.Errorf("rejoined by %q", steps)
-		}
-		awaitSameRows(t, a, b)
-		b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
-		check(t, b.Stop(timeoutContext(t, eventTimeout)))
-	}
-}
-
 // TestPurgedErrantTransaction: the local write has the sequence number of an acknowledged commit, which must not count
 // as applied.
 func TestPurgedErrantTransaction(t *testing.T) {

@@ -55,6 +55,7 @@ type Engine struct {
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
+	wasUnpaired  atomic.Bool // at any time since the agent started
 	promoting    atomic.Bool
 	serverID     atomic.Pointer[serverID]
 	lossAccepted atomic.Pointer[process.Run] // the run that an operator has had promoted although it lacks the mark
@@ -145,6 +146,7 @@ func (e *Engine) keptSessions() []*sqlconn.Session {
 func (e *Engine) SetPaired(paired bool) {
 	e.unpaired.Store(!paired)
 	if !paired {
+		e.wasUnpaired.Store(true)
 		e.afterPromote.Cancel()
 		e.afterRelease.Cancel()
 		e.copyCheck.cancel()

@@ -160,7 +160,7 @@ func (f *rejoin) keepReceiver(ctx context.Context, r *process.Run, at sqlconn.Re
 	if err := f.readCheckFailure(ctx); err != nil {
 		return err
 	}
-	return errors.Join(f.recordPartner(f.peer, ""), f.recordBinlogPath(ctx), f.applyDurability(ctx))
+	return errors.Join(f.recordMembership(), f.recordBinlogPath(ctx), f.applyDurability(ctx))
 }
 
 // resumeFreeSpace is the free space, in bytes, that a mirror needs to resume after its disk was full.
@@ -312,7 +312,6 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 	// recorded.
 	if err := f.inst.UpdateMeta(func(n *instance.Meta) {
 		n.Behind, n.Unchecked = n.Behind || n.Role != instance.WasMirror, true
-		n.Inherited = n.PredatesAgent()
 	}); err != nil {
 		return err
 	}
@@ -328,7 +327,7 @@ func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
 
 // prepareRole updates the accounts for a later promotion, and keeps a replica asynchronous after a manual start.
 func (f *rejoin) prepareRole(ctx context.Context, r *process.Run) error {
-	if err := f.recordPartner(f.peer, ""); err != nil {
+	if err := f.recordMembership(); err != nil {
 		return err
 	}
 	if err := f.updateAccounts(ctx, r, f.adminConn, admitReplicas); err != nil {
@@ -373,8 +372,8 @@ func (f *rejoin) cloneReason(ctx context.Context) (string, error) {
 		return "", err
 	case was.Written:
 		return errWritten.Error(), nil
-	case was.PredatesPair(f.peer.Pair):
-		return "this copy is from an earlier pair, and its primary may have run without a binlog since", nil
+	case f.isOutsider(was):
+		return "this copy is from outside the pair, where it or its primary may have run without a binlog", nil
 	case filtered:
 		return "this copy has run with " + was.Filtered + " and may lack rows", nil
 	case len(applied) == 0:

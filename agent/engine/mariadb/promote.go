@@ -297,6 +297,7 @@ func (e *Engine) ensureTables(ctx context.Context, p *promotion) error {
 
 // recordRole precedes the first commit: from then on a crash leaves transactions that may not have been acknowledged.
 func (e *Engine) recordRole(_ context.Context, p *promotion) error {
+	pair := e.currentPeer().Pair
 	return e.inst.UpdateMeta(func(n *instance.Meta) {
 		switch {
 		case p.serving:
@@ -307,7 +308,7 @@ func (e *Engine) recordRole(_ context.Context, p *promotion) error {
 		}
 		n.Alone, n.Torn = n.Alone || n.Torn, false
 		n.PromotedWith = cmp.Or(n.Filtered, n.SourceFilter, n.PromotedWith)
-		n.Role, n.Filtered, n.SourceFilter = instance.WasPrimary, "", ""
+		n.Role, n.Pair, n.Filtered, n.SourceFilter = instance.WasPrimary, pair, "", ""
 	})
 }
 
@@ -335,7 +336,7 @@ func (e *Engine) checkHold(ctx context.Context, _ *promotion) error {
 func (e *Engine) holdOrWarn(ctx context.Context, p *promotion) error {
 	if p.serving && p.keepReleased {
 		mirror := e.currentMirror()
-		return errors.Join(e.stopHolding(ctx, p.run), e.recordPartner(mirror, mirror.Mirror))
+		return errors.Join(e.stopHolding(ctx, p.run), e.recordPartner(mirror.Host, mirror.Mirror))
 	}
 	err := e.enableSemiSync(ctx, p.run, p.stopEvicting == nil)
 	keepsServing := err != nil && p.serving && (errors.Is(err, errFormerMirror) || e.hasDamagedTables(ctx))

@@ -76,13 +76,13 @@ type Meta struct {
 	RelayKept uint64 `json:"relay_kept,omitempty"`
 	// Fresh is true for a clone that has not replicated yet.
 	Fresh bool `json:"fresh,omitempty"`
-	// Inherited is true of a copy that began to replicate with data from before any agent, instead of a clone.
-	Inherited bool `json:"inherited,omitempty"`
+	// ClonedIn is the ID of the pair in which the copy was cloned. Any other copy may have rows that no binlog shows.
+	ClonedIn string `json:"cloned_in,omitempty"`
 	// Unchecked is true from the start of replication until the standby has passed its check.
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Events is what a new primary has yet to do for scheduled events: eventsAll, eventsScheduler or nothing.
 	Events string `json:"events,omitempty"`
-	// Pair is the ID of the pair in which the copy last had a partner.
+	// Pair is the ID of the pair to which the copy last belonged. Earlier releases did not record it.
 	Pair string `json:"pair,omitempty"`
 	// Partner is the host that this one last replicated from or had as its mirror.
 	Partner string `json:"partner,omitempty"`
@@ -103,9 +103,6 @@ const (
 
 // WroteLast reports whether the instance's last role was the primary's.
 func (n Meta) WroteLast() bool { return n.Role == WasPrimary || n.Role == HandedOver }
-
-// PredatesAgent reports whether the copy may have run without an agent, and so with rows that no binlog shows.
-func (n Meta) PredatesAgent() bool { return n.Inherited || n.Role == "" }
 
 // PredatesPair reports whether the copy is from another pair. Writes between two pairs may be in no binlog.
 func (n Meta) PredatesPair(id string) bool { return n.Pair != "" && n.Pair != id }

@@ -47,9 +47,9 @@ func ListOwnPairs(
 	return m.GetPairs(), err
 }
 
-// HasPair reports whether the host who is in a pair that has formed, or was restored from a backup.
-func HasPair(ctx context.Context, endpoints []string, who *identity.Keeper) (bool, error) {
-	m, err := queryOwnPairs(ctx, endpoints, who)
+// HasPair asks one node whether the host who is in a pair that has formed, or was restored from a backup.
+func HasPair(ctx context.Context, endpoint string, who *identity.Keeper) (bool, error) {
+	m, err := queryOwnPairs(ctx, []string{endpoint}, who)
 	return len(m.GetPairs())+len(m.GetRestoredPairs()) > 0, err
 }
 

@@ -83,7 +83,7 @@ func (l *lab) removePair(ctx context.Context) error {
 		if err := restart(); err != nil {
 			return err
 		}
-		if err := poll.Every(ctx, 500*time.Millisecond, l.scale(15*time.Second), func() error {
+		if err := poll.Every(ctx, 500*time.Millisecond, l.scale(25*time.Second), func() error {
 			_, errHealth := l.execIn(ctx, l.primary, "witness-agent", "container", "health")
 			_, err := l.query(ctx, l.primary, create, "insert into released values (1)")
 			return errors.Join(errHealth, err)

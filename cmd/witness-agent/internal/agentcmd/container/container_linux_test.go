@@ -1,6 +1,8 @@
 package container
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/witnessd/witnessd/cmd/witness-agent/internal/agentcmd/cmdio"
 	"github.com/witnessd/witnessd/internal/safefile"
+	"github.com/witnessd/witnessd/test/virtualtime"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {
@@ -147,9 +150,36 @@ func TestWithoutWitnessOnlyAPairedPartnerIsCertain(t *testing.T) {
 		}))
 		f := pairFinder{partner: "127.0.0.1"} // It has no certificate to ask the witness with.
 		f.c.HTTP.Listen = partner.Listener.Addr().String()
-		if evidence, err := f.findPair(t.Context(), time.Minute); (evidence != "") != paired || (err == nil) != paired {
+		if evidence, err := f.findPair(t.Context()); (evidence != "") != paired || (err == nil) != paired {
 			t.Errorf("%q: got %q, %v", body, evidence, err)
 		}
 		partner.Close()
+	}
+}
+
+// TestAwaitFirstAnswer: neither a node that hangs nor an election lets a restored volume start without an answer.
+func TestAwaitFirstAnswer(t *testing.T) {
+	errNoLeader := errors.New("no leader")
+	for election, want := range map[time.Duration]error{0: nil, 7 * time.Second: nil, time.Hour: errNoLeader} {
+		virtualtime.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), witnessTimeout)
+			defer cancel()
+			began := time.Now()
+			ask := func(ctx context.Context, node string) (bool, error) {
+				switch {
+				case node == "hangs":
+					<-ctx.Done()
+					return false, ctx.Err()
+				case time.Since(began) < election:
+					return false, errNoLeader
+				}
+				return true, nil
+			}
+			paired, err := awaitFirstAnswer(ctx, []string{"hangs", "w2", "w3"}, ask)
+			if took := time.Since(began); paired != (want == nil) || !errors.Is(err, want) ||
+				took != min(election, witnessTimeout) {
+				t.Errorf("with a leader after %v: got %t, %v after %v", election, paired, err, took)
+			}
+		})
 	}
 }

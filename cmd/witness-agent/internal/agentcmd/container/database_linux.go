@@ -62,8 +62,6 @@ const (
 	maintenanceInterval = time.Second
 	// serverRestartDelay keeps a server that cannot start from flooding the log.
 	serverRestartDelay = 5 * time.Second
-	// answerTimeout is how long an absent witness, and then an absent partner, delays an unmanaged server.
-	answerTimeout = 3 * time.Second
 )
 
 // maintain rotates the log and restarts an unmanaged server, until ctx ends.
@@ -88,7 +86,7 @@ func (d database) maintain(ctx context.Context, pairs pairFinder, log io.Writer)
 
 // startUnmanaged starts a server that logs to the container's log, as in the official image. The supervisor reaps it.
 func (d database) startUnmanaged(ctx context.Context, pairs pairFinder, log io.Writer) error {
-	evidence, unanswered := pairs.findPair(ctx, answerTimeout)
+	evidence, unanswered := pairs.findPair(ctx)
 	switch {
 	case evidence != "":
 		return errors.New("the database waits for its role, because the volume may be an old backup: " + evidence)

@@ -56,7 +56,7 @@ func prepareHost(ctx context.Context, o options, log io.Writer) error {
 	}
 	var evidence string
 	if err := h.await(ctx, "confirmation that this host is in no pair", func(ctx context.Context) (err error) {
-		evidence, err = pairFinder{h.c, h.partner}.findPair(ctx, requestTimeout/2)
+		evidence, err = pairFinder{h.c, h.partner}.findPair(ctx)
 		return err
 	}); err != nil {
 		return err

@@ -34,6 +34,7 @@ const (
 
 func (r *runner) pairWait() *cobra.Command {
 	w := &pairWaiter{run: r}
+	var allowMissing bool
 	cmd := &cobra.Command{
 		Use:   "wait NAME --armed|--serving|--site-armed|--host HOST",
 		Short: "wait until a pair is armed or accepts writes",
@@ -58,8 +59,12 @@ The exit code is 0 on success, 3 on timeout, and 4 if the witness was unreachabl
 		if cmd.Flags().Changed("host") && w.replica == "" {
 			return usage.Errorf("--host needs a host")
 		}
+		if allowMissing {
+			return w.waitFromCreation(ctx, args[0], r.waitTimeout)
+		}
 		return w.wait(ctx, args[0], r.waitTimeout)
 	})
+	cmd.Flags().BoolVar(&allowMissing, "allow-missing", false, "also wait for a pair that has not been created yet")
 	cmd.Flags().BoolVar(&w.armed, "armed", false, "wait until the pair accepts writes and would survive the loss of "+
 		"either host")
 	cmd.Flags().BoolVar(&w.serving, "serving", false, "wait until the pair accepts writes")
@@ -93,6 +98,16 @@ type pairWaiter struct {
 type waitTimeoutError struct{ what, why string }
 
 func (e *waitTimeoutError) Error() string { return e.what + ": " + e.why }
+
+// waitFromCreation is wait for a pair that something else is about to create.
+func (w *pairWaiter) waitFromCreation(ctx context.Context, name string, limit time.Duration) error {
+	began := clock.Now()
+	_, err := retryWhileRefused(ctx, "UNKNOWN_PAIR", limit, func() (*struct{}, error) {
+		w.elapsed = clock.Since(began)
+		return nil, w.wait(ctx, name, limit)
+	})
+	return err
+}
 
 func (w *pairWaiter) wait(ctx context.Context, name string, limit time.Duration) error {
 	nodes, err := w.run.apiClient()

@@ -76,6 +76,30 @@ func TestWait(t *testing.T) {
 	}
 }
 
+// TestWaitForMissingPair: the time until the pair is created counts toward the limit.
+func TestWaitForMissingPair(t *testing.T) {
+	for flags, want := range map[string]struct {
+		code int
+		took time.Duration
+		text string
+	}{
+		"":                          {exitRefused, 0, "there is no pair sales"},
+		"--allow-missing":           {exitDone, 7 * time.Second, "sales: armed, "},
+		"--allow-missing --wait=2s": {exitRefused, 2 * time.Second, "there is no pair sales"},
+		"--allow-missing --wait=5s": {exitRefused, 5 * time.Second, "not armed within 5.0s"},
+	} {
+		withHarness(t, func(c *harness) {
+			c.Fail("WatchPairs", nodetest.Refusal(codes.NotFound, "UNKNOWN_PAIR", "there is no pair sales", ""))
+			creation := time.AfterFunc(2900*time.Millisecond, func() { c.armAfter(4 * time.Second) })
+			defer creation.Stop()
+			c.expect(strings.TrimSpace("pair wait sales --armed "+flags), want.code, want.text)
+			if c.took.Round(time.Second) != want.took {
+				t.Errorf("%q took %v, want %v", flags, c.took, want.took)
+			}
+		})
+	}
+}
+
 // TestWaitNeedsProof: a pair that would fail over is not armed unless its primary is known to serve.
 func TestWaitNeedsProof(t *testing.T) {
 	for name, change := range map[string]func(*witnessv1.Pair, time.Duration){

@@ -80,7 +80,9 @@ func (l *lab) runRows(ctx context.Context, chosen *regexp.Regexp) error {
 	if err := l.compose(ctx, "up", "--detach"); err != nil {
 		return err
 	}
-	if err := l.awaitArmed(ctx, began); err != nil {
+	// As in the guide, without a retry.
+	_, err := l.execIn(ctx, "console", "witnessctl", "pair", "wait", pairName, "--armed", "--allow-missing")
+	if err := errors.Join(err, l.awaitArmed(ctx, began)); err != nil {
 		return err
 	}
 	fmt.Printf("%-28s armed after %4.1f s\n", "up", time.Since(began).Seconds())

@@ -42,7 +42,7 @@ func (f pairFinder) findPair(ctx context.Context) (evidence string, err error) {
 		return paired
 	}
 	if ask(f.askWitness, witnessTimeout) {
-		return "the witness has a pair with this host; if it should not, run witnessctl pair remove", nil
+		return "the witness has a pair with this host; see witnessctl pair list", nil
 	}
 	if ask(f.askPartner, partnerTimeout) {
 		return f.partner + " is in a pair; if this host is certainly not part of it, stop it or change --partner", nil

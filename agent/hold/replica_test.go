@@ -72,6 +72,19 @@ func TestLastReplicaBecomesMirrorWhileJoining(t *testing.T) {
 	}
 }
 
+// TestCommitsHeldForFormerMirror: the witness would take the new mirror to have all that was committed since.
+func TestCommitsHeldForFormerMirror(t *testing.T) {
+	for name, epochs := range map[string]hold.Epoch{"while it keeps serving": 1, "after a missed epoch": 2} {
+		a := armablePrimary(t)
+		a.witnessResponds(withSoleRight, nextRevision, func(r *hold.WitnessResponse) {
+			r.Epoch, r.Mirror, r.Peer.Host = r.Epoch+epochs, "s", "s"
+		})
+		if got := a.report(); got.Mirror != "s" || got.Engine.Commits != hold.CommitsUnknown {
+			t.Errorf("%s: reports commits as %v for the mirror %s", name, got.Engine.Commits, got.Mirror)
+		}
+	}
+}
+
 // TestUnknownStandbyIsCompared: a diverged standby may appear to stream, and would confirm commits that it lacks.
 func TestUnknownStandbyIsCompared(t *testing.T) {
 	b := startWithoutFile(t, "b")

@@ -181,6 +181,10 @@ func (s *State) stopsForShutdown() bool {
 func (s *State) reportedEngine() Observation {
 	e := s.engine
 	e.Following = s.isFollowing()
+	awaitsPromotion := s.isPrimary() && (s.prepareAgain || !s.isPrepared())
+	if awaitsPromotion && e.Commits == CommitsHeld {
+		e.Commits = CommitsUnknown // they may still wait for a former mirror, which proves nothing about this one
+	}
 	if e.Promotable && s.stateDiskHangs() {
 		e.Promotable, e.NotPromotable = false, stateDiskMessage
 	}

@@ -289,7 +289,7 @@ func (a *agent) beatPartners() {
 }
 
 func (a *agent) askPartner(p *agent, words []partnerMessage) {
-	sent, start := a.now(), a.start
+	sent, start, sentAt := a.now(), a.start, a.e.now
 	a.e.send(a.address, p.name, func() {
 		if !p.alive {
 			return
@@ -303,6 +303,9 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 					h.step(hold.PartnerRequest{Host: a.name, Says: words[i].msg})
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
+						if words[i].h.releasedAt > sentAt {
+							continue // a frozen agent answers late, and the release has ended the lease in advance
+						}
 						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
 						if h.replies.Lease > 0 {
 							h.promisedTo, h.promisedAt = a.name, a.e.now

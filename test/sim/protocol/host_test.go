@@ -41,12 +41,16 @@ type host struct {
 	promise    grant // the longest lease that it has granted as a mirror
 	promisedTo string
 	promisedAt time.Duration
-	part       part
-	meter      lagMeter
-	verdict    hosthealth.Verdict // the last that the agent was given
-	mirrorLag  hold.LagTracker
-	settings   pair.Revision // of the shared settings that it has applied
-	idleUntil  hold.Instant  // see checkNext
+	releasedAt time.Duration // when it last stepped down from an epoch
+	// epochAtDecision is the epoch in its last report when the leader made its latest proposal.
+	epochAtDecision pair.Epoch
+
+	part      part
+	meter     lagMeter
+	verdict   hosthealth.Verdict // the last that the agent was given
+	mirrorLag hold.LagTracker
+	settings  pair.Revision // of the shared settings that it has applied
+	idleUntil hold.Instant  // see checkNext
 	// Send times of the last requests that the witness and the partner have answered since the agent started.
 	witnessAnswered, partnerAnswered time.Duration
 
@@ -225,6 +229,9 @@ func (h *host) saveFile(f hold.File) {
 	if h.known && (f.Epoch < h.file.Epoch || f.Revision < h.file.Revision || f.Released < h.file.Released) {
 		h.w.violate("the epoch file of %s goes back from epoch %d revision %d to epoch %d revision %d", h.name,
 			h.file.Epoch, h.file.Revision, f.Epoch, f.Revision)
+	}
+	if f.Released > h.file.Released {
+		h.releasedAt = h.w.now
 	}
 	if f.Released > 0 {
 		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)

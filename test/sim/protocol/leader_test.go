@@ -245,6 +245,10 @@ func (w *world) executeAction(l *leader, a pair.Action) {
 			return
 		}
 		w.proposed, w.warnedAtDecision = &proposal{by: l, Propose: a}, w.warnedTerm == l.term
+		for _, h := range w.parts {
+			last, _, _ := l.watch.SeenOf(w.record, h.id(), 0)
+			h.epochAtDecision = last.Epoch
+		}
 		w.after(durationOr(w.commits, commit), func() { l.receive(func() { w.commitProposal(l, a) }) })
 	case pair.Nudge:
 		if h := w.hosts[string(a.Host)]; h != nil {

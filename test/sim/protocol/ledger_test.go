@@ -158,9 +158,9 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			if w.reverted && !w.hosts[string(m.Host)].known { // a restore voids the marks if an epoch file is lost
 				w.acceptLoss(w.missingWrites(w.primary().db))
 			}
-			// A host may have broken glass since its last report. The witness records that once it is reachable again.
+			// A host may have broken glass since the report on which the leader decided. The next one records that.
 			f := w.hosts[string(m.Host)].file
-			unreported := f.Override && w.cuts[string(m.Host)+">w"]
+			unreported := f.Override && w.hosts[string(m.Host)].epochAtDecision < pair.Epoch(f.Epoch)
 			// A restored witness may record a break glass a second time, with the same result.
 			repeated := b.Override && pair.Epoch(f.Epoch) == after.Epoch && f.Primary == string(after.Primary)
 			if pair.Epoch(f.Epoch) >= after.Epoch && !unreported && !repeated {

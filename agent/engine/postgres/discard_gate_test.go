@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -168,13 +167,7 @@ func TestReplicaAheadIsNoLoss(t *testing.T) {
 func TestRestartInsideRecord(t *testing.T) {
 	startLongTest(t)
 	a, b := newPair(t)
-	// The record overflows wal_buffers, so its first segments are flushed. The rest waits for the WAL writer.
-	pid := a.queryValue("select pid from pg_stat_activity where backend_type = 'walwriter'")
-	check(t, syscall.Kill(parseNumber(t, pid), syscall.SIGSTOP))
-	a.mustExec("select pg_logical_emit_message(false, 'fill', repeat('x', 3 << 20))")
-	flushed := uint64(a.queryLSN("select pg_current_wal_flush_lsn()"))
-	b.awaitState("all flushed WAL", func(s engine.State) bool { return s.Position.Offset == flushed })
-	a.crashServer()
+	flushed := a.crashInsideRecord(b)
 	peer := b.asPeer()
 	if peer.Mark = b.awaitExactEnd().History.End(); peer.Mark.Offset >= flushed {
 		t.Fatalf("the history ends at %X, inside the record", peer.Mark.Offset)

@@ -25,7 +25,8 @@ import (
 )
 
 // With only two hosts, a standby that changes its primary is a former primary and has just been started. With replicas
-// it may be running, attached to another host, ahead of the new primary or delayed. These steps of Follow cover that.
+// it may be running, attached to another host, ahead of the new primary or delayed. These steps of Follow cover that,
+// and a partial record on any standby.
 
 const (
 	// maxApplyDelay is the limit of recovery_min_apply_delay.
@@ -89,10 +90,11 @@ func (f *follower) verifyHistory(ctx context.Context, r *postmaster.Run) (bool, 
 	return err == nil, err
 }
 
-// waitsAtSwitchPoint reports whether replay stands where a timeline begins, although WAL beyond it has arrived. That is
-// how a standby waits for the rest of a record that its primary has lost in a crash.
+// waitsAtSwitchPoint reports whether replay stands where a timeline begins, although the standby may have WAL beyond
+// it. That is how it waits for the rest of a record that was lost in a crash. After a start, as of a former primary,
+// nothing shows where its WAL ends.
 func (f *follower) waitsAtSwitchPoint(ctx context.Context, r *postmaster.Run, h pgwal.History) bool {
-	const sql = "select at from pg_last_wal_replay_lsn() at where at < pg_last_wal_receive_lsn()"
+	const sql = "select at from pg_last_wal_replay_lsn() at where (at < pg_last_wal_receive_lsn()) is not false"
 	rows, _ := f.actionConn.Query(ctx, r, sql) // The caller's next query reports an error.
 	if len(rows) == 0 {
 		return false

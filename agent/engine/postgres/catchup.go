@@ -142,7 +142,7 @@ func (d *distance) progress(at, end pgwal.LSN) engine.Progress {
 func (f *follower) awaitChanges(ctx context.Context, r *postmaster.Run) error {
 	const sql = `select coalesce(received_tli, 0) >= $1::int, coalesce(flushed_lsn, '0/0'),
 		coalesce(latest_end_lsn, '0/0'),
-		` + isStreamingSQL + ` or last_msg_receipt_time < clock_timestamp() - interval '0.5 s'
+		` + isAcceptedSQL + `
 		from pg_stat_wal_receiver where status = 'streaming'`
 	way, reached, timeout := distance{}, pgwal.LSN(0), clock.Now().Add(streamTimeout)
 	reportedAt, before := clock.Now(), f.sampleReplay()

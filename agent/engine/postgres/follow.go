@@ -179,6 +179,10 @@ func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data 
 const isStreamingSQL = `exists (select from pg_stat_wal_receiver
 	where status = 'streaming' and last_msg_send_time <> last_msg_receipt_time)`
 
+// isAcceptedSQL is isStreamingSQL, and also true if the primary has had time to refuse but nothing to send.
+const isAcceptedSQL = `(` + isStreamingSQL + ` or exists (select from pg_stat_wal_receiver
+	where status = 'streaming' and last_msg_receipt_time < clock_timestamp() - interval '0.5 s'))`
+
 // alreadyStreaming returns the running server if it already streams from this peer.
 func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error) {
 	r, err := f.currentRun()

@@ -192,6 +192,9 @@ func TestRefusedReceiver(t *testing.T) {
 		if r, err := f.alreadyStreaming(t.Context()); r != nil {
 			t.Fatalf("it follows a primary that refuses it: %v", err)
 		}
+		if b.observeState().Following { // The agent would never call Follow.
+			t.Fatal("it reports that it follows a primary that refuses it")
+		}
 		if mirror.queryValue("select count(*) from pg_stat_wal_receiver where status = 'streaming'") == "1" {
 			streams++
 		}

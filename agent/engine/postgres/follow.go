@@ -179,9 +179,11 @@ func (f *follower) chooseMethod(ctx context.Context, up *sqlconn.Upstream, data 
 const isStreamingSQL = `exists (select from pg_stat_wal_receiver
 	where status = 'streaming' and last_msg_send_time <> last_msg_receipt_time)`
 
-// isAcceptedSQL is isStreamingSQL, and also true if the primary has had time to refuse but nothing to send.
-const isAcceptedSQL = `(` + isStreamingSQL + ` or exists (select from pg_stat_wal_receiver
-	where status = 'streaming' and last_msg_receipt_time < clock_timestamp() - interval '0.5 s'))`
+// isAcceptedSQL is isStreamingSQL, and also true once the primary has had time to refuse. It may have nothing to
+// send, and the times of a message, which come from two clocks, may be equal by chance.
+const isAcceptedSQL = `(` + isStreamingSQL + ` or exists (
+	select from pg_stat_wal_receiver w, pg_stat_get_activity(w.pid) a
+	where w.status = 'streaming' and a.backend_start < clock_timestamp() - interval '0.5 s'))`
 
 // alreadyStreaming returns the running server if it already streams from this peer.
 func (f *follower) alreadyStreaming(ctx context.Context) (*postmaster.Run, error) {

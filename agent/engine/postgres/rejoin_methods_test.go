@@ -181,6 +181,12 @@ func TestRefusedReceiver(t *testing.T) {
 		}
 		return nil
 	})
+	eventually(t, "the receiver's age alone shows that it was accepted", func() error {
+		if b.queryValue("select "+strings.Replace(isAcceptedSQL, isStreamingSQL, "false", 1)) != "t" {
+			return errors.New("not yet")
+		}
+		return nil
+	})
 	c := a.newClient()
 	// the receiver reconnects within milliseconds, so terminate it each time.
 	eventually(t, "the slot is gone", func() error {

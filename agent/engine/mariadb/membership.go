@@ -13,11 +13,12 @@ const unknownPair = "unknown"
 // recordUnknownPair marks a copy that has been unpaired, and has a role but no pair ID. It would otherwise pass for a
 // member that was just upgraded.
 func (e *Engine) recordUnknownPair() error {
-	if !e.wasUnpaired.Load() {
+	lacksPair := func(n instance.Meta) bool { return n.Role != "" && n.Pair == "" }
+	if !e.wasUnpaired.Load() || !lacksPair(e.inst.ReadMeta()) { // Unreadable metadata must not block a reclone.
 		return nil
 	}
 	return e.inst.UpdateMeta(func(n *instance.Meta) {
-		if n.Role != "" && n.Pair == "" {
+		if lacksPair(*n) {
 			n.Pair = unknownPair
 		}
 	})

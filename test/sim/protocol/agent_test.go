@@ -303,7 +303,7 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 					h.step(hold.PartnerRequest{Host: a.name, Says: words[i].msg})
 					if h.replies != nil {
 						replies = append(replies, partnerMessage{words[i].h, *h.replies})
-						if words[i].h.releasedAt > sentAt {
+						if asker := words[i].h; asker.releasedAt > sentAt && h.replies.Epoch <= asker.released {
 							continue // a frozen agent answers late, and the release has ended the lease in advance
 						}
 						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))

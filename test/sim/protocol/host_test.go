@@ -41,7 +41,8 @@ type host struct {
 	promise    grant // the longest lease that it has granted as a mirror
 	promisedTo string
 	promisedAt time.Duration
-	releasedAt time.Duration // when it last stepped down from an epoch
+	released   hold.Epoch // from which it last stepped down, even if its disk has gone back since
+	releasedAt time.Duration
 	// epochAtDecision is the epoch in its last report when the leader made its latest proposal.
 	epochAtDecision pair.Epoch
 
@@ -231,7 +232,7 @@ func (h *host) saveFile(f hold.File) {
 			h.file.Epoch, h.file.Revision, f.Epoch, f.Revision)
 	}
 	if f.Released > h.file.Released {
-		h.releasedAt = h.w.now
+		h.released, h.releasedAt = f.Released, h.w.now
 	}
 	if f.Released > 0 {
 		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)

@@ -160,7 +160,8 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 			}
 			// A host may have broken glass since the report on which the leader decided. The next one records that.
 			f := w.hosts[string(m.Host)].file
-			unreported := f.Override && w.hosts[string(m.Host)].epochAtDecision < pair.Epoch(f.Epoch)
+			seen := w.hosts[string(m.Host)].epochAtDecision
+			unreported := f.Override && (w.cuts[string(m.Host)+">w"] || seen > 0 && seen < pair.Epoch(f.Epoch))
 			// A restored witness may record a break glass a second time, with the same result.
 			repeated := b.Override && pair.Epoch(f.Epoch) == after.Epoch && f.Primary == string(after.Primary)
 			if pair.Epoch(f.Epoch) >= after.Epoch && !unreported && !repeated {

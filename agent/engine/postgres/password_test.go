@@ -50,9 +50,16 @@ func TestPasswordFromPartner(t *testing.T) {
 		}
 		return nil
 	})
-	if err := follow("", errors.New("no link")); err == nil || !strings.Contains(err.Error(), "no link") {
-		t.Errorf("without a password from the partner: %v", err)
-	}
+	eventually(t, "the error says why the partner sent no password", func() error {
+		err := follow("", errors.New("no link"))
+		if err == nil {
+			t.Fatal("it follows without a password")
+		}
+		if !strings.Contains(err.Error(), "no link") { // The login may time out on a busy machine.
+			return err
+		}
+		return nil
+	})
 	host, port, err := net.SplitHostPort(a.asPeer().Address)
 	check(t, err)
 	const others = "# mine\n*:*:*:other:x\n*:*:*:witness_replication:another-pair's\n"

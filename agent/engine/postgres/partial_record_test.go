@@ -12,14 +12,16 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 )
 
-// crashInsideRecord crashes a primary when it and its mirror have the beginning of a record, and returns its end.
-func (h *host) crashInsideRecord(mirror *host) (flushed uint64) {
+// crashInsideRecord crashes a primary when it and its standbys have the beginning of a record, and returns its end.
+func (h *host) crashInsideRecord(standbys ...*host) (flushed uint64) {
 	// The record overflows wal_buffers, so its first segments are flushed. The rest waits for the WAL writer.
 	pid := h.queryValue("select pid from pg_stat_activity where backend_type = 'walwriter'")
 	check(h.t, syscall.Kill(parseNumber(h.t, pid), syscall.SIGSTOP))
 	h.mustExec("select pg_logical_emit_message(false, 'fill', repeat('x', 3 << 20))")
 	flushed = uint64(h.queryLSN("select pg_current_wal_flush_lsn()"))
-	mirror.awaitState("all flushed WAL", func(s engine.State) bool { return s.Position.Offset == flushed })
+	for _, standby := range standbys {
+		standby.awaitState("all flushed WAL", func(s engine.State) bool { return s.Position.Offset == flushed })
+	}
 	h.crashServer()
 	return flushed
 }

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgconf"
@@ -255,16 +253,8 @@ func TestPromoteReplica(t *testing.T) {
 func TestReplicaWithPartialRecord(t *testing.T) {
 	startLongTest(t)
 	g, a, b, c := newGroup(t)
-	// The record overflows wal_buffers, so its first segments are flushed. The rest waits for the WAL writer.
-	pid := a.queryValue("select pid from pg_stat_activity where backend_type = 'walwriter'")
-	a.reopenEngine() // This ends the probes, whose commits would flush it.
-	check(t, unix.Kill(parseNumber(t, pid), unix.SIGSTOP))
-	a.mustExec("select pg_logical_emit_message(false, 'fill', repeat('x', 3 << 20))")
-	end := a.queryLSN("select pg_current_wal_flush_lsn()")
-	for _, h := range []*host{b, c} {
-		h.awaitState("all flushed WAL", func(s engine.State) bool { return pgwal.LSN(s.Position.Offset) == end })
-	}
-	a.crashServer()
+	a.reopenEngine() // This ends the probes, whose commits would flush the record.
+	a.crashInsideRecord(b, c)
 	g.promote(b, a)
 	g.releaseCommits()
 	b.mustExec(insertSQL)

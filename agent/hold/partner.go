@@ -118,7 +118,8 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	}
 	s.notePrimaryPosition(msg)
 	if msg.Released > 0 && msg.Released == s.File.Epoch && s.File.Primary == s.File.Peer.Host {
-		s.notePartnerRelease(msg.Released, msg.ReleasedEverything, now)
+		s.notePartnerRelease(msg.Released, msg.ReleasedEverything)
+		s.endPromise(msg.Released, now)
 	}
 	if msg.ReleaseAsked > 0 && msg.ReleaseAsked == s.File.Epoch && s.isPrimary() && msg.Revision > s.File.Revision {
 		// R14: the partner has a later record, and relays the operator's request.

@@ -8,6 +8,7 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if s.File.Duplicate {
 		return
 	}
+	namedBefore := s.peer.named
 	if e.Sent >= s.termSent {
 		s.acceptedByWitness(e)
 		s.revisionUnsaved = false
@@ -37,7 +38,7 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 		s.run.mark.Endless = false
 	}
 	if e.Released == s.File.Epoch && s.File.Primary != s.Self {
-		s.notePartnerRelease(e.Released, false, now)
+		s.noteRelayedRelease(e.Released, namedBefore, now)
 	}
 	if !s.isPrimary() || e.Primary != s.Self {
 		return
@@ -210,14 +211,29 @@ func (s *State) passRestartGate(sent Instant) {
 	}
 }
 
-// notePartnerRelease ends this host's promise for an epoch that the partner has released (rule R9).
-func (s *State) notePartnerRelease(epoch Epoch, everything bool, now Instant) {
+// noteRelayedRelease handles a release that the witness reports (rule R9). The partner may have booted since then from
+// a disk that lacks the release, and got a new promise. The promise therefore ends only if it went to an incarnation
+// that the witness had already named before it knew of the release.
+func (s *State) noteRelayedRelease(epoch Epoch, namedBefore string, now Instant) {
+	isNews := epoch > s.partnerReleased
+	if isNews && namedBefore != "" && namedBefore == s.peer.incarnation {
+		s.endPromise(epoch, now)
+	}
+	s.notePartnerRelease(epoch, false)
+}
+
+// notePartnerRelease records that the partner has released an epoch, in which it then gets no more leases.
+func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
 	if epoch > s.partnerReleased {
 		s.partnerReleased, s.partnerReleasedAll = epoch, false
 	}
 	if epoch == s.partnerReleased {
 		s.partnerReleasedAll = s.partnerReleasedAll || everything
 	}
+}
+
+// endPromise ends this host's promise for an epoch that its holder has released (rule R9).
+func (s *State) endPromise(epoch Epoch, now Instant) {
 	if s.promiseOf <= epoch && now < s.promise {
 		s.promise = now
 	}

@@ -306,8 +306,8 @@ func (a *agent) askPartner(p *agent, words []partnerMessage) {
 						if asker := words[i].h; asker.releasedAt > sentAt && h.replies.Epoch <= asker.released {
 							continue // a frozen agent answers late, and the release has ended the lease in advance
 						}
-						h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
 						if h.replies.Lease > 0 {
+							h.promise.add(pair.Epoch(h.replies.Epoch), a.e.now+h.toWorldTime(h.replies.Lease))
 							h.promisedTo, h.promisedAt = a.name, a.e.now
 						}
 					}

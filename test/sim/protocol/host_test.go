@@ -237,8 +237,8 @@ func (h *host) saveFile(f hold.File) {
 	if f.Released > 0 {
 		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)
 		for _, p := range h.w.parts {
-			if p.promisedTo == h.name && p.promise.epoch < pair.Epoch(f.Released) {
-				p.promise.until = 0 // a release also ends the host's leases of earlier epochs
+			if p.promisedTo == h.name && p.promise.epoch <= pair.Epoch(f.Released) {
+				p.promise.until = 0 // a promise that the host gets after a revert counts again
 			}
 		}
 	}

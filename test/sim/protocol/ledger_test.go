@@ -73,10 +73,9 @@ func (l *ledger) recordRelease(e pair.Epoch, everything bool) {
 	l.released[e] = l.released[e] || everything
 }
 
-// grantExpired reports whether a lease has expired, allowing for clock drift, or its epoch was released.
+// grantExpired reports whether a lease has expired, allowing for clock drift.
 func (w *world) grantExpired(g grant) bool {
-	_, released := w.released[g.epoch]
-	return released || g.until <= w.now+w.record.LongestLease*21/1000
+	return g.until <= w.now+w.record.LongestLease*21/1000
 }
 
 // missingWrites lists the acknowledged writes that a database does not have.
@@ -128,7 +127,8 @@ func (w *world) checkApplied(before, after pair.Record, body pair.Body) {
 		file := w.hosts[string(after.Primary)].file
 		moved = moved && (!file.Override || file.Primary != string(after.Primary))
 	}
-	if g := w.lease; moved && g.epoch == before.Epoch && !w.grantExpired(g) {
+	_, released := w.released[before.Epoch]
+	if g := w.lease; moved && g.epoch == before.Epoch && !released && !w.grantExpired(g) {
 		// Not yet two primaries, but nothing prevents them.
 		w.violate("epoch %d moves the right while a lease of epoch %d runs until %v", after.Epoch, g.epoch, g.until)
 	}

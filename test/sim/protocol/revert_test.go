@@ -65,6 +65,28 @@ func TestRevertedPrimary(t *testing.T) {
 				t.Errorf("primary %s, cost %+v", w.record.Primary, w.record.Cost)
 			}
 		}},
+		{"it forgets its release and gets a lease from the mirror, which keeps that promise", func(t *testing.T, w *world) {
+			a, b := w.hosts["a"], w.hosts["b"]
+			w.cut("a", "b")
+			w.cut("b", "w")
+			w.run(100 * time.Millisecond)
+			revert := a.snapshotDisks()
+			a.crash()
+			w.waitFor(t, time.Second, "the witness hears of the release", func() bool { return w.leader.watch.Released == 1 })
+			a.powerOff()
+			revert()
+			w.cut("a", "w")
+			w.heal("a", "b")
+			a.boot()
+			acked := len(w.acked)
+			w.waitFor(t, 20*time.Second, "a serves again", func() bool { return len(w.acked) > acked })
+			w.cut("a", "b")
+			w.heal("b", "w")
+			w.waitFor(t, 20*time.Second, "b is promoted", func() bool { return b.db.primary })
+			w.heal("a", "b")
+			w.heal("a", "w")
+			w.armedAgain(t)
+		}},
 		{"it learns of its promotion and reboots without the witness: it remembers the mark", func(t *testing.T, w *world) {
 			a, b, revert := w.hosts["a"], w.hosts["b"], w.snapshotAfterBatch("b")
 			a.powerOff()

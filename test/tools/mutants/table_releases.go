@@ -43,6 +43,9 @@ func releaseMutants() []mutant {
 	}
 `, ""),
 			[]command{scenario("TestWhatHappensWhen")}},
+		{"release-ends-later-promise", "R9 R7", "A host that has released its epoch asks for no more leases.",
+			oneEdit(recordFile, `isNews && namedBefore != "" && namedBefore == s.peer.incarnation`, "isNews"),
+			[]command{scenario("TestRevertedPrimary")}},
 		{"replicated-flag-overwritten", "R9 R5", "The mirror always relays its partner's latest state.",
 			oneEdit(stepFile,
 				"w.ReleasedEverything = w.ReleasedEverything || everything",

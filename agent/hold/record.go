@@ -38,7 +38,7 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 		s.run.mark.Endless = false
 	}
 	if e.Released == s.File.Epoch && s.File.Primary != s.Self {
-		s.noteRelayedRelease(e.Released, namedBefore, now)
+		s.noteReleaseFromWitness(e.Released, namedBefore, now)
 	}
 	if !s.isPrimary() || e.Primary != s.Self {
 		return
@@ -211,12 +211,12 @@ func (s *State) passRestartGate(sent Instant) {
 	}
 }
 
-// noteRelayedRelease handles a release that the witness reports (rule R9). The partner may have booted since then from
-// a disk that lacks the release, and got a new promise. The promise therefore ends only if it went to an incarnation
-// that the witness had already named before it knew of the release.
-func (s *State) noteRelayedRelease(epoch Epoch, namedBefore string, now Instant) {
-	isNews := epoch > s.partnerReleased
-	if isNews && namedBefore != "" && namedBefore == s.peer.incarnation {
+// noteReleaseFromWitness handles a release that the witness reports (rule R9). The partner may have booted since then
+// from a disk that lacks the release, and got a new promise. The promise therefore ends only if it went to an
+// incarnation that the witness had already named before it knew of the release.
+func (s *State) noteReleaseFromWitness(epoch Epoch, namedBefore string, now Instant) {
+	firstReport := epoch > s.partnerReleased
+	if firstReport && namedBefore != "" && namedBefore == s.peer.incarnation {
 		s.endPromise(epoch, now)
 	}
 	s.notePartnerRelease(epoch, false)

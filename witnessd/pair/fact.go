@@ -161,7 +161,7 @@ func (w *Watch) promotionReason(r Record) Reason {
 	switch {
 	case r.Marks.Since == 0: // a node may be too old to decode it
 		return ReasonNone
-	case w.epochReleased(r):
+	case w.epochEnding(r):
 		return ReasonReleased
 	}
 	return ReasonPrimarySilent

@@ -218,12 +218,10 @@ func explainTimeout(r Record, w Watch, now Instant) string {
 // promotionBlockedAfterRelease returns why a release will not lead to a promotion, or "" if it still may.
 // Reinstating the primary early is better than leaving it stopped until the step times out.
 func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
-	s := w.lastKnown(r, r.Primary)
-	own := s.Heard && s.Report.Released == r.Epoch // a release relayed by the mirror may lack ReleasedEverything
 	switch {
 	case !w.epochReleased(r):
 		return ""
-	case own && !w.ReleasedEverything && r.Right == RightSole && !r.Procedure.AcceptLoss:
+	case !w.ReleasedEverything && r.Right == RightSole && !r.Procedure.AcceptLoss:
 		return fmt.Sprintf("%s stopped, but %s may lack acknowledged commits", r.Primary, r.Mirror)
 	case now.Sub(w.ReleasedAt) > r.LongestLease:
 		return fmt.Sprintf("%s stopped, but %s could not be promoted", r.Primary, r.Mirror)
@@ -327,7 +325,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 		b.Cause = fmt.Sprintf("%s is older than the pair and released epoch %d", r.Primary, r.Epoch)
 	case w.epochReleased(r) && r.Procedure != nil:
 		b.Cause = fmt.Sprintf("%s stopped and released epoch %d", r.Primary, r.Epoch)
-	case w.epochReleased(r):
+	case w.epochEnding(r):
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)
 	default:
 		b.Cause = fmt.Sprintf("lease of %s ended %v ago, last seen %s", r.Primary,
@@ -351,13 +349,13 @@ func lastSeenText(s LastReport, now Instant) string {
 // released epoch can never be served again, so this is the only way to recover if the mirror cannot take over.
 func reinstateReason(r Record, w Watch, now Instant) string {
 	p := w.Host(&r, r.Primary, now).Current()
-	if !w.epochReleased(r) || p.Epoch != r.Epoch || !p.Engine.Promotable || p.LacksMark {
+	if !w.epochEnding(r) || p.Epoch != r.Epoch || !p.Engine.Promotable || p.LacksMark {
 		return ""
 	}
 	switch {
 	case r.Mode != ModeAutomatic:
 		return fmt.Sprintf("epoch %d was released and mode is %v", r.Epoch, r.Mode)
-	case r.Right == RightSole && !w.ReleasedEverything:
+	case r.Right == RightSole && w.epochReleased(r) && !w.ReleasedEverything:
 		return fmt.Sprintf("epoch %d was released while only %s had all commits", r.Epoch, r.Primary)
 	case now.Sub(w.ReleasedAt) >= r.LongestLease, w.hasLostMirror(r, now):
 		return fmt.Sprintf("epoch %d was released and %s could not be promoted", r.Epoch, r.Mirror)

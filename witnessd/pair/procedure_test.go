@@ -345,11 +345,13 @@ func TestForced(t *testing.T) {
 					l.t.Errorf("the command ran %d times", l.fencing)
 				}
 			}},
-		{"released during the fencing: promoted", []func(*leader){sole, silent},
+		{"released during the fencing: promoted, but not on the mirror's report", []func(*leader){sole, silent},
 			pair.ForcedFailoverRequest{AcceptLoss: true, CanFence: true}, pair.ReasonNone, func(l *leader) {
 				l.after(4 * time.Second)
 				l.reportNoPromise("b")
 				l.sendReport("b", partnerReleased(false), func(r *pair.Report) { r.HearsPartner = false })
+				l.wantEpoch("a", 1)
+				l.sendReport("a", withRelease(false), func(r *pair.Report) { r.Engine.Promotable = false })
 				l.wantEpoch("b", 2)
 			}},
 		{"restored: refused", []func(*leader){func(l *leader) { l.applyCommand(pair.Restore{Generation: 1}) }},

@@ -20,7 +20,7 @@ func partnerReleased(everything bool) func(*pair.Report) {
 	}
 }
 
-// TestRelease checks the witness's half of rule R9: the leases of a released epoch are not waited for.
+// TestRelease checks the witness's half of rule R9: leases are not waited for once the primary reports its release.
 func TestRelease(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -33,7 +33,29 @@ func TestRelease(t *testing.T) {
 			l.sendReport("a", withRelease(false))
 			l.sendReport("b", func(r *pair.Report) { r.Promise = 0 })
 		}, 2, "b"},
-		{"reported by the mirror: promoted at once", func(l *leader) { l.sendReport("b", partnerReleased(false)) }, 2, "b"},
+		{"reported by the mirror: the lease is waited for", func(l *leader) {
+			l.sendReport("b", partnerReleased(false))
+		}, 1, "a"},
+		{"reported by the mirror: promoted when the lease has expired", func(l *leader) {
+			l.at(3 * time.Second)
+			l.sendReport("b", partnerReleased(false))
+		}, 2, "b"},
+		{"sole, and reported by the mirror: not promoted", func(l *leader) {
+			l.applyCommand(pair.Expose{Host: "a"})
+			l.at(4 * time.Second)
+			l.sendReport("b", partnerReleased(true))
+		}, 1, "a"},
+		{"sole, and reported by the mirror first: the primary's report decides", func(l *leader) {
+			l.applyCommand(pair.Expose{Host: "a"})
+			l.sendReport("b", partnerReleased(true))
+			l.sendReport("a", withRelease(true))
+		}, 2, "b"},
+		{"sole, reported by the mirror, and forgotten by the primary: reinstated", func(l *leader) {
+			l.applyCommand(pair.Expose{Host: "a"})
+			l.sendReport("b", partnerReleased(true))
+			l.at(3 * time.Second)
+			l.sendReports("a")
+		}, 2, "a"},
 		{"reported, but the mirror has not been notified: its promise is waited for", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.sendReports("b")
@@ -83,9 +105,10 @@ func TestRelease(t *testing.T) {
 			l.at(3*time.Second + ms)
 			l.tick()
 		}, 1, "a"},
-		{"a new leader learns of it again", func(l *leader) {
+		{"a new leader learns of it from the primary", func(l *leader) {
 			l.sendReport("a", withRelease(false))
 			l.startTerm()
+			l.sendReport("a", withRelease(false))
 			l.sendReport("b", partnerReleased(false))
 		}, 2, "b"},
 	} {

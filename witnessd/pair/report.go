@@ -132,7 +132,7 @@ type Report struct {
 
 	// PartnerReleased is the highest epoch that the partner is known to have released.
 	PartnerReleased           Epoch
-	PartnerReleasedEverything bool
+	PartnerReleasedEverything bool // only earlier releases read it
 
 	AskLease        bool
 	Request         Request

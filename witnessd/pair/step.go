@@ -114,21 +114,22 @@ func handleReport(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 // trackRelease records a release reported by either host (rule R9). A release counts only if the current primary
 // made it, for the current epoch.
 func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
-	epoch, everything := Epoch(0), false
+	epoch, relayed := Epoch(0), e.Report.Host == r.Mirror
 	switch e.Report.Host {
 	case r.Primary:
-		epoch, everything = e.Report.Released, e.Report.ReleasedEverything
+		epoch = e.Report.Released
 	case r.Mirror:
-		epoch, everything = e.Report.PartnerReleased, e.Report.PartnerReleasedEverything
+		epoch = e.Report.PartnerReleased
 	}
 	if epoch != r.Epoch || epoch == 0 {
 		return w, nil
 	}
-	if w.Released == epoch {
+	everything := !relayed && e.Report.ReleasedEverything
+	if w.epochReleased(r) || w.epochEnding(r) && relayed {
 		w.ReleasedEverything = w.ReleasedEverything || everything
 		return w, nil
 	}
-	w.Released, w.ReleasedEverything, w.ReleasedAt = epoch, everything, e.Receipt
+	w.Released, w.ReleasedEverything, w.ReleasedAt, w.releaseRelayed = epoch, everything, e.Receipt, relayed
 	// The release ends the mirror's promise. The promotion needs a report that confirms this.
 	return w, []Action{Nudge{Host: r.Mirror}}
 }
@@ -153,7 +154,7 @@ func requestedCommand(r Record, w Watch, rep Report) (Body, bool) {
 		return b, true
 	}
 	fromPrimary := r.Stage == StageReady && rep.Host == r.Primary
-	outdated := rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r)
+	outdated := rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochEnding(r)
 	if rep.Request == RequestNone || !fromPrimary || outdated {
 		return nil, false
 	}
@@ -248,7 +249,7 @@ func answerHeartbeat(r Record, w Watch, e Confirmed) (Watch, []Action) {
 		a.Refused = ReasonNotPrimary
 	case w.Pending.Active && w.Pending.MovesEpoch:
 		a.Refused = ReasonChangeUndecided
-	case w.epochReleased(r):
+	case w.epochEnding(r):
 		a.Refused = ReasonReleased
 	case leasesWithheld(r):
 		a.Refused = ReasonWithheld
@@ -280,7 +281,7 @@ func handleApplied(r Record, w Watch, e Applied, now Instant) (Watch, []Action) 
 	if r.Epoch != e.Before.Epoch {
 		// R4: a committed change of epoch counts as a grant to the new primary at the moment of its commit.
 		w.LeaseUntil = now.Add(r.LongestLease)
-		w.Released, w.ReleasedEverything, w.ReleasedAt = 0, false, 0
+		w.Released, w.ReleasedEverything, w.ReleasedAt, w.releaseRelayed = 0, false, 0, false
 		w.idle, w.epochSince = false, now
 		w.served = w.lastServed(e.Before)
 	}

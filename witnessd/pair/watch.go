@@ -100,6 +100,7 @@ type Watch struct {
 	Released           Epoch
 	ReleasedEverything bool
 	ReleasedAt         Instant
+	releaseRelayed     bool // only the mirror has reported that release
 
 	// idle is set while the primary's agent reports that its database does not serve. idleSince is when that began.
 	idle      bool
@@ -152,8 +153,12 @@ func NewWatchWithInterval(r Record, term Term, now Instant, interval time.Durati
 	return w
 }
 
-// epochReleased reports whether the primary has released the current epoch.
-func (w *Watch) epochReleased(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
+// epochEnding reports whether either host has reported a release of the current epoch, which gets no more leases.
+func (w *Watch) epochEnding(r Record) bool { return r.Epoch > 0 && w.Released == r.Epoch }
+
+// epochReleased reports whether the primary itself has reported that release (rule R9). The mirror's report proves
+// nothing: the primary may have booted since from a disk that lacks the release, and may be serving again.
+func (w *Watch) epochReleased(r Record) bool { return w.epochEnding(r) && !w.releaseRelayed }
 
 // SeenOf returns a host's latest report, its age, and whether the host has reported to this leader.
 func (w *Watch) SeenOf(r Record, h HostID, now Instant) (Report, time.Duration, bool) {

@@ -238,7 +238,7 @@ func (h *host) saveFile(f hold.File) {
 		h.w.recordRelease(pair.Epoch(f.Released), f.ReleasedEverything)
 		for _, p := range h.w.parts {
 			if p.promisedTo == h.name && p.promise.epoch <= pair.Epoch(f.Released) {
-				p.promise.until = 0 // a promise that the host gets after a revert counts again
+				p.promise.until = 0 // only the promises so far: a reverted host can get another
 			}
 		}
 	}

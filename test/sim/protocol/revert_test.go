@@ -87,6 +87,27 @@ func TestRevertedPrimary(t *testing.T) {
 			w.heal("a", "w")
 			w.armedAgain(t)
 		}},
+		{"it forgets its release and gets a lease from the witness, which waits that out", func(t *testing.T, w *world) {
+			a, b := w.hosts["a"], w.hosts["b"]
+			w.cut("b", "w")
+			w.run(time.Second)
+			w.cut("a", "w")
+			revert := a.snapshotDisks()
+			a.crash()
+			w.waitFor(t, time.Second, "b hears of the release", func() bool { return b.report().PartnerReleased == 1 })
+			a.powerOff()
+			revert()
+			w.cut("a", "b")
+			w.heal("a", "w")
+			a.boot()
+			w.waitFor(t, 20*time.Second, "a is open again", a.db.isOpen)
+			w.cut("a", "w")
+			w.heal("b", "w")
+			w.waitFor(t, 20*time.Second, "b is promoted", func() bool { return b.db.primary })
+			w.heal("a", "b")
+			w.heal("a", "w")
+			w.armedAgain(t)
+		}},
 		{"it learns of its promotion and reboots without the witness: it remembers the mark", func(t *testing.T, w *world) {
 			a, b, revert := w.hosts["a"], w.hosts["b"], w.snapshotAfterBatch("b")
 			a.powerOff()

@@ -74,8 +74,8 @@ func armingMutants() []mutant {
 			[]command{scenario("TestMutantsOfRights")}},
 		{"stale-arm-request-accepted", "R8", "A request to arm is valid for any revision of the record.",
 			oneEdit(stepFile,
-				"rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochReleased(r)",
-				"rep.Epoch != r.Epoch || w.epochReleased(r)"),
+				"rep.Epoch != r.Epoch || rep.RequestRevision != r.Revision || w.epochEnding(r)",
+				"rep.Epoch != r.Epoch || w.epochEnding(r)"),
 			[]command{scenario("TestMutantsOfRights")}},
 		{"resume-arms", "R8", "A pair that is resumed was armed before it was paused.",
 			oneEdit(applyFile, `	if b.Mode != ModeAutomatic {

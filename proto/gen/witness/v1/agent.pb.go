@@ -2358,7 +2358,7 @@ type PairAnswer struct {
 	Lease *durationpb.Duration `protobuf:"bytes,16,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Why no lease was granted although one was requested.
 	Refused string `protobuf:"bytes,17,opt,name=refused,proto3" json:"refused,omitempty"`
-	// Highest epoch that the witness knows to be released; the partner need not wait for its leases to expire.
+	// Highest epoch that the witness knows to be released. Its primary gets no more leases in it.
 	Released uint64 `protobuf:"varint,18,opt,name=released,proto3" json:"released,omitempty"`
 	// Hooks of this run of the agent up to this sequence are in the history and need not be reported again.
 	HooksRecorded uint64 `protobuf:"varint,19,opt,name=hooks_recorded,json=hooksRecorded,proto3" json:"hooks_recorded,omitempty"`

@@ -76,7 +76,9 @@ func (req ForcedFailoverRequest) plan(r Record, w Watch, now Instant) (Body, *Re
 		remedy := either(r.Replicas == nil, "remove and re-create the pair", "promote the former mirror with --to")
 		return nil, refuse(ReasonPrimarySilent, "bring its agent back, or "+remedy, "%s", mirrorKnownText(r))
 	case r.Right == RightSole && silent && mirror.Heard && mirror.Report.HearsPartner:
-		return nil, refuse(ReasonPrimaryHeard, "use switchover", "%s can still reach the agent of %s", r.Mirror, r.Primary)
+		remedy := either(w.epochEnding(r), "it has stepped down: reconnect it to the witness, or power it off",
+			"use switchover")
+		return nil, refuse(ReasonPrimaryHeard, remedy, "%s can still reach the agent of %s", r.Mirror, r.Primary)
 	}
 	return StartProcedure{Procedure: Procedure{
 		ID: r.procedureID(), Kind: KindForced, Step: StepRelease, Epoch: r.Epoch, Target: r.Mirror,
@@ -323,7 +325,7 @@ func planPromotion(r Record, w Watch, now Instant) Promote {
 	switch {
 	case w.epochReleased(r) && w.lastKnown(r, r.Primary).Report.LacksMark:
 		b.Cause = fmt.Sprintf("%s is older than the pair and released epoch %d", r.Primary, r.Epoch)
-	case w.epochReleased(r) && r.Procedure != nil:
+	case w.epochEnding(r) && r.Procedure != nil:
 		b.Cause = fmt.Sprintf("%s stopped and released epoch %d", r.Primary, r.Epoch)
 	case w.epochEnding(r):
 		b.Cause = fmt.Sprintf("%s lost its database and released epoch %d", r.Primary, r.Epoch)

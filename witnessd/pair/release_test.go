@@ -1,6 +1,7 @@
 package pair_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -119,6 +120,18 @@ func TestRelease(t *testing.T) {
 			l.wantEpoch(test.primary, test.epoch)
 		})
 	}
+	t.Run("a forced failover names the way out if only the mirror reports the release", func(t *testing.T) {
+		l := armedLeader(t)
+		l.applyCommand(pair.Expose{Host: "a"})
+		l.sendReports("a")
+		l.after(4 * time.Second)
+		l.sendReport("b", partnerReleased(true), func(r *pair.Report) { r.HearsPartner = true })
+		bad := l.submitRequest(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"})
+		wantRefusal(t, bad, pair.ReasonPrimaryHeard)
+		if !strings.Contains(bad.Remedy, "power it off") {
+			t.Errorf("remedy: %s", bad.Remedy)
+		}
+	})
 	t.Run("the mirror is nudged to report that its promise has expired", func(t *testing.T) {
 		l := armedLeader(t)
 		for _, act := range l.step(&pair.ReportReceived{Report: func() pair.Report {

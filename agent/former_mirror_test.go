@@ -17,6 +17,15 @@ func (d *fakeDB) Retire(context.Context, engine.Peer) (bool, error) {
 	return true, d.halt("retire")
 }
 
+func (d *fakeDB) SetPaired(paired bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.paired && !paired {
+		d.calls = append(d.calls, "leave pair")
+	}
+	d.paired = paired
+}
+
 func (d *fakeDB) OverrideUnits(_ context.Context, paired bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -66,6 +75,9 @@ func TestFormerMirrorIsStopped(t *testing.T) {
 				startByHand(engine.RoleMirror)
 				h.start()
 				expect("after a reboot without the witness", engine.RoleNone)
+				if n := h.db.countCalls("leave pair"); n != 2 {
+					t.Errorf("the engine was told of the removal %d times, want once in each run of the agent", n)
+				}
 
 				next := leasedAnswer()
 				next.Pair = "p-2"

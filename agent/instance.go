@@ -78,8 +78,13 @@ func (a *Agent) openInstance(ctx context.Context, c config.Instance, eng engine.
 	if known {
 		a.restoreInstance(ctx, i, file)
 	}
-	if aware, ok := eng.(engine.PairAware); ok && known && file.Epoch == 0 {
-		aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
+	if aware, ok := eng.(engine.PairAware); ok {
+		switch {
+		case known && file.Epoch == 0:
+			aware.SetPaired(false) // The pair is still forming, so the engine must behave as it did before the restart.
+		case !known && i.upkeep.HasLeftPair():
+			aware.SetPaired(true) // The removal is repeated, because the engine may not have saved it before the restart.
+		}
 	}
 	i.setManaged(known)
 	i.routes.OpenAddresses(ctx, &i.state)

@@ -249,6 +249,7 @@ type fakeDB struct {
 	calls      []string
 	fenced     []time.Time
 	closed     int
+	paired     bool
 	exits      chan engine.Exit
 	observeErr error
 	onObserve  func() // called with mu held

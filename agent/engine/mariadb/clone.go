@@ -59,6 +59,7 @@ func (f *rejoin) clone(ctx context.Context, why string) error {
 	}
 	f.cloneHistory().Installed()
 	f.cloneFailed = false
+	f.pairing.removed.Store(false) // That was the old copy, whose metadata may have been unreadable.
 	f.incident.reset()
 	f.log.InfoContext(ctx, "clone complete", slog.Duration("took", clock.Since(began)))
 	r, err := f.startStandby(ctx, false)

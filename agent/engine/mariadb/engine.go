@@ -55,7 +55,7 @@ type Engine struct {
 	allowed      sync.Map // statement of checkAllowed -> the connection on which it was tried
 	settingsSeen runSettingsSeen
 	unpaired     atomic.Bool
-	wasUnpaired  atomic.Bool // at any time since the agent started
+	pairing      pairingHistory
 	promoting    atomic.Bool
 	serverID     atomic.Pointer[serverID]
 	lossAccepted atomic.Pointer[process.Run] // the run that an operator has had promoted although it lacks the mark
@@ -145,8 +145,8 @@ func (e *Engine) keptSessions() []*sqlconn.Session {
 // SetPaired records whether the instance belongs to a pair. Outside a pair, each poll closes its connections.
 func (e *Engine) SetPaired(paired bool) {
 	e.unpaired.Store(!paired)
+	e.pairing.record(paired)
 	if !paired {
-		e.wasUnpaired.Store(true)
 		e.afterPromote.Cancel()
 		e.afterRelease.Cancel()
 		e.copyCheck.cancel()

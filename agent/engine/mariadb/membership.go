@@ -2,7 +2,12 @@
 
 package mariadb
 
-import "github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+import (
+	"cmp"
+	"sync/atomic"
+
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+)
 
 // Outside a pair, a server may run without a binlog, so equal GTIDs do not prove equal rows. A copy therefore
 // replicates without a clone only if it is known to belong to this pair.
@@ -10,31 +15,54 @@ import "github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 // unknownPair is the Meta.Pair of a copy that left its pair under a release that recorded none.
 const unknownPair = "unknown"
 
-// recordUnknownPair marks a copy that has been unpaired, and has a role but no pair ID. It would otherwise pass for a
-// member that was just upgraded.
-func (e *Engine) recordUnknownPair() error {
-	lacksPair := func(n instance.Meta) bool { return n.Role != "" && n.Pair == "" }
-	if !e.wasUnpaired.Load() || !lacksPair(e.inst.ReadMeta()) { // Unreadable metadata must not block a reclone.
-		return nil
-	}
-	return e.inst.UpdateMeta(func(n *instance.Meta) {
-		if lacksPair(*n) {
-			n.Pair = unknownPair
-		}
-	})
+// pairingHistory is what has happened to the instance since the agent started.
+type pairingHistory struct {
+	paired      atomic.Bool // false at first, so that starting without a pair is no removal
+	wasUnpaired atomic.Bool // also if it only lacked its epoch file
+	removed     atomic.Bool // until the metadata shows it
 }
 
-// isOutsider reports whether the copy is from another pair, or from none. With clones turned off, a copy without
-// metadata counts as the operator's manual copy of the primary.
+func (h *pairingHistory) record(paired bool) {
+	if h.paired.Swap(paired) && !paired {
+		h.removed.Store(true)
+	}
+	if !paired {
+		h.wasUnpaired.Store(true)
+	}
+}
+
+// recordDeparture marks a copy that has been outside its pair, and would otherwise pass for a member.
+func (e *Engine) recordDeparture() error {
+	removed, was := e.pairing.removed.Load(), e.inst.ReadMeta()
+	lacksPair := e.pairing.wasUnpaired.Load() && was.Pair == ""
+	if was.Role != "" && (removed || lacksPair) {
+		err := e.inst.UpdateMeta(func(n *instance.Meta) {
+			n.Pair = cmp.Or(n.Pair, unknownPair)
+			if removed {
+				n.Removed, n.ClonedIn = true, "" // It can now get rows that no other copy has.
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if was.Role != "" || !was.Torn { // Unreadable metadata is tried again, but must not block a reclone.
+		e.pairing.removed.CompareAndSwap(removed, false)
+	}
+	return nil
+}
+
+// isOutsider reports whether the copy has been outside this pair. With clones turned off, a copy that has no
+// metadata, or returns to its pair, counts as the operator's manual copy of the primary.
 func (f *rejoin) isOutsider(was instance.Meta) bool {
 	lacksMetadata := was.Pair == "" && was.Role == ""
-	return was.PredatesPair(f.peer.Pair) || lacksMetadata && f.cfg.Rejoin.AllowClone
+	return was.PredatesPair(f.peer.Pair) || (lacksMetadata || was.Removed) && f.cfg.Rejoin.AllowClone
 }
 
 // recordMembership is for a standby that has passed isOutsider. Apart from that, only a promotion or a clone makes a
 // copy a member.
 func (f *rejoin) recordMembership() error {
-	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Pair = f.peer.Pair }); err != nil {
+	if err := f.inst.UpdateMeta(func(n *instance.Meta) { n.Pair, n.Removed = f.peer.Pair, false }); err != nil {
 		return err
 	}
 	return f.recordPartner(f.peer.Host, "")

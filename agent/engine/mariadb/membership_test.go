@@ -61,6 +61,27 @@ func TestMirrorOfEarlierPairIsCloned(t *testing.T) {
 	}
 }
 
+// TestRemovedStandbyIsCloned: outside its pair, a copy can take writes that its GTIDs do not show.
+func TestRemovedStandbyIsCloned(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, b.reclone(a))
+	awaitSameRows(t, a, b)
+	b.SetPaired(true)
+	b.SetPaired(false)
+	b.mustObserve()
+	b.mustExec(insertUnlogged)
+	b.openEngine()
+	for _, wantsClone := range []bool{true, false} {
+		if steps := b.becomeMirror(a); strings.Contains(steps, "clone") != wantsClone {
+			t.Errorf("rejoined by %q", steps)
+		}
+		awaitSameRows(t, a, b)
+		b.awaitSaved("not proved to have the same rows", engine.SeverityNotice)
+		check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	}
+}
+
 // TestUpgradedMirror: a mirror from 0.4.0 rejoins without a clone, and a reclone keeps its old directory.
 func TestUpgradedMirror(t *testing.T) {
 	t.Parallel()

@@ -32,7 +32,7 @@ func (e *Engine) Observe(ctx context.Context) (engine.State, error) {
 func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	if e.unpaired.Load() {
 		defer e.disconnect()
-		_ = e.recordUnknownPair() // The next poll retries, and so does a rejoin.
+		_ = e.recordDeparture() // The next poll retries, and so does a rejoin.
 	}
 	state := engine.State{}
 	state.MaxReplicas, state.ReplicaLimit = maxReplicas, replicaLimit

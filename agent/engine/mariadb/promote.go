@@ -297,6 +297,9 @@ func (e *Engine) ensureTables(ctx context.Context, p *promotion) error {
 
 // recordRole precedes the first commit: from then on a crash leaves transactions that may not have been acknowledged.
 func (e *Engine) recordRole(_ context.Context, p *promotion) error {
+	if err := e.recordDeparture(); err != nil {
+		return err
+	}
 	pair := e.currentPeer().Pair
 	return e.inst.UpdateMeta(func(n *instance.Meta) {
 		switch {
@@ -306,7 +309,7 @@ func (e *Engine) recordRole(_ context.Context, p *promotion) error {
 		case n.Events == "":
 			n.Events = eventsScheduler
 		}
-		n.Alone, n.Torn = n.Alone || n.Torn, false
+		n.Alone, n.Torn, n.Removed = n.Alone || n.Torn, false, false
 		n.PromotedWith = cmp.Or(n.Filtered, n.SourceFilter, n.PromotedWith)
 		n.Role, n.Pair, n.Filtered, n.SourceFilter = instance.WasPrimary, pair, "", ""
 	})

@@ -77,7 +77,7 @@ func hasCrashed(r *process.Run) bool {
 // follow tries to resume, and climbs the ladder if that fails.
 func (f *rejoin) follow(ctx context.Context) error {
 	f.stopDeferred(ctx)
-	if err := f.recordUnknownPair(); err != nil {
+	if err := f.recordDeparture(); err != nil {
 		return err
 	}
 	err := f.resume(ctx)

@@ -50,7 +50,7 @@ func (f *rejoin) isReceiving(ctx context.Context) (at sqlconn.ReplicaStatus, _ b
 	// Deciding whether a filter was removed requires querying the primary.
 	was := f.inst.ReadMeta()
 	if err != nil || !at.IsReceiving(found) || was.Role != instance.WasMirror || was.Behind || was.Filtered != "" ||
-		was.PowerLost || f.rebootedUnsynced(was) || was.PredatesPair(f.peer.Pair) {
+		was.PowerLost || f.rebootedUnsynced(was) || f.isOutsider(was) {
 		return at, false, err
 	}
 	if !at.Applying {

@@ -60,6 +60,9 @@ func (u *Instance) SetPaired(paired bool) {
 	u.units.setPaired(paired)
 }
 
+// HasLeftPair reports whether the instance is recorded as a former mirror.
+func (u *Instance) HasLeftPair() bool { return u.former.file.Exists() }
+
 // RecordObservation must be called with every health check.
 func (u *Instance) RecordObservation(e hold.Observation) {
 	u.former.observe(e)

@@ -84,6 +84,8 @@ type Meta struct {
 	Events string `json:"events,omitempty"`
 	// Pair is the ID of the pair to which the copy last belonged. Earlier releases did not record it.
 	Pair string `json:"pair,omitempty"`
+	// Removed is true if the copy has left that pair, and has not become a member again.
+	Removed bool `json:"removed,omitempty"`
 	// Partner is the host that this one last replicated from or had as its mirror.
 	Partner string `json:"partner,omitempty"`
 	// Mirror (HOST=INSTANCE) and Epoch are from this host's last term as the primary. Epoch is 0 without replicas.

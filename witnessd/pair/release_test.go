@@ -128,8 +128,8 @@ func TestRelease(t *testing.T) {
 		l.sendReport("b", partnerReleased(true), func(r *pair.Report) { r.HearsPartner = true })
 		bad := l.submitRequest(pair.ForcedFailoverRequest{AcceptLoss: true, HostOff: "a"})
 		wantRefusal(t, bad, pair.ReasonPrimaryHeard)
-		if !strings.Contains(bad.Remedy, "power it off") {
-			t.Errorf("remedy: %s", bad.Remedy)
+		if !strings.Contains(bad.Do, "power it off") {
+			t.Errorf("remedy: %s", bad.Do)
 		}
 	})
 	t.Run("the mirror is nudged to report that its promise has expired", func(t *testing.T) {

@@ -157,6 +157,9 @@ func replaceMirror(s *schedule, r *rand.Rand) {
 	if len(others) == 0 || slices.ContainsFunc(w.parts, (*host).hasUnrecordedOverride) {
 		return
 	}
+	if !w.primary().db.data { // The operator would take the last copy out of the pair.
+		return
+	}
 	name := pick(r, others...)
 	if w.hosts[name] == nil {
 		newHost(w, name)

@@ -19,7 +19,9 @@ func (s *State) handlePartnerResponse(e PartnerResponse, now Instant, o *out) {
 	if s.applyPartnerMessage(msg, now, o); e.Host != s.File.Peer.Host {
 		return // its epoch gave this host another partner
 	}
-	s.peer.aliveAt = max(s.peer.aliveAt, e.Sent)
+	if msg.Incarnation != "" { // A refusal names none, and may come from the boot that would be taken for a copy.
+		s.peer.aliveAt = max(s.peer.aliveAt, e.Sent)
+	}
 	s.peer.lacksWitness = msg.WitnessUnreachable
 	if msg.Epoch > 0 {
 		s.acceptedByPartner()

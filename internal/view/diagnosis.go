@@ -63,7 +63,7 @@ func Diagnose(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis
 		return d
 	}
 	w := leadingWarning(p)
-	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p)
+	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p) || s.Note != "" && s.Note == lossWarningNote(p)
 	switch d.Steps = routine; {
 	case onlyWarns && s.Level == Attention && w.GetSeverity() == witnessv1.Severity_SEVERITY_NOTICE:
 		return Diagnosis{Level: Fine}

@@ -25,3 +25,24 @@ func TestSavedCommitsPutNoPairAtRisk(t *testing.T) {
 		t.Errorf("got %q, want the other warning", got)
 	}
 }
+
+// After a site failover, the former primary is a replica, and the pair is outside its preferred site.
+func TestSavedCommitsOfReplicaComeFirst(t *testing.T) {
+	p := nodetest.Pair("sales")
+	p.Condition = &witnessv1.Condition{
+		Service: witnessv1.ServiceState_SERVICE_STATE_SERVING, Protection: witnessv1.ProtectionState_PROTECTION_STATE_READY,
+		Warnings: []*witnessv1.Warning{
+			{Host: "db1", Code: "outside_sites", Severity: witnessv1.Severity_SEVERITY_WARNING, Text: "not in the north"},
+		},
+	}
+	former := nodetest.Pair("other").GetHosts()[1]
+	former.Host = "db3"
+	former.GetReport().GetEngine().Warnings = []*witnessv1.Warning{
+		{Host: "db3", Code: "saved_data", Severity: witnessv1.Severity_SEVERITY_CRITICAL, Text: "23 commits are saved"},
+	}
+	p.Replicas = []*witnessv1.ReplicaState{{Host: former, Replicating: true}}
+	s, why := view.StateOf(p), view.Diagnose(p, nil).Why
+	if s.Word != "armed" || !strings.Contains(s.Note, "23 commits") || !strings.HasPrefix(why, "CRITICAL from db3") {
+		t.Errorf("state %+v, because %q", s, why)
+	}
+}

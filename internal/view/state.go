@@ -185,7 +185,8 @@ func armedNote(p *witnessv1.Pair) string {
 	if warning != "" {
 		warning = joinClauses(replica, warning)
 	}
-	return cmp.Or(firstHostError(p), Unprotected(p), layoutNote(p), warning, drainNote(p), replica, sharedPlaceNote(p))
+	return cmp.Or(firstHostError(p), Unprotected(p), lossWarningNote(p), layoutNote(p), warning, drainNote(p), replica,
+		sharedPlaceNote(p))
 }
 
 // procedureState returns the state word of a kind, or "" if it has none.

@@ -72,6 +72,7 @@ type hostLoss struct {
 	operations map[string]bool
 	protected  bool          // the condition was "ready", which leaves no room for an exception
 	queueing   time.Duration // behind the other pairs, if the leader has a single slot
+	promised   time.Duration // the rest of the mirror's promise, under a policy that a restored witness has forgotten
 	wasMember  bool          // then or afterwards
 	wasFuture  bool          // an operation was to promote it
 }
@@ -87,6 +88,9 @@ func (w *world) checkLoss(h *host, recent []pair.Activity) {
 	}
 	if slices.ContainsFunc(w.fleet.all, campaign.Campaign.UnderWay) {
 		l.protected = false // its next step can begin before the loss is detected
+	}
+	if r.Revision.Generation() > 0 {
+		l.promised = w.hosts[string(r.Mirror)].promise.until - w.now
 	}
 	if w.slots == 1 {
 		l.queueing = time.Duration(len(w.pairs)-1) * stopTime
@@ -131,7 +135,7 @@ func (l *hostLoss) outageLimit() time.Duration {
 	p, limit := l.before.Policy, 200*time.Millisecond+l.queueing
 	switch {
 	case l.host == l.before.Primary:
-		limit += l.before.LongestLease + stopTime
+		limit += max(l.before.LongestLease, l.promised) + stopTime
 	case l.wasMember:
 		limit += p.MirrorTimeout + stopTime
 	}

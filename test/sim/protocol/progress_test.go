@@ -110,7 +110,11 @@ func (w *world) proposedRepair(r pair.Record, ev pair.Event) string {
 		case pair.Reinstate:
 			return "reinstatement"
 		case pair.ExchangeMirror:
-			return "spare"
+			// The table declares that a spare cannot step in during its own restart or reclone.
+			busy := w.record.Procedure
+			if busy == nil || busy.Target != b.Host || busy.Kind != pair.KindRestart && busy.Kind != pair.KindReclone {
+				return "spare"
+			}
 		case pair.StartProcedure:
 			return b.Procedure.Kind.String()
 		default:

@@ -44,7 +44,7 @@ func releaseMutants() []mutant {
 `, ""),
 			[]command{scenario("TestWhatHappensWhen")}},
 		{"release-ends-later-promise", "R9 R7", "A host that has released its epoch asks for no more leases.",
-			oneEdit(recordFile, `firstReport && namedBefore != "" && namedBefore == s.peer.incarnation`, "isNews"),
+			oneEdit(recordFile, `firstReport && namedBefore != "" && namedBefore == s.peer.incarnation`, "firstReport"),
 			[]command{scenario("TestRevertedPrimary")}},
 		{"relayed-release-ends-lease", "R9 R5", "It does not matter which host reports a release.",
 			oneEdit("witnessd/pair/watch.go", " && !w.releaseRelayed", ""),

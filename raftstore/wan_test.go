@@ -51,7 +51,13 @@ func TestFarLeaderStays(t *testing.T) {
 				}
 				all.Wait()
 				slices.Sort(took)
-				if late := took[len(took)*95/100]; late > 100*time.Millisecond {
+				timing := raftstore.WideTiming()
+				if late := took[len(took)/2]; late > timing.Repeat {
+					t.Errorf("half of the requests waited at least %v beyond the round trip", late)
+				}
+				// After a response, raft pauses for a random time of up to a fifth of Heartbeat. The pauses of
+				// both followers can coincide. Only the first requests wait longer, for new connections.
+				if late := took[len(took)*95/100]; late > timing.Repeat+timing.Heartbeat/5 {
 					t.Errorf("5 of 100 requests waited at least %v beyond the round trip", late)
 				}
 				if now := g.awaitLeader(); now != l || now.CurrentTerm() != term {

@@ -101,8 +101,8 @@ func (s *State) witnessReachable(now Instant) bool {
 
 // recentPartner returns the partner's incarnation to which this host may have a promise outstanding, or "".
 func (s *State) recentPartner(now Instant) string {
-	if s.peer.met && now.Sub(s.peer.seen) <= s.File.Longest {
-		return s.peer.incarnation
+	if now.Sub(s.peer.recentAt) <= s.File.Longest {
+		return s.peer.recent
 	}
 	return ""
 }

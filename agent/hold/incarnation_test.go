@@ -3,6 +3,7 @@ package hold_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
 )
@@ -21,6 +22,40 @@ func TestRefusalProvesNoCopy(t *testing.T) {
 	a := startAgent(t, "a", fileOf("a", 1, "a"), hold.Mark{})
 	a.step(hold.PartnerResponse{Host: "b", Sent: a.now, Says: hold.PartnerMessage{Pair: "p1", Refused: "NO_EPOCH_FILE"}})
 	wantUnprovenRefusal(t, a.step(contestedRequest("b")))
+}
+
+// TestCopyGetsNoLease: the original's lease may run on after its agent has lost the epoch file.
+func TestCopyGetsNoLease(t *testing.T) {
+	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	ask := func(at time.Duration, incarnation string) hold.PartnerMessage {
+		b.at(at)
+		for _, act := range b.step(hold.PartnerRequest{Host: "a", Says: hold.PartnerMessage{
+			Pair: "p1", Epoch: 1, Primary: "a", Revision: 10, Incarnation: incarnation, AskLease: true,
+		}}) {
+			if reply, ok := act.(hold.ReplyPartner); ok {
+				return reply.Says
+			}
+		}
+		t.Fatalf("%s got no reply", incarnation)
+		return hold.PartnerMessage{}
+	}
+	respond := func(msg hold.PartnerMessage) { b.step(hold.PartnerResponse{Host: "a", Sent: b.now, Says: msg}) }
+
+	lease := ask(10*time.Second, "a1").Lease
+	if lease == 0 {
+		t.Fatal("the original got no lease")
+	}
+	respond(hold.PartnerMessage{Pair: "p1", Epoch: 1, Primary: "a", Incarnation: "a1"})
+	if got := ask(10100*time.Millisecond, "a2"); got.Lease > 0 || got.IncumbentAge == 0 {
+		t.Errorf("beside a running original, the copy got %+v", got)
+	}
+	respond(hold.PartnerMessage{Pair: "p1", Refused: "NO_EPOCH_FILE"})
+	if got := ask(10200*time.Millisecond, "a2"); got.Lease > 0 || got.IncumbentAge != 0 {
+		t.Errorf("after the original's refusal, the copy got %+v", got)
+	}
+	if got := ask(10100*time.Millisecond+lease, "a2"); got.Lease == 0 {
+		t.Errorf("after the original's lease, a new boot got %+v", got)
+	}
 }
 
 func contestedRequest(host string) hold.PartnerRequest {

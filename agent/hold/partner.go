@@ -92,6 +92,9 @@ func (s *State) leaseRefusal(e PartnerRequest) string {
 // applyPartnerMessage processes the fields that requests and responses have in common.
 func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.peer.seen, s.peer.met = now, true
+	if msg.Incarnation != "" {
+		s.peer.recent, s.peer.recentAt = msg.Incarnation, now
+	}
 	if msg.Incarnation != s.peer.incarnation {
 		if s.IsReplica() && s.peer.incarnation != "" {
 			// R19: the primary may have booted from a disk that is behind this copy.

@@ -126,7 +126,7 @@ func (s *State) applyRecord(e WitnessResponse, now Instant, o *out) {
 	}
 	if e.Peer.Host != "" {
 		if e.Peer.Host != f.Peer.Host {
-			s.peer.incarnation, s.peer.aliveAt = "", 0 // that incarnation belonged to the former mirror
+			s.peer.incarnation, s.peer.recent, s.peer.aliveAt = "", "", 0 // these belonged to the former mirror
 		}
 		f.Peer = e.Peer
 	}

@@ -147,6 +147,10 @@ type peerState struct {
 	aliveAt   Instant // send time of the latest request that this incarnation answered; 0: none
 	named     string  // the incarnation that holds its name at the witness (rule R17); empty: none
 	namedAt   Instant // send time of the request whose response set named
+
+	// From its last message that had an incarnation. A refusal has none, and must not make room for a copy of the host.
+	recent   string
+	recentAt Instant
 }
 
 // runState is what entitles one run of the database to serve (rule R10). closeRestartGate resets it when the database

@@ -118,6 +118,24 @@ func TestLagLimitFitsTheEngine(t *testing.T) {
 	}
 }
 
+func TestLastCopyStaysInThePair(t *testing.T) {
+	for name, tt := range map[string]struct {
+		primary pair.Engine
+		refused bool
+	}{
+		"no data":   {pair.Engine{Stopped: true}, true},
+		"with data": {pair.Engine{Stopped: true, SystemID: "1"}, false},
+	} {
+		l := newLeader(t)
+		l.r = soleRecord()
+		l.sendReport("a", func(r *pair.Report) { r.Serving, r.Engine = false, tt.primary })
+		bad := l.submitRequest(pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
+		if refused := bad != nil; refused != tt.refused || refused && bad.Reason != pair.ReasonNotServing {
+			t.Errorf("%s: refusal %v", name, bad)
+		}
+	}
+}
+
 func TestRemedyNamesTheInvalidSetting(t *testing.T) {
 	l := leaderWithSpare(t, "s")
 	for want, req := range map[string]pair.CommandRequest{

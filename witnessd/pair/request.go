@@ -126,8 +126,23 @@ func (req CommandRequest) claim(r *Record) claim {
 	return c
 }
 
-func (req CommandRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
-	return req.Body, cmp.Or(validateBody(req.Body), checkReplicaCommand(r, &w, req.Body))
+func (req CommandRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
+	b := req.Body
+	return b, cmp.Or(validateBody(b), checkReplicaCommand(r, &w, b), checkLastCopy(r, &w, b, now))
+}
+
+// checkLastCopy refuses to take the mirror out of a pair whose primary reports that it has no database.
+func checkLastCopy(r Record, w *Watch, body Body, now Instant) *Refusal {
+	b, replaces := body.(ReplaceMirror)
+	if !replaces || b.Member.Host == r.Mirror {
+		return nil
+	}
+	primary := w.Host(&r, r.Primary, now).Current()
+	if primary.Starting || !primary.Engine.Stopped || primary.Engine.showsData() {
+		return nil
+	}
+	return refuse(ReasonNotServing, "first get a primary that accepts writes; see witnessctl pair explain "+r.Name,
+		"the primary %s shows no data, so %s may have the last copy", r.Primary, r.Mirror)
 }
 
 // isNoOp reports whether the command would change nothing. Such a command is not recorded in the history.

@@ -161,8 +161,9 @@ func planRepair(actual Record, w Watch, now Instant) repair {
 	if p, ok := planSiteFailover(r, w, now); ok {
 		return repair{StartProcedure{Procedure: p}, needSiteFailover, Refusal{Reason: ReasonHostsLost, Detail: p.Reason}}
 	}
-	if b, ok := planSpare(actual, w, now); ok { // never the spare that is being worked on
-		return repair{b, needMirror, *refuse(ReasonAborted, "", "spare %s becomes the mirror: %s", b.Host, b.Cause)}
+	// Only a free spare justifies an abort. The spare is chosen afterwards, and may be the one that the abort has freed.
+	if b, ok := planSpare(actual, w, now); ok {
+		return repair{b, needMirror, *refuse(ReasonAborted, "", "a spare becomes the mirror: %s", b.Cause)}
 	}
 	return repair{}
 }

@@ -88,6 +88,14 @@ func withoutPlannedWork(r pair.Record) (_ pair.Record, work string) {
 	}
 	if p := r.Procedure; p != nil && p.Step != pair.StepPromote && slices.Contains(planned, p.Kind) {
 		r.Procedure, work = nil, p.Kind.String()
+		// The table declares that a spare cannot step in during its own restart or reclone. Any other spare must.
+		replicas := slices.Clone(r.Replicas.All())
+		for i, c := range replicas {
+			if c.Host == p.Target && r.MayReplaceMirror(c) && (p.Kind == pair.KindRestart || p.Kind == pair.KindReclone) {
+				replicas[i].Spare = false
+			}
+		}
+		r.Replicas = pair.NewReplicas(replicas)
 	}
 	return r, work
 }
@@ -110,11 +118,7 @@ func (w *world) proposedRepair(r pair.Record, ev pair.Event) string {
 		case pair.Reinstate:
 			return "reinstatement"
 		case pair.ExchangeMirror:
-			// The table declares that a spare cannot step in during its own restart or reclone.
-			busy := w.record.Procedure
-			if busy == nil || busy.Target != b.Host || busy.Kind != pair.KindRestart && busy.Kind != pair.KindReclone {
-				return "spare"
-			}
+			return "spare"
 		case pair.StartProcedure:
 			return b.Procedure.Kind.String()
 		default:

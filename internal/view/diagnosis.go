@@ -18,6 +18,13 @@ type Diagnosis struct {
 	quoted Remark // the warning that Why and Steps give in full, which a screen need not repeat
 }
 
+// quoteWarning makes a warning the cause, and its remedy the only step.
+func (d *Diagnosis) quoteWarning(w *witnessv1.Warning) {
+	d.quoted = formatWarnings([]*witnessv1.Warning{w})[0]
+	d.Why = d.quoted.Label() + " from " + w.GetHost() + " (" + w.GetCode() + "): " + w.GetText()
+	d.Steps = []NextStep{warningStep(w)}
+}
+
 // NextStep is one thing that an operator can do.
 type NextStep struct {
 	Text    string
@@ -63,14 +70,15 @@ func Diagnose(p *witnessv1.Pair, witness *witnessv1.GetStatusResponse) Diagnosis
 		return d
 	}
 	w := leadingWarning(p)
-	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p) || s.Note != "" && s.Note == lossWarningNote(p)
+	onlyWarns := s.Note == worstWarning(p) || s.Note == layoutNote(p)
 	switch d.Steps = routine; {
+	case findLoss(p) != nil && s.Level == Attention && Protected(p):
+		d.quoteWarning(findLoss(p))
+		d.Steps = append(d.Steps, routine...)
 	case onlyWarns && s.Level == Attention && w.GetSeverity() == witnessv1.Severity_SEVERITY_NOTICE:
 		return Diagnosis{Level: Fine}
 	case w != nil && onlyWarns, checkFailed(p) && w.GetNotReady():
-		d.quoted = formatWarnings([]*witnessv1.Warning{w})[0]
-		d.Why = d.quoted.Label() + " from " + w.GetHost() + " (" + w.GetCode() + "): " + w.GetText()
-		d.Steps = []NextStep{warningStep(w)}
+		d.quoteWarning(w)
 	case len(d.Steps) > 0:
 	case p.GetFailoverBlocked().GetReason() == "MIRROR_NOT_PROMOTABLE":
 		d.Steps = []NextStep{fixErrorStep(p, p.GetMirror())}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/witnessd/witnessd/internal/advice"
-	"github.com/witnessd/witnessd/internal/saveddata"
 	"github.com/witnessd/witnessd/internal/view/table"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 )
@@ -134,32 +133,4 @@ func (v View) renderChoices(p *witnessv1.Pair) (text string) {
 		return ""
 	}
 	return "choices:\n" + text
-}
-
-// findLossWarning returns the first warning of any host that acknowledged commits may be lost, or nil.
-func findLossWarning(p *witnessv1.Pair) *witnessv1.Warning {
-	for _, w := range currentWarnings(AllHosts(p)) {
-		if w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && saveddata.IsWarning(w.GetCode()) {
-			return w
-		}
-	}
-	return nil
-}
-
-// lossWarningNote returns that warning with the host's name, or "".
-func lossWarningNote(p *witnessv1.Pair) string {
-	if w := findLossWarning(p); w != nil {
-		return w.GetHost() + ": " + w.GetText()
-	}
-	return ""
-}
-
-// savedDataNote returns the first notice about data that a rejoin has saved, or "".
-func savedDataNote(p *witnessv1.Pair) string {
-	for _, w := range currentWarnings(AllHosts(p)) {
-		if !p.GetAsOf().GetStale() && saveddata.IsWarning(w.GetCode()) {
-			return w.GetHost() + ": " + w.GetText()
-		}
-	}
-	return ""
 }

@@ -279,9 +279,6 @@ func leadingWarning(p *witnessv1.Pair) *witnessv1.Warning {
 		return list[i]
 	}
 	list = slices.Concat(p.GetCondition().GetWarnings(), list)
-	if w := findLossWarning(p); w != nil { // also a replica's: after a site failover, the former primary is one
-		list = append(list, w)
-	}
 	if i := slices.IndexFunc(list, (*witnessv1.Warning).GetBlocksRestart); i >= 0 {
 		list = slices.Insert(list, 0, list[i]) // the remedy of another warning may be a restart
 	}

@@ -45,4 +45,12 @@ func TestSavedCommitsOfReplicaComeFirst(t *testing.T) {
 	if s.Word != "armed" || !strings.Contains(s.Note, "23 commits") || !strings.HasPrefix(why, "CRITICAL from db3") {
 		t.Errorf("state %+v, because %q", s, why)
 	}
+	if !strings.Contains(s.Note, "not in the north") {
+		t.Errorf("the loss hides other trouble: %q", s.Note)
+	}
+
+	p.Condition.Activities = []*witnessv1.Activity{{Kind: witnessv1.ProcedureKind_PROCEDURE_KIND_RECLONE, Background: true}}
+	if note := view.StateOf(p).Note; !strings.Contains(note, "23 commits") {
+		t.Errorf("a replica's reclone hides the loss: %q", note)
+	}
 }

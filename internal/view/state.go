@@ -97,7 +97,8 @@ func watchedState(p *witnessv1.Pair) (State, bool) {
 	if len(p.GetHosts()) == 0 {
 		return State{}, false
 	}
-	if text := cmp.Or(firstOverdueHost(p), firstHostError(p), worstWarning(p)); text != "" {
+	trouble := cmp.Or(firstOverdueHost(p), firstHostError(p), worstWarning(p))
+	if text := joinClauses(warningNote(findLoss(p)), trouble); text != "" {
 		return State{"watched", Attention, text}, true
 	}
 	return State{"watched", Fine, ""}, true
@@ -145,7 +146,8 @@ func servingState(p *witnessv1.Pair) State {
 	busy := activityState(p, a)
 	switch mirror := findHost(p, p.GetMirror()); {
 	case a.GetBackground():
-		busy.Note = joinClauses(busy.Note, cmp.Or(firstHostError(p), layoutNote(p), worstWarning(p)))
+		trouble := cmp.Or(firstHostError(p), layoutNote(p), worstWarning(p))
+		busy.Note = joinClauses(busy.Note, warningNote(findLoss(p)), trouble)
 	case !mirror.GetFresh() && !p.GetAsOf().GetStale():
 		busy.Level, busy.Note = s.Level, busy.Note+"; "+overdueText(mirror, p.GetMirror())
 	case conditionOf(p).GetProtection() == protectionExposed:
@@ -160,9 +162,9 @@ func servingState(p *witnessv1.Pair) State {
 func protectionState(p *witnessv1.Pair) (State, bool) {
 	switch c := conditionOf(p); {
 	case c.GetProtection() == protectionPaused && p.GetMode() == witnessv1.Mode_MODE_OBSERVE:
-		return State{"observing", Attention, joinClauses(pausedBy(p), savedDataNote(p))}, true
+		return State{"observing", Attention, joinClauses(pausedBy(p), warningNote(findSavedData(p)))}, true
 	case c.GetProtection() == protectionPaused:
-		return State{"paused", Attention, joinClauses(pausedBy(p), savedDataNote(p))}, true
+		return State{"paused", Attention, joinClauses(pausedBy(p), warningNote(findSavedData(p)))}, true
 	case c.GetProtection() == protectionExposed:
 		return State{"exposed", Problem, joinClauses(cmp.Or(plannedExposure(p), exposureCause(p)), spareCountdown(p))}, true
 	case c.GetProtection() == protectionNotReady:
@@ -170,7 +172,7 @@ func protectionState(p *witnessv1.Pair) (State, bool) {
 	case c.GetProtection() == protectionAtRisk, c.GetProtection() == protectionUnknown && Critical(p) != "":
 		return State{"at risk", Problem, cmp.Or(Critical(p), c.GetDetail())}, true
 	}
-	if note := armedNote(p); note != "" {
+	if note := joinClauses(warningNote(findLoss(p)), armedNote(p)); note != "" {
 		return State{"armed", Attention, note}, false
 	}
 	return State{"armed", Fine, ""}, false
@@ -185,8 +187,7 @@ func armedNote(p *witnessv1.Pair) string {
 	if warning != "" {
 		warning = joinClauses(replica, warning)
 	}
-	return cmp.Or(firstHostError(p), Unprotected(p), lossWarningNote(p), layoutNote(p), warning, drainNote(p), replica,
-		sharedPlaceNote(p))
+	return cmp.Or(firstHostError(p), Unprotected(p), layoutNote(p), warning, drainNote(p), replica, sharedPlaceNote(p))
 }
 
 // procedureState returns the state word of a kind, or "" if it has none.

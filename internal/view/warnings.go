@@ -101,11 +101,38 @@ func HostWarnings(h *witnessv1.HostState) []*witnessv1.Warning {
 
 // Critical is the first critical warning of primary or mirror with the host's name, or "". A replica's does not
 // endanger a failover, and neither does one about saved data.
-func Critical(p *witnessv1.Pair) string {
-	if w := firstCritical(p); w != nil {
-		return w.GetHost() + ": " + w.GetText()
+func Critical(p *witnessv1.Pair) string { return warningNote(firstCritical(p)) }
+
+// warningNote returns a warning's text with the host's name, or "" for nil.
+func warningNote(w *witnessv1.Warning) string {
+	if w == nil {
+		return ""
 	}
-	return ""
+	return w.GetHost() + ": " + w.GetText()
+}
+
+// findSavedData returns the most severe warning about data that a rejoin has saved, or nil. It may be a replica's,
+// because the former primary is one after a site failover.
+func findSavedData(p *witnessv1.Pair) *witnessv1.Warning {
+	for _, w := range sortBySeverity(currentWarnings(AllHosts(p))) {
+		if !p.GetAsOf().GetStale() && saveddata.IsWarning(w.GetCode()) {
+			return w
+		}
+	}
+	return nil
+}
+
+// findLoss returns the warning that acknowledged commits may be lost, or nil. It lasts until an operator deletes the
+// saved data, so a note shows it beside other trouble, and not instead.
+func findLoss(p *witnessv1.Pair) *witnessv1.Warning {
+	if w := findSavedData(p); isLoss(w) {
+		return w
+	}
+	return nil
+}
+
+func isLoss(w *witnessv1.Warning) bool {
+	return w.GetSeverity() == witnessv1.Severity_SEVERITY_CRITICAL && saveddata.IsWarning(w.GetCode())
 }
 
 func firstCritical(p *witnessv1.Pair) *witnessv1.Warning {
@@ -119,20 +146,17 @@ func firstCritical(p *witnessv1.Pair) *witnessv1.Warning {
 
 // worstWarning returns the most severe warning of primary or mirror with the host's name, or "".
 func worstWarning(p *witnessv1.Pair) string {
-	if w := firstConcern(currentWarnings(p.GetHosts())); w != nil {
-		return w.GetHost() + ": " + w.GetText()
-	}
-	return ""
+	return warningNote(firstConcern(currentWarnings(p.GetHosts())))
 }
 
 // codeFenceChosen is the notice of a setting that its owner chose. It never passes, so it is listed with a pair's
 // warnings, but does not make the pair stand out.
 const codeFenceChosen = "fence_level_chosen"
 
-// firstConcern returns the first warning that belongs in a pair's state, or nil.
+// firstConcern returns the first warning that belongs in a pair's state, apart from that of findLoss, or nil.
 func firstConcern(list []*witnessv1.Warning) *witnessv1.Warning {
 	for _, w := range list {
-		if w.GetCode() != codeFenceChosen {
+		if w.GetCode() != codeFenceChosen && !isLoss(w) {
 			return w
 		}
 	}

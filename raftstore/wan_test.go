@@ -52,7 +52,7 @@ func TestFarLeaderStays(t *testing.T) {
 				all.Wait()
 				slices.Sort(took)
 				timing := raftstore.WideTiming()
-				if late := took[len(took)/2]; late > timing.Repeat {
+				if late := took[len(took)/2]; late > timing.Repeat*2/3 {
 					t.Errorf("half of the requests waited at least %v beyond the round trip", late)
 				}
 				// After a response, raft pauses for a random time of up to a fifth of Heartbeat. The pauses of

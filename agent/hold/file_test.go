@@ -241,6 +241,20 @@ func TestForget(t *testing.T) {
 			a.step(hold.Fenced{Why: "test"})
 			return a
 		}, true},
+		{"primary by break glass", func(t *testing.T) *agent {
+			f := fileOf("a", 1000001, "a")
+			f.Override = true
+			a := startAgent(t, "a", f, hold.Mark{})
+			a.observeEngine()
+			a.at(10 * time.Second)
+			for range 3 {
+				a.step(hold.Tick{})
+				a.finishAnyOp()
+				a.observeEngine()
+			}
+			a.wantServing(true)
+			return a
+		}, true},
 		{"mirror", replicatingMirror, false},
 		{"mirror whose database was not checked yet", func(t *testing.T) *agent {
 			return startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})

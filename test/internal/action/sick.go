@@ -14,7 +14,10 @@ import (
 // This file makes a host deliver far less than it should, while it stays alive.
 
 // The codes of the warnings about a sick host.
-const diskSlow, diskHung, linkLossy, cpuSteal = "disk_slow", "disk_hung", "link_lossy", "cpu_steal"
+const linkLossy, cpuSteal = "link_lossy", "cpu_steal"
+
+// diskCodes includes the warning about state_dir, because an agent whose state_dir hangs may step down first.
+var diskCodes = []string{"disk_slow", "disk_hung", "state_dir_hung"}
 
 const (
 	// hardwareForm is the lab of the plans with busy or sick hosts.
@@ -78,7 +81,7 @@ func (g *generator) drawSickness(pool []Action) string {
 
 func listSickWarnings(p *witnessv1.Pair) []check.Warning {
 	return slices.DeleteFunc(listWarnings(p), func(w check.Warning) bool {
-		return !slices.Contains([]string{diskSlow, diskHung, linkLossy, cpuSteal}, w.Code)
+		return w.Code != linkLossy && w.Code != cpuSteal && !slices.Contains(diskCodes, w.Code)
 	})
 }
 
@@ -86,7 +89,7 @@ func listSickWarnings(p *witnessv1.Pair) []check.Warning {
 func (c *Call) isNamedBy(w check.Warning) bool {
 	switch c.Uses {
 	case partDisk:
-		return w.Host == c.Host.Name && (w.Code == diskSlow || w.Code == diskHung)
+		return w.Host == c.Host.Name && slices.Contains(diskCodes, w.Code)
 	case partCPU:
 		return w.Host == c.Host.Name && w.Code == cpuSteal
 	default:

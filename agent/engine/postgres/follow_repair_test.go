@@ -245,16 +245,20 @@ func TestUncheckedCopy(t *testing.T) {
 	}
 }
 
-// TestUnusableFile checks that a standby is not ready while its server could not open a table's file.
+// TestUnusableFile checks that a standby is not ready while its server could not open one of its own files.
 func TestUnusableFile(t *testing.T) {
 	startLongTest(t)
 	a, b := newSilentPair(t)
 	check(t, b.Stop(timeoutContext(t, eventTimeout)))
 	file := b.inst.Path(a.queryValue("select pg_relation_filepath('information_schema.sql_features')"))
-	check(t, os.Chmod(file, 0o400))
+	const promotionFile = "pg_multixact/offsets/0000" // Only the end of recovery opens it.
+	check(t, errors.Join(os.Chmod(file, 0o400), os.Chmod(b.inst.Path(promotionFile), 0o400),
+		os.WriteFile(b.inst.Path("base/notes.txt"), nil, 0)))
 	b.becomeMirror(a)
 	b.awaitNotReady("standby_unchecked", "cannot use the file of sql_features")
 	check(t, os.Chmod(file, 0o600))
+	b.awaitNotReady("standby_unchecked", promotionFile)
+	check(t, os.Chmod(b.inst.Path(promotionFile), 0o600))
 	b.awaitState("passes its check", func(s engine.State) bool {
 		return s.Following && !strings.Contains(warningText(s), "checked")
 	})

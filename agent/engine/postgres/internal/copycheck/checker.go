@@ -81,12 +81,18 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	}
 	c.uncompared = cmp.Or(before, c.uncompared)
 	result := c.readAll(ctx, before)
+	if result.Passed {
+		if err := checkAccess(ctx, c.Inst); err != nil {
+			result = Result{Obstacle: err}
+		}
+	}
 	if result.Passed && result.Obstacle == nil {
 		c.uncompared = nil
 	}
 	c.stamp, c.ended = stamp, clock.Now()
 	c.took, c.lastTook = min(c.ended.Sub(began), c.lastTook), c.ended.Sub(began)
-	if result.Passed || result.Damage != nil || !isConcluded { // An obstacle takes no conclusion back.
+	isFinding := result.Passed || result.Damage != nil || errors.Is(result.Obstacle, errNoAccess)
+	if isFinding || !isConcluded { // No other obstacle takes a conclusion back.
 		c.last = result
 	}
 	return c.last

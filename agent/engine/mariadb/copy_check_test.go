@@ -81,6 +81,17 @@ func TestUnloggedDDL(t *testing.T) {
 	})
 }
 
+// TestUnloggedDrop drops a table on the standby before the watch has ever seen it.
+func TestUnloggedDrop(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	b.mustRepair(a)
+	a.mustExec("create table shop.brief (n int)", "insert into shop.t values (1, 'last')")
+	awaitSameRows(t, a, b)
+	b.mustExec("set sql_log_bin = 0", "drop table shop.brief")
+	b.awaitWarning("definitions_differ", "shop.brief is missing")
+}
+
 // TestCheckFails: every kind of difference is named, survives an agent restart, and keeps the pair from being ready but
 // not the copy from being promotable. The old copy outlasts the clone.
 func TestCheckFails(t *testing.T) {

@@ -18,8 +18,9 @@ import (
 	"github.com/witnessd/witnessd/internal/clock"
 )
 
-// DDL with the binlog off leaves no GTID. So once a standby has passed its check, each object that changes there is
-// compared with the primary's again. A difference is only reported: an operator may be changing one host at a time.
+// DDL with the binlog off leaves no GTID. So once a standby has passed its check, each object that changes or is
+// missing there is compared with the primary's again. A difference is only reported: an operator may be changing one
+// host at a time.
 
 const (
 	// watchTimeout bounds a round, which may wait for the applier.
@@ -60,11 +61,16 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) (differen
 	}
 	began, stamp := clock.Now(), e.stampDefinitions()
 	if stamp != w.stamp && !began.Before(w.nextReading) {
-		now, err := catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
+		var now catalog.Snapshot
+		primary, err := catalog.Source(e.readPrimaryCatalog).ReadAll(ctx, nil, false)
+		if err == nil {
+			now, err = catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
+		}
 		took := clock.Since(began)
 		w.nextReading, w.lastTook = clock.Now().Add(watchPauseFactor*min(took, w.lastTook)), took
 		if err == nil {
 			w.comparison.Suspect(now.ChangedSince(w.known))
+			w.comparison.Suspect(now.Lacks(primary)) // It may have been dropped before any reading has seen it.
 			w.stamp, w.known = stamp, now
 		}
 	}

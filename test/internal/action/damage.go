@@ -64,6 +64,8 @@ func (g *generator) drawIncident(pool []Action) string {
 		plan += stopForm + " " + step
 	case g.engine == "postgres": // Its standby takes no writes while it runs.
 		plan += stopForm + " " + strings.Replace(step, "unlogged", "logged", 1)
+	case first.Name == "damage-schema": // On a running standby, the agent compares definitions at a limited rate.
+		plan += step + " {15s|" + stopForm + "|" + stopForm + "}"
 	default:
 		plan += step + " {|" + stopForm + "|" + stopForm + "}"
 	}

@@ -141,6 +141,16 @@ func (s Snapshot) ChangedSince(earlier Snapshot) (names []Name) {
 	return names
 }
 
+// Lacks returns the objects that only another host's snapshot has.
+func (s Snapshot) Lacks(other Snapshot) (names []Name) {
+	for name := range other.Objects {
+		if _, exists := s.Objects[name]; !exists {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // get returns an object, which need not exist.
 func (s Snapshot) get(n Name) Object {
 	o := s.Objects[n]

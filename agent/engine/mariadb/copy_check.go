@@ -43,7 +43,7 @@ const (
 type copyCheck struct {
 	job background.Job
 
-	watchRounds background.Poller[[]string]
+	watchRounds background.Poller[[]engine.Warning]
 	watch       definitionWatch
 
 	mu      sync.Mutex

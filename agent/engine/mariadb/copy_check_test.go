@@ -72,7 +72,8 @@ func TestUnloggedDDL(t *testing.T) {
 		time.Sleep(checkRoundInterval / 2)
 	}
 	b.mustExec("set sql_log_bin = 0", "alter table shop.t add key (who)")
-	if w := b.awaitWarning("definitions_differ", "shop.t has another"); strings.Contains(w.Text, "replicated") {
+	w := b.awaitWarning("definitions_differ", "shop.t has another")
+	if strings.Contains(w.Text, "replicated") || w.Severity == engine.SeverityCritical {
 		t.Errorf("%+v", w)
 	}
 	a.mustExec("set sql_log_bin = 0", "alter table shop.t add key (who)")
@@ -89,7 +90,9 @@ func TestUnloggedDrop(t *testing.T) {
 	a.mustExec("create table shop.brief (n int)", "insert into shop.t values (1, 'last')")
 	awaitSameRows(t, a, b)
 	b.mustExec("set sql_log_bin = 0", "drop table shop.brief")
-	b.awaitWarning("definitions_differ", "shop.brief is missing")
+	if w := b.awaitWarning("definitions_differ", "shop.brief is missing"); w.Severity != engine.SeverityCritical {
+		t.Errorf("a failover would lose the table, but the warning is %+v", w)
+	}
 }
 
 // TestCheckFails: every kind of difference is named, survives an agent restart, and keeps the pair from being ready but

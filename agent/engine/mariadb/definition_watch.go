@@ -42,19 +42,15 @@ type definitionWatch struct {
 
 // definitionWarnings returns the result of the last round, and starts the next if it is due.
 func (e *Engine) definitionWarnings(ctx context.Context, r *process.Run) []engine.Warning {
-	differences, _ := e.copyCheck.watchRounds.Latest(ctx, background.Check[[]string]{
+	found, _ := e.copyCheck.watchRounds.Latest(ctx, background.Check[[]engine.Warning]{
 		Subject: r.ID, Interval: checkRoundInterval, Timeout: watchTimeout, StaleTimeout: watchTimeout,
-		Start: e.tasks.Until(r.Gone), Run: func(ctx context.Context) []string { return e.watchDefinitions(ctx, r) },
+		Start: e.tasks.Until(r.Gone), Run: func(ctx context.Context) []engine.Warning { return e.watchDefinitions(ctx, r) },
 	})
-	if len(differences) == 0 {
-		return nil
-	}
-	return []engine.Warning{warning.DefinitionsDiffer.With("on this host, "+textlist.JoinFew(differences),
-		"undo the change, or make it on the primary too with sql_log_bin = 0; otherwise this host's next rejoin clones it")}
+	return found
 }
 
 // watchDefinitions is one round. It ignores errors: the next round tries again, and other checks report the server.
-func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) (differences []string) {
+func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) []engine.Warning {
 	w := &e.copyCheck.watch
 	if w.run != r {
 		*w = definitionWatch{run: r}
@@ -77,7 +73,13 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) (differen
 	if len(w.comparison.Suspects()) > 0 {
 		_, _, _ = e.runRound(ctx, &w.comparison, true)
 	}
-	return w.comparison.Differences()
+	differences := w.comparison.Differences()
+	if len(differences) == 0 {
+		return nil
+	}
+	kind := warning.DefinitionsDiffer.If(w.comparison.LacksObject())
+	return []engine.Warning{kind.With("on this host, "+textlist.JoinFew(differences),
+		"undo the change, or make it on the primary too with sql_log_bin = 0; otherwise this host's next rejoin clones it")}
 }
 
 // stampDefinitions returns a text that changes with every DDL.

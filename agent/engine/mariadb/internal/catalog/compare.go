@@ -128,6 +128,13 @@ func (c *Comparison) Differences() (texts []string) {
 	return texts
 }
 
+// LacksObject reports whether a proved difference is an object that only the primary has.
+func (c *Comparison) LacksObject() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(c.suspects)), func(s *suspect) bool {
+		return s.agreeing >= confirmingRounds && s.own.Definition == "" && s.primary.Definition != ""
+	})
+}
+
 // MayLackKey reports whether the standby could not read an encrypted table. It needs no proof of a difference, which an
 // applier that fails on that table would prevent.
 func (c *Comparison) MayLackKey() bool {

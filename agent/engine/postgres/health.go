@@ -331,8 +331,8 @@ func (e *Engine) refusingLine(ctx context.Context, r *postmaster.Run, refused er
 // probeConnect sends an SSLRequest and disconnects after the response. PostgreSQL responds before it checks
 // max_connections, and treats the disconnect as normal.
 func (e *Engine) probeConnect(ctx context.Context, r *postmaster.Run) error {
-	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
-	if err != nil || file.PID != r.PID || file.SocketDir == "" {
+	file, isOwn, err := r.OwnPidFile(e.cfg.DataDir)
+	if !isOwn || file.SocketDir == "" {
 		return err
 	}
 	socket := filepath.Join(file.SocketDir, ".s.PGSQL."+strconv.Itoa(int(file.Port)))

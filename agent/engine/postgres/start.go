@@ -98,6 +98,7 @@ func (e *Engine) readHostSettings() map[string]string {
 func (e *Engine) launchServer(
 	ctx context.Context, cmd *exec.Cmd, prepare func(*postmaster.Run),
 ) (*postmaster.Run, error) {
+	former := postmaster.ReadFormerPidFile(e.cfg.DataDir)
 	e.adopting.Lock()
 	defer e.adopting.Unlock()
 	if ctx.Err() != nil {
@@ -111,6 +112,7 @@ func (e *Engine) launchServer(
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
 	priority.Reset(cmd.Process.Pid)
+	r.Former = former
 	prepare(r)
 	e.registerRun(r)
 	e.inst.SaveMounts()
@@ -242,8 +244,8 @@ func (e *Engine) awaitReady(ctx context.Context, r *postmaster.Run) error {
 }
 
 func (e *Engine) acceptsConnections(r *postmaster.Run) bool {
-	file, err := postmaster.ReadPidFile(e.cfg.DataDir)
-	return err == nil && file.PID == r.PID && file.State == "ready"
+	file, isOwn, _ := r.OwnPidFile(e.cfg.DataDir)
+	return isOwn && file.State == "ready"
 }
 
 // ensureRunning returns the server that the agent controls, starting a standby if none runs. A server started outside

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -129,6 +128,8 @@ type Run struct {
 
 	Own     bool  // the postmaster is a child of this agent process
 	LogFrom int64 // offset in the server log at which this run begins
+	// Former is the postmaster.pid that was there when the agent started this run.
+	Former FormerPidFile
 	// BeganRecovery is true once the postmaster was seen to hand over to its startup process; see [StartWatch].
 	BeganRecovery atomic.Bool
 	// WasReady is true once the server was seen to accept connections.
@@ -156,86 +157,6 @@ func NewRun(pid int, managed bool, child *os.Process) (*Run, error) {
 		return nil, err
 	}
 	return &Run{Run: r, Managed: managed, Own: child != nil}, nil
-}
-
-// PidFileContents is the content of postmaster.pid.
-type PidFileContents struct {
-	PID       int
-	Port      uint16
-	SocketDir string
-	ShmID     int    // of its memory segment, -1 if not known
-	State     string // "ready" if it accepts connections
-}
-
-// ReadPidFile parses postmaster.pid. It returns fs.ErrNotExist if the file is missing or names no postmaster.
-func ReadPidFile(dataDir string) (PidFileContents, error) {
-	text, err := os.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
-	if err != nil {
-		return PidFileContents{}, fmt.Errorf("look for a running server: %w", err)
-	}
-	return parsePidFile(dataDir, text)
-}
-
-func parsePidFile(dataDir string, text []byte) (PidFileContents, error) {
-	lines := strings.Split(string(text), "\n")
-	pid, err := strconv.Atoi(strings.TrimSpace(lines[0]))
-	if err != nil || pid <= 0 {
-		// The file is being written, or was left by a single-user server (negative PID).
-		return PidFileContents{}, fmt.Errorf("look for a running server: postmaster.pid contains %q: %w",
-			lines[0], fs.ErrNotExist)
-	}
-	file := PidFileContents{PID: pid, ShmID: -1}
-	if len(lines) > 4 {
-		port, _ := strconv.ParseUint(lines[3], 10, 16)
-		file.Port, file.SocketDir = uint16(port), lines[4]
-		if file.SocketDir != "" && !strings.ContainsAny(file.SocketDir[:1], "/@") { // Patroni's examples use ".".
-			file.SocketDir = filepath.Join(dataDir, file.SocketDir)
-		}
-	}
-	if len(lines) > 6 {
-		if fields := strings.Fields(lines[6]); len(fields) == 2 {
-			if id, err := strconv.Atoi(fields[1]); err == nil {
-				file.ShmID = id
-			}
-		}
-	}
-	if len(lines) > 7 {
-		file.State = strings.TrimSpace(lines[7])
-	}
-	return file, nil
-}
-
-// StartWatch follows a starting server through its postmaster.pid. The postmaster writes a state there only when it has
-// read its configuration, loaded its libraries, allocated its memory and bound its ports, just before recovery. The
-// file is kept open, so that this can still be read after a quick exit has removed it.
-type StartWatch struct {
-	Run     *Run
-	DataDir string
-	file    *os.File
-}
-
-// Poll returns the server's state, which is "" until recovery begins, and updates Run.BeganRecovery.
-func (w *StartWatch) Poll() string {
-	if w.file == nil {
-		w.file, _ = os.Open(filepath.Join(w.DataDir, "postmaster.pid"))
-	}
-	text := make([]byte, 4<<10)
-	n, _ := w.file.ReadAt(text, 0) // Nothing is read from a file that is not there yet.
-	contents, err := parsePidFile(w.DataDir, text[:n])
-	if err != nil || contents.PID != w.Run.PID {
-		w.Close() // The file may be a former server's.
-		return ""
-	}
-	if contents.State != "" {
-		w.Run.BeganRecovery.Store(true)
-	}
-	return contents.State
-}
-
-// Close closes the file.
-func (w *StartWatch) Close() {
-	_ = w.file.Close() // It was only read, and may be nil.
-	w.file = nil
 }
 
 // Pause sleeps for PollInterval.

@@ -98,7 +98,7 @@ func lossText(p *witnessv1.Pair) string {
 		text = "more than " + Duration(c.GetLoss().AsDuration()) + " of commits lost"
 	}
 	if c.GetLog() > 0 {
-		text += " (" + formatSize(p, c.GetLog()) + " not replicated)"
+		text += " (at least " + formatSize(p, c.GetLog()) + " not replicated)"
 	}
 	return text
 }

@@ -39,10 +39,10 @@ func TestTargets(t *testing.T) {
 // TestLost checks how a forced failover's data loss is shown, including unknown amounts.
 func TestLost(t *testing.T) {
 	for want, c := range map[string]*witnessv1.Cost{
-		"nothing lost":                       {},
-		"an unknown number of commits lost":  {LossMore: true},
-		"at most 40s of commits lost":        {Loss: durationpb.New(40 * time.Second)},
-		"more than 40s of commits lost (5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},
+		"nothing lost":                                {},
+		"an unknown number of commits lost":           {LossMore: true},
+		"at most 40s of commits lost":                 {Loss: durationpb.New(40 * time.Second)},
+		"more than 40s of commits lost (at least 5 k": {Loss: durationpb.New(40 * time.Second), LossMore: true, Log: 5000},
 	} {
 		p := &witnessv1.Pair{Cost: c, Primary: "db1", Members: []*witnessv1.Member{{Host: "db1", Engine: enginePostgres}}}
 		if got := lossText(p); !strings.HasPrefix(strings.ReplaceAll(got, "4.9 k", "5 k"), want) {

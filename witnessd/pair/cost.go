@@ -16,7 +16,7 @@ type Toll struct {
 	Outage     time.Duration
 	OutageMore bool
 	// Loss is the time span of acknowledged commits that were lost: an upper bound, or a lower bound if LossMore
-	// is set. Log is the same loss in the engine's WAL or binlog units; 0 means unknown or none.
+	// is set. Log is a lower bound of the same loss in the engine's WAL or binlog units; 0 means unknown or none.
 	Loss     time.Duration
 	LossMore bool
 	Log      uint64

@@ -53,3 +53,19 @@ func TestLacking(t *testing.T) {
 	l.AddSample(&hold.Observation{Began: now, Role: hold.RoleMirror, Timeline: 1, Position: position}, probeInterval)
 	expect("promoted", hold.CommitsAlone, false, 0, probeInterval, false)
 }
+
+// TestLateSampleIsIgnored: a health check that began before the last one must not reset the lag.
+func TestLateSampleIsIgnored(t *testing.T) {
+	var l hold.LagTracker
+	observe := func(second int, role hold.Role) time.Duration {
+		age, _ := l.AddSample(&hold.Observation{Began: hold.Instant(time.Hour).Add(time.Duration(second) * time.Second),
+			Role: role, Timeline: 1, Position: uint64(1000 + second), Commits: hold.CommitsAlone}, time.Second)
+		return age
+	}
+	observe(1, hold.RolePrimary)
+	before := observe(10, hold.RolePrimary)
+	observe(0, hold.RoleMirror)
+	if after := observe(11, hold.RolePrimary); after != before+time.Second {
+		t.Errorf("the lag went from %v to %v", before, after)
+	}
+}

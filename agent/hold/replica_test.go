@@ -57,6 +57,17 @@ func TestSiteLeaseRefusals(t *testing.T) {
 	}
 }
 
+func TestNewAgentRefusesBreakGlass(t *testing.T) {
+	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	b.observeEngine()
+	if why := b.s.OverrideRefusal(b.now); !strings.Contains(why, "only just started") {
+		t.Errorf("refusal: %q", why)
+	}
+	if why := b.s.OverrideRefusal(b.now.Add(2 * lease)); why != "" {
+		t.Errorf("after a lease without an answer: %q", why)
+	}
+}
+
 func TestReplicaRefusesBreakGlass(t *testing.T) {
 	s := joiningReplica(t)
 	if why := s.s.OverrideRefusal(s.now.Add(time.Hour)); !strings.Contains(why, "is a replica") {

@@ -3,6 +3,7 @@ package pair_test
 import (
 	"testing"
 
+	"github.com/witnessd/witnessd/internal/durability"
 	"github.com/witnessd/witnessd/internal/hosthealth"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
@@ -51,4 +52,18 @@ func TestSymptomsOfASickDiskDoNotBlockTheWayOut(t *testing.T) {
 			t.Errorf("%s: got %v, want a refusal, because the primary would have to hand over", name, bad)
 		}
 	}
+}
+
+// TestSickPrimaryIsLeftOnlyWithoutLoss: it stops without a handover, so nothing may be in doubt.
+func TestSickPrimaryIsLeftOnlyWithoutLoss(t *testing.T) {
+	l := formedLeader(t)
+	wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{LeavesSick: true}), pair.ReasonExposed)
+
+	l = armedLeader(t)
+	l.sendReport("a", withFindings(durability.Findings{Unconfirmed: "lowered"}))
+	wantRefusal(t, l.submitRequest(pair.SwitchoverRequest{LeavesSick: true}), pair.ReasonLossNotExcluded)
+
+	l = armedLeader(t)
+	l.sendReport("a", func(r *pair.Report) { r.Engine.Primary = true })
+	l.mustSubmit(pair.SwitchoverRequest{LeavesSick: true})
 }

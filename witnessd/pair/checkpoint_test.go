@@ -53,6 +53,23 @@ func TestCheckpointStep(t *testing.T) {
 			l.serveFor(time.Second, over)
 			l.wantTimeout("step release took longer than 30s (pair set --release-timeout); a still accepts writes")
 		},
+		"a primary that does not finish its shutdown is named": func(l *leader) {
+			for range 31 {
+				l.after(time.Second)
+				l.sendReport("a", func(r *pair.Report) { r.Serving, r.Complaint = false, "the archiver hangs" })
+				l.sendReports("b")
+			}
+			l.wantTimeout("a has not finished its shutdown: the archiver hangs")
+		},
+		"a mirror that is not promoted is named": func(l *leader) {
+			l.serveFor(29*time.Second, over)
+			for range 2 {
+				l.sendReport("a", withRelease(true))
+				l.sendReports("b") // Its promise runs on.
+				l.after(2 * time.Second)
+			}
+			l.wantTimeout("a has stopped, but b was not promoted")
+		},
 		"without progress it fails": func(l *leader) {
 			l.serveFor(29*time.Second, stalled)
 			l.wantStep(pair.StepRelease)

@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/internal/lineage"
@@ -61,5 +62,14 @@ func TestMeasureFirstGap(t *testing.T) {
 		if got := compareFirstCopies(&test.primary, &test.mirror); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)
 		}
+	}
+}
+
+func TestStoppedPrimaryIsToldToStart(t *testing.T) {
+	q := newChecklist(QuestionFailover, "")
+	q.checkPrimaryIsNewer(&Record{Primary: "a", Mirror: "b"}, &Engine{Stopped: true},
+		&Engine{Timeline: 1, Position: 20, Commits: "alone"})
+	if bad := q.verdict.Refusal(); bad == nil || !strings.Contains(bad.Detail, "a is stopped and has no position") {
+		t.Errorf("refusal %v", bad)
 	}
 }

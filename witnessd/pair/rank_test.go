@@ -262,6 +262,13 @@ func TestRestartedMirrorGoesFirst(t *testing.T) {
 		if got := pair.RankCopies(l.r, l.w, l.now).Find("b"); got.Complete || got.PresumedComplete != want {
 			t.Errorf("replica at %d: %+v", replicaEnd, got)
 		}
+		l.after(4 * time.Second)
+		l.reportCutOff("b", holding(1, 90), func(r *pair.Report) { r.OnlyMarksChecked, r.Promise = true, time.Second })
+		l.reportCutOff("c", holding(1, replicaEnd))
+		bad := l.submitRequest(pair.PromoteReplicaRequest{Target: "c", AcceptLoss: true, HostsOff: []pair.HostID{"a"}})
+		if refused := bad != nil && strings.Contains(bad.Detail, "b was synchronous"); refused != want {
+			t.Errorf("replica at %d: refusal %v", replicaEnd, bad)
+		}
 	}
 }
 

@@ -136,9 +136,29 @@ func TestLastCopyStaysInThePair(t *testing.T) {
 	}
 }
 
+// TestDroppedDuplicateIsNotedAgain: the witness cannot tell which command was dropped.
+func TestDroppedDuplicateIsNotedAgain(t *testing.T) {
+	l := leaderWithSpare(t, "s")
+	l.sendReport("s", withReplicaFields, func(r *pair.Report) { r.Incarnation = "original" })
+	reportCopy := func() int {
+		l.sendReport("s", withReplicaFields, func(r *pair.Report) { r.Incarnation, r.Duplicate = "copy", true })
+		return len(l.factsOf(pair.FactDuplicateHost))
+	}
+	if first, second := reportCopy(), reportCopy(); first != 1 || second != 1 {
+		t.Fatalf("%d events, and then %d", first, second)
+	}
+	if l.step(pair.Dropped{}); reportCopy() != 2 {
+		t.Error("the copy was not noted again")
+	}
+}
+
 func TestRemedyNamesTheInvalidSetting(t *testing.T) {
 	l := leaderWithSpare(t, "s")
+	impatient := l.r.Policy
+	impatient.Health.MirrorLagTimeout = time.Millisecond
 	for want, req := range map[string]pair.CommandRequest{
+		"--mirror-lag-timeout": {Body: pair.SetPolicy{Policy: impatient}},
+
 		"--site-failover": l.protectionRequest(pair.Protection{SiteLimit: time.Second}),
 		"--spare-after":   l.protectionRequest(pair.Protection{SpareAfter: time.Second}),
 		"profile":         {Body: pair.SetPolicy{}},

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,7 +92,7 @@ func (e *Engine) runCopyCheck(ctx context.Context, r *postmaster.Run) copycheck.
 		if file != "" && result.Obstacle == nil {
 			err = safefile.Replace(file, []byte(r.ID), false)
 		}
-	case result.Damage != nil:
+	case result.Damage != nil, result.Denied != nil:
 		if c.isSaved {
 			c.isSaved, err = false, os.RemoveAll(file)
 		}
@@ -141,6 +142,9 @@ func (e *Engine) observeCopyCheck(ctx context.Context, r *postmaster.Run, isRepl
 	case result.Damage != nil:
 		state.Following = false // This makes the agent call Follow.
 		state.Warnings = append(state.Warnings, damageWarning(result.Damage))
+	case result.Denied != nil:
+		state.Warnings = append(state.Warnings, warning.CopyUnchecked.If(true).With(
+			"a promotion may fail: "+result.Denied.Error(), "give that user access, or move away what is not the server's"))
 	case result.Obstacle != nil:
 		state.Warnings = append(state.Warnings, warning.CopyUnchecked.If(!result.Passed).With(
 			"this standby's data is not fully checked: "+result.Obstacle.Error(),
@@ -172,8 +176,8 @@ func (f *follower) awaitCopyCheck(ctx context.Context, r *postmaster.Run) error 
 			return nil
 		case result.Damage != nil:
 			return newDamageFault(result.Damage)
-		case result.Obstacle != nil:
-			return fmt.Errorf("check this standby's data: %w", result.Obstacle)
+		case result.Obstacle != nil, result.Denied != nil:
+			return fmt.Errorf("check this standby's data: %w", cmp.Or(result.Denied, result.Obstacle))
 		case !r.Alive():
 			return errors.New("check this standby's data: the server has exited")
 		}

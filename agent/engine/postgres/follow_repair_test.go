@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/pgwal"
 	"github.com/witnessd/witnessd/agent/internal/repair"
+	"github.com/witnessd/witnessd/internal/agentfile"
 )
 
 // climbLadder calls Follow as the agent does, until the standby has passed its check or the operator is asked.
@@ -260,8 +262,15 @@ func TestUnusableFile(t *testing.T) {
 	b.awaitNotReady("standby_unchecked", promotionFile)
 	check(t, os.Chmod(b.inst.Path(promotionFile), 0o600))
 	b.awaitState("passes its check", func(s engine.State) bool {
-		return s.Following && !strings.Contains(warningText(s), "checked")
+		return s.Following && !strings.Contains(warningText(s), "checked") && !strings.Contains(warningText(s), "may fail")
 	})
+
+	check(t, os.Chmod(b.inst.Path(promotionFile), 0o400))
+	a.mustExec("create table another ()") // A new file makes the next check due.
+	b.awaitNotReady("standby_unchecked", promotionFile)
+	if fsutil.Exists(b.inst.StateFile(agentfile.Checked)) {
+		t.Error("a restarted agent would take the copy for checked")
+	}
 }
 
 // TestShortFilesSpareCopy checks that a standby passes although its files are shorter than the primary's: one table was

@@ -15,18 +15,14 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/postgres/internal/instance"
 )
 
-// errNoAccess is no damage, because an operator can fix it without a clone.
-var errNoAccess = errors.New("the server cannot read or write its own files")
+// serverName matches the names of PostgreSQL's directories in the places that findDenied visits, and of the files
+// that it writes there.
+var serverName = regexp.MustCompile(`^([0-9A-F]+(_fsm|_vm|_init)?(\.\d{1,6})?|\.|members|offsets|pg_filenode\.map)$`)
 
-// serverName matches the names of PostgreSQL's own files and directories in the places that checkAccess visits. The
-// server never opens any other file there.
-var serverName = regexp.MustCompile(
-	`^([0-9A-F]+(_fsm|_vm|_init)?(\.\d+)?|\.|members|offsets|pg_filenode\.map|PG_VERSION)$`)
-
-// checkAccess returns an errNoAccess if the server's user is denied a file with relations or the status of
-// transactions. A standby may run for days without opening such a file, and exit when it is promoted.
-func checkAccess(ctx context.Context, in *instance.Instance) error {
-	var roots, denied []string
+// findDenied names the files with relations or the status of transactions that the server's user cannot read or write.
+// A standby may run for days without opening such a file, and exit when it is promoted.
+func findDenied(ctx context.Context, in *instance.Instance) (denied, err error) {
+	var roots, paths []string
 	for _, name := range []string{"base", "global", "pg_commit_ts", "pg_multixact", "pg_subtrans", "pg_xact"} {
 		roots = append(roots, in.Path(name))
 	}
@@ -37,14 +33,14 @@ func checkAccess(ctx context.Context, in *instance.Instance) error {
 	for _, root := range roots {
 		found, err := in.User.FindInaccessible(ctx, root, isForeign)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A tablespace may have been dropped.
-			return fmt.Errorf("check the access to %s: %w", root, err)
+			return nil, fmt.Errorf("check the access to %s: %w", root, err)
 		}
 		for _, f := range found {
-			denied = append(denied, f.Path)
+			paths = append(paths, f.Path)
 		}
 	}
-	if len(denied) == 0 {
-		return nil
+	if len(paths) > 0 {
+		denied = fmt.Errorf("user %s cannot read or write %s", in.User.Name, textlist.JoinFew(paths))
 	}
-	return fmt.Errorf("%w; give user %s access to %s", errNoAccess, in.User.Name, textlist.JoinFew(denied))
+	return denied, nil
 }

@@ -33,10 +33,14 @@ type Result struct {
 	// Passed is true if every database that admits the agent was read in this run of the server, and none is damaged.
 	Passed bool
 	Damage error
+	// Denied names files that the server may not use. That is no damage, because an operator can fix it without a clone.
+	Denied error
 	// Obstacle is why a database was not read, or not compared with the primary's. With Passed, it is a refusal that
 	// waiting would not end, or damage that the primary has too.
 	Obstacle error
 }
+
+func (r Result) isConcluded() bool { return r.Passed || r.Damage != nil || r.Denied != nil }
 
 // Checker checks one run of a standby's server. It is not safe for concurrent use.
 type Checker struct {
@@ -65,7 +69,7 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 		return Result{Damage: damage}
 	}
 	began, stamp := clock.Now(), stampDirs(c.Inst)
-	isConcluded := c.last.Passed || c.last.Damage != nil
+	isConcluded := c.last.isConcluded()
 	pause := max(recheckInterval, idleFactor*c.took)
 	if stamp != c.stamp || !c.last.Passed {
 		pause = busyFactor * c.took
@@ -82,8 +86,8 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	c.uncompared = cmp.Or(before, c.uncompared)
 	result := c.readAll(ctx, before)
 	if result.Passed {
-		if err := checkAccess(ctx, c.Inst); err != nil {
-			result = Result{Obstacle: err}
+		if denied, err := findDenied(ctx, c.Inst); denied != nil || err != nil {
+			result = Result{Denied: denied, Obstacle: err}
 		}
 	}
 	if result.Passed && result.Obstacle == nil {
@@ -91,8 +95,7 @@ func (c *Checker) Check(ctx context.Context, before *Inventory) Result {
 	}
 	c.stamp, c.ended = stamp, clock.Now()
 	c.took, c.lastTook = min(c.ended.Sub(began), c.lastTook), c.ended.Sub(began)
-	isFinding := result.Passed || result.Damage != nil || errors.Is(result.Obstacle, errNoAccess)
-	if isFinding || !isConcluded { // No other obstacle takes a conclusion back.
+	if result.isConcluded() || !isConcluded { // An obstacle takes no conclusion back.
 		c.last = result
 	}
 	return c.last

@@ -90,7 +90,8 @@ func TestUnloggedDrop(t *testing.T) {
 	a.mustExec("create table shop.brief (n int)", "insert into shop.t values (1, 'last')")
 	awaitSameRows(t, a, b)
 	b.mustExec("set sql_log_bin = 0", "drop table shop.brief")
-	if w := b.awaitWarning("definitions_differ", "shop.brief is missing"); w.Severity != engine.SeverityCritical {
+	w := b.awaitWarning("definitions_differ", "shop.brief is missing")
+	if w.Severity != engine.SeverityCritical || !strings.Contains(w.Remedy, "pair reclone") {
 		t.Errorf("a failover would lose the table, but the warning is %+v", w)
 	}
 }

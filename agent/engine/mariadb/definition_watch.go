@@ -33,7 +33,7 @@ const (
 // definitionWatch is the state of that comparison in one run of the server. Only the current round uses it.
 type definitionWatch struct {
 	run         *process.Run
-	stamp       string // of the databases' directories, when known was read
+	stamp       string // of the databases' directories, when both catalogs were last read
 	known       catalog.Snapshot
 	nextReading time.Time
 	lastTook    time.Duration // zero before the first reading
@@ -57,18 +57,18 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) []engine.
 	}
 	began, stamp := clock.Now(), e.stampDefinitions()
 	if stamp != w.stamp && !began.Before(w.nextReading) {
-		var now catalog.Snapshot
-		primary, err := catalog.Source(e.readPrimaryCatalog).ReadAll(ctx, nil, false)
+		now, err := catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
 		if err == nil {
-			now, err = catalog.Source(e.readOwnCatalog).ReadAll(ctx, nil, false)
+			w.comparison.Suspect(now.ChangedSince(w.known))
+			w.known = now
+			// An object may have been dropped before any reading has seen it.
+			if primary, err := catalog.Source(e.readPrimaryCatalog).ListAll(ctx); err == nil {
+				w.comparison.Suspect(now.Lacks(primary))
+				w.stamp = stamp
+			}
 		}
 		took := clock.Since(began)
 		w.nextReading, w.lastTook = clock.Now().Add(watchPauseFactor*min(took, w.lastTook)), took
-		if err == nil {
-			w.comparison.Suspect(now.ChangedSince(w.known))
-			w.comparison.Suspect(now.Lacks(primary)) // It may have been dropped before any reading has seen it.
-			w.stamp, w.known = stamp, now
-		}
 	}
 	if len(w.comparison.Suspects()) > 0 {
 		_, _, _ = e.runRound(ctx, &w.comparison, true)
@@ -77,9 +77,15 @@ func (e *Engine) watchDefinitions(ctx context.Context, r *process.Run) []engine.
 	if len(differences) == 0 {
 		return nil
 	}
-	kind := warning.DefinitionsDiffer.If(w.comparison.LacksObject())
-	return []engine.Warning{kind.With("on this host, "+textlist.JoinFew(differences),
-		"undo the change, or make it on the primary too with sql_log_bin = 0; otherwise this host's next rejoin clones it")}
+	lacksTable := w.comparison.LacksTable()
+	remedy := "undo the change, or make it on the primary too with sql_log_bin = 0; otherwise this host's next rejoin " +
+		"clones it"
+	if lacksTable { // An empty table of that name would end the warning, but not bring the rows back.
+		remedy = "if the primary's table is needed, run witnessctl pair reclone for this host"
+	}
+	return []engine.Warning{
+		warning.DefinitionsDiffer.If(lacksTable).With("on this host, "+textlist.JoinFew(differences), remedy),
+	}
 }
 
 // stampDefinitions returns a text that changes with every DDL.

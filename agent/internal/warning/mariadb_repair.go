@@ -3,8 +3,8 @@ package warning
 // The repair of a MariaDB standby.
 var (
 	DefinitionsDiffer = mariadb.declare("definitions_differ", warning,
-		"a table, view or routine was changed on a running standby, with the binlog off").
-		vary("if the standby lacks it", critical)
+		"a running standby has changed or lacks a table, view or routine, as after DDL with the binlog off").
+		vary("if it lacks a table or view, or cannot read one", critical)
 	DefinitionsUnchecked = mariadb.declare("definitions_unchecked", notice,
 		"until a restarted standby has passed its check, a failover reports an unknown loss")
 	ApplierBlocked = mariadb.declare("applier_blocked", warning,

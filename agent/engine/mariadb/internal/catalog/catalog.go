@@ -65,6 +65,8 @@ type Request struct {
 	After Name   `json:"after"`
 	// ReadRows reads the first row of each table, besides its definition.
 	ReadRows bool `json:"read_rows,omitempty"`
+	// NamesOnly spares the server from opening the objects. An agent that does not know it reads them anyway.
+	NamesOnly bool `json:"names_only,omitempty"`
 }
 
 // format identifies how checksums are computed.
@@ -124,6 +126,14 @@ func (read Source) ReadAll(ctx context.Context, names []Name, readRows bool) (Sn
 			return Snapshot{}, err
 		}
 	}
+}
+
+// ListAll returns a snapshot that is good only for the names of its objects.
+func (read Source) ListAll(ctx context.Context) (Snapshot, error) {
+	return Source(func(ctx context.Context, wanted Request) (Page, error) {
+		wanted.NamesOnly = true
+		return read(ctx, wanted)
+	}).ReadAll(ctx, nil, false)
 }
 
 // ChangedSince returns the objects that differ from an earlier snapshot of the same host, and none if that is zero.

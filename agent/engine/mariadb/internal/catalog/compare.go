@@ -128,10 +128,11 @@ func (c *Comparison) Differences() (texts []string) {
 	return texts
 }
 
-// LacksObject reports whether a proved difference is an object that only the primary has.
-func (c *Comparison) LacksObject() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(c.suspects)), func(s *suspect) bool {
-		return s.agreeing >= confirmingRounds && s.own.Definition == "" && s.primary.Definition != ""
+// LacksTable reports whether a proved difference is a table or view that only the primary can read.
+func (c *Comparison) LacksTable() bool {
+	return slices.ContainsFunc(c.Suspects(), func(name Name) bool {
+		s := c.suspects[name]
+		return name.Kind == kindTable && s.agreeing >= confirmingRounds && s.own.Definition == ""
 	})
 }
 

@@ -53,6 +53,10 @@ func Read(ctx context.Context, s *sqlconn.Session, dataDir string, wanted Reques
 		if page.More {
 			break
 		}
+		if wanted.NamesOnly {
+			page.Objects = append(page.Objects, Object{Name: name})
+			continue
+		}
 		o, err := r.readObject(ctx, name)
 		if err != nil {
 			return Page{}, fmt.Errorf("read the %v: %w", name, err)

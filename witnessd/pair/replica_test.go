@@ -129,6 +129,7 @@ func TestLastCopyStaysInThePair(t *testing.T) {
 		l := newLeader(t)
 		l.r = soleRecord()
 		l.sendReport("a", func(r *pair.Report) { r.Serving, r.Engine = false, tt.primary })
+		l.after(time.Minute) // The operator has stopped that agent.
 		bad := l.submitRequest(pair.CommandRequest{Body: pair.ReplaceMirror{Member: pair.Member{Host: "c", Instance: "db"}}})
 		if refused := bad != nil; refused != tt.refused || refused && bad.Reason != pair.ReasonNotServing {
 			t.Errorf("%s: refusal %v", name, bad)

@@ -126,18 +126,17 @@ func (req CommandRequest) claim(r *Record) claim {
 	return c
 }
 
-func (req CommandRequest) plan(r Record, w Watch, now Instant) (Body, *Refusal) {
-	b := req.Body
-	return b, cmp.Or(validateBody(b), checkReplicaCommand(r, &w, b), checkLastCopy(r, &w, b, now))
+func (req CommandRequest) plan(r Record, w Watch, _ Instant) (Body, *Refusal) {
+	return req.Body, cmp.Or(validateBody(req.Body), checkReplicaCommand(r, &w, req.Body), checkLastCopy(r, &w, req.Body))
 }
 
-// checkLastCopy refuses to take the mirror out of a pair whose primary reports that it has no database.
-func checkLastCopy(r Record, w *Watch, body Body, now Instant) *Refusal {
+// checkLastCopy refuses to take the mirror out of a pair whose primary last reported that it has no database.
+func checkLastCopy(r Record, w *Watch, body Body) *Refusal {
 	b, replaces := body.(ReplaceMirror)
 	if !replaces || b.Member.Host == r.Mirror {
 		return nil
 	}
-	primary := w.Host(&r, r.Primary, now).Current()
+	primary := &w.lastKnown(r, r.Primary).Report
 	if primary.Starting || !primary.Engine.Stopped || primary.Engine.showsData() {
 		return nil
 	}

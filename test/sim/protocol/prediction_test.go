@@ -16,6 +16,11 @@ func (s *schedule) predictAndLose() {
 	for i, w := range s.pairs {
 		before[i], predicted[i] = w.record, pair.Predict(w.record, w.leader.watch, w.leader.instant(), loss)
 		w.logf("%s; lost: %+v; predicted: %+v", w.summary(), loss, predicted[i])
+		// The downtime until the mirror takes over includes an ongoing outage, which is all that a blocked estimate has.
+		if predicted[i].To == "" {
+			blocked := pair.EstimateOf(w.record, w.leader.watch, w.leader.instant(), new(pair.Precondition))
+			predicted[i].Outage -= blocked.Outage.AtLeast
+		}
 	}
 	s.applyLoss(loss)
 	s.run(max(time.Minute, before[0].Policy.SiteLimit+30*time.Second))

@@ -261,15 +261,18 @@ func TestUnusableFile(t *testing.T) {
 	check(t, os.Chmod(file, 0o600))
 	b.awaitNotReady("standby_unchecked", promotionFile)
 	check(t, os.Chmod(b.inst.Path(promotionFile), 0o600))
-	b.awaitState("passes its check", func(s engine.State) bool {
-		return s.Following && !strings.Contains(warningText(s), "checked") && !strings.Contains(warningText(s), "may fail")
-	})
 
-	check(t, os.Chmod(b.inst.Path(promotionFile), 0o400))
-	a.mustExec("create table another ()") // A new file makes the next check due.
-	b.awaitNotReady("standby_unchecked", promotionFile)
-	if fsutil.Exists(b.inst.StateFile(agentfile.Checked)) {
-		t.Error("a restarted agent would take the copy for checked")
+	for name, path := range map[string]string{"sql_features": file, promotionFile: b.inst.Path(promotionFile)} {
+		b.awaitState("passes its check", func(s engine.State) bool {
+			return s.Following && !strings.Contains(warningText(s), "checked") && !strings.Contains(warningText(s), "may fail")
+		})
+		check(t, os.Chmod(path, 0o400))
+		a.mustExec(`create table "after ` + name + `" ()`) // A new file makes the next check due.
+		b.awaitNotReady("standby_unchecked", name)
+		if fsutil.Exists(b.inst.StateFile(agentfile.Checked)) {
+			t.Errorf("%s: a restarted agent would take the copy for checked", name)
+		}
+		check(t, os.Chmod(path, 0o600))
 	}
 }
 

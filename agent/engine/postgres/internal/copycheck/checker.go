@@ -124,6 +124,8 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 			c.read[name] = true
 		case isDamage:
 			return Result{Damage: err}
+		case errors.Is(err, errUnusableFile):
+			return Result{Denied: err}
 		case isRefusal(err), errors.Is(err, errRefused), errors.Is(err, errSameOnPrimary):
 			result.Obstacle = cmp.Or(result.Obstacle, err)
 		default:

@@ -57,6 +57,8 @@ type Object struct {
 	Encrypted bool   `json:"encrypted,omitempty"`
 }
 
+func (o Object) isReadable() bool { return o.Definition != "" && o.Error == "" }
+
 // Request asks for one page. Agents of different releases exchange it and [Page], so a change of the checksums needs
 // another value of format.
 type Request struct {

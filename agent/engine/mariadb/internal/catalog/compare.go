@@ -132,7 +132,7 @@ func (c *Comparison) Differences() (texts []string) {
 func (c *Comparison) LacksTable() bool {
 	return slices.ContainsFunc(c.Suspects(), func(name Name) bool {
 		s := c.suspects[name]
-		return name.Kind == kindTable && s.agreeing >= confirmingRounds && s.own.Definition == ""
+		return name.Kind == kindTable && s.agreeing >= confirmingRounds && s.primary.isReadable() && !s.own.isReadable()
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/witnessd/witnessd/test/virtualtime"
@@ -17,6 +18,7 @@ func TestComparison(t *testing.T) {
 		reworded = Object{Definition: "other", Columns: "c"}
 		narrower = Object{Definition: "other", Columns: "other"}
 		broken   = Object{Error: "corrupt"}
+		rowless  = Object{Definition: "d", Columns: "c", Error: "discarded"}
 	)
 	always := func(o Object) func(int) Object { return func(int) Object { return o } }
 	until := func(round int, first, then Object) func(int) Object {
@@ -36,6 +38,8 @@ func TestComparison(t *testing.T) {
 		{name: "extra", own: always(good), primary: always(absent), want: "does not exist on the primary"},
 		{name: "altered", own: always(reworded), primary: always(good), want: "has another definition than on the primary"},
 		{name: "broken", own: always(broken), primary: always(good), want: "cannot be read: corrupt"},
+		{name: "without its rows", own: always(rowless), primary: always(good), want: "cannot be read: discarded"},
+		{name: "extra and broken", own: always(broken), primary: always(absent), want: "does not exist on the primary"},
 		{name: "broken on both", own: always(broken), primary: always(broken)},
 		{name: "lags", own: until(1, absent, good), primary: always(good)},
 		{name: "always seen between a DROP and a CREATE", own: always(absent), primary: recreated},
@@ -63,6 +67,9 @@ func TestComparison(t *testing.T) {
 		got := comparison.Differences()
 		if c.want == "" && !comparison.IsEqual() || c.want != "" && !slices.Equal(got, []string{name.String() + " " + c.want}) {
 			t.Errorf("%s: got %v and the suspects %v, want %q", c.name, got, comparison.Suspects(), c.want)
+		}
+		if want := c.want == "is missing" || strings.HasPrefix(c.want, "cannot be read"); comparison.LacksTable() != want {
+			t.Errorf("%s: LacksTable is not %t", c.name, want)
 		}
 	}
 }

@@ -17,9 +17,10 @@ func (s *schedule) predictAndLose() {
 		before[i], predicted[i] = w.record, pair.Predict(w.record, w.leader.watch, w.leader.instant(), loss)
 		w.logf("%s; lost: %+v; predicted: %+v", w.summary(), loss, predicted[i])
 		// The downtime until the mirror takes over includes an ongoing outage, which is all that a blocked estimate has.
-		if predicted[i].To == "" {
+		// What it claims beyond the outage that clients have seen still counts against the prediction.
+		if predicted[i].To == "" && len(w.acked) > 0 {
 			blocked := pair.EstimateOf(w.record, w.leader.watch, w.leader.instant(), new(pair.Precondition))
-			predicted[i].Outage -= blocked.Outage.AtLeast
+			predicted[i].Outage -= min(blocked.Outage.AtLeast, at-w.acked[len(w.acked)-1].at)
 		}
 	}
 	s.applyLoss(loss)

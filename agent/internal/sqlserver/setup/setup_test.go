@@ -148,25 +148,26 @@ func (s *site) awaitPass(p *Plan) {
 	})
 }
 
-// TestManualsRecipesWork requires that the manual shows what setup prints, and that it leads from stock instances to a
-// pair that doctor accepts.
+// TestManualsRecipesWork requires that the manual's examples are what setup prints, and that they lead from stock
+// instances to a pair that doctor accepts.
 func TestManualsRecipesWork(t *testing.T) {
-	manual, err := os.ReadFile("../../../../docs/guides/sql-server-setup.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for mode, platform := range map[sqlserver.Mode]string{
-		sqlserver.ModeAvailability: "Linux", sqlserver.ModeMirroring: "Windows",
+	for mode, c := range map[sqlserver.Mode]struct{ platform, file string }{
+		sqlserver.ModeAvailability: {"Linux", "example-group.sql"},
+		sqlserver.ModeMirroring:    {"Windows", "example-mirroring.sql"},
 	} {
 		t.Run(doctor.EngineName(mode), func(t *testing.T) {
 			t.Parallel()
-			s := stockSite(t, sqlservertest.Options{Platform: platform}, "app")
+			example, err := os.ReadFile("../../../../deploy/sqlserver/" + c.file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s := stockSite(t, sqlservertest.Options{Platform: c.platform}, "app")
 			o := s.options()
 			o.Mode, o.ConfigurationReplica, o.Probe = mode, "sql3", []string{"app"}
 			p := s.applyEverywhere(o)
 			script := recipe.Script(p.Recipe)
-			if !strings.Contains(strings.ReplaceAll(string(manual), "\r", ""), "```sql\n"+script+"```") {
-				t.Errorf("the manual lacks:\n%s", script)
+			if strings.ReplaceAll(string(example), "\r", "") != script {
+				t.Errorf("%s is not:\n%s", c.file, script)
 			}
 			s.runScript(script)
 			s.awaitPass(p)

@@ -59,6 +59,11 @@ func Predict(r Record, w Watch, now Instant, l Lost) Prediction {
 	if mirrorTakesOver && primary.Serves() && primary.Current().Engine.MirrorDetached {
 		return unknownFate(ReasonNotFollowing, fmt.Sprintf("%s does not see %s replicating", r.Primary, r.Mirror))
 	}
+	// Only the promotion would show whether its disks have gone back (rule R27).
+	if m := &w.lastKnown(r, r.Mirror).Report; mirrorTakesOver && m.OnlyMarksChecked && !m.Engine.Following {
+		return unknownFate(ReasonNotFollowing,
+			fmt.Sprintf("%s has not replicated since it restarted, so its promotion may find commits missing", r.Mirror))
+	}
 	return p
 }
 

@@ -54,6 +54,12 @@ func TestPredict(t *testing.T) {
 		{"the primary of a mirror that cannot be promoted", func(l *leader) {
 			l.sendReport("b", func(r *pair.Report) { r.Engine.Promotable, r.Engine.NotPromotable = false, "it is a clone" })
 		}, lost("a"), pair.FateDown, pair.ReasonNotPromotable, "it is a clone", 0},
+		{"the primary of a mirror that may have been reverted", func(l *leader) {
+			l.sendReport("b", func(r *pair.Report) { r.OnlyMarksChecked, r.Engine.Following = true, false })
+		}, lost("a"), pair.FateUnknown, pair.ReasonNotFollowing, "since it restarted", 0},
+		{"the primary of a restarted mirror that replicates", func(l *leader) {
+			l.sendReport("b", func(r *pair.Report) { r.OnlyMarksChecked = true })
+		}, lost("a"), pair.FateMoves, "", "", 3500 * ms},
 		{"nothing, and the primary was not reporting lately", func(l *leader) {
 			l.applyCommand(pair.Expose{Host: "a"})
 			l.after(time.Minute)

@@ -107,7 +107,7 @@ func (d *database) observeState() hold.Observation {
 			e.Commits = hold.CommitsHeld
 		}
 	}
-	if d.h.w.sites {
+	if d.h.w.modelsReplicas() {
 		d.observeReplication(&e)
 	}
 	if d.refuses {
@@ -149,7 +149,7 @@ func (d *database) flush() {
 	if m == nil && d.bound > 0 && d.held && d.isOpen() {
 		d.held, d.h.w.aloneAt = false, d.h.w.now
 	}
-	if d.h.w.sites {
+	if d.h.w.modelsReplicas() {
 		d.feedReplicas()
 	}
 	if m != nil && !m.async && d.h.w.now >= m.stalled {

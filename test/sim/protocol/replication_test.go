@@ -24,6 +24,9 @@ type replication struct {
 // slotDelay is how long a new primary takes to prepare its replicas' slots.
 const slotDelay = 400 * time.Millisecond
 
+// modelsReplicas reports whether the databases need that part. After a restore, the advice can add a replica to any pair.
+func (w *world) modelsReplicas() bool { return w.sites || w.record.Replicas != nil }
+
 // streamSource returns the primary that this copy is connected to, or nil. Only the mirror's host passes a closed fence.
 func (d *database) streamSource() *database {
 	p := d.h.w.hosts[d.upstream]

@@ -55,12 +55,8 @@ func powerFaults() []Action {
 		},
 		{
 			Name: "wipe", Form: "%" + anyStandby, Aims: "exposed|armed", Calm: true,
-			Fits: func(c *Config) bool { return isSQL(c) && c.WalMB == 0 && !c.nextMajor },
-			Start: func(c *Call) {
-				defer c.holdOff(c.Site)()
-				c.Must(c.Host.Wipe())
-				c.setbacks = append(c.setbacks, setback{host: c.Host.Name, at: time.Now()})
-			},
+			Fits:  func(c *Config) bool { return isSQL(c) && c.WalMB == 0 && !c.nextMajor },
+			Start: func(c *Call) { c.wipe(c.Host) },
 		},
 		{Name: "reuse-pid", Form: "%" + anyHost, Fits: isPostgres, Uses: partProcess, Start: func(c *Call) {
 			defer c.holdOff(c.Site)()
@@ -68,6 +64,13 @@ func powerFaults() []Action {
 			c.Must(err)
 		}},
 	}
+}
+
+// wipe deletes a host's database during a reboot.
+func (r *Run) wipe(h *fleet.Host) {
+	defer r.holdOff(fleet.Site{Hosts: []*fleet.Host{h}})()
+	r.Must(h.Wipe())
+	r.setbacks = append(r.setbacks, setback{host: h.Name, at: time.Now()})
 }
 
 // holdOff cuts the power of machines at one instant. Each boots when all that hold it off have called release.

@@ -242,13 +242,15 @@ func operate(c *Call) {
 			advised = strings.TrimPrefix(step.Command, "witnessctl ")
 		}
 	}
+	// Without a node's advice, the steps end with a dry run, and the manual has the command.
+	asksForDecision := strings.Contains(text, "--accept-loss") || p.GetAdvice() == nil && len(view.Options(p)) > 0
 	switch {
 	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)
 	case !c.hasRun("revert"): // nothing else is documented for a failed forced promotion
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
-	case strings.Contains(text, "--accept-loss"): // the product asks for a decision
+	case asksForDecision:
 		if !c.deleteMetadata(best.GetHost(), text) {
 			c.Ctl("pair failover sales --to %s --force --epoch %d --accept-loss", best.GetHost(), p.GetEpoch())
 		}

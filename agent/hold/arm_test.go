@@ -73,6 +73,23 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 			t.Errorf("report %+v", r)
 		}
 	})
+	t.Run("new primary whose mirror was in time: the mirror timeout applies", func(t *testing.T) {
+		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		a.at(lease)
+		a.observeEngine()
+		a.witnessResponds(newEpoch("b"))
+		a.witnessResponds()
+		a.finishOp() // promote
+		a.observeEngine(mirrorAttached)
+		a.finishOp() // hold
+		a.observeEngine()
+		if r := a.report(); r.Request != hold.RequestNone {
+			t.Fatalf("with its mirror, it reports %+v", r)
+		}
+		if a.observeEngine(mirrorDetached); a.report().Request != hold.RequestNone {
+			t.Errorf("asks for %v at once", a.report().Request)
+		}
+	})
 }
 
 // TestArm checks what a primary must prove before it asks to arm, in which order, and how it behaves afterwards.

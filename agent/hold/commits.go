@@ -72,8 +72,9 @@ func (s *State) handleObservation(e Observation, now Instant) {
 	case !h.based && e.Began >= h.since:
 		h.based, h.baseline = true, e.Position
 	}
-	if h.based && e.MirrorFlushed >= h.baseline {
-		h.synced = true
+	if !h.synced && h.based && e.MirrorFlushed >= h.baseline {
+		// A new primary now has its mirror, so a later restart or loss gets the whole mirror timeout.
+		h.synced, s.epoch.exposeNow = true, false
 	}
 }
 

@@ -106,12 +106,17 @@ func breakGlass(s *schedule, r *rand.Rand) {
 	}
 }
 
-// wasReplaced reports whether an operator has taken h out of the pair, or has promoted a host that h knows neither as
-// its partner nor as a spare. In both cases, break-glass.md says to stop.
+// wasReplaced reports whether an operator has taken h out of the pair, has tried to without an answer, or has promoted
+// a host that h knows neither as its partner nor as a spare. In each case, break-glass.md says to stop.
 func (h *host) wasReplaced() bool {
 	r := &h.w.record
 	if _, member := r.Member(h.id()); !member && !r.IsReplica(h.id()) {
 		return true
+	}
+	if p := h.w.proposed; p != nil && r.Mirror == h.id() {
+		if _, replaces := p.Command.Body.(pair.ReplaceMirror); replaces {
+			return true
+		}
 	}
 	return slices.ContainsFunc(h.w.parts, func(o *host) bool {
 		return o.file.Primary == o.name && o.file.Epoch > h.file.Epoch && !slices.Contains(h.state.OverrideHosts(), o.name)

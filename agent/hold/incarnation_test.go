@@ -24,6 +24,21 @@ func TestRefusalProvesNoCopy(t *testing.T) {
 	wantUnprovenRefusal(t, a.step(contestedRequest("b")))
 }
 
+// TestReleaseEndsOnlyItsOwnPromise: the witness may accept a copy of the primary while the original has a lease.
+func TestReleaseEndsOnlyItsOwnPromise(t *testing.T) {
+	for releasing, want := range map[string]time.Duration{"a1": 0, "a2": lease - time.Second} {
+		b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+		b.at(10 * time.Second)
+		b.partnerRequests(func(m *hold.PartnerMessage) { m.Incarnation = "a1" })
+		b.at(11 * time.Second)
+		b.witnessResponds(func(r *hold.WitnessResponse) { r.PartnerIncarnation = releasing })
+		b.partnerRequests(func(m *hold.PartnerMessage) { m.Incarnation, m.Released, m.AskLease = releasing, 1, false })
+		if r := b.report(); r.Promise != want || r.PartnerReleased != 1 {
+			t.Errorf("after the release of %s: promise %v, want %v; released %d", releasing, r.Promise, want, r.PartnerReleased)
+		}
+	}
+}
+
 // TestCopyGetsNoLease: the original's lease may run on after its agent has lost the epoch file.
 func TestCopyGetsNoLease(t *testing.T) {
 	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})

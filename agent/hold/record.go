@@ -232,9 +232,10 @@ func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
 	}
 }
 
-// endPromise ends this host's promise for an epoch that its holder has released (rule R9).
+// endPromise ends this host's promise for an epoch that its holder has released (rule R9). The release says nothing
+// about an earlier incarnation, which may be another machine that still runs.
 func (s *State) endPromise(epoch Epoch, now Instant) {
 	if s.promiseOf <= epoch && now < s.promise {
-		s.promise = now
+		s.promise = max(now, s.formerPromise)
 	}
 }

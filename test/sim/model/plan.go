@@ -53,7 +53,7 @@ var horizons = map[string]horizon{
 	"syncProof.notUntil": gone, "Mark.Until": gone, "Renew.Until": gone,
 	"peerState.seen": oneLease, "epochState.orderAt": oneLease, "State.mirrorAdvancedAt": oneLease,
 	"mirrorLag.since": oneLease, "mirrorLag.goalAt": oneLease, "sickDisk.until": gone,
-	"siteState.promise": gone, "siteState.lease": gone, "Watch.mirrorFollowed": oneLease,
+	"State.formerPromise": gone, "siteState.promise": gone, "siteState.lease": gone, "Watch.mirrorFollowed": oneLease,
 	"State.Started":    oneLease,
 	"State.followSeen": message, "State.termSent": message, "runState.gateClosedAt": message, "syncProof.since": message,
 }

@@ -39,7 +39,7 @@ func releaseMutants() []mutant {
 			[]command{scenario("TestRelease")}},
 		{"promise-outlives-release", "R9", "A promise must always run its full length.",
 			oneEdit(recordFile, `	if s.promiseOf <= epoch && now < s.promise {
-		s.promise = now
+		s.promise = max(now, s.formerPromise)
 	}
 `, ""),
 			[]command{scenario("TestWhatHappensWhen")}},

@@ -114,6 +114,7 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 		return Result{Obstacle: cmp.Or(err, errors.New("the server is not a standby"))}
 	}
 	result := Result{Passed: true}
+	var denied error // It must not hide damage in a later database.
 	for _, name := range names {
 		if c.read[name] {
 			continue
@@ -125,12 +126,15 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 		case isDamage:
 			return Result{Damage: err}
 		case errors.Is(err, errUnusableFile):
-			return Result{Denied: err}
+			denied = cmp.Or(denied, err)
 		case isRefusal(err), errors.Is(err, errRefused), errors.Is(err, errSameOnPrimary):
 			result.Obstacle = cmp.Or(result.Obstacle, err)
 		default:
 			result = Result{Obstacle: err}
 		}
+	}
+	if denied != nil {
+		return Result{Denied: denied}
 	}
 	return result
 }

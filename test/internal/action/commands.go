@@ -231,11 +231,6 @@ func memberCommands() []Action {
 }
 
 func createPair(c *Call) {
-	// Nothing restarts a server that has crashed without a pair, and a stopped MariaDB has no position to compare.
-	// The witness then advises to move the mirror's data away.
-	if c.Config.Engine == "mariadb" && !c.resolve("primary").Hosts[0].IsServerRunning() {
-		c.wipe(c.resolve("mirror").Hosts[0])
-	}
 	c.Ctl("pair create sales --host %s=db --host %s=db", c.Seen().GetPrimary(), c.Seen().GetMirror())
 }
 

@@ -224,6 +224,10 @@ func operate(c *Call) {
 		c.Ctl("%s", command)
 	}
 	c.upgradeStuckPrograms(p)
+	if c.awaitsStoppedPrimary(p) {
+		c.wipe(c.Lab.Host(p.GetMirror()))
+		return
+	}
 	if view.IsCloneBlocked(p) {
 		c.Ctl("pair set sales --strict=false")
 		c.AwaitPair("the mirror is cloned", fleet.Armed)
@@ -259,6 +263,18 @@ func operate(c *Call) {
 			c.deleteMetadata(host, view.FailoverRemedy(p))
 		}
 	}
+}
+
+// awaitsStoppedPrimary reports whether a new pair cannot begin because a fault has stopped its MariaDB primary, which
+// then has no position. Nothing restarts it, so the witness advises to move the mirror's data away.
+func (r *Run) awaitsStoppedPrimary(p *witnessv1.Pair) bool {
+	primary := r.Lab.Host(p.GetPrimary())
+	wasHit := slices.ContainsFunc(r.calls, func(c *Call) bool {
+		return c.Kind == Fault && slices.Contains(c.Hosts, primary)
+	})
+	return r.Config.Engine == "mariadb" && p.GetStage() == witnessv1.Stage_STAGE_FORMING && wasHit &&
+		time.Since(r.Repaired) > operatorDelay && !primary.IsServerRunning() &&
+		strings.Contains(p.GetFailoverBlocked().GetDetail(), "has no position") // the reason is just "forming"
 }
 
 // mayRefuseToOpen reports whether a host has a documented reason to stay closed as the primary: it was reverted, or it

@@ -41,7 +41,8 @@ type host struct {
 	promise    grant // the longest lease that it has granted as a mirror
 	promisedTo string
 	promisedAt time.Duration
-	released   hold.Epoch // from which it last stepped down, even if its disk has gone back since
+	assumedEnd time.Duration // of the promise that its agent's start has to assume (rule R7)
+	released   hold.Epoch    // from which it last stepped down, even if its disk has gone back since
 	releasedAt time.Duration
 	// epochAtDecision is the epoch in its last report when the leader made its latest proposal.
 	epochAtDecision pair.Epoch
@@ -92,7 +93,7 @@ func (h *host) handleAgentStart() {
 	}
 	h.managed = h.known
 	if h.known {
-		h.state = hold.New(h.name, h.file, true, h.mark, h.now())
+		h.state, h.assumedEnd = hold.New(h.name, h.file, true, h.mark, h.now()), h.w.now+h.file.Longest
 	}
 	if h.answered {
 		h.state = h.state.Answered()

@@ -72,7 +72,7 @@ type hostLoss struct {
 	operations map[string]bool
 	protected  bool          // the condition was "ready", which leaves no room for an exception
 	queueing   time.Duration // behind the other pairs, if the leader has a single slot
-	promised   time.Duration // the rest of the mirror's promise, under a policy that a restored witness has forgotten
+	promised   time.Duration // the rest of the mirror's promise, under a policy that the witness no longer has
 	wasMember  bool          // then or afterwards
 	wasFuture  bool          // an operation was to promote it
 }
@@ -89,8 +89,10 @@ func (w *world) checkLoss(h *host, recent []pair.Activity) {
 	if slices.ContainsFunc(w.fleet.all, campaign.Campaign.UnderWay) {
 		l.protected = false // its next step can begin before the loss is detected
 	}
+	mirror := w.hosts[string(r.Mirror)]
+	l.promised = mirror.assumedEnd - w.now
 	if r.Revision.Generation() > 0 {
-		l.promised = w.hosts[string(r.Mirror)].promise.until - w.now
+		l.promised = max(l.promised, mirror.promise.until-w.now)
 	}
 	if w.slots == 1 {
 		l.queueing = time.Duration(len(w.pairs)-1) * stopTime

@@ -276,6 +276,25 @@ func TestUnusableFile(t *testing.T) {
 	}
 }
 
+// TestUnusableFileHidesNoDamage checks that a lost file is found after unusable ones, in their database and in another.
+func TestUnusableFileHidesNoDamage(t *testing.T) {
+	startLongTest(t)
+	a, b := newSilentPair(t)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	pathOf := func(table string) string {
+		return a.queryValue("select pg_relation_filepath('information_schema." + table + "')")
+	}
+	for _, table := range []string{"sql_features", "sql_sizing"} { // The catalog has sql_parts between these.
+		path := pathOf(table)
+		inTemplate := filepath.Join("base/1", filepath.Base(path)) // template1 is checked first.
+		check(t, errors.Join(os.Chmod(b.inst.Path(path), 0o400), os.Chmod(b.inst.Path(inTemplate), 0o400)))
+	}
+	b.becomeMirror(a)
+	b.awaitNotReady("standby_unchecked", "cannot use the file")
+	check(t, os.Remove(b.inst.Path(pathOf("sql_parts"))))
+	b.awaitNotReady("standby_damaged", "sql_parts")
+}
+
 // TestShortFilesSpareCopy checks that a standby passes although its files are shorter than the primary's: one table was
 // truncated before its stop, others have grown since, and one ends in pages that the primary has never logged.
 func TestShortFilesSpareCopy(t *testing.T) {

@@ -19,9 +19,6 @@ import (
 // that it writes there.
 var serverName = regexp.MustCompile(`^([0-9A-F]+(_fsm|_vm|_init)?(\.\d{1,6})?|\.|members|offsets|pg_filenode\.map)$`)
 
-// errUnusableFile marks a relation's file that exists, but that the server's user cannot open or read.
-var errUnusableFile = errors.New("cannot use the file")
-
 // findDenied names the files with relations or the status of transactions that the server's user cannot read or write.
 // A standby may run for days without opening such a file, and exit when it is promoted.
 func findDenied(ctx context.Context, in *instance.Instance) (denied, err error) {

@@ -47,10 +47,11 @@ type Checker struct {
 	Inst *instance.Instance
 	Run  *postmaster.Run
 
-	last  Result
-	read  map[string]bool // the databases that an unfinished first check has read
-	stamp string          // of the directories, when the last check began
-	ended time.Time
+	last   Result
+	read   map[string]bool // the databases that an unfinished first check has read
+	denied error           // the first file of this check that the server's user could not use
+	stamp  string          // of the directories, when the last check began
+	ended  time.Time
 	// took is the shorter duration of the last two checks. One that has waited for a busy CPU must not delay the next.
 	took, lastTook time.Duration
 
@@ -114,7 +115,7 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 		return Result{Obstacle: cmp.Or(err, errors.New("the server is not a standby"))}
 	}
 	result := Result{Passed: true}
-	var denied error // It must not hide damage in a later database.
+	c.denied = nil
 	for _, name := range names {
 		if c.read[name] {
 			continue
@@ -125,16 +126,14 @@ func (c *Checker) readAll(ctx context.Context, before *Inventory) Result {
 			c.read[name] = true
 		case isDamage:
 			return Result{Damage: err}
-		case errors.Is(err, errUnusableFile):
-			denied = cmp.Or(denied, err)
 		case isRefusal(err), errors.Is(err, errRefused), errors.Is(err, errSameOnPrimary):
 			result.Obstacle = cmp.Or(result.Obstacle, err)
 		default:
 			result = Result{Obstacle: err}
 		}
 	}
-	if denied != nil {
-		return Result{Denied: denied}
+	if c.denied != nil {
+		return Result{Denied: c.denied}
 	}
 	return result
 }

@@ -117,8 +117,8 @@ func (c *Checker) checkRelations(ctx context.Context, conn *pgconn.PgConn, befor
 	return fmt.Errorf("%w: %s of %s", ErrLostFile, path, again[path].name)
 }
 
-// findLostFiles returns the relations whose files are missing, garbled or were recreated by replay, by path. It returns
-// an errUnusableFile if the server's user could not use a file.
+// findLostFiles returns the relations whose files are missing, garbled or were recreated by replay, by path. It notes
+// a file that the server's user cannot use and continues, so that such a file hides no damage.
 func (c *Checker) findLostFiles(
 	ctx context.Context, conn *pgconn.PgConn, before *Inventory,
 ) (map[string]relation, error) {
@@ -129,9 +129,8 @@ func (c *Checker) findLostFiles(
 	check := func(path string, r relation) error {
 		head, err := readHead(c.Inst.Path(path))
 		if err != nil {
-			return fmt.Errorf("user %s %w of %s: %w", c.Inst.User.Name, errUnusableFile, r.name, err)
-		}
-		if !r.fits(head) || r.hasOldFile() && before.lacks(path) {
+			c.denied = cmp.Or(c.denied, fmt.Errorf("user %s cannot use the file of %s: %w", c.Inst.User.Name, r.name, err))
+		} else if !r.fits(head) || r.hasOldFile() && before.lacks(path) {
 			lost[path] = r
 		}
 		return nil

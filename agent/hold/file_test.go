@@ -164,6 +164,7 @@ func TestPromiseIsWaitedFor(t *testing.T) {
 		}, 7 * time.Second},
 		{"none, if the primary released", func(t *testing.T) *agent {
 			a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+			a.s = hold.New("b", a.s.File, true, hold.Mark{}, a.now.Add(-lease)) // The promise of its start has ended.
 			a.partnerRequests()
 			a.at(100 * ms)
 			a.partnerRequests(func(s *hold.PartnerMessage) { s.Released, s.AskLease = 1, false })

@@ -39,6 +39,28 @@ func TestReleaseEndsOnlyItsOwnPromise(t *testing.T) {
 	}
 }
 
+// TestReleaseOfUnknownHolder: the witness does not say which incarnation has released, and a restarted agent does not
+// know which one it has promised.
+func TestReleaseOfUnknownHolder(t *testing.T) {
+	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	b.at(10 * time.Second)
+	b.witnessResponds(func(r *hold.WitnessResponse) { r.PartnerIncarnation = "a1" })
+	b.partnerRequests(func(m *hold.PartnerMessage) { m.Incarnation = "a1" })
+	b.witnessResponds(func(r *hold.WitnessResponse) { r.PartnerIncarnation, r.Released = "a1", 1 })
+	if r := b.report(); r.Promise != lease || r.PartnerReleased != 1 {
+		t.Errorf("after a release that the witness relayed: promise %v, released %d", r.Promise, r.PartnerReleased)
+	}
+
+	b = startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	assumed := b.report().Promise
+	b.partnerRequests(func(m *hold.PartnerMessage) {
+		m.Incarnation, m.Established, m.Released, m.AskLease = "a2", true, 1, false
+	})
+	if r := b.report(); r.Promise != assumed || assumed == 0 || r.PartnerReleased != 1 {
+		t.Errorf("after a restart and a release: promise %v, want %v; released %d", r.Promise, assumed, r.PartnerReleased)
+	}
+}
+
 // TestCopyGetsNoLease: the original's lease may run on after its agent has lost the epoch file.
 func TestCopyGetsNoLease(t *testing.T) {
 	b := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})

@@ -100,9 +100,7 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 			// R19: the primary may have booted from a disk that is behind this copy.
 			s.followedEpoch, s.opEpoch, s.primaryRebooted = 0, 0, true
 		}
-		if s.peer.incarnation != "" {
-			s.formerPromise = s.promise
-		}
+		s.formerPromise = s.promise
 		s.peer.incarnation, s.peer.aliveAt = msg.Incarnation, 0
 	}
 	if msg.Engine.Role == RolePrimary && s.peer.role != RolePrimary && s.failedOp == OpFollow {

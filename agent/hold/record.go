@@ -8,7 +8,6 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 	if s.File.Duplicate {
 		return
 	}
-	namedBefore := s.peer.named
 	if e.Sent >= s.termSent {
 		s.acceptedByWitness(e)
 		s.revisionUnsaved = false
@@ -38,7 +37,8 @@ func (s *State) handleWitnessResponse(e WitnessResponse, now Instant, o *out) {
 		s.run.mark.Endless = false
 	}
 	if e.Released == s.File.Epoch && s.File.Primary != s.Self {
-		s.noteReleaseFromWitness(e.Released, namedBefore, now)
+		// R9: the promise stays, because it may have gone to a copy of the host that released, or to a later boot.
+		s.notePartnerRelease(e.Released, false)
 	}
 	if !s.isPrimary() || e.Primary != s.Self {
 		return
@@ -100,20 +100,24 @@ func (s *State) handleFirstResponse(e WitnessResponse) {
 		s.armSent = max(s.armSent, e.Revision, s.File.Revision)
 	}
 	s.extendAssumedPromise(e.Longest)
-	if !s.Known {
+	if !s.Known && e.Epoch > 0 {
 		// R7: without an epoch file, earlier promises are unknown, so assume the longest.
-		s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
-		if e.Epoch == 0 {
-			s.promise = 0
-		}
+		s.promiseOf = e.Epoch
+		s.assumePromise(e.Longest)
 	}
+}
+
+// assumePromise assumes that the previous start granted a lease at its very end, to an unknown incarnation (rule R7).
+func (s *State) assumePromise(lease time.Duration) {
+	s.formerPromise = max(s.formerPromise, s.Started.Add(lease))
+	s.promise = max(s.promise, s.formerPromise)
 }
 
 // extendAssumedPromise extends the promise that a new start has assumed (rule R7) if leases may be longer than its
 // epoch file says: the file may have been reverted to an earlier policy.
 func (s *State) extendAssumedPromise(longest time.Duration) {
 	if !s.haveRecord && s.promise != 0 && longest > s.File.Longest {
-		s.promise = max(s.promise, s.Started.Add(longest))
+		s.assumePromise(longest)
 	}
 }
 
@@ -211,17 +215,6 @@ func (s *State) passRestartGate(sent Instant) {
 	}
 }
 
-// noteReleaseFromWitness handles a release that the witness reports (rule R9). The partner may have booted since then
-// from a disk that lacks the release, and got a new promise. The promise therefore ends only if it went to an
-// incarnation that the witness had already named before it knew of the release.
-func (s *State) noteReleaseFromWitness(epoch Epoch, namedBefore string, now Instant) {
-	firstReport := epoch > s.partnerReleased
-	if firstReport && namedBefore != "" && namedBefore == s.peer.incarnation {
-		s.endPromise(epoch, now)
-	}
-	s.notePartnerRelease(epoch, false)
-}
-
 // notePartnerRelease records that the partner has released an epoch, in which it then gets no more leases.
 func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
 	if epoch > s.partnerReleased {
@@ -233,7 +226,7 @@ func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
 }
 
 // endPromise ends this host's promise for an epoch that its holder has released (rule R9). The release says nothing
-// about an earlier incarnation, which may be another machine that still runs.
+// about another incarnation, which may be another machine that still runs.
 func (s *State) endPromise(epoch Epoch, now Instant) {
 	if s.promiseOf <= epoch && now < s.promise {
 		s.promise = max(now, s.formerPromise)

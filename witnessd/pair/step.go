@@ -130,7 +130,7 @@ func trackRelease(r Record, w Watch, e *ReportReceived) (Watch, []Action) {
 		return w, nil
 	}
 	w.Released, w.ReleasedEverything, w.ReleasedAt, w.releaseRelayed = epoch, everything, e.Receipt, relayed
-	// The release ends the mirror's promise. The promotion needs a report that confirms this.
+	// The primary tells its mirror too, which ends the promise. The promotion needs a report that confirms this.
 	return w, []Action{Nudge{Host: r.Mirror}}
 }
 

@@ -47,7 +47,7 @@ func TestMutantsOfOrders(t *testing.T) {
 			}
 			w.cut("a", "b")
 			w.run(10 * time.Second)
-			w.servedBy(t, "b", from, 2*time.Second)
+			w.servedBy(t, "b", from, w.record.LongestLease+time.Second) // b has to keep its promise
 		}},
 		{"released with a sole right, and no host can take over yet", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})

@@ -7,19 +7,17 @@ func epochFileMutants() []mutant {
 			oneEdit(holdFile, "if now < s.promise || !s.restartGateOpen(now) {", "if !s.restartGateOpen(now) {"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"promise-lost-on-restart", "R7", "A restarted agent has no outstanding promise.",
-			oneEdit(holdFile, "s.promise, s.promiseOf = now.Add(file.Longest), file.Epoch", "s.promiseOf = file.Epoch"),
+			oneEdit(holdFile, "s.assumePromise(file.Longest)", ""),
 			[]command{whole("TestPromiseOutlivesTheAgent")}},
 		{"promise-too-short-after-restart", "R7 R12", "A promise lasts as long as the current policy's lease.",
-			oneEdit(holdFile, "now.Add(file.Longest), file.Epoch", "now.Add(file.Timing.Lease), file.Epoch"),
+			oneEdit(holdFile, "s.assumePromise(file.Longest)", "s.assumePromise(file.Timing.Lease)"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"primary-promises-nothing", "R7", "A host that the epoch file names as primary has no outstanding promise.",
 			oneEdit(holdFile, "!(file.Primary == self && (mark.Epoch == file.Epoch || file.Epoch == 0))",
 				"file.Primary != self"),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"no-file-no-promise", "R7", "A host without an epoch file was never a mirror.",
-			oneEdit(recordFile, `s.promise, s.promiseOf = s.Started.Add(e.Longest), e.Epoch
-		if`, `s.promiseOf = e.Epoch
-		if`),
+			oneEdit(recordFile, "s.assumePromise(e.Longest)", ""),
 			[]command{scenario("TestMutantsOfPromises")}},
 		{"save-after-acting", "R7", "Disks are slow, so urgent actions should run before the save.",
 			oneEdit(holdFile, `	return s, o.actions

@@ -60,11 +60,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		}
 	})
 	t.Run("new primary exposes as soon as it is up, without a mirror timeout", func(t *testing.T) {
-		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.at(lease)
-		a.observeEngine()
-		a.witnessResponds(newEpoch("b"))
-		a.witnessResponds()
+		a := startPromotion(t)
 		if a.report().Request != hold.RequestNone {
 			t.Fatal("asks before it is up: the old primary could not take over again")
 		}
@@ -74,11 +70,7 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 		}
 	})
 	t.Run("new primary whose mirror was in time: the mirror timeout applies", func(t *testing.T) {
-		a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
-		a.at(lease)
-		a.observeEngine()
-		a.witnessResponds(newEpoch("b"))
-		a.witnessResponds()
+		a := startPromotion(t)
 		a.finishOp() // promote
 		a.observeEngine(mirrorAttached)
 		a.finishOp() // hold
@@ -90,6 +82,17 @@ func TestExposeBeforeArmAfter(t *testing.T) {
 			t.Errorf("asks for %v at once", a.report().Request)
 		}
 	})
+}
+
+// startPromotion returns a former mirror whose promotion has begun.
+func startPromotion(t *testing.T) *agent {
+	t.Helper()
+	a := startAgent(t, "b", fileOf("b", 1, "a"), hold.Mark{})
+	a.at(lease)
+	a.observeEngine()
+	a.witnessResponds(newEpoch("b"))
+	a.witnessResponds()
+	return a
 }
 
 // TestArm checks what a primary must prove before it asks to arm, in which order, and how it behaves afterwards.

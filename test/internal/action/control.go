@@ -266,11 +266,18 @@ func operate(c *Call) {
 }
 
 // awaitsStoppedPrimary reports whether a new pair cannot begin because a fault has stopped its MariaDB primary, which
-// then has no position. Nothing restarts it, so the witness advises to move the mirror's data away.
+// then has no position. Nothing restarts it, so the operator follows the advice for the case that this lasts, and moves
+// the mirror's data away.
 func (r *Run) awaitsStoppedPrimary(p *witnessv1.Pair) bool {
 	primary := r.Lab.Host(p.GetPrimary())
+	var removed time.Time
+	for _, c := range r.calls {
+		if c.Name == "recreate" {
+			removed = c.began
+		}
+	}
 	wasHit := slices.ContainsFunc(r.calls, func(c *Call) bool {
-		return c.Kind == Fault && slices.Contains(c.Hosts, primary)
+		return c.Kind == Fault && slices.Contains(c.Hosts, primary) && (c.ended.IsZero() || c.ended.After(removed))
 	})
 	return r.Config.Engine == "mariadb" && p.GetStage() == witnessv1.Stage_STAGE_FORMING && wasHit &&
 		time.Since(r.Repaired) > operatorDelay && !primary.IsServerRunning() &&

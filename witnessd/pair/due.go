@@ -14,7 +14,7 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.LeaseUntil, w.Since.Add(r.LongestLease),
 		w.Seen[0].freshUntil(&r.Policy), w.Seen[1].freshUntil(&r.Policy), w.Since.Add(w.InitialInterval),
 		w.Seen[0].nextNudge(&r.Policy), w.Seen[1].nextNudge(&r.Policy), w.slot.until,
-		w.ReleasedAt.Add(r.LongestLease),
+		w.promotionDeadline(r, now),
 		w.idleSince.Add(r.Policy.PromoteTimeout),
 		w.agreedSince.Add(r.LongestLease),
 		w.trialSince.Add(trialTimeout), w.override.nextCheck,

@@ -225,10 +225,21 @@ func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
 		return ""
 	case !w.ReleasedEverything && r.Right == RightSole && !r.Procedure.AcceptLoss:
 		return fmt.Sprintf("%s stopped, but %s may lack acknowledged commits", r.Primary, r.Mirror)
-	case now.Sub(w.ReleasedAt) > r.LongestLease:
+	case now > w.promotionDeadline(r, now):
 		return fmt.Sprintf("%s stopped, but %s could not be promoted", r.Primary, r.Mirror)
 	}
 	return ""
+}
+
+// promotionDeadline returns until when the mirror may take over after a release. That is one lease, unless the mirror
+// waits only for its promise, as after a start of its agent (rule R7). That wait has a limit too, because an agent that
+// keeps restarting must not keep the pair down.
+func (w *Watch) promotionDeadline(r Record, now Instant) Instant {
+	m := w.Host(&r, r.Mirror, now).Current()
+	if m.Promise > 0 && m.Engine.Promotable && w.lastKnown(r, r.Mirror).At > w.ReleasedAt {
+		return max(w.ReleasedAt, w.step.Since).Add(2 * r.LongestLease)
+	}
+	return w.ReleasedAt.Add(r.LongestLease)
 }
 
 // hasLostMirror reports whether both this leader and the primary have lost contact with the mirror. Clients have then
@@ -359,7 +370,7 @@ func reinstateReason(r Record, w Watch, now Instant) string {
 		return fmt.Sprintf("epoch %d was released and mode is %v", r.Epoch, r.Mode)
 	case r.Right == RightSole && w.epochReleased(r) && !w.ReleasedEverything:
 		return fmt.Sprintf("epoch %d was released while only %s had all commits", r.Epoch, r.Primary)
-	case now.Sub(w.ReleasedAt) >= r.LongestLease, w.hasLostMirror(r, now):
+	case now >= w.promotionDeadline(r, now), w.hasLostMirror(r, now):
 		return fmt.Sprintf("epoch %d was released and %s could not be promoted", r.Epoch, r.Mirror)
 	}
 	return ""

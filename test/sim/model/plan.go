@@ -46,7 +46,7 @@ var (
 
 // horizons maps "Type.field" to its horizon. The default is far.
 var horizons = map[string]horizon{
-	"Watch.LeaseUntil": gone, "Watch.Since": leaderWait, "Watch.ReleasedAt": oneLease, "Watch.agreedSince": oneLease,
+	"Watch.LeaseUntil": gone, "Watch.Since": leaderWait, "Watch.ReleasedAt": twoLeases, "Watch.agreedSince": oneLease,
 	lastReportType + ".At": twoLeases, "peerState.namedAt": oneLease, "claim.blocked": gone,
 	"peerState.aliveAt": oneLease, "arrival.since": arrivalWait,
 	"epochState.witnessLease": gone, "epochState.partnerLease": gone, "State.promise": gone, "epochState.retryAt": gone,

@@ -39,30 +39,41 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.run(5 * time.Second)
 			from := w.now
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
-			for range 2000 {
-				if w.hosts["a"].file.Released == 1 {
-					break
-				}
-				w.run(time.Millisecond)
-			}
+			w.runUntilReleased("a")
 			w.cut("a", "b")
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, w.record.LongestLease+time.Second) // b has to keep its promise
+		}},
+		{"the mirror's agent starts just after the release: the switchover waits for it", func(t *testing.T, w *world) {
+			from := w.now
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
+			w.runUntilReleased("a")
+			w.hosts["b"].killAgent()
+			w.run(500 * time.Millisecond)
+			w.hosts["b"].boot()
+			w.run(10 * time.Second)
+			w.servedBy(t, "b", from, w.record.LongestLease+2*time.Second)
+		}},
+		{"the mirror's agent keeps restarting after the release: the primary returns", func(t *testing.T, w *world) {
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
+			w.runUntilReleased("a")
+			from := w.now
+			for range 10 {
+				w.hosts["b"].killAgent()
+				w.run(100 * time.Millisecond)
+				w.hosts["b"].boot()
+				w.run(2 * time.Second)
+			}
+			w.servedBy(t, "a", from, 2*w.record.LongestLease+3*time.Second)
 		}},
 		{"released with a sole right, and no host can take over yet", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
 			w.run(5 * time.Second)
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.cut("b", "w")
-			a := w.hosts["a"]
-			for range 2000 {
-				if a.file.Released == 1 {
-					break
-				}
-				w.run(time.Millisecond)
-			}
+			w.runUntilReleased("a")
 			w.run(2 * time.Second)
-			if a.db.isOpen() || a.file.Epoch > 1 {
+			if a := w.hosts["a"]; a.db.isOpen() || a.file.Epoch > 1 {
 				t.Errorf("a serves epoch %d, and has released epoch 1", a.file.Epoch)
 			}
 			w.heal("b", "w")
@@ -123,5 +134,12 @@ func TestMutantsOfForgetting(t *testing.T) {
 		if a.db.isOpen() {
 			t.Errorf("a is open, thawed after %v", offset)
 		}
+	}
+}
+
+// runUntilReleased returns as soon as a host has saved its release of the first epoch, before anyone knows of it.
+func (w *world) runUntilReleased(host string) {
+	for end := w.now + 2*time.Second; w.hosts[host].file.Released == 0 && w.now < end; {
+		w.run(time.Millisecond)
 	}
 }

@@ -46,8 +46,8 @@ func operatorMutants() []mutant {
 			oneEdit("witnessd/pair/request.go", "case e.Epoch != 0 && e.Epoch != r.Epoch:", "case e.Epoch > r.Epoch:"),
 			[]command{scenario("TestMutantsOfOrders")}},
 		{"abort-without-reinstatement", "R13 R9", "After an aborted switchover the primary resumes by itself.",
-			oneEdit(procedureFile, "case now.Sub(w.ReleasedAt) >= r.LongestLease, w.hasLostMirror(r, now):",
-				"case r.Last == nil && now.Sub(w.ReleasedAt) >= r.LongestLease:"),
+			oneEdit(procedureFile, "case now >= w.promotionDeadline(r, now), w.hasLostMirror(r, now):",
+				"case r.Last == nil && now >= w.promotionDeadline(r, now):"),
 			[]command{scenario("TestRelease")}},
 	}
 }

@@ -28,7 +28,6 @@ func New(self string, file File, known bool, mark Mark, now Instant) State {
 		// R7: a restarted agent assumes that it had just granted a lease. The exception is a mark for the file's
 		// epoch, which proves that this host has served that epoch and so has already waited out its promise.
 		// A forming pair's primary must keep running, but its mirror's file may have been reverted to that time.
-		s.promiseOf = file.Epoch
 		s.assumePromise(file.Longest)
 	}
 	s.claim.established = mark.Epoch > 0

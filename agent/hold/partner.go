@@ -63,7 +63,7 @@ func (s *State) handlePartnerRequest(e PartnerRequest, now Instant, o *out) {
 		if reply.Refused == "" {
 			reply.Lease = s.File.Timing.Lease
 			// R1: the granter counts the full lease from the receipt of the request, and now is no earlier than that.
-			s.promise, s.promiseOf = max(s.promise, now.Add(reply.Lease)), s.File.Epoch
+			s.promise = max(s.promise, now.Add(reply.Lease))
 		}
 	}
 	o.add(ReplyPartner{Says: reply})
@@ -125,7 +125,7 @@ func (s *State) applyPartnerMessage(msg PartnerMessage, now Instant, o *out) {
 	s.notePrimaryPosition(msg)
 	if msg.Released > 0 && msg.Released == s.File.Epoch && s.File.Primary == s.File.Peer.Host {
 		s.notePartnerRelease(msg.Released, msg.ReleasedEverything)
-		s.endPromise(msg.Released, now)
+		s.endPromise(now)
 	}
 	if msg.ReleaseAsked > 0 && msg.ReleaseAsked == s.File.Epoch && s.isPrimary() && msg.Revision > s.File.Revision {
 		// R14: the partner has a later record, and relays the operator's request.

@@ -102,7 +102,6 @@ func (s *State) handleFirstResponse(e WitnessResponse) {
 	s.extendAssumedPromise(e.Longest)
 	if !s.Known && e.Epoch > 0 {
 		// R7: without an epoch file, earlier promises are unknown, so assume the longest.
-		s.promiseOf = e.Epoch
 		s.assumePromise(e.Longest)
 	}
 }
@@ -225,10 +224,10 @@ func (s *State) notePartnerRelease(epoch Epoch, everything bool) {
 	}
 }
 
-// endPromise ends this host's promise for an epoch that its holder has released (rule R9). The release says nothing
+// endPromise ends this host's promise after its holder has released the epoch (rule R9). The release says nothing
 // about another incarnation, which may be another machine that still runs.
-func (s *State) endPromise(epoch Epoch, now Instant) {
-	if s.promiseOf <= epoch && now < s.promise {
+func (s *State) endPromise(now Instant) {
+	if now < s.promise {
 		s.promise = max(now, s.formerPromise)
 	}
 }

@@ -42,7 +42,6 @@ type State struct {
 
 	// Obligations, which must outlast a change of epoch or partner.
 	promise            Instant // until when this host has promised not to serve a later epoch (rule R7)
-	promiseOf          Epoch   // the latest epoch for which the promise was given
 	formerPromise      Instant // the part of it that may have gone to other incarnations of the partner
 	partnerReleased    Epoch   // highest epoch that the partner has released
 	partnerReleasedAll bool    // this host had every commit at that release

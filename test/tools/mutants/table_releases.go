@@ -38,14 +38,14 @@ func releaseMutants() []mutant {
 	return r.newFact(FactReinstated`, "\treturn r.newFact(FactReinstated"),
 			[]command{scenario("TestRelease")}},
 		{"promise-outlives-release", "R9", "A promise must always run its full length.",
-			oneEdit(recordFile, `	if s.promiseOf <= epoch && now < s.promise {
+			oneEdit(recordFile, `	if now < s.promise {
 		s.promise = max(now, s.formerPromise)
 	}
 `, ""),
 			[]command{scenario("TestWhatHappensWhen")}},
 		{"release-ends-later-promise", "R9 R7", "A host that has released its epoch asks for no more leases.",
 			oneEdit(recordFile, "s.notePartnerRelease(e.Released, false)",
-				"s.notePartnerRelease(e.Released, false)\n\t\ts.endPromise(e.Released, now)"),
+				"s.notePartnerRelease(e.Released, false)\n\t\ts.endPromise(now)"),
 			[]command{scenario("TestRevertedPrimary")}},
 		{"relayed-release-ends-lease", "R9 R5", "It does not matter which host reports a release.",
 			oneEdit("witnessd/pair/watch.go", " && !w.releaseRelayed", ""),

@@ -73,7 +73,7 @@ func (c *Checker) checkGaps(ctx context.Context, primary *pgconn.PgConn, gaps []
 	for _, row := range rows {
 		offset, _ := strconv.ParseInt(row.Text(3), 10, 64) // It is always a number.
 		header, _ := hex.DecodeString(row.Text(4))
-		if wasLoggedBy(header, redo) && !hasPage(c.Inst.Path(row.Text(0)), offset) {
+		if wasLoggedBy(header, redo) && lacksPage(c.Inst.Path(row.Text(0)), offset) {
 			return fmt.Errorf("%w: %s of %s lacks page %s", ErrLostFile, row.Text(0), row.Text(1), row.Text(2))
 		}
 	}

@@ -44,16 +44,17 @@ func (f fileHead) isZeroed() bool {
 	return len(f.bytes) > 0 && !slices.ContainsFunc(f.bytes, func(b byte) bool { return b != 0 })
 }
 
-// hasPage reports whether a file has a page at an offset that is not zeros.
-func hasPage(name string, offset int64) bool {
+// lacksPage reports whether a file is missing, or has no page other than zeros at an offset. A file that may not be
+// opened proves no loss.
+func lacksPage(name string, offset int64) bool {
 	f, err := os.Open(name)
 	if err != nil {
-		return false
+		return !errors.Is(err, fs.ErrPermission)
 	}
 	defer f.Close()
 	page := fileHead{bytes: make([]byte, headSize)}
 	_, err = f.ReadAt(page.bytes, offset)
-	return err == nil && !page.isZeroed()
+	return err != nil || page.isZeroed()
 }
 
 // relation is what the catalog says about a file.

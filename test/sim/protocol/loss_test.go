@@ -72,7 +72,8 @@ type hostLoss struct {
 	operations map[string]bool
 	protected  bool          // the condition was "ready", which leaves no room for an exception
 	queueing   time.Duration // behind the other pairs, if the leader has a single slot
-	promised   time.Duration // the rest of the mirror's promise, under a policy that the witness no longer has
+	promised   time.Duration // the rest of the mirror's promise, under a policy that a restored witness has forgotten
+	assumed    time.Duration // the rest of the promise that the mirror's agent assumed at its start; no release ends it
 	wasMember  bool          // then or afterwards
 	wasFuture  bool          // an operation was to promote it
 }
@@ -90,9 +91,9 @@ func (w *world) checkLoss(h *host, recent []pair.Activity) {
 		l.protected = false // its next step can begin before the loss is detected
 	}
 	mirror := w.hosts[string(r.Mirror)]
-	l.promised = mirror.assumedEnd - w.now
+	l.assumed = max(0, mirror.assumedEnd-w.now)
 	if r.Revision.Generation() > 0 {
-		l.promised = max(l.promised, mirror.promise.until-w.now)
+		l.promised = mirror.promise.until - w.now
 	}
 	if w.slots == 1 {
 		l.queueing = time.Duration(len(w.pairs)-1) * stopTime
@@ -137,7 +138,7 @@ func (l *hostLoss) outageLimit() time.Duration {
 	p, limit := l.before.Policy, 200*time.Millisecond+l.queueing
 	switch {
 	case l.host == l.before.Primary:
-		limit += max(l.before.LongestLease, l.promised) + stopTime
+		limit += max(l.before.LongestLease, l.promised, l.assumed) + stopTime
 	case l.wasMember:
 		limit += p.MirrorTimeout + stopTime
 	}
@@ -147,6 +148,8 @@ func (l *hostLoss) outageLimit() time.Duration {
 	if l.isExcusedBy("switchover", "forced failover", "promotion", "drill") {
 		if limit += stopTime; l.wasFuture {
 			limit += l.before.LongestLease
+		} else if l.host != l.before.Primary {
+			limit += l.assumed
 		}
 	}
 	if d := l.before.Drill; l.isExcusedBy("drill") && l.wasMember && d != nil && d.Degree == pair.DegreePlug {

@@ -3,6 +3,7 @@
 package copies
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -101,7 +102,7 @@ func (c Clones) May(why string) error {
 	}
 	if n.nextAllowed().After(clock.Now()) && !n.Ended.After(clock.Now()) {
 		return fmt.Errorf("%w: %s; %d clones of %s have not produced a working mirror (the last: %s), so the next one "+
-			"begins after %s", engine.ErrNeedsClone, why, n.Count, c.Primary, n.Trouble,
+			"begins after %s", engine.ErrNeedsClone, why, n.Count, c.Primary, cmp.Or(n.Trouble, "no error is known"),
 			n.nextAllowed().UTC().Format(time.RFC3339))
 	}
 	return nil

@@ -3,10 +3,12 @@
 package copies
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -130,5 +132,22 @@ func TestResolveLinkDuringSwap(t *testing.T) {
 		if got, err := Resolve(root + link); err != nil || got != root+want {
 			t.Errorf("%s: got %s, %v; want %s", link, got, err, want)
 		}
+	}
+}
+
+// TestBackoffNamesCause: a clone can fail after its copy, and only that error may say what to do.
+func TestBackoffNamesCause(t *testing.T) {
+	c, succeed := newClones(t), func(context.Context) error { return nil }
+	source := Source{
+		Remove: os.RemoveAll, Reserve: succeed, Stop: succeed,
+		Copy:    func(context.Context, string) error { return nil },
+		Prepare: func(context.Context, string) error { return errors.New("the binlog is corrupt") },
+	}
+	var err error
+	for range maxQuietFailures + 3 {
+		err = c.Replace(t.Context(), "it does not replicate", source)
+	}
+	if !errors.Is(err, engine.ErrNeedsClone) || !strings.Contains(err.Error(), "the binlog is corrupt") {
+		t.Errorf("after several failed clones: %v", err)
 	}
 }

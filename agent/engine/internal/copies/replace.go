@@ -67,6 +67,14 @@ func (c Clones) Replace(ctx context.Context, why string, s Source) error {
 	if err != nil {
 		return c.describeFailure(err)
 	}
+	if err = c.install(ctx, dir, whole, s); err != nil {
+		c.Trouble(err) // The operator sees only this while the next clone has to wait.
+	}
+	return err
+}
+
+// install prepares the copy in dir, and moves it to the data directory's place by way of the name whole.
+func (c Clones) install(ctx context.Context, dir, whole string, s Source) error {
 	if err := s.Prepare(ctx, dir); err != nil {
 		return fmt.Errorf("clone %s: %w", c.Primary, err)
 	}

@@ -157,7 +157,8 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 			h.write.Waited = 0
 		case full:
 			warn(state, warning.BinlogDiskFull.With(
-				"the disk of the binary log is full, so commits are blocked", "free some space"))
+				"the disk of the binary log is full, so commits are blocked",
+				"free some space; if clients got write errors meanwhile, reclone the standbys"))
 		}
 	}
 	if h.unserved += min(passed, time.Second); !h.rejectsAll {

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -259,6 +260,13 @@ func loseMarks(s *schedule, r *rand.Rand) {
 
 // revertHost boots a host from the snapshot that prepare has taken.
 func revertHost(s *schedule, _ *rand.Rand) {
+	isReplacedPrimary := func(h *host) bool { return h.known && h.file.Primary == h.name && h.wasReplaced() }
+	for _, h := range s.snapshotOf.parts {
+		if slices.ContainsFunc(h.w.parts, isReplacedPrimary) {
+			s.counts["revert skipped"]++
+			return // The two could reopen their old epoch; see docs/known-limits.md.
+		}
+	}
 	s.counts["revert"]++
 	s.revert()
 	for _, h := range s.snapshotOf.parts {

@@ -73,6 +73,25 @@ func TestLogFull(t *testing.T) {
 	}
 }
 
+// TestLogFullRefusesHandover: a handover terminates the sessions, and a commit that is terminated while it waits for
+// space leaves its events in the binlog.
+func TestLogFullRefusesHandover(t *testing.T) {
+	t.Parallel()
+	a, b, fill := newPairWithSmallBinlogDisk(t)
+	a.holdFor(b)
+	a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
+	fill()
+	a.startWaitingCommit("insert into shop.t values (repeat('x', 10000))")
+	a.awaitState("waiting for space", func(engine.State) bool { return a.findSession(sqlconn.Row.WaitsForSpace) != "" })
+	_, err := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
+	if err == nil || !strings.Contains(err.Error(), "free some space") {
+		t.Errorf("handover: %v", err)
+	}
+	if a.findSession(sqlconn.Row.WaitsForSpace) == "" {
+		t.Error("the commit was terminated")
+	}
+}
+
 // TestLogFullWhileMirrorLags: a full disk must not hide that the mirror lacks commits made alone.
 func TestLogFullWhileMirrorLags(t *testing.T) {
 	t.Parallel()

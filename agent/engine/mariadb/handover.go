@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -168,6 +169,14 @@ func (e *Engine) drain(ctx context.Context, h *handover) error {
 		if err := h.peer.BeforeStop(ctx); err != nil {
 			return err
 		}
+	}
+	// Terminating a commit that waits for space rolls it back, but leaves its events in the binlog (MDEV-27803).
+	sessions, err := e.adminConn.ProcessList(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(sessions, sqlconn.Row.WaitsForSpace) {
+		return errors.New("a commit waits for disk space, and terminating it would corrupt the binlog; free some space")
 	}
 	h.began = clock.Now()
 	e.stopDeferred(ctx)

@@ -233,7 +233,8 @@ func promotionBlockedAfterRelease(r Record, w Watch, now Instant) string {
 
 // promotionDeadline returns until when the mirror may take over after a release. That is one lease, unless the mirror
 // waits only for its promise, as after a start of its agent (rule R7). That wait has a limit too, because an agent that
-// keeps restarting must not keep the pair down.
+// keeps restarting must not keep the pair down. A forced failover can begin long after the release, and gets that
+// time anew.
 func (w *Watch) promotionDeadline(r Record, now Instant) Instant {
 	m := w.Host(&r, r.Mirror, now).Current()
 	if m.Promise > 0 && m.Engine.Promotable && w.lastKnown(r, r.Mirror).At > w.ReleasedAt {

@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/witnessd/witnessd/agent/hold"
@@ -260,9 +259,8 @@ func loseMarks(s *schedule, r *rand.Rand) {
 
 // revertHost boots a host from the snapshot that prepare has taken.
 func revertHost(s *schedule, _ *rand.Rand) {
-	isReplacedPrimary := func(h *host) bool { return h.known && h.file.Primary == h.name && h.wasReplaced() }
-	for _, h := range s.snapshotOf.parts {
-		if slices.ContainsFunc(h.w.parts, isReplacedPrimary) {
+	for h, name := range s.snapshotPrimaries {
+		if p := h.w.hosts[name]; p != nil && p != h && p.file.Primary == name && p.wasReplaced() {
 			s.counts["revert skipped"]++
 			return // The two could reopen their old epoch; see docs/known-limits.md.
 		}

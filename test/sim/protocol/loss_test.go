@@ -148,7 +148,7 @@ func (l *hostLoss) outageLimit() time.Duration {
 	if l.isExcusedBy("switchover", "forced failover", "promotion", "drill") {
 		if limit += stopTime; l.wasFuture {
 			limit += l.before.LongestLease
-		} else if l.host != l.before.Primary {
+		} else if l.host != l.before.Primary && l.host != l.before.Mirror {
 			limit += l.assumed
 		}
 	}

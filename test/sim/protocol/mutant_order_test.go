@@ -54,6 +54,22 @@ func TestMutantsOfOrders(t *testing.T) {
 			w.run(10 * time.Second)
 			w.servedBy(t, "b", from, w.record.LongestLease+2*time.Second)
 		}},
+		{"a failover is forced long after the release, just as the mirror starts", func(t *testing.T, w *world) {
+			w.mustSubmit(t, pair.CommandRequest{Body: pair.SetMode{Mode: pair.ModeManual}})
+			w.run(5 * time.Second)
+			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
+			w.runUntilReleased("a")
+			w.hosts["b"].killAgent()
+			w.run(100 * time.Millisecond)
+			w.hosts["a"].powerOff()
+			w.run(time.Minute)
+			w.hosts["b"].boot()
+			w.run(500 * time.Millisecond)
+			from := w.now
+			w.mustSubmit(t, pair.ForcedFailoverRequest{By: "op", HostOff: "a", AcceptLoss: true})
+			w.run(10 * time.Second)
+			w.servedBy(t, "b", from, w.record.LongestLease+time.Second)
+		}},
 		{"the mirror's agent keeps restarting after the release: the primary returns", func(t *testing.T, w *world) {
 			w.mustSubmit(t, pair.SwitchoverRequest{By: "op"})
 			w.runUntilReleased("a")

@@ -20,13 +20,14 @@ type schedule struct {
 	plan     []move
 	ending   ending
 
-	target          *world // of an aimed move
-	bursts          []burst
-	backup          []pair.Record
-	backupCampaigns []campaign.Campaign
-	snapshotOf      *agent
-	revert          func()
-	off             map[string][]func() bool // see keepOff
+	target            *world // of an aimed move
+	bursts            []burst
+	backup            []pair.Record
+	backupCampaigns   []campaign.Campaign
+	snapshotOf        *agent
+	snapshotPrimaries map[*host]string // in the epoch files of the snapshot
+	revert            func()
+	off               map[string][]func() bool // see keepOff
 }
 
 // play runs the plan and the ending. It stops at a violation of safety, but not at a failure of progress.
@@ -81,7 +82,10 @@ func (s *schedule) prepare() {
 	}
 	if s.has(reverts) {
 		s.snapshotOf = s.anyMember(s.r).agent
-		s.revert = s.snapshotOf.snapshotDisks()
+		s.revert, s.snapshotPrimaries = s.snapshotOf.snapshotDisks(), map[*host]string{}
+		for _, h := range s.snapshotOf.parts {
+			s.snapshotPrimaries[h] = h.file.Primary
+		}
 		s.run(10*time.Second + s.reportInterval) // a revert by less than the lag of the marks is not detected
 	}
 	s.chance = irregular

@@ -105,7 +105,7 @@ func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failur
 	}
 	if !found {
 		a.Working = errors.Is(failure, errSlow) && f.sampleReplay().Busy
-		return a, failure
+		return a, f.explainExit(ctx, r, failure)
 	}
 	err := f.checkSurroundings(ctx)
 	if err == nil && r != nil && r.FailedInRecovery() {
@@ -124,6 +124,18 @@ func (f *follower) examineFailure(ctx context.Context, r *postmaster.Run, failur
 	// A directory that an operator is restoring also lacks files, but it changes.
 	a.Working = r == nil && hasChangedSince(f.cfg.DataDir, f.incident.lastEnded)
 	return a, fault.error
+}
+
+// explainExit adds a fault of the surroundings to the failure of a server that has exited by itself. A quick exit in
+// recovery may not have been seen as one, and the operator's message must not depend on that.
+func (f *follower) explainExit(ctx context.Context, r *postmaster.Run, failure error) error {
+	if r == nil || r.Alive() || r.Asked.Load() {
+		return failure
+	}
+	if err := f.checkSurroundings(ctx); err != nil {
+		return fmt.Errorf("%w; %w", failure, err)
+	}
+	return failure
 }
 
 // exitDelay is how long a postmaster may outlive the sessions that a crash has ended.

@@ -159,6 +159,25 @@ func TestIntactCopyNotCloned(t *testing.T) {
 	}
 }
 
+// TestUnwatchedExitExplained covers a server that exits before the engine has read its postmaster.pid.
+func TestUnwatchedExitExplained(t *testing.T) {
+	t.Parallel()
+	a, b := newPair(t)
+	check(t, a.ReleaseCommits(timeoutContext(t, eventTimeout)))
+	r := mustRun(t, b)
+	check(t, b.Stop(timeoutContext(t, eventTimeout)))
+	r.Asked.Store(false)
+	r.BeganRecovery.Store(false)
+	a.runShell("mkdir ../space")
+	a.mustExec("create tablespace space location '" + a.cfg.SocketDir + "/space'")
+	a.runShell("mv ../space ../away")
+	f := &follower{Engine: b.Engine, peer: a.asPeer()}
+	attempt, err := f.examineFailure(timeoutContext(t, eventTimeout), r, errors.New("it exited"))
+	if attempt.CopyAtFault || !strings.Contains(err.Error(), "new tablespace") {
+		t.Errorf("%+v: %v", attempt, err)
+	}
+}
+
 // TestOneCloneForAnIncident removes a file on both hosts, and keeps the standby from asking the primary about it. The
 // running standby notices, its clone fails the check too, and the old copy stays. The damaged copy can still be promoted.
 func TestOneCloneForAnIncident(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/agentfile"
@@ -75,6 +77,15 @@ func TestLogFull(t *testing.T) {
 	}
 }
 
+// newArmedPairWithSmallBinlogDisk is newPairWithSmallBinlogDisk with commits held, and the table of largeInsert.
+func newArmedPairWithSmallBinlogDisk(t *testing.T) (a, b *host, fill func() (free func())) {
+	t.Helper()
+	a, b, fill = newPairWithSmallBinlogDisk(t)
+	a.holdFor(b)
+	a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
+	return a, b, fill
+}
+
 const largeInsert = "insert into shop.t values (repeat('x', 10000))"
 
 // blockCommit starts a commit on a full disk, and returns the ID of its session once it waits for space.
@@ -103,9 +114,7 @@ func (h *host) awaitFailure(commit <-chan error) {
 // TestLogFullSparesCommits: a commit that is terminated while it waits for space leaves its events in the binlog.
 func TestLogFullSparesCommits(t *testing.T) {
 	t.Parallel()
-	a, b, fill := newPairWithSmallBinlogDisk(t)
-	a.holdFor(b)
-	a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
+	a, b, fill := newArmedPairWithSmallBinlogDisk(t)
 	free := fill()
 	id, done := a.blockCommit(largeInsert)
 	_, errHandOver := a.HandOver(timeoutContext(t, eventTimeout), b.asPeer())
@@ -124,27 +133,49 @@ func TestLogFullSparesCommits(t *testing.T) {
 	a.awaitFailure(done)
 	free()
 	check(t, <-stopped)
-	if a.mustObserve(); a.spaceWaits.killedAt != "" {
+	if a.mustObserve(); a.spaceWaits.lastKill() != "" {
 		t.Error("the server was shut down, which writes the commit to the binlog")
 	}
 }
 
-// TestLogFullShutdown: a manual shutdown rolls the commit back, and still writes it to the binlog.
-func TestLogFullShutdown(t *testing.T) {
+// TestLogFullEndOfWait: a manual shutdown or a kill rolls the commit back, and it still reaches the binlog. After a
+// crash it does not. A new agent tells them apart.
+func TestLogFullEndOfWait(t *testing.T) {
 	t.Parallel()
-	a, b, fill := newPairWithSmallBinlogDisk(t)
-	a.holdFor(b)
-	a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
-	free := fill()
-	_, done := a.blockCommit(largeInsert)
-	a.mustObserve()
-	a.mustExec("shutdown")
-	a.awaitFailure(done)
-	free()
-	a.awaitExit()
-	a.mustObserve()
-	a.becomePrimary(b)
-	a.notReady("binlog_suspect", "")
+	for _, end := range []string{"shutdown", "kill", "crash"} {
+		t.Run(end, func(t *testing.T) {
+			t.Parallel()
+			a, b, fill := newArmedPairWithSmallBinlogDisk(t)
+			free := fill()
+			id, done := a.blockCommit(largeInsert)
+			a.awaitState("records the wait", func(engine.State) bool { return a.inst.ReadMeta().SpaceWait.Run != "" })
+			switch end {
+			case "shutdown":
+				a.mustExec("shutdown")
+			case "kill":
+				a.mustExec("kill query " + id)
+			case "crash":
+				check(t, a.lastRun().Send(unix.SIGKILL))
+			}
+			a.awaitFailure(done)
+			free()
+			if end != "kill" {
+				a.awaitExit()
+			}
+			a.restartAgent()
+			if end != "kill" {
+				a.becomePrimary(b)
+			}
+			if end != "crash" {
+				a.notReady("binlog_suspect", "")
+				return
+			}
+			a.awaitState("drops the wait", func(engine.State) bool { return a.inst.ReadMeta().SpaceWait.Run == "" })
+			if at := a.spaceWaits.lastKill(); at != "" {
+				t.Errorf("the binlog is suspect since %s", at)
+			}
+		})
+	}
 }
 
 // TestLogFullKilledCommit: the pair is not ready from such a kill until the operator deletes the record.
@@ -166,9 +197,7 @@ func TestLogFullKilledCommit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b, fill := newPairWithSmallBinlogDisk(t)
-			a.holdFor(b)
-			a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
+			a, b, fill := newArmedPairWithSmallBinlogDisk(t)
 			a.awaitPairReady()
 			free := fill()
 			a.awaitFailure(kill(a))
@@ -199,28 +228,36 @@ func TestLogFullKilledCommit(t *testing.T) {
 func TestSpaceWaits(t *testing.T) {
 	client, receiver := []sqlconn.Row{{"user": "app", "state": "Waiting for someone to free space"}},
 		[]sqlconn.Row{{"user": "system user", "state": "Waiting for someone to free space"}}
+	recorded := instance.SpaceWait{Run: "1", Kills: 1}
 	type poll struct {
 		run   string
 		all   []sqlconn.Row
 		kills uint64
 	}
 	for name, c := range map[string]struct {
-		polls   []poll
-		suspect bool
+		recorded instance.SpaceWait
+		polls    []poll
+		suspect  bool
 	}{
-		"kills before and after a wait": {[]poll{{"1", nil, 1}, {"1", client, 1}, {"1", nil, 1}, {"1", nil, 2}}, false},
-		"a kill ends the wait":          {[]poll{{"1", nil, 1}, {"1", client, 1}, {"1", nil, 2}}, true},
-		"a kill just before it is seen": {[]poll{{"1", nil, 1}, {"1", client, 2}}, true},
-		"a new agent finds a wait":      {[]poll{{"1", client, 1}}, true},
-		"a restart resets the count":    {[]poll{{"1", nil, 1}, {"1", client, 1}, {"2", client, 0}}, false},
-		"no client waits":               {[]poll{{"1", receiver, 0}, {"1", receiver, 1}}, false},
+		"kills before and after a wait": {
+			polls: []poll{{"1", nil, 1}, {"1", client, 1}, {"1", nil, 1}, {"1", nil, 1}, {"1", nil, 2}},
+		},
+		"a kill ends the wait":          {polls: []poll{{"1", nil, 1}, {"1", client, 1}, {"1", nil, 2}}, suspect: true},
+		"a kill just before it is seen": {polls: []poll{{"1", nil, 1}, {"1", client, 2}}, suspect: true},
+		"a new agent finds a wait":      {polls: []poll{{"1", client, 1}}, suspect: true},
+		"a new agent knows the count":   {recorded: recorded, polls: []poll{{"1", client, 1}}},
+		"a kill between two agents":     {recorded: recorded, polls: []poll{{"1", nil, 2}}, suspect: true},
+		"a restart between two agents":  {recorded: recorded, polls: []poll{{"2", nil, 0}}, suspect: true},
+		"a poll during a shutdown":      {polls: []poll{{"1", client, 0}, {"1", nil, 0}, {"2", nil, 0}}, suspect: true},
+		"a restart resets the count":    {polls: []poll{{"1", nil, 1}, {"2", client, 0}}},
+		"no client waits":               {polls: []poll{{"1", receiver, 0}, {"1", receiver, 1}}},
 	} {
 		var w spaceWaits
-		got := false
 		for _, p := range c.polls {
-			got = w.sawKill(p.run, p.all, p.kills) || got
+			w.recordRun(&process.Run{Handle: &process.Handle{ID: p.run}}, instance.Meta{SpaceWait: c.recorded})
+			w.recordPoll(p.run, p.all, p.kills)
 		}
-		if got != c.suspect {
+		if got := w.lastKill() != ""; got != c.suspect {
 			t.Errorf("%s: suspect is %v", name, got)
 		}
 	}

@@ -44,6 +44,8 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 	if err != nil {
 		return engine.State{}, err
 	}
+	e.spaceWaits.recordRun(r, e.inst.ReadMeta())
+	defer e.saveSpaceWaits(ctx)
 	if r != nil {
 		err = e.observeServer(ctx, r, &state)
 		if e.watcher.Over(r, instance.IsServer(r.PID, e.cfg.DataDir)) { // It exited during the check.
@@ -54,7 +56,6 @@ func (e *Engine) observeOnce(ctx context.Context) (engine.State, error) {
 		return engine.State{}, fmt.Errorf("check the instance: %w", err)
 	}
 	if r == nil {
-		e.observeEndedWait(ctx)
 		e.observeFiles(ctx, &state)
 	}
 	e.observeStamps(ctx, &state)
@@ -259,9 +260,7 @@ func (e *Engine) observePrimary(
 		return err
 	}
 	state.Commits = e.commitMode(r, found, status)
-	if e.spaceWaits.sawKill(r.ID, all, status.Kills) {
-		e.suspectBinlog(ctx)
-	}
+	e.spaceWaits.recordPoll(r.ID, all, status.Kills)
 	if err := e.observeKilledWaits(ctx, r, status, all, state); err != nil {
 		return err
 	}

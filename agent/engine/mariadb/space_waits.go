@@ -3,12 +3,15 @@
 package mariadb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
@@ -36,64 +39,117 @@ func hasSpaceWait(all []sqlconn.Row) bool {
 	return slices.ContainsFunc(all, func(s sqlconn.Row) bool { return s.IsClient() && s.WaitsForSpace() })
 }
 
-// spaceWaits watches a primary for such kills. Only Observe uses the fields that are not atomic.
+// settlePolls is how many polls without a wait prove that it ended by itself. One is too few: a shutdown is not counted
+// as a kill, and may end the waiting session just before the agent's.
+const settlePolls = 2
+
+// spaceWaits watches a primary for such kills.
 type spaceWaits struct {
-	run     string
-	kills   uint64 // at the last poll
-	waiting bool   // likewise
-	// killedAt is the minute of the last suspected kill, and unsaved the same until the metadata has it.
-	killedAt string
-	unsaved  atomic.Pointer[string]
+	mu        sync.Mutex
+	last      instance.SpaceWait // the run and its kills at the last poll
+	pollsLeft int                // until the last wait is settled
+	killedAt  string             // the minute of the last suspected kill
+	// saved is the wait in the metadata, and unsaved is killedAt until the metadata has it.
+	saved   instance.SpaceWait
+	unsaved string
+
+	saveMu sync.Mutex  // held during a write, so that an older state cannot overwrite a newer one
+	saving atomic.Bool // true while a background write runs
 }
 
-// sawKill takes the process list, and the count of kills that was read after it. A new agent cannot tell when the
-// earlier kills happened, so all of them count as new.
-func (w *spaceWaits) sawKill(run string, all []sqlconn.Row, kills uint64) bool {
-	if w.run != run {
-		w.run, w.kills, w.waiting = run, 0, false
+// recordPoll takes the process list, and the count of kills that was read after it. An agent that has no earlier count
+// cannot tell when the kills happened, so all of them count as new.
+func (w *spaceWaits) recordPoll(run string, all []sqlconn.Row, kills uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.last.Run != run {
+		w.last = instance.SpaceWait{Run: run}
 	}
 	waiting := hasSpaceWait(all)
-	killed := kills != w.kills && (waiting || w.waiting)
-	w.kills, w.waiting = kills, waiting
-	return killed
-}
-
-// observeEndedWait checks a stopped server. A shutdown kills all sessions, and writes the buffer once there is space.
-// A crash discards the buffer.
-func (e *Engine) observeEndedWait(ctx context.Context) {
-	if e.spaceWaits.waiting && binlog.WasClosed(e.inst.ReadMeta().Binlog) {
-		e.suspectBinlog(ctx)
+	if kills != w.last.Kills && (waiting || w.pollsLeft > 0) {
+		w.suspectLocked()
 	}
-	e.spaceWaits.waiting = false
+	w.last.Kills, w.pollsLeft = kills, max(w.pollsLeft-1, 0)
+	if waiting {
+		w.pollsLeft = settlePolls
+	}
 }
 
-// suspectBinlog records a kill at once, because the readiness checks need a running server. They retry the write, and
-// report its error.
-func (e *Engine) suspectBinlog(ctx context.Context) {
-	w := &e.spaceWaits
+// recordRun takes the running server, or nil, and settles a wait of an earlier run. A shutdown kills all sessions, and
+// writes the buffer once there is space. A crash discards the buffer, but the next start hides that there was one.
+func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.last.Run == "" && meta.SpaceWait.Run != "" { // The previous agent saw a wait.
+		w.last, w.saved, w.pollsLeft = meta.SpaceWait, meta.SpaceWait, settlePolls
+	}
+	if w.pollsLeft == 0 || r != nil && r.ID == w.last.Run {
+		return
+	}
+	if r != nil || binlog.WasClosed(meta.Binlog) {
+		w.suspectLocked()
+	}
+	w.pollsLeft = 0
+}
+
+func (w *spaceWaits) suspectLocked() {
 	w.killedAt = clock.Now().UTC().Format("2006-01-02 15:04 MST")
-	if w.unsaved.Swap(new(w.killedAt)) == nil {
-		e.tasks.Go(ctx, nil, func(context.Context) { _, _ = e.saveSuspectedKill() }) // The disk may hang.
-	}
+	w.unsaved = w.killedAt
 }
 
-// saveSuspectedKill records an unsaved kill in the metadata. If that fails, it also returns the kill's time.
-func (e *Engine) saveSuspectedKill() (string, error) {
-	at := e.spaceWaits.unsaved.Load()
-	if at == nil {
+func (w *spaceWaits) lastKill() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.killedAt
+}
+
+// pending returns what the metadata should have, and whether it differs.
+func (w *spaceWaits) pending() (wait instance.SpaceWait, killedAt string, differs bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.pollsLeft > 0 {
+		wait = w.last
+	}
+	return wait, w.unsaved, wait != w.saved || w.unsaved != ""
+}
+
+// save updates the metadata. If that fails, it also returns the time of an unsaved kill.
+func (w *spaceWaits) save(inst *instance.Instance) (killedAt string, err error) {
+	w.saveMu.Lock()
+	defer w.saveMu.Unlock()
+	wait, killedAt, differs := w.pending()
+	if !differs {
 		return "", nil
 	}
-	if err := e.inst.UpdateMeta(func(n *instance.Meta) { n.BinlogSuspect = *at }); err != nil {
-		return *at, err
+	if err := inst.UpdateMeta(func(n *instance.Meta) {
+		n.SpaceWait, n.BinlogSuspect = wait, cmp.Or(killedAt, n.BinlogSuspect)
+	}); err != nil {
+		return killedAt, err
 	}
-	e.spaceWaits.unsaved.CompareAndSwap(at, nil)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.saved = wait
+	if w.unsaved == killedAt {
+		w.unsaved = ""
+	}
 	return "", nil
+}
+
+// saveSpaceWaits records a change at once, because the readiness checks need a running server. They report the error.
+func (e *Engine) saveSpaceWaits(ctx context.Context) {
+	w := &e.spaceWaits
+	if _, _, differs := w.pending(); differs && w.saving.CompareAndSwap(false, true) {
+		e.tasks.Go(ctx, nil, func(context.Context) { // The disk may hang.
+			defer w.saving.Store(false)
+			_, _ = w.save(e.inst)
+		})
+	}
 }
 
 // suspectBinlogWarnings reports a suspected kill, in either role, until the operator deletes its record.
 func (e *Engine) suspectBinlogWarnings() []engine.Warning {
 	name := e.inst.StateFile(agentfile.BinlogSuspect)
-	at, err := e.saveSuspectedKill()
+	at, err := e.spaceWaits.save(e.inst)
 	if err == nil {
 		at, err = e.inst.ReadRecord(name, func(n *instance.Meta) *string { return &n.BinlogSuspect })
 	}

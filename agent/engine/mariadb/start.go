@@ -50,6 +50,7 @@ func (e *Engine) startServer(ctx context.Context, truncate bool) (*process.Run, 
 	if err := e.awaitReaped(ctx); err != nil {
 		return nil, err
 	}
+	e.spaceWaits.recordRun(nil, e.inst.ReadMeta())
 	options := e.inst.LayoutFor(set).Options
 	err = errors.Join(e.inst.UpdateMeta(recordBoot), e.inst.RepairReplicationFiles(options), e.inst.CreateSocketDir())
 	if err != nil {

@@ -70,6 +70,8 @@ type Meta struct {
 	PromotedWith string `json:"promoted_with,omitempty"`
 	// BinlogSuspect is when a commit may have been killed on a full disk, until ReadRecord moves it to a file.
 	BinlogSuspect string `json:"binlog_suspect,omitempty"`
+	// SpaceWait is set from when a commit is seen to wait for disk space until it is known how the wait ended.
+	SpaceWait SpaceWait `json:"space_wait,omitzero"`
 	// Limits are the assignments, one per line, that undo liftLimits in the run LimitsRun.
 	Limits    string `json:"limits,omitempty"`
 	LimitsRun string `json:"limits_run,omitempty"`
@@ -97,6 +99,12 @@ type Meta struct {
 	// Dedicated is true once a second host may regard itself as this one's mirror. From then on a mirror streams only
 	// with its dedicated account.
 	Dedicated bool `json:"dedicated,omitempty"`
+}
+
+// SpaceWait names a run of the server, and how many statements had been killed in it.
+type SpaceWait struct {
+	Run   string `json:"run"`
+	Kills uint64 `json:"kills"`
 }
 
 // Values of Meta.Role.

@@ -60,7 +60,7 @@ func advanceExchange(r Record, w Watch, now Instant, late bool) (Watch, []Action
 	switch {
 	case mayExchange(r, w, p.Target, now):
 		return propose(r, w, ExchangeMirror{Host: p.Target, Cause: cmp.Or(p.Reason, "requested by an operator")}, 0, nil)
-	case !late && w.Host(&r, p.Target, now).Contact != Unreachable:
+	case !late && !w.isUnreachable(r, p.Target, now):
 		return w, nil
 	}
 	if bad := ReplicaVerdict(r, w, p.Target, now).Refusal(); bad != nil {

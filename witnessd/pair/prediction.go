@@ -195,7 +195,8 @@ func predictService(r Record, w Watch, now Instant, l Lost) Prediction {
 	on := func(format string, args ...any) Prediction {
 		return Prediction{Fate: FateServes, Detail: fmt.Sprintf(format, args...)}
 	}
-	mirror := !l.Hosts[r.Mirror] && p.HearsPartner && w.Host(&r, r.Mirror, now).Follows()
+	m := w.Host(&r, r.Mirror, now)
+	mirror := !l.Hosts[r.Mirror] && p.HearsPartner && m.Follows() && !m.Current().ShuttingDown
 	switch {
 	case !l.Witness && !l.Hosts[r.Mirror]:
 		return Prediction{Fate: FateServes}

@@ -73,6 +73,9 @@ func TestPredict(t *testing.T) {
 		{"nothing, and the primary's host is shutting down", func(l *leader) {
 			l.sendReport("a", func(r *pair.Report) { r.ShuttingDown = true })
 		}, lost(), pair.FateUnknown, pair.ReasonNotServing, "a is shutting down", 0},
+		{"the witness, and the mirror's host is shutting down", func(l *leader) {
+			l.sendReport("b", func(r *pair.Report) { r.ShuttingDown = true })
+		}, pair.Lost{Witness: true}, pair.FateDown, pair.ReasonWitnessLost, "loses both sources", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := armedLeader(t)

@@ -255,7 +255,10 @@ func (f *rejoin) startReadOnly(ctx context.Context, r *process.Run) (*process.Ru
 
 // startReplication starts replication from the current position, or clones if this host has diverged from the primary.
 func (f *rejoin) startReplication(ctx context.Context, r *process.Run) error {
-	// First, so that a replica keeps streaming until it can become the mirror.
+	// These come first, so that a standby keeps streaming until it can make the new connection.
+	if err := f.checkTLSFiles(); err != nil {
+		return err
+	}
 	user, err := f.awaitAdmission(ctx)
 	if err != nil {
 		return err

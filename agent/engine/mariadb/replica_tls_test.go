@@ -5,6 +5,8 @@ package mariadb
 import (
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
+	"io/fs"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -30,6 +32,14 @@ func TestReplicationTLSTakesEffect(t *testing.T) {
 
 	b.cfg.ReplicationTLS.CA = file
 	b.restartAgent()
+	if os.Geteuid() == 0 { // Only then can the agent read a file that the server cannot.
+		check(t, os.Chmod(file, 0o600))
+		err = b.Follow(timeoutContext(t, eventTimeout), a.asPeer(), nil)
+		if !errors.Is(err, fs.ErrPermission) || !b.mustObserve().Following {
+			t.Errorf("the error is %v; want one about the file, while the mirror goes on replicating", err)
+		}
+		check(t, os.Chmod(file, 0o644))
+	}
 	b.becomeMirror(a)
 	at, err := b.adminConn.ReplicaStatus(timeoutContext(t, eventTimeout))
 	if err != nil || at.CA != file || !at.Receiving {

@@ -138,43 +138,57 @@ func TestLogFullSparesCommits(t *testing.T) {
 	}
 }
 
-// TestLogFullEndOfWait: a manual shutdown or a kill rolls the commit back, and it still reaches the binlog. After a
-// crash it does not. A new agent tells them apart.
+// TestLogFullEndOfWait: a manual shutdown or a kill rolls the commit back, and it still reaches the binlog. Only a crash
+// that the agent has seen is harmless.
 func TestLogFullEndOfWait(t *testing.T) {
 	t.Parallel()
-	for _, end := range []string{"shutdown", "kill", "crash"} {
-		t.Run(end, func(t *testing.T) {
+	shutDown := func(a *host, _ string) { a.mustExec("shutdown") }
+	kill := func(a *host, id string) { a.mustExec("kill query " + id) }
+	crash := func(a *host, _ string) { check(a.t, a.lastRun().Send(unix.SIGKILL)) }
+	for name, c := range map[string]struct {
+		end                      func(a *host, id string)
+		exits, newAgent, suspect bool
+	}{
+		"shutdown":            {end: shutDown, exits: true, suspect: true},
+		"crash":               {end: crash, exits: true},
+		"shutdown, new agent": {end: shutDown, exits: true, newAgent: true, suspect: true},
+		"kill, new agent":     {end: kill, newAgent: true, suspect: true},
+		"crash, new agent":    {end: crash, exits: true, newAgent: true, suspect: true},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b, fill := newArmedPairWithSmallBinlogDisk(t)
 			free := fill()
 			id, done := a.blockCommit(largeInsert)
 			a.awaitState("records the wait", func(engine.State) bool { return a.inst.ReadMeta().SpaceWait.Run != "" })
-			switch end {
-			case "shutdown":
-				a.mustExec("shutdown")
-			case "kill":
-				a.mustExec("kill query " + id)
-			case "crash":
-				check(t, a.lastRun().Send(unix.SIGKILL))
-			}
+			c.end(a, id)
 			a.awaitFailure(done)
 			free()
-			if end != "kill" {
+			if c.exits {
 				a.awaitExit()
 			}
-			a.restartAgent()
-			if end != "kill" {
+			if c.newAgent {
+				a.restartAgent()
+			}
+			if c.exits {
 				a.becomePrimary(b)
 			}
-			if end != "crash" {
-				a.notReady("binlog_suspect", "")
-				return
-			}
 			a.awaitState("drops the wait", func(engine.State) bool { return a.inst.ReadMeta().SpaceWait.Run == "" })
-			if at := a.spaceWaits.lastKill(); at != "" {
+			if c.suspect {
+				a.notReady("binlog_suspect", "")
+			} else if at := a.spaceWaits.lastKill(); at != "" {
 				t.Errorf("the binlog is suspect since %s", at)
 			}
 		})
+	}
+}
+
+func TestSpaceWaitWithUnreadableBinlog(t *testing.T) {
+	var w spaceWaits
+	w.recordPoll("1", []sqlconn.Row{{"user": "app", "state": "Waiting for someone to free space"}}, 0)
+	w.recordRun(nil, instance.Meta{Binlog: filepath.Join(t.TempDir(), "bin")})
+	if w.lastKill() == "" {
+		t.Error("a missing binlog counts as proof of a crash")
 	}
 }
 

@@ -48,7 +48,8 @@ type spaceWaits struct {
 	mu        sync.Mutex
 	last      instance.SpaceWait // the run and its kills at the last poll
 	pollsLeft int                // until the last wait is settled
-	killedAt  string             // the minute of the last suspected kill
+	hasPolled bool
+	killedAt  string // the minute of the last suspected kill
 	// saved is the wait in the metadata, and unsaved is killedAt until the metadata has it.
 	saved   instance.SpaceWait
 	unsaved string
@@ -69,14 +70,15 @@ func (w *spaceWaits) recordPoll(run string, all []sqlconn.Row, kills uint64) {
 	if kills != w.last.Kills && (waiting || w.pollsLeft > 0) {
 		w.suspectLocked()
 	}
-	w.last.Kills, w.pollsLeft = kills, max(w.pollsLeft-1, 0)
+	w.last.Kills, w.pollsLeft, w.hasPolled = kills, max(w.pollsLeft-1, 0), true
 	if waiting {
 		w.pollsLeft = settlePolls
 	}
 }
 
 // recordRun takes the running server, or nil, and settles a wait of an earlier run. A shutdown kills all sessions, and
-// writes the buffer once there is space. A crash discards the buffer, but the next start hides that there was one.
+// writes the buffer once there is space. Only a crash is harmless, because it discards the buffer. It proves nothing if
+// this agent has not polled the server, since a kill may have come first.
 func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,7 +88,8 @@ func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	if w.pollsLeft == 0 || r != nil && r.ID == w.last.Run {
 		return
 	}
-	if r != nil || binlog.WasClosed(meta.Binlog) {
+	crashed := w.hasPolled && r == nil && binlog.WasLeftOpen(meta.Binlog)
+	if !crashed {
 		w.suspectLocked()
 	}
 	w.pollsLeft = 0

@@ -163,6 +163,17 @@ func ClosedFile(base string) string {
 	return f.Name()
 }
 
+// WasLeftOpen reports whether the last file of a binlog is marked as in use, as after a crash. A file that cannot be
+// read was neither closed nor left open.
+func WasLeftOpen(base string) bool {
+	f, flags, err := openLast(base, os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return flags&flagInUse != 0
+}
+
 // MarkInUse makes a stopped server run crash recovery with its binlog at the next start.
 func MarkInUse(base string) error {
 	f, flags, err := openLast(base, os.O_RDWR)

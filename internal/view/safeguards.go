@@ -74,6 +74,8 @@ func spareStatus(p *witnessv1.Pair) table.Cell {
 		return table.Cell{Text: "unknown: the data is stale", Style: table.Warn}
 	case p.GetMode() != witnessv1.Mode_MODE_AUTOMATIC:
 		return table.Cell{Text: "not used while automatic failover is off", Style: table.Warn}
+	case p.GetStage() == witnessv1.Stage_STAGE_RESTORED:
+		return table.Cell{Text: "not used until the restored pair is adopted", Style: table.Warn}
 	case spareCountdown(p) != "":
 		return table.Cell{Text: spareCountdown(p), Style: table.Warn}
 	case p.GetNextSpare() != "":

@@ -77,6 +77,7 @@ func TestTypedCauseNeedsNoText(t *testing.T) {
 
 func TestOneConditionHidesNoOther(t *testing.T) {
 	for want, change := range map[string]func(*witnessv1.Pair){
+		"the restored pair is adopted":   func(p *witnessv1.Pair) { p.Stage = witnessv1.Stage_STAGE_RESTORED },
 		"would lose its quorum with db2": func(p *witnessv1.Pair) { p.NextSpare = "" },
 		"; paused": func(p *witnessv1.Pair) {
 			p.Mode = witnessv1.Mode_MODE_MANUAL

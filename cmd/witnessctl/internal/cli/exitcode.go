@@ -101,7 +101,7 @@ func (e *notMemberError) remedy() string {
 		return "stop witnessd on " + e.node + ", and use the other nodes: --endpoint " + strings.Join(e.others, ",")
 	}
 	return "start this node with an empty data directory, point --endpoint at a member of the witness, and run: " +
-		"witnessctl node add " + e.node
+		"witnessctl node add " + e.node + "; if no member is left, see docs/on-call/restore-witness.md"
 }
 
 // notReadyError sets the exit code of a failed check or dry run whose result was already printed.

@@ -207,6 +207,10 @@ func (a *adviser) adviseKeepers() {
 		}
 	}
 	a.add(advice.Fix, advice.FixBestCopy, keepers[0].Host)
+	if a.isOlder(a.r.Primary) { // Writes have stopped, and a delayed keeper is never promoted.
+		a.addBestPromotion(advice.Promote)
+		a.addPromotion(advice.KeepOlderPrimary, a.r.Primary)
+	}
 }
 
 // rankCopies is [RankCopies], which the advice for a healthy pair does not need.

@@ -165,7 +165,7 @@ func TestAdviceForOlderData(t *testing.T) {
 	l := formedLeader(t)
 	l.sendReport("a", holding(1, 50), lackingMark, steppedDown)
 	l.reportCutOff("b", holding(1, 90))
-	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!", "keep_older_primary a!")
+	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!")
 	l.reportCutOff("b", holding(1, 90), afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_disks a", "fix_best_copy b", "keep_older_primary a!")
 	l.reportCutOff("b", withoutData)
@@ -265,6 +265,10 @@ func TestAdviceForKeeperThatCannotTakeOver(t *testing.T) {
 	l.after(time.Minute)
 	l.reportCutOff("c", keepingCommits, afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_host a", "fix_reclone c", "fix_best_copy c")
+	l.r.Mode = pair.ModeManual
+	l.reportCutOff("b")
+	l.sendReport("a", withReplicaFields, func(r *pair.Report) { r.LacksMark, r.Serving = true, false })
+	l.wantAdvice(noFacts, "fix_reclone c", "fix_best_copy c", "promote b!")
 }
 
 func TestAdviceNamesTheErrorThatAProcedureWaitsFor(t *testing.T) {

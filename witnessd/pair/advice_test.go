@@ -165,7 +165,7 @@ func TestAdviceForOlderData(t *testing.T) {
 	l := formedLeader(t)
 	l.sendReport("a", holding(1, 50), lackingMark, steppedDown)
 	l.reportCutOff("b", holding(1, 90))
-	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!")
+	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!", "keep_older_primary a!")
 	l.reportCutOff("b", holding(1, 90), afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_disks a", "fix_best_copy b", "keep_older_primary a!")
 	l.reportCutOff("b", withoutData)

@@ -11,7 +11,8 @@ import (
 // like any later epoch when they learn of it.
 
 // overrideEpochs is how far an override raises the epoch. The result must exceed every epoch that the witness may
-// have started without this host's knowledge, including one adopted after a restore.
+// have started without this host's knowledge, including one adopted after a restore. No constant can exceed an
+// earlier break glass that this host has missed, so the operator is told to stop in that case.
 const overrideEpochs = 1_000_000
 
 // isOverridden reports whether this host serves under a break glass that the witness has not recorded yet.

@@ -95,7 +95,8 @@ func breakGlass(s *schedule, r *rand.Rand) {
 	for _, name := range named {
 		s.keepOff(s.agentOf(name), h.hasUnrecordedOverride)
 	}
-	if s.run(h.file.Longest + 2*time.Second); !slices.Equal(named, h.state.OverrideHosts()) || h.wasReplaced() {
+	s.run(h.file.Longest + 2*time.Second)
+	if !slices.Equal(named, h.state.OverrideHosts()) || h.wasReplaced() || h.missedBreakGlass() {
 		return
 	}
 	if h.step(hold.Override{}); h.state.OverridePending() {
@@ -121,6 +122,12 @@ func (h *host) wasReplaced() bool {
 	return slices.ContainsFunc(h.w.parts, func(o *host) bool {
 		return o.file.Primary == o.name && o.file.Epoch > h.file.Epoch && !slices.Contains(h.state.OverrideHosts(), o.name)
 	})
+}
+
+// missedBreakGlass reports whether h knows nothing of a recorded break glass, so that its own epoch may be the lower one.
+// Here too, break-glass.md says to stop.
+func (h *host) missedBreakGlass() bool {
+	return h.w.record.Epoch >= pair.Epoch(h.file.Epoch)+1_000_000
 }
 
 func (h *host) hasUnrecordedOverride() bool {

@@ -56,7 +56,7 @@ func (l *lab) execIn(ctx context.Context, service string, args ...string) (strin
 
 // startPodman builds the images, removes what a killed run has left, and serves Docker's API.
 func (l *lab) startPodman(ctx context.Context) error {
-	if err := errors.Join(l.removeAll(ctx), l.buildImages(ctx)); err != nil {
+	if err := errors.Join(l.removeAll(ctx), l.buildImages(ctx), buildFromArchive(ctx)); err != nil {
 		return err
 	}
 	service := exec.CommandContext(context.WithoutCancel(ctx), "podman", "system", "service", "--time=0", "unix://"+socket)
@@ -102,6 +102,14 @@ func (l *lab) buildImages(ctx context.Context) error {
 	}
 	return podman(ctx, append(build, "--tag", "localhost/witnessd-"+l.name, "--target", "host", "--build-arg",
 		"BASE=docker.io/library/"+l.base, ".")...)
+}
+
+// buildFromArchive checks the Containerfile's default source, which no Compose file uses. The programs are empty files.
+func buildFromArchive(ctx context.Context) error {
+	_, err := execute(ctx, "bash", "-ec", `dir=$(mktemp -d); trap 'rm -r "$dir"' EXIT
+		mkdir "$dir/release"; touch "$dir"/release/{witnessd,witnessctl}; tar -C "$dir" -czf "$dir/release.tar.gz" release
+		podman build --pull=never --file deploy/container/Containerfile --build-arg ARCHIVE=release.tar.gz "$dir"`)
+	return err
 }
 
 // describe returns what explains a failure.

@@ -153,8 +153,9 @@ func (e *Engine) saveSpaceWaits(ctx context.Context) {
 func (e *Engine) suspectBinlogWarnings() []engine.Warning {
 	name := e.inst.StateFile(agentfile.BinlogSuspect)
 	at, err := e.spaceWaits.save(e.inst)
-	if err == nil {
-		at, err = e.inst.ReadRecord(name, func(n *instance.Meta) *string { return &n.BinlogSuspect })
+	if at == "" {
+		recorded, errRead := e.inst.ReadRecord(name, func(n *instance.Meta) *string { return &n.BinlogSuspect })
+		at, err = recorded, errors.Join(err, errRead)
 	}
 	var found []engine.Warning
 	if at != "" {

@@ -207,7 +207,7 @@ func (a *adviser) adviseKeepers() {
 		}
 	}
 	a.add(advice.Fix, advice.FixBestCopy, keepers[0].Host)
-	if a.isOlder(a.r.Primary) { // Writes have stopped, and a delayed keeper is never promoted.
+	if a.isOlder(a.r.Primary) && !a.failsOver() { // Writes have stopped, and a delayed keeper is never promoted.
 		a.addBestPromotion(advice.Promote)
 		a.addPromotion(advice.KeepOlderPrimary, a.r.Primary)
 	}

@@ -210,6 +210,10 @@ func wordFix(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 		return doctor(fmt.Sprintf("%s reports more data than %s, so accept no loss on %[2]s; "+
 			"fix what keeps %[1]s from being promoted: %[3]s", host, other, e.GetNotPromotable()))
 	case advice.FixBestCopy:
+		if isDelayed(FindReplica(p, host)) {
+			return NextStep{Text: "back up the data of " + host + ": it is the best copy, but a delayed replica cannot " +
+				"be promoted"}
+		}
 		return NextStep{Text: "make " + host + ", the best copy, promotable and then promote it; it " +
 			cmp.Or(promotionObstacle(p, findCopy(p, host)), "would be refused now")}
 	case advice.FixReclone:

@@ -6,6 +6,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/witnessd/witnessd/cmd/witnessctl/nodetest"
 	"github.com/witnessd/witnessd/internal/advice"
@@ -68,6 +71,14 @@ func TestWordingOfSteps(t *testing.T) {
 		if !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%v: got %q, want %s", step, got, want)
 		}
+	}
+}
+
+func TestDelayedBestCopyIsNotToBePromoted(t *testing.T) {
+	p := withReplicas(nodetest.Exposed, advised(safeStep(advice.Fix, advice.FixBestCopy, "db3")))
+	view.FindReplica(p, "db3").Replica.Delay = durationpb.New(time.Hour)
+	if got := view.Diagnose(p, nil).Remedy(); !strings.HasPrefix(got, "back up the data of db3") {
+		t.Error(got)
 	}
 }
 

@@ -319,6 +319,32 @@ func TestBreakGlassAfterMissedPolicy(t *testing.T) {
 	w.wantGap(t, from, 300*time.Millisecond)
 }
 
+// TestBreakGlassAfterMissedOne checks what break-glass.md says to expect if the second epoch is the lower one.
+func TestBreakGlassAfterMissedOne(t *testing.T) {
+	w := armedWorld(t)
+	for _, hosts := range [][2]string{{"b", "a"}, {"a", "b"}} {
+		survivor := w.hosts[hosts[0]]
+		w.loseWitness()
+		w.powerOffHosts(hosts[1])
+		if !survivor.alive {
+			survivor.boot()
+		}
+		w.run(10 * time.Second)
+		w.acceptLoss(w.missingWrites(survivor.db))
+		survivor.step(hold.Override{})
+		w.waitFor(t, 10*time.Second, "it opens", func() bool { return survivor.file.Override && survivor.db.isOpen() })
+		w.electLeader(0)
+		w.run(10 * time.Second)
+	}
+	if w.wantRoles(t, "b", "a"); w.hosts["a"].db.isOpen() {
+		t.Error("a still accepts writes")
+	}
+	w.acceptLoss(w.missingWrites(w.hosts["b"].db))
+	w.bootHosts("b")
+	w.armedAgain(t)
+	w.wantRoles(t, "b", "a")
+}
+
 // TestBreakGlassAndFrozenLeader delivers the primary's last report long after its power-off, in the same term.
 func TestBreakGlassAndFrozenLeader(t *testing.T) {
 	w := armedWorld(t)

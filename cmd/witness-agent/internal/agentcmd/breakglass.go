@@ -110,7 +110,7 @@ func breakGlassRisks(st agent.BreakGlassStatus) string {
 	}
 	return fmt.Sprintf("%s\nIf a witness node still runs, it has the last recorded state: "+
 		"witnessctl pair show %s --stale\n"+
-		"Do not continue if an operator has promoted another host while this one was away,\n"+
+		"Do not continue if an operator has promoted another host or broken glass while this one was away,\n"+
 		"or if this host was reverted to a snapshot from before an earlier break glass.\n"+
 		"If %s runs or starts, both hosts may accept writes.\n", loss, st.Pair, st.Partner)
 }

@@ -183,6 +183,29 @@ func TestLogFullEndOfWait(t *testing.T) {
 	}
 }
 
+// TestFailedWriteIsNotMarked: the server keeps showing the GTID of a commit that it could not write. After a crash, a
+// mark with that GTID would keep the primary closed.
+func TestFailedWriteIsNotMarked(t *testing.T) {
+	t.Parallel()
+	a, b, fill := newPairWithSmallBinlogDisk(t)
+	a.mustExec("create database shop", "create table shop.t (pad text) engine=InnoDB")
+	a.awaitExact()
+	free := fill()
+	for range 2 * groupsInFlight {
+		_, done := a.blockCommit(largeInsert)
+		a.awaitState("fails the commit", func(engine.State) bool {
+			if id := a.findSession(sqlconn.Row.WaitsForSpace); id != "" { // It may be the agent's test commit.
+				a.mustExec("kill query " + id)
+			}
+			return len(done) > 0
+		})
+	}
+	mark := a.mustObserve().History.End()
+	a.crash()
+	free()
+	check(t, a.promoteWith(b, mark))
+}
+
 func TestSpaceWaitWithUnreadableBinlog(t *testing.T) {
 	var w spaceWaits
 	w.recordPoll("1", []sqlconn.Row{{"user": "app", "state": "Waiting for someone to free space"}}, 0)

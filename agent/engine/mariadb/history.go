@@ -117,22 +117,36 @@ func (e *Engine) observePrimaryHistory(
 			s.confirmed, s.synced = g.Point(), s.synced.Merge(own.Limit(g))
 		}
 	}
-	if !slices.ContainsFunc(all, func(session sqlconn.Row) bool {
-		return session.MayCommit() && !session.WaitsForMirror() && !session.IsOneOf(r, e.pollConn, e.checkConn)
-	}) {
-		s.synced = s.synced.Merge(own)
-	}
 	if !s.synced.HasAll(own.End()) {
-		groups, err := e.pollConn.GroupCommits(ctx)
-		if err != nil {
+		if err := e.advanceSynced(ctx, r, own, all); err != nil {
 			return err
 		}
-		s.advance(own, groups)
 	}
 	state.Mirror.Confirmed = s.confirmed
 	end := logged[binlog.Source{Server: term}]
 	s.reached = max(s.reached, end)
 	state.History = s.synced.PrimaryLineage(term, s.synced.HasAll(own.End()) && end == s.reached)
+	return nil
+}
+
+// advanceSynced adds the transactions whose commits have ended. A commit that could not be written ends too, and the
+// server keeps showing its GTID, so nothing is added unless the file is seen to hold the last one.
+func (e *Engine) advanceSynced(ctx context.Context, r *process.Run, own binlog.History, all []sqlconn.Row) error {
+	groups, err := e.pollConn.GroupCommits(ctx)
+	if err != nil {
+		return err
+	}
+	if after, err := e.bytesAfterLastCommit(ctx, e.pollConn); err != nil || after < 0 {
+		return nil // observeStorage reports a disk that fails.
+	}
+	s := &e.synced
+	if slices.ContainsFunc(all, func(session sqlconn.Row) bool {
+		return session.MayCommit() && !session.WaitsForMirror() && !session.IsOneOf(r, e.pollConn, e.checkConn)
+	}) {
+		s.advance(own, groups)
+	} else {
+		s.synced = s.synced.Merge(own)
+	}
 	return nil
 }
 

@@ -34,7 +34,7 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 	h := &e.health
 	if !h.large.measuring {
 		h.large.measuring = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
-			bytes := e.uncommittedBytes(ctx)
+			bytes, _ := e.bytesAfterLastCommit(ctx, e.checkConn) // An unknown size explains nothing.
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			if h.run != r.ID {
@@ -48,21 +48,25 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 	return at.Before(h.large.deadline)
 }
 
-// uncommittedBytes returns the size of the binlog after its last commit, or 0 if that is unknown.
-func (e *Engine) uncommittedBytes(ctx context.Context) int64 {
-	// SHOW MASTER STATUS would wait for the commit.
-	rows, err := e.checkConn.Query(ctx, "show global status like 'Binlog_snapshot_%'")
+// bytesAfterLastCommit returns the size of the binlog's file minus the end of its last commit. That is negative if the
+// server has failed to write a commit.
+func (e *Engine) bytesAfterLastCommit(ctx context.Context, conn *sqlconn.Session) (int64, error) {
+	// SHOW MASTER STATUS would wait for a running commit.
+	rows, err := conn.Query(ctx, "show global status like 'Binlog_snapshot_%'")
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	status := sqlconn.Row{}
 	for _, found := range rows {
 		status[strings.ToLower(found["variable_name"])] = found["value"]
 	}
-	committed, errPosition := strconv.ParseInt(status["binlog_snapshot_position"], 10, 64)
-	file, err := os.Stat(filepath.Join(filepath.Dir(e.inst.ReadMeta().Binlog), status["binlog_snapshot_file"]))
-	if err != nil || errPosition != nil {
-		return 0
+	committed, err := strconv.ParseInt(status["binlog_snapshot_position"], 10, 64)
+	if err != nil {
+		return 0, err
 	}
-	return file.Size() - committed
+	file, err := os.Stat(filepath.Join(filepath.Dir(e.inst.ReadMeta().Binlog), status["binlog_snapshot_file"]))
+	if err != nil {
+		return 0, err
+	}
+	return file.Size() - committed, nil
 }

@@ -118,7 +118,7 @@ func (e *Engine) observePrimaryHistory(
 		}
 	}
 	if !s.synced.HasAll(own.End()) {
-		if err := e.advanceSynced(ctx, r, own, all); err != nil {
+		if err := e.advanceSynced(ctx, r, found["binlog"], own, all); err != nil {
 			return err
 		}
 	}
@@ -131,20 +131,23 @@ func (e *Engine) observePrimaryHistory(
 
 // advanceSynced adds the transactions whose commits have ended. A commit that could not be written ends too, and the
 // server keeps showing its GTID, so nothing is added unless the file is seen to hold the last one.
-func (e *Engine) advanceSynced(ctx context.Context, r *process.Run, own binlog.History, all []sqlconn.Row) error {
+func (e *Engine) advanceSynced(
+	ctx context.Context, r *process.Run, base string, own binlog.History, all []sqlconn.Row,
+) error {
 	groups, err := e.pollConn.GroupCommits(ctx)
 	if err != nil {
 		return err
 	}
-	if after, err := e.bytesAfterLastCommit(ctx, e.pollConn); err != nil || after < 0 {
-		return nil // observeStorage reports a disk that fails.
-	}
-	s := &e.synced
-	if slices.ContainsFunc(all, func(session sqlconn.Row) bool {
+	after, err := bytesAfterLastCommit(ctx, e.pollConn, base)
+	isWritten := err == nil && after >= 0 // observeStorage reports a disk that fails.
+	isCommitting := slices.ContainsFunc(all, func(session sqlconn.Row) bool {
 		return session.MayCommit() && !session.WaitsForMirror() && !session.IsOneOf(r, e.pollConn, e.checkConn)
-	}) {
+	})
+	switch s := &e.synced; {
+	case !isWritten:
+	case isCommitting:
 		s.advance(own, groups)
-	} else {
+	default:
 		s.synced = s.synced.Merge(own)
 	}
 	return nil

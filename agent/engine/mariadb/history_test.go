@@ -56,6 +56,19 @@ func TestLossAcceptedNeedsDeletion(t *testing.T) {
 	}
 }
 
+// TestHistoryWithoutMetadata: a new pair compares the histories of servers of which the agent has recorded nothing.
+func TestHistoryWithoutMetadata(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.mustExec("create database shop")
+	check(t, a.Engine.Close())
+	check(t, os.Remove(a.inst.Path(instance.MetaFile)))
+	a.openEngine()
+	a.awaitExact()
+}
+
 // TestIdleDomain: a primary has what it applied in a domain that its binlog lacks.
 func TestIdleDomain(t *testing.T) {
 	t.Parallel()

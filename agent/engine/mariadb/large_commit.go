@@ -34,7 +34,7 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 	h := &e.health
 	if !h.large.measuring {
 		h.large.measuring = e.tasks.Go(ctx, r.Gone, func(ctx context.Context) {
-			bytes, _ := e.bytesAfterLastCommit(ctx, e.checkConn) // An unknown size explains nothing.
+			bytes, _ := bytesAfterLastCommit(ctx, e.checkConn, e.inst.ReadMeta().Binlog) // Unknown explains nothing.
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			if h.run != r.ID {
@@ -50,7 +50,7 @@ func (e *Engine) writesLargeCommitLocked(ctx context.Context, r *process.Run, at
 
 // bytesAfterLastCommit returns the size of the binlog's file minus the end of its last commit. That is negative if the
 // server has failed to write a commit.
-func (e *Engine) bytesAfterLastCommit(ctx context.Context, conn *sqlconn.Session) (int64, error) {
+func bytesAfterLastCommit(ctx context.Context, conn *sqlconn.Session, binlog string) (int64, error) {
 	// SHOW MASTER STATUS would wait for a running commit.
 	rows, err := conn.Query(ctx, "show global status like 'Binlog_snapshot_%'")
 	if err != nil {
@@ -64,7 +64,7 @@ func (e *Engine) bytesAfterLastCommit(ctx context.Context, conn *sqlconn.Session
 	if err != nil {
 		return 0, err
 	}
-	file, err := os.Stat(filepath.Join(filepath.Dir(e.inst.ReadMeta().Binlog), status["binlog_snapshot_file"]))
+	file, err := os.Stat(filepath.Join(filepath.Dir(binlog), status["binlog_snapshot_file"]))
 	if err != nil {
 		return 0, err
 	}

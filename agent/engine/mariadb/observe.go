@@ -106,7 +106,7 @@ func (e *Engine) observeFiles(ctx context.Context, state *engine.State) {
 
 const observeSQL = `select ` + sqlconn.ReadOnlyColumn + `, ` + sqlconn.ErrantColumns + `, version() as version,
 	@@global.gtid_binlog_pos as position, @@global.gtid_slave_pos as applied, @@global.log_error as log_error,
-	@@global.bind_address as bound,
+	@@global.bind_address as bound, @@global.log_bin_basename as binlog,
 	@@global.rpl_semi_sync_master_enabled as held, @@global.rpl_semi_sync_master_timeout as timeout,
 	@@global.rpl_semi_sync_master_wait_point as wait_point, @@global.rpl_semi_sync_master_wait_no_slave as wait_alone`
 

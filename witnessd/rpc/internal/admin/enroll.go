@@ -67,7 +67,7 @@ func (s *Service) CreateToken(
 		return nil, s.Refuse(apierr.BadRequest("use a value between 1s and 24h", "token lifetime %v is out of range",
 			valid), "")
 	}
-	token := identity.Token{ID: randomText(6), Secret: randomText(32), Authority: a.Fingerprint()}
+	token := identity.Token{ID: newTokenID(), Secret: randomText(32), Authority: a.Fingerprint()}
 	kept := ledger.Token{
 		ID: token.ID, Hash: token.Hash(), Host: pair.HostID(req.GetHost()), Expires: s.Wall() + valid.Milliseconds(),
 	}
@@ -77,6 +77,9 @@ func (s *Service) CreateToken(
 	}
 	return answer, nil
 }
+
+// newTokenID returns only letters and digits, because a command line would take a leading dash for a flag.
+func newTokenID() string { return rand.Text()[:8] }
 
 // randomText returns n random bytes, encoded without dots.
 func randomText(n int) string {

@@ -59,8 +59,7 @@ func TestLossAcceptedNeedsDeletion(t *testing.T) {
 // TestHistoryWithoutMetadata: a new pair compares the histories of servers of which the agent has recorded nothing.
 func TestHistoryWithoutMetadata(t *testing.T) {
 	t.Parallel()
-	a, b := newHosts(t)
-	a.becomePrimary(b)
+	a, _ := newLonePrimary(t)
 	a.mustRelease()
 	a.mustExec("create database shop")
 	check(t, a.Engine.Close())

@@ -321,8 +321,7 @@ func TestImperfectMirrorIsPromoted(t *testing.T) {
 // TestStalls checks which primaries count as hung.
 func TestStalls(t *testing.T) {
 	t.Parallel()
-	a, b := newHosts(t)
-	a.becomePrimary(b)
+	a, b := newLonePrimary(t)
 	a.mustRelease()
 
 	// The agent's commit waits for others to join it. Then the log looks as it does while a bulk load is synced.

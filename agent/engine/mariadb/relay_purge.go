@@ -28,9 +28,10 @@ import (
 // agent removes the files that are proved to be applied. Replicas acknowledge nothing, and purge by themselves.
 //
 // The server has no statement that purges a relay log. If all closed files are applied, the agent turns purging on for
-// one rotation, which removes exactly those. On a mirror that does not catch up, it empties them instead. They
+// one rotation, which removes those. On a mirror that does not catch up, it empties them instead. They
 // must exist while the server's index lists them, or a server that starts without the agent could not apply the rest.
-// relay_proof.go covers the times when the server purges by itself.
+// relay_proof.go covers what else the server purges: by itself, or the file that the rotation closes, which goes too
+// in about one of ten rotations that meet a commit.
 
 const (
 	// relayPurgeInterval is the time between two searches for applied files.
@@ -155,7 +156,7 @@ func (e *Engine) purgeRelayLog(ctx context.Context, settings sqlconn.RelaySettin
 		}
 	}
 	isProved, hasClosed := binlog.FileNumber(listed[0]) <= e.inst.ReadMeta().RelayKept, len(listed) > 2
-	if !hasClosed { // The purge's own rotation leaves two files.
+	if !hasClosed { // The purge's own rotation leaves up to two files.
 		e.relay.attempts = 0
 	}
 	if isProved && !hasClosed {

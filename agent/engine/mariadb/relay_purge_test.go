@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/agent/internal/background"
 )
 
 const (
@@ -238,6 +240,20 @@ func (h *host) awaitPurging(want string) {
 	})
 }
 
+// awaitPurgeRoundEnd returns when no round of the purge runs. Only a poll starts another.
+func (h *host) awaitPurgeRoundEnd() {
+	h.t.Helper()
+	noRound := background.Check[purgeResult]{
+		Subject: h.lastRun().ID, Start: func(context.Context, func(context.Context)) bool { return false },
+	}
+	eventually(h.t, "the round of the purge ends", func() error {
+		if _, status := h.relay.rounds.Latest(h.t.Context(), noRound); status == background.Stale {
+			return errors.New("it still runs")
+		}
+		return nil
+	})
+}
+
 // blockOtherDomain commits a transaction of 1 MB whose last row is locked on the mirror b, and then more in domain 0.
 // It returns when the mirror has applied all that it can.
 func blockOtherDomain(a, b *host) {
@@ -274,18 +290,26 @@ func TestRelayLogIsPurged(t *testing.T) {
 	t.Parallel()
 	a, b := newPair(t)
 	index, rows := b.queryValue("select @@global.relay_log_index"), 0
-	// awaitPurge commits and polls until the oldest file is gone or empty. It returns the files that the index lists then.
+	commit := func() {
+		rows++
+		a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'a')", rows))
+	}
+	// awaitPurge commits and polls until the closed files are gone or empty. It returns those that the index lists then.
 	awaitPurge := func(statements ...string) []string {
 		t.Helper()
+		b.awaitPurgeRoundEnd() // The server would purge the files that are closed during the agent's rotation.
 		b.mustExec("flush local relay logs", "flush local relay logs")
 		before, err := b.inst.RelayFiles(index)
 		check(t, err)
+		lastClosed := before[len(before)-2]
 		b.awaitState("purges its relay log", func(s engine.State) bool {
-			rows++
-			a.mustExec(fmt.Sprintf("insert into shop.t values (%d, 'a')", rows))
+			commit()
 			b.mustExec(statements...)
-			return !fsutil.Exists(before[len(before)-2]) || binlog.IsEmptied(before[len(before)-2])
+			return !fsutil.Exists(lastClosed) || binlog.IsEmptied(lastClosed)
 		})
+		if kept := b.inst.ReadMeta().RelayKept; kept <= binlog.FileNumber(lastClosed) {
+			t.Errorf("%s is purged, but the agent has only recorded files below %d as applied", lastClosed, kept)
+		}
 		after, err := b.inst.RelayFiles(index)
 		check(t, err)
 		return after
@@ -301,9 +325,10 @@ func TestRelayLogIsPurged(t *testing.T) {
 		return nil
 	})
 	b.awaitPurging("0")
-	if hasPurgedUnproved(b.inst.ReadMeta()) {
-		t.Error("the agent's own purge counts as unproved")
-	}
+	b.awaitState("proves the file that its rotation closed, if that is gone too", func(engine.State) bool {
+		commit()
+		return !hasPurgedUnproved(b.inst.ReadMeta())
+	})
 	if got := b.queryValue(`select time < 2 from information_schema.processlist
 		where id = is_used_lock('witness_agent.relay_watchdog')`); got != "1" {
 		t.Errorf("the watchdog is missing, or looks like a long query: %q", got)

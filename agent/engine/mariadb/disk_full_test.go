@@ -3,6 +3,7 @@
 package mariadb
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
@@ -183,6 +185,30 @@ func TestLogFullEndOfWait(t *testing.T) {
 	}
 }
 
+// TestLogFullKillBeforeCrash: no poll sees the kill, and a later commit writes its events before the server crashes.
+func TestLogFullKillBeforeCrash(t *testing.T) {
+	t.Parallel()
+	a, _, fill := newArmedPairWithSmallBinlogDisk(t)
+	free := fill()
+	id, _ := a.blockCommit(largeInsert)
+	a.mustObserve()
+	end := binlog.OpenEnd(a.inst.ReadMeta().Binlog)
+	free() // The commit would notice only after a minute.
+	a.mustExec("kill query " + id)
+	next, ctx := a.openClient(""), timeoutContext(t, eventTimeout)
+	go func() { _ = next.ExecAll(ctx, largeInsert) }() // It hangs if the mirror stops at a broken event.
+	eventually(t, "the next commit is written", func() error {
+		if binlog.OpenEnd(a.inst.ReadMeta().Binlog) == end {
+			return errors.New("the binlog has not grown")
+		}
+		return nil
+	})
+	a.crash()
+	if a.mustObserve(); a.spaceWaits.lastKill() == "" {
+		t.Error("the crash counts as harmless")
+	}
+}
+
 // TestFailedWriteIsNotMarked: the server keeps showing the GTID of a commit that it could not write. After a crash, a
 // mark with that GTID would keep the primary closed.
 func TestFailedWriteIsNotMarked(t *testing.T) {
@@ -201,6 +227,9 @@ func TestFailedWriteIsNotMarked(t *testing.T) {
 		})
 	}
 	mark := a.mustObserve().History.End()
+	if mark.Offset == 0 {
+		t.Fatal("the commits before the disk was full are not marked")
+	}
 	a.crash()
 	free()
 	check(t, a.promoteWith(b, mark))
@@ -208,7 +237,7 @@ func TestFailedWriteIsNotMarked(t *testing.T) {
 
 func TestSpaceWaitWithUnreadableBinlog(t *testing.T) {
 	var w spaceWaits
-	w.recordPoll("1", []sqlconn.Row{{"user": "app", "state": "Waiting for someone to free space"}}, 0)
+	w.recordPoll("1", spaceWaitPoll{waiting: true})
 	w.recordRun(nil, instance.Meta{Binlog: filepath.Join(t.TempDir(), "bin")})
 	if w.lastKill() == "" {
 		t.Error("a missing binlog counts as proof of a crash")
@@ -292,7 +321,7 @@ func TestSpaceWaits(t *testing.T) {
 		var w spaceWaits
 		for _, p := range c.polls {
 			w.recordRun(&process.Run{Handle: &process.Handle{ID: p.run}}, instance.Meta{SpaceWait: c.recorded})
-			w.recordPoll(p.run, p.all, p.kills)
+			w.recordPoll(p.run, spaceWaitPoll{waiting: hasSpaceWait(p.all), kills: p.kills})
 		}
 		if got := w.lastKill() != ""; got != c.suspect {
 			t.Errorf("%s: suspect is %v", name, got)

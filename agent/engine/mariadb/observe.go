@@ -255,12 +255,13 @@ func (e *Engine) observePrimary(
 			return err
 		}
 	}
+	waits := beginSpaceWaitPoll(all, found["binlog"])
 	status, err := e.pollConn.SemiSyncStatus(ctx)
 	if err != nil {
 		return err
 	}
-	state.Commits = e.commitMode(r, found, status)
-	e.spaceWaits.recordPoll(r.ID, all, status.Kills)
+	state.Commits, waits.kills = e.commitMode(r, found, status), status.Kills
+	e.spaceWaits.recordPoll(r.ID, waits)
 	if err := e.observeKilledWaits(ctx, r, status, all, state); err != nil {
 		return err
 	}

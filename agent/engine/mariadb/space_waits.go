@@ -48,8 +48,8 @@ type spaceWaits struct {
 	mu        sync.Mutex
 	last      instance.SpaceWait // the run and its kills at the last poll
 	pollsLeft int                // until the last wait is settled
-	hasPolled bool
-	killedAt  string // the minute of the last suspected kill
+	end       binlog.FileEnd     // at the last poll that saw a wait
+	killedAt  string             // the minute of the last suspected kill
 	// saved is the wait in the metadata, and unsaved is killedAt until the metadata has it.
 	saved   instance.SpaceWait
 	unsaved string
@@ -58,27 +58,41 @@ type spaceWaits struct {
 	saving atomic.Bool // true while a background write runs
 }
 
-// recordPoll takes the process list, and the count of kills that was read after it. An agent that has no earlier count
-// cannot tell when the kills happened, so all of them count as new.
-func (w *spaceWaits) recordPoll(run string, all []sqlconn.Row, kills uint64) {
+// spaceWaitPoll is what a poll saw, in the order in which the fields must be read.
+type spaceWaitPoll struct {
+	waiting bool
+	end     binlog.FileEnd // only read during a wait
+	kills   uint64
+}
+
+// beginSpaceWaitPoll fills in all but the kills, from the process list and the binlog's base name.
+func beginSpaceWaitPoll(all []sqlconn.Row, base string) spaceWaitPoll {
+	if !hasSpaceWait(all) {
+		return spaceWaitPoll{}
+	}
+	return spaceWaitPoll{waiting: true, end: binlog.OpenEnd(base)}
+}
+
+// recordPoll looks for kills during a wait. An agent that has no earlier count cannot tell when the kills happened, so
+// all of them count as new.
+func (w *spaceWaits) recordPoll(run string, p spaceWaitPoll) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.last.Run != run {
 		w.last = instance.SpaceWait{Run: run}
 	}
-	waiting := hasSpaceWait(all)
-	if kills != w.last.Kills && (waiting || w.pollsLeft > 0) {
+	if p.kills != w.last.Kills && (p.waiting || w.pollsLeft > 0) {
 		w.suspectLocked()
 	}
-	w.last.Kills, w.pollsLeft, w.hasPolled = kills, max(w.pollsLeft-1, 0), true
-	if waiting {
-		w.pollsLeft = settlePolls
+	w.last.Kills, w.pollsLeft = p.kills, max(w.pollsLeft-1, 0)
+	if p.waiting {
+		w.pollsLeft, w.end = settlePolls, p.end
 	}
 }
 
 // recordRun takes the running server, or nil, and settles a wait of an earlier run. A shutdown kills all sessions, and
-// writes the buffer once there is space. Only a crash is harmless, because it discards the buffer. It proves nothing if
-// this agent has not polled the server, since a kill may have come first.
+// writes the buffer once there is space. Only a crash is harmless, because it discards the buffer. A kill may have come
+// first, unseen, so the binlog must also end where it did when the kills were last counted.
 func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -88,8 +102,8 @@ func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	if w.pollsLeft == 0 || r != nil && r.ID == w.last.Run {
 		return
 	}
-	crashed := w.hasPolled && r == nil && binlog.WasLeftOpen(meta.Binlog)
-	if !crashed {
+	isHarmless := r == nil && w.end != binlog.FileEnd{} && w.end == binlog.OpenEnd(meta.Binlog)
+	if !isHarmless {
 		w.suspectLocked()
 	}
 	w.pollsLeft = 0

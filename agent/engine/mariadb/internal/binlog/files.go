@@ -163,15 +163,25 @@ func ClosedFile(base string) string {
 	return f.Name()
 }
 
-// WasLeftOpen reports whether the last file of a binlog is marked as in use, as after a crash. A file that cannot be
-// read was neither closed nor left open.
-func WasLeftOpen(base string) bool {
+// FileEnd is the end of a binlog on disk. The zero value is unknown.
+type FileEnd struct {
+	Name string
+	Size int64 // in bytes
+}
+
+// OpenEnd returns the end of a binlog whose last file is marked as in use, as while the server runs or after a crash.
+// It is unknown if the file is closed or cannot be read.
+func OpenEnd(base string) FileEnd {
 	f, flags, err := openLast(base, os.O_RDONLY)
 	if err != nil {
-		return false
+		return FileEnd{}
 	}
 	defer f.Close()
-	return flags&flagInUse != 0
+	info, err := f.Stat()
+	if err != nil || flags&flagInUse == 0 {
+		return FileEnd{}
+	}
+	return FileEnd{Name: f.Name(), Size: info.Size()}
 }
 
 // MarkInUse makes a stopped server run crash recovery with its binlog at the next start.

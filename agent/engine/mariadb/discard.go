@@ -334,7 +334,7 @@ func (f *rejoin) permitClone(ctx context.Context) error {
 
 // withLogPaths returns the metadata in dir, with the paths that its logs have there.
 func (f *rejoin) withLogPaths(dir string) instance.Meta {
-	was := instance.ReadMetaIn(dir)
+	was := f.inst.ReadMetaIn(dir)
 	// Earlier releases did not record the relay log.
 	if name := conf.DefaultRelayLog; was.Relay == "" && fsutil.Exists(filepath.Join(dir, name+".index")) {
 		was.Relay = f.inst.Path(name)

@@ -141,7 +141,7 @@ func TestLogFullSparesCommits(t *testing.T) {
 }
 
 // TestLogFullEndOfWait: a manual shutdown or a kill rolls the commit back, and it still reaches the binlog. Only a crash
-// that the agent has seen is harmless.
+// that the agent has seen is harmless, and only if the binlog has not grown.
 func TestLogFullEndOfWait(t *testing.T) {
 	t.Parallel()
 	shutDown := func(a *host, _ string) { a.mustExec("shutdown") }
@@ -192,13 +192,13 @@ func TestLogFullKillBeforeCrash(t *testing.T) {
 	free := fill()
 	id, _ := a.blockCommit(largeInsert)
 	a.mustObserve()
-	end := binlog.OpenEnd(a.inst.ReadMeta().Binlog)
+	end := binlog.InUseEnd(a.inst.ReadMeta().Binlog)
 	free() // The commit would notice only after a minute.
 	a.mustExec("kill query " + id)
 	next, ctx := a.openClient(""), timeoutContext(t, eventTimeout)
 	go func() { _ = next.ExecAll(ctx, largeInsert) }() // It hangs if the mirror stops at a broken event.
 	eventually(t, "the next commit is written", func() error {
-		if binlog.OpenEnd(a.inst.ReadMeta().Binlog) == end {
+		if binlog.InUseEnd(a.inst.ReadMeta().Binlog) == end {
 			return errors.New("the binlog has not grown")
 		}
 		return nil

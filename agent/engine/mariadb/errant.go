@@ -57,7 +57,7 @@ func (e *Engine) discardErrant(ctx context.Context, relay binlog.Relay) error {
 	if maps.Equal(logged, replicated) {
 		return nil
 	}
-	files, err := binlog.Files(found["base"])
+	files, err := binlog.Files(e.inst.ResolveLog(found["base"]))
 	if err != nil {
 		return err
 	}

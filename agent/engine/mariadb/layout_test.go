@@ -40,6 +40,40 @@ func (h *host) reclone(primary *host) error {
 	return err
 }
 
+// TestRelativeLogPaths: the server reports these paths relative to its data directory, which is not the agent's.
+func TestRelativeLogPaths(t *testing.T) {
+	t.Parallel()
+	a, b := newHosts(t)
+	for _, h := range []*host{a, b} {
+		h.addOption("log_bin=./bin\nrelay_log=./relay")
+		h.restartAgent()
+	}
+	a.becomePrimary(b)
+	a.mustRelease()
+	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20))")
+	a.awaitExact()
+	a.awaitDeferred()
+	b.becomeMirror(a)
+	a.holdFor(b)
+	b.mustExec("stop slave")
+	a.mustRelease()
+	a.mustExec("insert into shop.t values (1, 'alone')")
+	a.crash()
+	b.becomePrimary(a)
+	b.mustRelease()
+	check(t, a.inst.UpdateMeta(func(n *instance.Meta) { n.Binlog, n.Relay = "./bin", "./relay" }))
+	if was := a.inst.ReadMeta(); was.Binlog != a.inst.Path("bin") || was.Relay != a.inst.Path("relay") {
+		t.Errorf("the paths of an earlier release are read as %s and %s", was.Binlog, was.Relay)
+	}
+	var reported engine.Divergence
+	peer := b.asPeer()
+	peer.OnDiverged = func(d engine.Divergence) { reported = d }
+	a.followWith(b, peer)
+	if saved := readSavedDir(reported.SavedIn); saved.Rows["shop.t"] != 1 {
+		t.Errorf("reported %+v, saved %+v", reported, saved)
+	}
+}
+
 // TestLayoutIsKept takes a host whose files are all elsewhere through clones in both directions.
 func TestLayoutIsKept(t *testing.T) {
 	t.Parallel()

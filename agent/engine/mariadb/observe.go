@@ -255,12 +255,16 @@ func (e *Engine) observePrimary(
 			return err
 		}
 	}
-	waits := beginSpaceWaitPoll(all, found["binlog"])
+	waits := spaceWaitPoll{waiting: hasSpaceWait(all)}
+	if waits.waiting { // Read after the kills, the end could include the events of a kill that was not counted.
+		waits.end = binlog.InUseEnd(e.inst.ResolveLog(found["binlog"]))
+	}
 	status, err := e.pollConn.SemiSyncStatus(ctx)
 	if err != nil {
 		return err
 	}
-	state.Commits, waits.kills = e.commitMode(r, found, status), status.Kills
+	state.Commits = e.commitMode(r, found, status)
+	waits.kills = status.Kills
 	e.spaceWaits.recordPoll(r.ID, waits)
 	if err := e.observeKilledWaits(ctx, r, status, all, state); err != nil {
 		return err

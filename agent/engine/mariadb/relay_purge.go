@@ -30,8 +30,8 @@ import (
 // The server has no statement that purges a relay log. If all closed files are applied, the agent turns purging on for
 // one rotation, which removes those. On a mirror that does not catch up, it empties them instead. They
 // must exist while the server's index lists them, or a server that starts without the agent could not apply the rest.
-// relay_proof.go covers what else the server purges: by itself, or the file that the rotation closes, which goes too
-// in about one of ten rotations that meet a commit.
+// relay_proof.go covers files that the server purges unproved. That can include the file that the agent's rotation
+// closes, if a commit arrives meanwhile.
 
 const (
 	// relayPurgeInterval is the time between two searches for applied files.

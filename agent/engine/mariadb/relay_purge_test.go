@@ -243,6 +243,7 @@ func (h *host) awaitPurging(want string) {
 // awaitPurgeRoundEnd returns when no round of the purge runs. Only a poll starts another.
 func (h *host) awaitPurgeRoundEnd() {
 	h.t.Helper()
+	// Without a StaleTimeout, every running round is stale.
 	noRound := background.Check[purgeResult]{
 		Subject: h.lastRun().ID, Start: func(context.Context, func(context.Context)) bool { return false },
 	}

@@ -58,19 +58,11 @@ type spaceWaits struct {
 	saving atomic.Bool // true while a background write runs
 }
 
-// spaceWaitPoll is what a poll saw, in the order in which the fields must be read.
+// spaceWaitPoll is what a poll saw.
 type spaceWaitPoll struct {
 	waiting bool
-	end     binlog.FileEnd // only read during a wait
+	end     binlog.FileEnd // only set during a wait
 	kills   uint64
-}
-
-// beginSpaceWaitPoll fills in all but the kills, from the process list and the binlog's base name.
-func beginSpaceWaitPoll(all []sqlconn.Row, base string) spaceWaitPoll {
-	if !hasSpaceWait(all) {
-		return spaceWaitPoll{}
-	}
-	return spaceWaitPoll{waiting: true, end: binlog.OpenEnd(base)}
 }
 
 // recordPoll looks for kills during a wait. An agent that has no earlier count cannot tell when the kills happened, so
@@ -92,7 +84,8 @@ func (w *spaceWaits) recordPoll(run string, p spaceWaitPoll) {
 
 // recordRun takes the running server, or nil, and settles a wait of an earlier run. A shutdown kills all sessions, and
 // writes the buffer once there is space. Only a crash is harmless, because it discards the buffer. A kill may have come
-// first, unseen, so the binlog must also end where it did when the kills were last counted.
+// first, unseen, so the binlog must also end where it did at the last poll that saw the wait. A new agent does not
+// know that end.
 func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,8 +95,8 @@ func (w *spaceWaits) recordRun(r *process.Run, meta instance.Meta) {
 	if w.pollsLeft == 0 || r != nil && r.ID == w.last.Run {
 		return
 	}
-	isHarmless := r == nil && w.end != binlog.FileEnd{} && w.end == binlog.OpenEnd(meta.Binlog)
-	if !isHarmless {
+	crashedUnchanged := r == nil && w.end != binlog.FileEnd{} && w.end == binlog.InUseEnd(meta.Binlog)
+	if !crashedUnchanged {
 		w.suspectLocked()
 	}
 	w.pollsLeft = 0

@@ -220,7 +220,7 @@ func (e *Engine) recordBinlogPath(ctx context.Context) error {
 	}
 	return e.inst.UpdateMeta(func(n *instance.Meta) {
 		recordBoot(n)
-		n.Binlog, n.Relay = found["base"], found["relay"]
+		n.Binlog, n.Relay = e.inst.ResolveLog(found["base"]), e.inst.ResolveLog(found["relay"])
 	})
 }
 

@@ -105,7 +105,8 @@ func drawMariaDBPaths(l *layout) []string {
 	return []string{
 		l.pick("", "pid-file = /run/mysqld/mysqld.pid"),
 		l.pick("", "tmpdir = /srv/temp"),
-		l.pick("", "log-bin", "log_bin = sales-bin", "log_bin = /srv/binlog/$HOSTNAME", "log-bin = /srv/binlog/bin"),
+		l.pick("", "log-bin", "log_bin = sales-bin", "log_bin = ./sales-bin", "log_bin = /srv/binlog/$HOSTNAME",
+			"log-bin = /srv/binlog/bin"),
 		l.pick("", "log_slave_updates"),
 		l.pick("", "relay_log = /srv/relay/relay"),
 		l.pick("", "log-error", "log_error = errors.log", "log-error = /var/log/mariadb/mariadb.log"),

@@ -169,9 +169,9 @@ type FileEnd struct {
 	Size int64 // in bytes
 }
 
-// OpenEnd returns the end of a binlog whose last file is marked as in use, as while the server runs or after a crash.
+// InUseEnd returns the end of a binlog whose last file is marked as in use, as while the server runs or after a crash.
 // It is unknown if the file is closed or cannot be read.
-func OpenEnd(base string) FileEnd {
+func InUseEnd(base string) FileEnd {
 	f, flags, err := openLast(base, os.O_RDONLY)
 	if err != nil {
 		return FileEnd{}

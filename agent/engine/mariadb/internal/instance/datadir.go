@@ -30,6 +30,15 @@ func (in *Instance) Resolve(name string) string {
 	return in.Path(name)
 }
 
+// ResolveLog is Resolve for the base name of a binlog or relay log, which is "" if it is unknown. The server reports a
+// relative name as it was configured, such as ./bin.
+func (in *Instance) ResolveLog(base string) string {
+	if base == "" {
+		return ""
+	}
+	return in.Resolve(base)
+}
+
 // StateFile returns the path of a per-instance file that survives a clone.
 func (in *Instance) StateFile(extension string) string {
 	if in.cfg.StateFile == "" {

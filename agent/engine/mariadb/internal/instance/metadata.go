@@ -127,15 +127,15 @@ func (in *Instance) LossAccepted(n Meta) bool {
 }
 
 // ReadMeta returns the metadata, or the zero value if there is none.
-func (in *Instance) ReadMeta() Meta { return ReadMetaIn(in.cfg.DataDir) }
+func (in *Instance) ReadMeta() Meta { return in.ReadMetaIn(in.cfg.DataDir) }
 
-// ReadMetaIn returns the metadata of the data directory dir.
-func ReadMetaIn(dir string) Meta {
-	n, _ := readMeta(dir) // An unreadable file counts as torn.
+// ReadMetaIn returns the metadata of the data directory that was moved to dir. Its paths are those before the move.
+func (in *Instance) ReadMetaIn(dir string) Meta {
+	n, _ := in.readMeta(dir) // An unreadable file counts as torn.
 	return n
 }
 
-func readMeta(dir string) (n Meta, err error) {
+func (in *Instance) readMeta(dir string) (n Meta, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, MetaFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return Meta{}, nil
@@ -143,6 +143,7 @@ func readMeta(dir string) (n Meta, err error) {
 	if err != nil || json.Unmarshal(text, &n) != nil {
 		n = Meta{Torn: true}
 	}
+	n.Binlog, n.Relay = in.ResolveLog(n.Binlog), in.ResolveLog(n.Relay) // Earlier releases kept relative paths.
 	return n, err
 }
 
@@ -150,7 +151,7 @@ func readMeta(dir string) (n Meta, err error) {
 func (in *Instance) UpdateMeta(change func(*Meta)) error {
 	in.metaMu.Lock()
 	defer in.metaMu.Unlock()
-	before, err := readMeta(in.cfg.DataDir)
+	before, err := in.readMeta(in.cfg.DataDir)
 	if err != nil {
 		return err
 	}

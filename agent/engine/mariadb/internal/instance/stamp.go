@@ -59,7 +59,7 @@ func (in *Instance) writeStamp(path string, s stamp) error {
 
 // binlogStampPath returns "" if the binlog is in the data directory, or its path is unknown.
 func (in *Instance) binlogStampPath(was Meta) string {
-	if !filepath.IsAbs(was.Binlog) || fsutil.SameFile(filepath.Dir(was.Binlog), in.cfg.DataDir) {
+	if was.Binlog == "" || fsutil.SameFile(filepath.Dir(was.Binlog), in.cfg.DataDir) {
 		return ""
 	}
 	return was.Binlog + layout.StampSuffix

@@ -87,6 +87,18 @@ type syncedHistory struct {
 	pendingAt uint64
 }
 
+// update adds the transactions whose commits have ended. A commit that could not be written ends too, and the server
+// keeps showing its GTID. The file is then shorter than the last commit's end, or longer if a large write failed half
+// way. after is that difference in bytes.
+func (s *syncedHistory) update(logged binlog.History, groups uint64, after int64, isCommitting bool) {
+	switch {
+	case after == 0 && !isCommitting:
+		s.synced = s.synced.Merge(logged)
+	case after >= 0:
+		s.advance(logged, groups)
+	}
+}
+
 // advance takes a history, and the count of group commits that was read after it.
 func (s *syncedHistory) advance(logged binlog.History, groups uint64) {
 	if s.pending != nil && groups >= s.pendingAt+groupsInFlight {
@@ -118,7 +130,7 @@ func (e *Engine) observePrimaryHistory(
 		}
 	}
 	if !s.synced.HasAll(own.End()) {
-		if err := e.advanceSynced(ctx, r, found["binlog"], own, all); err != nil {
+		if err := e.advanceSynced(ctx, r, e.inst.ResolveLog(found["binlog"]), own, all); err != nil {
 			return err
 		}
 	}
@@ -129,8 +141,7 @@ func (e *Engine) observePrimaryHistory(
 	return nil
 }
 
-// advanceSynced adds the transactions whose commits have ended. A commit that could not be written ends too, and the
-// server keeps showing its GTID, so nothing is added unless the file is seen to hold the last one.
+// advanceSynced adds the transactions of own that are proved to be on disk.
 func (e *Engine) advanceSynced(
 	ctx context.Context, r *process.Run, base string, own binlog.History, all []sqlconn.Row,
 ) error {
@@ -138,17 +149,11 @@ func (e *Engine) advanceSynced(
 	if err != nil {
 		return err
 	}
-	after, err := bytesAfterLastCommit(ctx, e.pollConn, base)
-	isWritten := err == nil && after >= 0 // observeStorage reports a disk that fails.
 	isCommitting := slices.ContainsFunc(all, func(session sqlconn.Row) bool {
 		return session.MayCommit() && !session.WaitsForMirror() && !session.IsOneOf(r, e.pollConn, e.checkConn)
 	})
-	switch s := &e.synced; {
-	case !isWritten:
-	case isCommitting:
-		s.advance(own, groups)
-	default:
-		s.synced = s.synced.Merge(own)
+	if after, err := bytesAfterLastCommit(ctx, e.pollConn, base); err == nil { // observeStorage reports a failing disk.
+		e.synced.update(own, groups, after, isCommitting)
 	}
 	return nil
 }

@@ -39,6 +39,18 @@ func TestSyncedHistory(t *testing.T) {
 	}
 }
 
+// TestSyncedHistoryOfIdleServer: the last GTID counts at once only if the file ends with its commit.
+func TestSyncedHistoryOfIdleServer(t *testing.T) {
+	t.Parallel()
+	for after, want := range map[int64]uint64{-16222: 0, 0: 17, 32516: 0} {
+		var s syncedHistory
+		s.update(binlog.History{{Server: 1}: 17}, 5, after, false)
+		if got := s.synced.End()[0].Sequence; got != want {
+			t.Errorf("with %d bytes after the last commit, synced up to %d; want %d", after, got, want)
+		}
+	}
+}
+
 // TestLossAcceptedNeedsDeletion: data from before the pairing accepts no loss, even if it was once a replica's.
 func TestLossAcceptedNeedsDeletion(t *testing.T) {
 	t.Parallel()

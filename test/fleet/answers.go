@@ -57,9 +57,13 @@ func (c *Clients) FirstOn(host string, from time.Time) (time.Time, bool) {
 func (c *Clients) Overlap() int {
 	var ops []workload.Op
 	for _, a := range c.Answers() {
-		ops = append(ops, workload.Op{
+		op := workload.Op{
 			Outcome: workload.OK, Host: a.Host, Standby: !a.Primary, Database: a.Database, Start: a.Sent, End: a.At,
-		})
+		}
+		if a.Client.Work == Reads {
+			op.Kind = workload.Read
+		}
+		ops = append(ops, op)
 	}
 	certain, late := check.FindOutOfTurn(ops, nil)
 	return len(certain) + len(late)

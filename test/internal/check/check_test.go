@@ -149,6 +149,16 @@ func TestJudge(t *testing.T) {
 		{"alternating", "safety: split brain", func(s *script) { s.Primaries = nil; s.commit("b"); s.commit("a") }},
 		{"failback", "", func(s *script) { s.Primaries = append(s.Primaries, "a"); s.commit("b"); s.now += 1000; s.commit("a") }},
 		{"late response", "timing: responses", func(s *script) { s.commit("a").End = later; s.commit("b") }},
+		{"late response, and only reads went on", "timing: responses", func(s *script) {
+			s.send(workload.Read, "a", 12).End = later
+			s.send(workload.Read, "a", 12)
+			s.commit("b")
+		}},
+		{"response held up by the network", "", func(s *script) {
+			s.send(workload.Read, "a", 12).End = later
+			s.commit("a")
+			s.commit("b")
+		}},
 
 		{"refused write appears", "safety: transactions on b that were refused", func(s *script) { s.commit("a").Outcome = workload.Refused }},
 		{"rollback appears", "rolled back", func(s *script) { s.commit("a").Kind = workload.Rollback }},

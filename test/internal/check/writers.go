@@ -27,10 +27,15 @@ type turns struct {
 	since     time.Time            // its first response
 	primaries []string             // the hosts whose turns are still to come; nil: unknown
 	lastStart map[string]time.Time // of a request that each host has answered in its turn
+	// lastCommit is the start of the newest commit that each host has acknowledged in its turn.
+	lastCommit map[string]time.Time
 }
 
 // FindOutOfTurn returns the responses that a host gave as a primary during another's turn. The late ones had been
 // requested before that turn began. primaries is as in [History].
+//
+// A response is neither if its host went on to commit later requests in its turn. The fence had no reason to hold that
+// response back, and TCP delivers it up to two minutes after a cut between the client and the host.
 func FindOutOfTurn(ops []workload.Op, primaries []string) (certain, late []workload.Op) {
 	databases := map[int]*turns{}
 	for _, op := range sortByEnd(ops) {
@@ -39,12 +44,14 @@ func FindOutOfTurn(ops []workload.Op, primaries []string) (certain, late []workl
 		}
 		t := databases[op.Database]
 		if t == nil {
-			t = &turns{primaries: primaries, lastStart: map[string]time.Time{}}
+			t = &turns{primaries: primaries, lastStart: map[string]time.Time{}, lastCommit: map[string]time.Time{}}
 			databases[op.Database] = t
 		}
 		last, former := t.lastStart[op.Host]
 		switch next := slices.Index(t.primaries, op.Host); {
 		case op.Host == t.host:
+		case op.Start.Before(t.lastCommit[op.Host]):
+			continue
 		case former && op.Start.Before(t.since):
 			late = append(late, op)
 			continue
@@ -55,6 +62,9 @@ func FindOutOfTurn(ops []workload.Op, primaries []string) (certain, late []workl
 			t.host, t.since, t.primaries = op.Host, op.End, t.primaries[next+1:]
 		}
 		t.lastStart[op.Host] = op.Start
+		if op.IsAcknowledged() && !op.Canceled && op.Start.After(t.lastCommit[op.Host]) {
+			t.lastCommit[op.Host] = op.Start
+		}
 	}
 	return certain, late
 }

@@ -158,7 +158,7 @@ func (e *Engine) observeHealth(ctx context.Context, r *process.Run, state *engin
 		case full:
 			warn(state, warning.BinlogDiskFull.With(
 				"the disk of the binary log is full, so commits are blocked",
-				"free some space; do not kill sessions or shut the server down meanwhile"))
+				"free some space, and wait up to a minute; do not kill sessions or shut the server down meanwhile"))
 		}
 	}
 	if h.unserved += min(passed, time.Second); !h.rejectsAll {

@@ -26,6 +26,8 @@ const (
 	stablePeriod = 4 * time.Second
 	// recoveryLimit is how soon after the repair all hosts must be healthy.
 	recoveryLimit = 30 * time.Second
+	// spaceRetryInterval is how long MariaDB sleeps before it retries a write to a full disk.
+	spaceRetryInterval = time.Minute
 	// Recovery is the name of that figure.
 	Recovery = "recovery"
 )
@@ -157,7 +159,10 @@ func settle(c *Call) {
 	if c.Lasts == 0 {
 		c.Lasts = stablePeriod
 	}
-	operated := time.Now()
+	operated, limit := time.Now(), c.Scale(recoveryLimit)
+	if !isPostgres(&c.Config) && c.hasRun("fill-disk") {
+		limit += spaceRetryInterval
+	}
 	c.Retry("the pair is healthy and accepts writes", func() error {
 		now, revision := time.Now(), c.Seen().GetRevision()
 		stable := min(now.Sub(c.Repaired), c.heldFor(now, func(p *witnessv1.Pair) bool {
@@ -166,7 +171,7 @@ func settle(c *Call) {
 		if stable >= c.Lasts && !c.findCommit(nil, now.Add(-time.Second)).IsZero() {
 			took := now.Sub(c.Repaired) - stable
 			c.Figures[Recovery] = max(c.Figures[Recovery], took)
-			c.Expect(check.Timing, took <= c.Scale(recoveryLimit), "the recovery took %v", took.Round(time.Second))
+			c.Expect(check.Timing, took <= limit, "the recovery took %v", took.Round(time.Second))
 			return nil
 		}
 		if stable == 0 && now.Sub(operated) > 2*time.Second {

@@ -36,6 +36,11 @@ func TestPlantedBugs(t *testing.T) {
 			[]edit{{"agent/state/epoch.go", `append(raw, '\n'), true)`, `append(raw, '\n'), false)`}},
 		},
 		{
+			"converted-cluster-not-synced", postgres, "+power +next-major upgrade=continue at=open/30s power-cut@primary/1s",
+			"progress: .* until the pair is healthy",
+			[]edit{{"agent/engine/postgres/internal/upgrade/convert.go", `"--sync-only"`, `"--version"`}},
+		},
+		{
 			"open-fence", postgres, "agent-down@primary 8s", "safety: split brain",
 			[]edit{{"agent/lease.go", "i.fences.OpenForWrites(ctx, r)", "r.Until += 60e9; i.fences.OpenForWrites(ctx, r)"}},
 		},

@@ -29,7 +29,7 @@ const (
 	settingsFile = "settings.conf" // the running server's configuration, for pg_upgrade's servers
 	hbaFile      = "pg_hba.conf"   // admits pg_upgrade, whose sockets are in a private directory
 	clusterFile  = "cluster.json"  // a clusterSpec
-	readyFile    = "ready"         // the new cluster is initialized and unused
+	readyFile    = "ready"         // the new cluster is initialized, unused and on disk
 )
 
 // clusterSpec is what the new cluster must have in common with the old one. It is saved because a conversion that is

@@ -63,7 +63,7 @@ func (j *job) ensureNewCluster(ctx context.Context) error {
 			return err
 		}
 		// The old version's files take the place of these, which must not apply where it had none.
-		return cmp.Or(removeAll(glob(j.stagingDir(), "*.conf")...), writeFile(j.workPath(readyFile), nil, 0o600))
+		return removeAll(glob(j.stagingDir(), "*.conf")...)
 	})
 }
 
@@ -90,22 +90,26 @@ func (j *job) checkpoint(ctx context.Context) {
 	}
 }
 
-// runLiveCheck runs pg_upgrade --check against the running server.
+// runLiveCheck runs pg_upgrade --check against the running server, and leaves the new cluster ready for the conversion.
 func (j *job) runLiveCheck(ctx context.Context) error {
 	file, err := postmaster.ReadPidFile(j.old.Cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	// pg_upgrade tries to start the old server, to see whether it runs. That must fail even if it has just stopped.
-	return j.runPgUpgrade(ctx, "--check", "--old-datadir="+j.old.Cfg.DataDir,
+	err = j.runPgUpgrade(ctx, "--check", "--old-datadir="+j.old.Cfg.DataDir,
 		fmt.Sprint("--old-port=", file.Port), fmt.Sprint("--new-port=", file.Port^1), // They only have to differ.
 		"--old-options="+formatOptions("config_file="+j.workPath("missing")))
+	if err != nil {
+		return err
+	}
+	return j.old.User.Do(func() error { return writeFile(j.workPath(readyFile), nil, 0o600) })
 }
 
 // disabledSignal is standby.signal while pg_upgrade needs the old cluster as a primary. A rename needs no space.
 const disabledSignal = pgconf.StandbySignal + instance.BeforeUpgradeSuffix
 
-// convert runs pg_upgrade, which also flushes the new cluster to disk.
+// convert runs pg_upgrade, and records its success.
 func (j *job) convert(ctx context.Context) error {
 	saved := j.savedDir() + "/"
 	return runAll(
@@ -152,6 +156,9 @@ func formatOptions(settings ...string) string {
 	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`").Replace(strings.Join(words, " "))
 }
 
+// runPgUpgrade runs pg_upgrade and then flushes the new cluster to disk. pg_upgrade's own flush is not enough: it runs
+// the new server with fsync off, in a check and once more after that flush. A power cut could then empty the files of
+// the last checkpoint, without which the server does not start.
 func (j *job) runPgUpgrade(ctx context.Context, args ...string) error {
 	spec, err := j.readClusterSpec()
 	if err != nil {
@@ -170,13 +177,19 @@ func (j *job) runPgUpgrade(ctx context.Context, args ...string) error {
 	}
 	// No archive or standby ever reads the WAL that the new cluster writes here.
 	newOptions := j.serverOptions("archive_mode=off", "wal_keep_size=0", "wal_log_hints=off")
-	out, err := j.runTool(ctx, "pg_upgrade", append(args, "--link", "--username="+spec.Superuser,
+	out, err := j.runTool(ctx, "pg_upgrade", append(args, "--link", "--no-sync", "--username="+spec.Superuser,
 		"--old-bindir="+oldBinDir, "--new-bindir="+j.next.BinDir(), "--new-datadir="+j.stagingDir(),
 		"--socketdir="+j.socketDir(), "--new-options="+newOptions)...)
-	if err == nil || ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil {
 		return err
 	}
-	return j.nameFullDisk(j.old.User.Do(func() error { return j.explainFailure(out, err) }))
+	if err != nil {
+		return j.nameFullDisk(j.old.User.Do(func() error { return j.explainFailure(out, err) }))
+	}
+	if out, err := j.runTool(ctx, "initdb", "--sync-only", "--pgdata="+j.stagingDir()); err != nil {
+		return fmt.Errorf("flush the new cluster to disk: %w: %s", err, lastLines(out))
+	}
+	return nil
 }
 
 // socketDir is private to pg_upgrade. The work directory's path may be too long for a socket. pg_upgrade passes this

@@ -30,6 +30,8 @@ const (
 	hbaFile      = "pg_hba.conf"   // admits pg_upgrade, whose sockets are in a private directory
 	clusterFile  = "cluster.json"  // a clusterSpec
 	readyFile    = "ready"         // the new cluster is initialized, unused and on disk
+
+	extensionsFile = "update_extensions.sql" // written by pg_upgrade if extensions have newer versions
 )
 
 // clusterSpec is what the new cluster must have in common with the old one. It is saved because a conversion that is

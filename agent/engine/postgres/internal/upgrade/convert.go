@@ -120,6 +120,7 @@ func (j *job) convert(ctx context.Context) error {
 			return j.runPgUpgrade(ctx, "--old-datadir="+j.savedDir(), "--old-options="+j.serverOptions(),
 				fmt.Sprint("--jobs=", min(runtime.NumCPU(), maxJobs)))
 		},
+		j.asOwner(func() error { return flushFile(j.workPath(extensionsFile)) }),
 		func() error { return j.saveRecord(instance.UpgradeConverted) },
 	)
 }

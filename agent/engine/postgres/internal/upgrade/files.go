@@ -64,6 +64,18 @@ func writeFile(name string, text []byte, mode fs.FileMode) error {
 	return cmp.Or(err, f.Sync(), f.Close(), safefile.SyncDir(filepath.Dir(name)))
 }
 
+// flushFile syncs a file that a tool has written, if it exists.
+func flushFile(name string) error {
+	f, err := os.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return cmp.Or(f.Sync(), f.Close(), safefile.SyncDir(filepath.Dir(name)))
+}
+
 // tablespaceDirs returns one version's subdirectories in the tablespaces, which both versions share.
 func tablespaceDirs(dataDir string, version int) []string {
 	return glob(dataDir, fmt.Sprintf("pg_tblspc/*/PG_%d_*", version))

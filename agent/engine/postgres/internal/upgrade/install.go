@@ -48,7 +48,7 @@ func (j *job) installData() error {
 		func() error { return removeAll(to+"postmaster.opts", to+pgconf.RunFile, to+postmaster.AdoptedFile) },
 		func() error { return writeFile(to+pgconf.RestFile, []byte(pgconf.RestText()), 0o600) },
 		func() error { return move(to+disabledSignal, to+pgconf.StandbySignal) },
-		func() error { return move(j.workPath("update_extensions.sql"), j.DataDir+".update_extensions.sql") },
+		func() error { return move(j.workPath(extensionsFile), j.DataDir+"."+extensionsFile) },
 		func() error { return move(j.stagingDir(), j.DataDir) },
 	)
 }

@@ -24,7 +24,7 @@ func (j *job) revert(ctx context.Context) error {
 	}
 	return j.old.User.Do(func() error {
 		return runAll(j.uninstallData, j.removeNewCluster, j.restoreConfig, j.restoreData,
-			func() error { return removeAll(j.DataDir+hostfiles.OwnFilesSuffix, j.DataDir+".update_extensions.sql") },
+			func() error { return removeAll(j.DataDir+hostfiles.OwnFilesSuffix, j.DataDir+"."+extensionsFile) },
 			func() error { return removeAll(j.DataDir + j.Suffix()) })
 	})
 }

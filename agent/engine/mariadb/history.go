@@ -94,8 +94,10 @@ func (s *syncedHistory) update(logged binlog.History, groups uint64, after int64
 	switch {
 	case after == 0 && !isCommitting:
 		s.synced = s.synced.Merge(logged)
-	case after >= 0:
+	case after >= 0 && isCommitting:
 		s.advance(logged, groups)
+	default:
+		s.pending = nil // The server counts failed group commits too, so the count no longer proves it.
 	}
 }
 

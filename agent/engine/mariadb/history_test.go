@@ -51,6 +51,22 @@ func TestSyncedHistoryOfIdleServer(t *testing.T) {
 	}
 }
 
+// TestRepeatedFailedWritesAreNotSynced: a client retries a commit, and each attempt fails and is counted.
+func TestRepeatedFailedWritesAreNotSynced(t *testing.T) {
+	t.Parallel()
+	for _, after := range []int64{-16222, 32516} {
+		var s syncedHistory
+		for attempt := range uint64(2 * groupsInFlight) {
+			logged := binlog.History{{Server: 1}: 17 + attempt}
+			s.update(logged, attempt, 100, true)
+			s.update(logged, attempt+1, after, false)
+		}
+		if got := s.synced.End()[0].Sequence; got != 0 {
+			t.Errorf("with %d bytes after the last commit, synced up to %d; want nothing", after, got)
+		}
+	}
+}
+
 // TestLossAcceptedNeedsDeletion: data from before the pairing accepts no loss, even if it was once a replica's.
 func TestLossAcceptedNeedsDeletion(t *testing.T) {
 	t.Parallel()

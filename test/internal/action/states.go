@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/check"
 )
@@ -54,6 +55,14 @@ func fileStates() []Action {
 			Start: func(c *Call) { c.Must(c.Host.AppendConfig("postgresql.conf", lines...)) },
 		}
 	}
+	preventStart := func(name, excuse, line string) Action {
+		return Action{Name: name, Excuse: excuse, Form: "%@{a|b}", Start: func(c *Call) {
+			c.Must(c.Host.AppendConfig("postgresql.conf", line))
+			c.cure = func(operator *Call) {
+				operator.Must(c.Host.ReplaceInConfig("postgresql.conf", regexp.QuoteMeta(line), ""))
+			}
+		}}
+	}
 	limit := func(name, values string) Action { // A mirror needs it at least as high as its primary.
 		return Action{Name: name, Uses: name, Excuse: name, Form: "%={" + values + "}@{a|b}", Start: func(c *Call) {
 			c.Must(c.Host.AppendConfig("postgresql.conf", name+" = "+c.Arg))
@@ -62,8 +71,8 @@ func fileStates() []Action {
 	return []Action{
 		limit("max_connections", "40|300"), limit("max_worker_processes", "4|24"), limit("max_wal_senders", "5|30"),
 		limit("max_prepared_transactions", "0|60"), limit("max_locks_per_transaction", "32|192"),
-		set("huge-pages", "", "huge.pages", "huge_pages = on"),
-		set("library", "", "of_one_host", "shared_preload_libraries = 'of_one_host'"),
+		preventStart("huge-pages", "huge.pages", "huge_pages = on"),
+		preventStart("library", "of_one_host", "shared_preload_libraries = 'of_one_host'"),
 		set("remote-apply", "durability", "", "synchronous_commit = remote_apply"),
 		set("commits-local", "durability", "synchronous_commit", "synchronous_commit = local"),
 		set("own-synchronous-standbys", "", "", "synchronous_standby_names = 'reports'"),
@@ -179,13 +188,27 @@ func (r *Run) isExcused(reasons string) bool {
 	})
 }
 
+// fixFailedStart removes a setting with which an exposed primary cannot start, if its error names the setting. No
+// other host may take over, so the outage lasts until then. The primary must then open by itself.
+func (c *Call) fixFailedStart() bool {
+	p := c.Seen()
+	primary, _ := sample{Pair: p}.findHost(p.GetPrimary())
+	if p.GetRight() != witnessv1.Right_RIGHT_SOLE || !c.isExcused(primary.GetReport().GetComplaint()) || !c.undoDamage() {
+		return false
+	}
+	c.AwaitCommit(nil, time.Now())
+	return true
+}
+
 // loseIfReady ends a combination: the pair either names the state that keeps it from being ready, or fails over.
 func loseIfReady(c *Call) {
 	const readyTimeout = 75 * time.Second
 	ready := c.Within(readyTimeout, func() bool { return c.isReadyFor(readyPeriod) })
 	reasons, pause := formatReasons(c.Seen()), c.Clients.Gap(c.calls[0].began, time.Now())
 	mayStop := c.isExcused(reasons) && slices.ContainsFunc(c.calls, func(c *Call) bool { return c.Stops })
-	c.Expect(check.Progress, pause <= c.Scale(worstPause) || mayStop, "write downtime of %v: %s", pause, reasons)
+	wasFixed := c.fixFailedStart()
+	c.Expect(check.Progress, pause <= c.Scale(worstPause) || mayStop || wasFixed,
+		"write downtime of %v: %s", pause, reasons)
 	defer c.repair("connections-taken") // the checker needs a connection
 	if c.checked = c.resolve("primary").Hosts; !ready {
 		c.Expect(check.Progress, c.isExcused(reasons), "the pair is not ready, and nothing names the cause: %s", reasons)

@@ -1,6 +1,8 @@
 package witnessd_test
 
 import (
+	"errors"
+	"io"
 	"os"
 	"reflect"
 	"regexp"
@@ -26,6 +28,7 @@ func FuzzConfig(f *testing.F) {
 	}
 	f.Add(example)
 	f.Add([]byte("!0000\nnode:"))
+	f.Add([]byte("~"))
 	const one = "node: n1\nnodes:\n- {id: n1, raft: 'n1:7400', api: 'n1:7401'}\n"
 	for _, more := range []string{
 		"", "fencing: {command: [fence], timeout: 1m}\n", "fencing: {timeout: -1s}\n", "fencing: {timeout: 9999999h}\n",
@@ -41,7 +44,8 @@ func FuzzConfig(f *testing.F) {
 		if err != nil {
 			var into witnessd.Config
 			// Our decoder reads some text that the library refuses, and then the error is about a value.
-			inText := yaml.Unmarshal(raw, &into) != nil && textfile.DecodeYAML(raw, &into) != nil
+			ours := textfile.DecodeYAML(raw, &into)
+			inText := yaml.Unmarshal(raw, &into) != nil && ours != nil && !errors.Is(ours, io.EOF)
 			if strings.TrimSpace(err.Error()) == "" || inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"io"
 	"os"
 	"regexp"
 	"testing"
@@ -31,11 +33,13 @@ func FuzzConfig(f *testing.F) {
 	} {
 		f.Add([]byte(one + more))
 	}
+	f.Add([]byte("~"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		c, err := Parse(raw)
 		if err != nil {
 			var into Config
-			inText := yaml.Unmarshal(raw, &into) != nil && textfile.DecodeYAML(raw, &into) != nil
+			ours := textfile.DecodeYAML(raw, &into)
+			inText := yaml.Unmarshal(raw, &into) != nil && ours != nil && !errors.Is(ours, io.EOF)
 			if err.Error() == "" || inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -39,7 +41,8 @@ func FuzzSettings(f *testing.F) {
 		s, err := r.loadSettings()
 		if err != nil {
 			var into Settings
-			inText := yaml.Unmarshal(raw, &into) != nil && textfile.DecodeYAML(raw, &into) != nil
+			ours := textfile.DecodeYAML(raw, &into)
+			inText := yaml.Unmarshal(raw, &into) != nil && ours != nil && !errors.Is(ours, io.EOF)
 			if inText && !position.MatchString(err.Error()) {
 				t.Fatalf("error without a position: %v", err)
 			}

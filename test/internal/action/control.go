@@ -260,7 +260,7 @@ func operate(c *Call) {
 	switch {
 	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)
-	case !c.hasRun("revert"): // nothing else is documented for a failed forced promotion
+	case !c.hasRun("revert"): // nothing else is documented for a failed promotion
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())
 	case asksForDecision:
@@ -318,17 +318,24 @@ func (r *Run) awaitsStoppedPrimary(p *witnessv1.Pair) bool {
 }
 
 // mayRefuseToOpen reports whether a host has a documented reason to stay closed as the primary: it was reverted, or it
-// lost power with mirror_sync: memory after a forced failover to it, and has not committed since that failover.
+// lost power with mirror_sync: memory before its first commit, after a promotion that the witness cannot take back.
+// That is a forced one, or a switchover of an exposed pair.
 func (r *Run) mayRefuseToOpen(host string) bool {
+	lostPowerUnopened := func(promoted time.Time) bool {
+		return r.findCommit(r.Lab.Host(host), promoted).IsZero() && slices.ContainsFunc(r.setbacks, func(s setback) bool {
+			return s.power && s.host == host && s.at.After(promoted)
+		})
+	}
+	before := r.lastSampleWithOtherPrimary(host)
+	if r.Config.Engine == "mariadb" && before.GetRight() == witnessv1.Right_RIGHT_SOLE && lostPowerUnopened(before.asked) {
+		return true
+	}
 	return slices.ContainsFunc(r.calls, func(c *Call) bool {
 		if c.Host == nil || c.Host.Name != host {
 			return false
 		}
-		unopened := (c.Name == "force" || c.Name == "promote") && permitForced(c) != nil &&
-			r.findCommit(c.Host, c.began).IsZero()
-		return c.reverted != nil || unopened && slices.ContainsFunc(r.setbacks, func(s setback) bool {
-			return s.power && s.host == host && s.at.After(c.began)
-		})
+		isForced := (c.Name == "force" || c.Name == "promote") && permitForced(c) != nil
+		return c.reverted != nil || isForced && lostPowerUnopened(c.began)
 	})
 }
 

@@ -107,6 +107,16 @@ func (w *watcher) latest() sample {
 	return sample{}
 }
 
+// lastSampleWithOtherPrimary returns the state before a host became the primary, or an empty sample.
+func (w *watcher) lastSampleWithOtherPrimary(host string) sample {
+	for _, s := range slices.Backward(w.listSamples()) {
+		if s.GetPrimary() != host {
+			return s
+		}
+	}
+	return sample{}
+}
+
 // Seen returns the last state that the witness has reported.
 func (w *watcher) Seen() *witnessv1.Pair { return w.latest().Pair }
 

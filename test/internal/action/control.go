@@ -260,6 +260,7 @@ func operate(c *Call) {
 	switch {
 	case advised != "" && mayRefuse:
 		c.Ctl("%s", advised)
+		c.Repaired = time.Now() // This is the last repair, and it may have waited for the promotion's timeout.
 	case !c.hasRun("revert"): // nothing else is documented for a failed promotion
 	case strings.Contains(text, "pair reclone") && best.GetHost() == p.GetPrimary() && best.GetDiverged() != "":
 		c.Ctl("pair reclone sales %s --no-wait", best.GetDiverged())

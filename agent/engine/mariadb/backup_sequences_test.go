@@ -16,8 +16,7 @@ import (
 func TestCloneHasSequences(t *testing.T) {
 	t.Parallel()
 	const sequences = 60
-	a, b := newHosts(t)
-	a.becomePrimary(b)
+	a, b := newLonePrimary(t)
 	a.mustRelease()
 	statements := []string{"create database shop", "create table shop.t (n serial)"}
 	for n := range sequences {

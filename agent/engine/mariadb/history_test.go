@@ -110,8 +110,7 @@ func TestIdleDomain(t *testing.T) {
 // TestResetMasterWithoutAgent: the next agent moves the sequence numbers past the pair's mark.
 func TestResetMasterWithoutAgent(t *testing.T) {
 	t.Parallel()
-	a, b := newHosts(t)
-	a.becomePrimary(b)
+	a, _ := newLonePrimary(t)
 	a.mustRelease()
 	a.mustExec("set gtid_seq_no = 5000", "create database shop")
 	a.awaitState("records its position", func(engine.State) bool { return a.inst.ReadMeta().Logged != "" })
@@ -144,8 +143,7 @@ func TestServerIDIsRestored(t *testing.T) {
 // TestOtherDatabase: an unrelated database does not pass the mark by having higher sequence numbers.
 func TestOtherDatabase(t *testing.T) {
 	t.Parallel()
-	a, b := newHosts(t)
-	a.becomePrimary(b)
+	a, b := newLonePrimary(t)
 	a.mustRelease()
 	a.awaitDeferred()
 	a.mustExec("set gtid_seq_no = 5000", "create database other")

@@ -18,8 +18,8 @@ import (
 // a value keeps its default. No other text is ignored, except comments: see reconcile.go.
 //
 // Errors include the position as [line:column]. If a look-alike character is the
-// cause, they name it and its replacement. io.EOF means that the file has only comments. Time and memory are
-// bounded for any input: see limits.go.
+// cause, they name it and its replacement. io.EOF means that the file has only comments or a null. Time and
+// memory are bounded for any input: see limits.go.
 func DecodeYAML(raw []byte, into any) error {
 	return decoder{lines: Lines{}, usage: newUsage()}.decodeFile(raw, into, shape{maxValues, maxDepth})
 }

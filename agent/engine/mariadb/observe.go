@@ -256,7 +256,8 @@ func (e *Engine) observePrimary(
 		}
 	}
 	waits := spaceWaitPoll{waiting: hasSpaceWait(all)}
-	if waits.waiting { // Read after the kills, the end could include the events of a kill that was not counted.
+	// Read the end before the count of kills. Otherwise it could include the events of a kill that was not counted.
+	if waits.waiting {
 		waits.end = binlog.InUseEnd(e.inst.ResolveLog(found["binlog"]))
 	}
 	status, err := e.pollConn.SemiSyncStatus(ctx)

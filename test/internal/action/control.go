@@ -218,8 +218,8 @@ func (r *Run) listLeftovers(p *witnessv1.Pair) (commands []string) {
 // operatorDelay lets every host report its data before the operator compares the copies.
 const operatorDelay = 8 * time.Second
 
-// operate does what docs/operations.md asks of an operator. It accepts a loss only after a revert or a failed forced
-// promotion, because the pair must recover from every other fault by itself.
+// operate does what docs/operations.md asks of an operator. It accepts a loss only after a revert or a failed promotion
+// (see mayRefuseToOpen), because the pair must recover from every other fault by itself.
 func operate(c *Call) {
 	p := c.Seen()
 	if c.removed.Load() {

@@ -34,7 +34,7 @@ type turns struct {
 // FindOutOfTurn returns the responses that a host gave as a primary during another's turn. The late ones had been
 // requested before that turn began. primaries is as in [History].
 //
-// A response is neither if its host went on to commit later requests in its turn. The fence had no reason to hold that
+// It ignores a response if its host went on to commit later requests in its turn. The fence had no reason to hold that
 // response back, and TCP delivers it up to two minutes after a cut between the client and the host.
 func FindOutOfTurn(ops []workload.Op, primaries []string) (certain, late []workload.Op) {
 	databases := map[int]*turns{}

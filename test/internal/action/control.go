@@ -238,9 +238,8 @@ func operate(c *Call) {
 		return
 	}
 	if view.IsCloneBlocked(p) {
-		c.Ctl("pair set sales --strict=false")
+		defer c.suspendStrict(p)()
 		c.AwaitPair("the mirror is cloned", fleet.Armed)
-		c.Retry("the pair is strict again", func() error { c.Ctl("pair set sales --strict"); return c.Err })
 		return
 	}
 	mayRefuse := c.mayRefuseToOpen(p.GetPrimary())
@@ -275,6 +274,17 @@ func operate(c *Call) {
 	}
 }
 
+// suspendStrict lets a strict pair clone its mirror, as the advice says. The result restores the setting.
+func (c *Call) suspendStrict(p *witnessv1.Pair) (restore func()) {
+	if !p.GetPolicy().GetStrict() {
+		return func() {}
+	}
+	c.Ctl("pair set sales --strict=false")
+	return func() {
+		c.Retry("the pair is strict again", func() error { c.Ctl("pair set sales --strict"); return c.Err })
+	}
+}
+
 // replaceSuspectCopies follows the remedy of binlog_suspect, and reports whether a host has that warning.
 func (c *Call) replaceSuspectCopies(p *witnessv1.Pair) bool {
 	found := slices.DeleteFunc(listWarnings(p), func(w check.Warning) bool { return w.Code != "binlog_suspect" })
@@ -285,6 +295,7 @@ func (c *Call) replaceSuspectCopies(p *witnessv1.Pair) bool {
 	if _, err := os.Stat(record); err != nil || c.Lab.Host(p.GetPrimary()).RotateLog(c.Ctx, false) != nil {
 		return true
 	}
+	defer c.suspendStrict(p)()
 	for _, h := range c.Config.Hosts {
 		if h.Name == p.GetPrimary() {
 			continue

@@ -291,6 +291,7 @@ func (c *Call) replaceSuspectCopies(p *witnessv1.Pair) bool {
 	if len(found) == 0 {
 		return false
 	}
+	c.Clients.Record(func(h *check.History) { h.BinlogSuspect = true })
 	record := filepath.Join(c.Lab.Host(found[0].Host).Path(fleet.StateDir), "db"+agentfile.BinlogSuspect)
 	if _, err := os.Stat(record); err != nil || c.Lab.Host(p.GetPrimary()).RotateLog(c.Ctx, false) != nil {
 		return true

@@ -119,6 +119,9 @@ func (j *judge) checkService() {
 	j.final = j.Copies[0]
 	j.checkLoss()
 	j.checkCopies()
+	if j.BinlogSuspect && slices.ContainsFunc(j.ops, j.survivedFailedWrite) {
+		return // The former primary went on without that commit, so the lists are no chains.
+	}
 	if positions, ok := j.checkLists(); ok {
 		j.checkLinearizable()
 		j.checkReads(positions)

@@ -105,6 +105,14 @@ func TestJudge(t *testing.T) {
 		w := s.send(workload.Insert, "", 0)
 		w.Outcome, w.Target, s.Copies[1].Effects[w.ID] = workload.Unknown, target, &workload.Effect{Row: true}
 	}
+	failedWrite := func(reported bool, failure string) func(*script) {
+		return func(s *script) {
+			w := s.commit("a")
+			w.Outcome, w.Canceled, w.Target, w.Error = workload.Unknown, true, "a", failure
+			s.BinlogSuspect, s.Copies[0].Heads[0], s.Copies[0].Heads[40] = reported, 12, 12
+			s.commit("a")
+		}
+	}
 	stale := []Permit{{Until: later, StaleReads: true}}
 	for _, c := range []struct {
 		name, want string
@@ -171,6 +179,9 @@ func TestJudge(t *testing.T) {
 			}
 		}},
 		{"lost update", "safety: list 0 on b breaks", func(s *script) { s.Copies[0].Heads[0] = 11; s.commit("a") }},
+		{"failed write applied and reported", "", failedWrite(true, "Error writing file")},
+		{"failed write applied unreported", "safety: list 0 on b breaks", failedWrite(false, "Error writing file")},
+		{"other failure applied", "safety: list 0 on b breaks", failedWrite(true, "connection reset")},
 
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
 		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},

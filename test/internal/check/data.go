@@ -3,6 +3,7 @@ package check
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/witnessd/witnessd/test/internal/workload"
 )
@@ -121,6 +122,13 @@ func (j *judge) checkLists() (positions, bool) {
 		}
 	}
 	return at, true
+}
+
+// survivedFailedWrite reports whether the primary has a commit that MariaDB rolled back because it was canceled on a
+// full disk. The known limits say that a standby can apply it.
+func (j *judge) survivedFailedWrite(op workload.Op) bool {
+	return op.Canceled && strings.Contains(op.Error, "Error writing file") && op.Target != j.final.Host &&
+		j.final.Has(op.ID)
 }
 
 // commitsTwice reports whether a request makes two commits. MariaDB commits DDL implicitly, before the rest.

@@ -72,6 +72,8 @@ type judge struct {
 	byID     map[int64]workload.Op
 	final    workload.Copy // the primary's
 	canceled []workload.Op // those that may have waited for the mirror
+	// forked marks the lists whose order is unknown; see findForkedLists.
+	forked [workload.Keys]bool
 }
 
 // Judge applies every rule.
@@ -119,9 +121,7 @@ func (j *judge) checkService() {
 	j.final = j.Copies[0]
 	j.checkLoss()
 	j.checkCopies()
-	if j.BinlogSuspect && slices.ContainsFunc(j.ops, j.survivedFailedWrite) {
-		return // The former primary went on without that commit, so the lists are no chains.
-	}
+	j.findForkedLists()
 	if positions, ok := j.checkLists(); ok {
 		j.checkLinearizable()
 		j.checkReads(positions)

@@ -105,11 +105,12 @@ func TestJudge(t *testing.T) {
 		w := s.send(workload.Insert, "", 0)
 		w.Outcome, w.Target, s.Copies[1].Effects[w.ID] = workload.Unknown, target, &workload.Effect{Row: true}
 	}
-	failedWrite := func(reported bool, failure string) func(*script) {
+	failedWrite := func(change func(*script, *workload.Op)) func(*script) {
 		return func(s *script) {
 			w := s.commit("a")
-			w.Outcome, w.Canceled, w.Target, w.Error = workload.Unknown, true, "a", failure
-			s.BinlogSuspect, s.Copies[0].Heads[0], s.Copies[0].Heads[40] = reported, 12, 12
+			w.Outcome, w.Canceled, w.Error, s.BinlogSuspect = workload.Unknown, true, "Error writing file", true
+			change(s, w)
+			s.Copies[0].Heads[0], s.Copies[0].Heads[40] = 12, 12
 			s.commit("a")
 		}
 	}
@@ -179,9 +180,13 @@ func TestJudge(t *testing.T) {
 			}
 		}},
 		{"lost update", "safety: list 0 on b breaks", func(s *script) { s.Copies[0].Heads[0] = 11; s.commit("a") }},
-		{"failed write applied and reported", "", failedWrite(true, "Error writing file")},
-		{"failed write applied unreported", "safety: list 0 on b breaks", failedWrite(false, "Error writing file")},
-		{"other failure applied", "safety: list 0 on b breaks", failedWrite(true, "connection reset")},
+		{"failed write applied", "", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 12) })},
+		{"failed write unreported", "list 0 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.BinlogSuspect = false })},
+		{"failed write without failover", "list 0 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Primaries = s.Primaries[:1] })},
+		{"failed write not canceled", "list 0 on b breaks", failedWrite(func(_ *script, w *workload.Op) { w.Canceled = false })},
+		{"other failure applied", "list 0 on b breaks", failedWrite(func(_ *script, w *workload.Op) { w.Error = "EOF" })},
+		{"failed write and another broken list", "list 1 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Copies[0].Heads[1] = 5 })},
+		{"failed write and a dirty read", "was not committed", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 99) })},
 
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
 		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},

@@ -100,6 +100,19 @@ type element struct {
 // positions numbers the values of this run in each of the primary's lists, from 1.
 type positions map[element]int
 
+// findForkedLists applies a known limit of MariaDB. A commit that is canceled on a full disk is rolled back, but a
+// standby can apply it. If that standby is promoted, the commit and its successor in a list follow the same value.
+func (j *judge) findForkedLists() {
+	if !j.BinlogSuspect || len(j.Primaries) < 2 {
+		return
+	}
+	for _, op := range j.canceled {
+		if strings.Contains(op.Error, "Error writing file") && j.final.Has(op.ID) {
+			j.forked[op.Keys[0]], j.forked[op.Keys[1]] = true, true
+		}
+	}
+}
+
 // checkLists requires that each list has every value once that was appended to it. A lost update, or a transaction that
 // was applied twice, breaks the chain.
 func (j *judge) checkLists() (positions, bool) {
@@ -115,20 +128,13 @@ func (j *judge) checkLists() (positions, bool) {
 			at[element{key, value}] = n
 			value = j.final.Effects[value].Prior[key]
 		}
-		if n > 0 || value >= j.First {
+		if (n > 0 || value >= j.First) && !j.forked[key] {
 			j.add(Safety, "list %d on %s breaks at value %d, with %d of %d values left", key, j.final.Host, value, n,
 				lengths[key])
 			return nil, false
 		}
 	}
 	return at, true
-}
-
-// survivedFailedWrite reports whether the primary has a commit that MariaDB rolled back because it was canceled on a
-// full disk. The known limits say that a standby can apply it.
-func (j *judge) survivedFailedWrite(op workload.Op) bool {
-	return op.Canceled && strings.Contains(op.Error, "Error writing file") && op.Target != j.final.Host &&
-		j.final.Has(op.ID)
 }
 
 // commitsTwice reports whether a request makes two commits. MariaDB commits DDL implicitly, before the rest.

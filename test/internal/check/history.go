@@ -23,7 +23,7 @@ type History struct {
 	SlowLinks bool `json:"slow_links,omitempty"`
 	// OldClone is set if release 0.3.0 has cloned MariaDB under load. The manual says that sequences can then repeat.
 	OldClone bool `json:"old_clone,omitempty"`
-	// BinlogSuspect is set if a host has reported the warning binlog_suspect.
+	// BinlogSuspect is set if the operator has seen the warning binlog_suspect while the pair settled.
 	BinlogSuspect bool `json:"binlog_suspect,omitempty"`
 
 	Permits []Permit     `json:"permits,omitempty"`

@@ -34,7 +34,7 @@ func (j *judge) checkLinearizable() {
 	for _, op := range j.ops {
 		for i, key := range op.Keys {
 			a, ok := j.accessOf(op, i)
-			if !ok {
+			if !ok || j.forked[key] {
 				continue
 			}
 			if a.seen < j.First {
@@ -128,6 +128,7 @@ func (j *judge) checkReads(at positions) {
 		case j.isDirty(read, 0) || j.isDirty(read, 1):
 			dirty = append(dirty, read)
 		case j.hasVanished(read.Seen[0]) || j.hasVanished(read.Seen[1]):
+		case j.forked[read.Keys[0]] || j.forked[read.Keys[1]]:
 		case isTorn(read, 0) || isTorn(read, 1):
 			torn = append(torn, read)
 		case lacks(read, 0, has) || lacks(read, 1, has):

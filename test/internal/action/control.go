@@ -238,7 +238,7 @@ func operate(c *Call) {
 		return
 	}
 	if view.IsCloneBlocked(p) {
-		defer c.suspendStrict(p)()
+		defer c.suspendSetting("strict", "false", "true")()
 		c.AwaitPair("the mirror is cloned", fleet.Armed)
 		return
 	}
@@ -274,14 +274,11 @@ func operate(c *Call) {
 	}
 }
 
-// suspendStrict lets a strict pair clone its mirror, as the advice says. The result restores the setting.
-func (c *Call) suspendStrict(p *witnessv1.Pair) (restore func()) {
-	if !p.GetPolicy().GetStrict() {
-		return func() {}
-	}
-	c.Ctl("pair set sales --strict=false")
+// suspendSetting changes a flag of pair set that prevents a clone, as the advice says. The result sets it back.
+func (c *Call) suspendSetting(flag, off, on string) (restore func()) {
+	c.Ctl("pair set sales --%s=%s", flag, off)
 	return func() {
-		c.Retry("the pair is strict again", func() error { c.Ctl("pair set sales --strict"); return c.Err })
+		c.Retry("--"+flag+" is set again", func() error { c.Ctl("pair set sales --%s=%s", flag, on); return c.Err })
 	}
 }
 
@@ -296,7 +293,12 @@ func (c *Call) replaceSuspectCopies(p *witnessv1.Pair) bool {
 	if _, err := os.Stat(record); err != nil || c.Lab.Host(p.GetPrimary()).RotateLog(c.Ctx, false) != nil {
 		return true
 	}
-	defer c.suspendStrict(p)()
+	if p.GetPolicy().GetStrict() {
+		defer c.suspendSetting("strict", "false", "true")()
+	}
+	if limit := p.GetPolicy().GetSiteFailover().AsDuration(); limit > 0 {
+		defer c.suspendSetting("site-failover", "off", limit.String())()
+	}
 	for _, h := range c.Config.Hosts {
 		if h.Name == p.GetPrimary() {
 			continue

@@ -170,6 +170,7 @@ func (e *Engine) suspectBinlogWarnings() []engine.Warning {
 			"the hosts' rows may differ: a commit may have been killed while it waited for disk space ("+at+
 				"), and the binlog keeps such a commit although it is rolled back",
 			"free some space, run FLUSH BINARY LOGS on the primary and witnessctl pair reclone for every standby; "+
+				"after a failover, also check the rows of transactions that failed with \"Error writing file\"; "+
 				"then delete "+name+" on the host that reports this"))
 	}
 	if err != nil {

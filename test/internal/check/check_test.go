@@ -108,7 +108,7 @@ func TestJudge(t *testing.T) {
 	failedWrite := func(change func(*script, *workload.Op)) func(*script) {
 		return func(s *script) {
 			w := s.commit("a")
-			w.Outcome, w.Canceled, w.Error, s.BinlogSuspect = workload.Unknown, true, "Error writing file", true
+			w.Outcome, w.Error, s.BinlogSuspect = workload.Unknown, "Error writing file", true
 			change(s, w)
 			s.Copies[0].Heads[0], s.Copies[0].Heads[40] = 12, 12
 			s.commit("a")
@@ -183,7 +183,6 @@ func TestJudge(t *testing.T) {
 		{"failed write applied", "", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 12) })},
 		{"failed write unreported", "list 0 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.BinlogSuspect = false })},
 		{"failed write without failover", "list 0 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Primaries = s.Primaries[:1] })},
-		{"failed write not canceled", "list 0 on b breaks", failedWrite(func(_ *script, w *workload.Op) { w.Canceled = false })},
 		{"other failure applied", "list 0 on b breaks", failedWrite(func(_ *script, w *workload.Op) { w.Error = "EOF" })},
 		{"failed write and another broken list", "list 1 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Copies[0].Heads[1] = 5 })},
 		{"failed write and a dirty read", "was not committed", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 99) })},

@@ -100,13 +100,14 @@ type element struct {
 // positions numbers the values of this run in each of the primary's lists, from 1.
 type positions map[element]int
 
-// findForkedLists applies a known limit of MariaDB. A commit that is canceled on a full disk is rolled back, but a
-// standby can apply it. If that standby is promoted, the commit and its successor in a list follow the same value.
+// findForkedLists applies a known limit of MariaDB. A commit that is canceled on a full disk is rolled back with its
+// whole group, but a standby can apply them. If that standby is promoted, such a commit and its successor in a list
+// follow the same value.
 func (j *judge) findForkedLists() {
 	if !j.BinlogSuspect || len(j.Primaries) < 2 {
 		return
 	}
-	for _, op := range j.canceled {
+	for _, op := range j.ops {
 		if strings.Contains(op.Error, "Error writing file") && j.final.Has(op.ID) {
 			j.forked[op.Keys[0]], j.forked[op.Keys[1]] = true, true
 		}

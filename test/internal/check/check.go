@@ -72,8 +72,10 @@ type judge struct {
 	byID     map[int64]workload.Op
 	final    workload.Copy // the primary's
 	canceled []workload.Op // those that may have waited for the mirror
-	// forked marks the lists whose order is unknown; see findForkedLists.
-	forked [workload.Keys]bool
+
+	// Set by findFailedWrites.
+	failedWrite time.Time           // the end of the first
+	forked      [workload.Keys]bool // the lists whose order is unknown
 }
 
 // Judge applies every rule.
@@ -121,7 +123,7 @@ func (j *judge) checkService() {
 	j.final = j.Copies[0]
 	j.checkLoss()
 	j.checkCopies()
-	j.findForkedLists()
+	j.findFailedWrites()
 	if positions, ok := j.checkLists(); ok {
 		j.checkLinearizable()
 		j.checkReads(positions)

@@ -114,6 +114,10 @@ func TestJudge(t *testing.T) {
 			s.commit("a")
 		}
 	}
+	failAndRollBack := func(s *script) {
+		w := s.send(workload.Append, "a", 12)
+		w.Outcome, w.Error, s.BinlogSuspect = workload.Unknown, "Error writing file", true
+	}
 	stale := []Permit{{Until: later, StaleReads: true}}
 	for _, c := range []struct {
 		name, want string
@@ -186,6 +190,9 @@ func TestJudge(t *testing.T) {
 		{"other failure applied", "list 0 on b breaks", failedWrite(func(_ *script, w *workload.Op) { w.Error = "EOF" })},
 		{"failed write and another broken list", "list 1 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Copies[0].Heads[1] = 5 })},
 		{"failed write and a dirty read", "was not committed", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 99) })},
+		{"stale standby after a failed write", "", func(s *script) { failAndRollBack(s); standbyRead(s, 5) }},
+		{"stale standby before it", "older than its stated lag", func(s *script) { standbyRead(s, 5); failAndRollBack(s) }},
+		{"stale primary after it", "not linearizable", func(s *script) { failAndRollBack(s); s.send(workload.Read, "a", 11) }},
 
 		{"stale primary", "not linearizable", func(s *script) { s.send(workload.Read, "b", 11) }},
 		{"read between two forced failovers", "", func(s *script) { s.readAfterLossOf12(11) }},

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -100,18 +101,26 @@ type element struct {
 // positions numbers the values of this run in each of the primary's lists, from 1.
 type positions map[element]int
 
-// findForkedLists applies a known limit of MariaDB. A commit that is canceled on a full disk is rolled back with its
-// whole group, but a standby can apply them. If that standby is promoted, such a commit and its successor in a list
-// follow the same value.
-func (j *judge) findForkedLists() {
-	if !j.BinlogSuspect || len(j.Primaries) < 2 {
-		return
-	}
+// findFailedWrites applies a known limit of MariaDB, if the product has reported it. A commit that is canceled on a
+// full disk is rolled back with its whole group, but its events stay in the binlog. A standby may then apply them, or
+// skip later commits, until it is recloned. If it is promoted, a failed commit and its successor in a list follow the
+// same value.
+func (j *judge) findFailedWrites() {
 	for _, op := range j.ops {
-		if strings.Contains(op.Error, "Error writing file") && j.final.Has(op.ID) {
+		if !j.BinlogSuspect || !strings.Contains(op.Error, "Error writing file") {
+			continue
+		}
+		j.failedWrite = cmp.Or(j.failedWrite, op.End)
+		if len(j.Primaries) > 1 && j.final.Has(op.ID) {
 			j.forked[op.Keys[0]], j.forked[op.Keys[1]] = true, true
 		}
 	}
+}
+
+// mayShowFailedWrite reports whether that limit covers a read.
+func (j *judge) mayShowFailedWrite(read workload.Op) bool {
+	standbyMayDiffer := read.Standby && !j.failedWrite.IsZero() && read.End.After(j.failedWrite)
+	return standbyMayDiffer || j.forked[read.Keys[0]] || j.forked[read.Keys[1]]
 }
 
 // checkLists requires that each list has every value once that was appended to it. A lost update, or a transaction that

@@ -128,7 +128,7 @@ func (j *judge) checkReads(at positions) {
 		case j.isDirty(read, 0) || j.isDirty(read, 1):
 			dirty = append(dirty, read)
 		case j.hasVanished(read.Seen[0]) || j.hasVanished(read.Seen[1]):
-		case j.forked[read.Keys[0]] || j.forked[read.Keys[1]]:
+		case j.mayShowFailedWrite(read):
 		case isTorn(read, 0) || isTorn(read, 1):
 			torn = append(torn, read)
 		case lacks(read, 0, has) || lacks(read, 1, has):

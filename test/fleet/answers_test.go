@@ -117,7 +117,9 @@ func TestOverlap(t *testing.T) {
 		c := &Clients{}
 		for i := range tt.hosts {
 			at := time.Unix(0, 0).Add(time.Duration(i) * tt.every)
-			c.answers = append(c.answers, Answer{Host: tt.hosts[i : i+1], Database: int(tt.of[i]), Primary: true, Sent: at, At: at})
+			c.answers = append(c.answers, Answer{
+				Client: &Client{}, Host: tt.hosts[i : i+1], Database: int(tt.of[i]), Primary: true, Sent: at, At: at,
+			})
 		}
 		if got := c.Overlap(); got != tt.want {
 			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)

@@ -138,8 +138,9 @@ const (
 	// **Deleting it accepts the loss of any commits that this copy lacks;** the `.spare` file beside it then shows that.
 	// If lost: The copy can be promoted although it lacks commits.
 	MariaDBMeta = "witness-agent.json"
-	// DataStamp matches a stamp beside the binlog, which shows that neither disk has been reverted.
-	// If lost: A revert of one of the two disks may go undetected.
+	// DataStamp matches a stamp beside the binlog, which shows that neither disk has been reverted. It also records
+	// a crash with a corrupt binlog.
+	// If lost: A mismatch of tables and binlog may go undetected.
 	DataStamp = "witness-agent.json.stamp"
 	// Truncated has a crashed primary's last commits, until the host has caught up, is cloned or is promoted.
 	// If lost: Those commits cannot be saved if the primary lacks them.

@@ -133,15 +133,15 @@ func (f *rejoin) resume(ctx context.Context) error {
 		return f.cloneAsRepair(ctx, err)
 	}
 	if r, err = f.startReadOnly(ctx, r); err == nil {
-		err = f.inst.CheckStamps() // A backup's binlog is known only once its server runs.
-	}
-	if err == nil {
+		if err := f.inst.CheckStamps(); err != nil { // Some mismatches are known only once the server runs.
+			return f.clone(ctx, err.Error())
+		}
 		err = f.checkTruncation(ctx)
 	}
 	if err == nil {
 		err = f.checkUnsyncedFiles()
 	}
-	if errors.Is(err, errInconsistent) || errors.Is(err, instance.ErrDataReverted) {
+	if errors.Is(err, errInconsistent) {
 		return f.clone(ctx, err.Error())
 	}
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
@@ -71,6 +72,30 @@ func (e *Engine) removeObsoleteStamps(ctx context.Context) error {
 	return e.inst.RemoveStamps()
 }
 
+// detectIncompleteRecovery records a former primary's binlog as reverted if crash recovery has not reached its last
+// commit. The server stops at a damaged event, as after a kill on a full disk (space_waits.go), and starts all the same.
+// Its GTIDs then go back, while its tables keep most of the later commits. Standbys would resume without them.
+func (e *Engine) detectIncompleteRecovery(ctx context.Context) error {
+	was := e.inst.ReadMeta()
+	if !was.WroteLast() && !e.inst.LossAccepted(was) {
+		return nil
+	}
+	found, err := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
+	if err != nil || found["closed"] == "0" {
+		return err
+	}
+	last, err := binlog.FindCommitBeforeCrash(was.Binlog)
+	if err != nil {
+		return fmt.Errorf("check the result of crash recovery: %w", err)
+	}
+	logged, _, err := e.adminConn.GTIDState(ctx)
+	if err != nil || logged.Has(last.GTID) {
+		return err
+	}
+	return e.inst.RecordMismatch(fmt.Sprintf("%s is damaged, so crash recovery has not reached its last commit, %v",
+		last.File, last.GTID))
+}
+
 // checkDisks refuses to promote a copy whose disks do not match. A forced failover overrules that for a former primary
 // by voiding the mark.
 func (e *Engine) checkDisks() error {
@@ -91,7 +116,7 @@ func (e *Engine) reconcileDisks(ctx context.Context, p *promotion) error {
 	if matching := e.inst.CheckStamps() == nil; matching {
 		return nil
 	}
-	if err := e.checkDisks(); err != nil { // Again, because a backup's binlog is known only once its server runs.
+	if err := e.checkDisks(); err != nil { // Again, because some mismatches are known only once the server runs.
 		return err
 	}
 	if !p.serving {

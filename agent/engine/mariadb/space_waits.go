@@ -169,7 +169,8 @@ func (e *Engine) suspectBinlogWarnings() []engine.Warning {
 		found = append(found, warning.BinlogSuspect.With(
 			"the hosts' rows may differ: a commit may have been killed while it waited for disk space ("+at+
 				"), and the binlog keeps such a commit although it is rolled back",
-			"free some space, run FLUSH BINARY LOGS on the primary and witnessctl pair reclone for every standby; "+
+			"free some space, run FLUSH BINARY LOGS on the primary and witnessctl pair reclone for every standby "+
+				"(turn --strict and --site-failover off meanwhile); "+
 				"after a failover, also check the rows of transactions that failed with \"Error writing file\"; "+
 				"then delete "+name+" on the host that reports this"))
 	}

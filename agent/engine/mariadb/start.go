@@ -193,7 +193,7 @@ func (e *Engine) awaitReady(ctx context.Context, r *process.Run) error {
 	for {
 		_, err := e.adminConn.QueryRow(ctx, "select 1")
 		if err == nil {
-			return cmp.Or(e.recordBinlogPath(ctx), e.removeObsoleteStamps(ctx))
+			return cmp.Or(e.recordBinlogPath(ctx), e.removeObsoleteStamps(ctx), e.detectIncompleteRecovery(ctx))
 		}
 		switch {
 		case !r.Alive() && r.ExitStatus == "exit status 1":

@@ -36,6 +36,8 @@ const (
 const (
 	magic       = "\xfebin"
 	eventHeader = 19 // timestamp 4, type 1, server id 4, length 4, next position 4, flags 2
+	// gtidBodySize is the least size of a GTID event's body: sequence number 8, domain 4, flags 1.
+	gtidBodySize = 13
 	// Flags of a transaction that ends with its first query: DDL, and the second phase of an XA transaction.
 	flagStandalone  = 1
 	flagCompletedXA = 128
@@ -199,14 +201,13 @@ func (s *logScanner) scanEvents(index int, name string, in *bufio.Reader) error 
 		switch {
 		case kind == eventGTIDList:
 			s.begin(parseGTIDList(body))
-		case kind == eventGTID && length < 13:
+		case kind == eventGTID && length < gtidBodySize:
 			return errors.New("a transaction has no GTID")
 		case kind == eventGTID:
 			s.fragment = s.fragment || s.open != nil
-			s.open = &Transaction{Start: start, Size: uint64(eventHeader + length), afterFragment: s.fragment, GTID: GTID{
-				Domain: binary.LittleEndian.Uint32(body[8:]), Server: binary.LittleEndian.Uint32(head[5:]),
-				Sequence: binary.LittleEndian.Uint64(body),
-			}}
+			s.open = &Transaction{
+				GTID: parseGTID(head[:], body), Start: start, Size: uint64(eventHeader + length), afterFragment: s.fragment,
+			}
 			s.open.Time, s.flags = binary.LittleEndian.Uint32(head[:]), body[12]
 		case kind == eventTableMap && s.open != nil && s.open.Schema == "":
 			s.open.Schema = parseSchema(body)
@@ -303,6 +304,12 @@ func parseSchema(body []byte) string {
 	const start = 9 // table ID 6, flags 2, length of the name 1
 	name, _, _ := bytes.Cut(body[min(start, len(body)):], []byte{0})
 	return string(name)
+}
+
+// parseGTID decodes a GTID event.
+func parseGTID(head, body []byte) GTID {
+	le := binary.LittleEndian
+	return GTID{Domain: le.Uint32(body[8:]), Server: le.Uint32(head[5:]), Sequence: le.Uint64(body)}
 }
 
 // parseGTIDList decodes a GTID list event, which holds the history at the start of a file.

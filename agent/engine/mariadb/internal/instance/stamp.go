@@ -31,6 +31,8 @@ type stamp struct {
 	// Previous is the number that was on disk beside the binlog with the path Binlog.
 	Previous int64  `json:"previous,omitempty"`
 	Binlog   string `json:"binlog,omitempty"`
+	// Mismatch is other proof that the tables may be ahead of the binlog, wherever that is.
+	Mismatch string `json:"mismatch,omitempty"`
 }
 
 // The results of CheckStamps.
@@ -67,13 +69,17 @@ func (in *Instance) binlogStampPath(was Meta) string {
 
 // CheckStamps fails only if it is proved that either the data directory or the binlog went back without the other.
 func (in *Instance) CheckStamps() error {
+	before := readStamp(in.Path(stampFile))
+	if before.Mismatch != "" {
+		return fmt.Errorf("%w: %s", ErrBinlogReverted, before.Mismatch)
+	}
 	was := in.ReadMeta()
 	path := in.binlogStampPath(was)
 	if path == "" {
 		return nil
 	}
-	// This order needs no lock, so a promotion does not wait for AdvanceStamps.
-	before, logged, after := readStamp(in.Path(stampFile)), readStamp(path).Number, readStamp(in.Path(stampFile))
+	// This order of the three reads needs no lock, so a promotion does not wait for AdvanceStamps.
+	logged, after := readStamp(path).Number, readStamp(in.Path(stampFile))
 	isBackup := was.Role == "" && !was.Torn && !in.LossAccepted(was) // A backup has none of the agent's files.
 	const format = "%w according to %s, as after the restore of only one disk"
 	switch {
@@ -104,6 +110,15 @@ func (in *Instance) AdvanceStamps() error {
 		return err
 	}
 	return in.writeStamp(path, stamp{Number: next.Number})
+}
+
+// RecordMismatch makes CheckStamps fail with ErrBinlogReverted and the reason, until the stamps are removed.
+func (in *Instance) RecordMismatch(reason string) error {
+	in.stampMu.Lock()
+	defer in.stampMu.Unlock()
+	s := readStamp(in.Path(stampFile))
+	s.Mismatch = reason
+	return in.writeStamp(in.Path(stampFile), s)
 }
 
 // RemoveStamps declares that the binlog belongs to the data directory.

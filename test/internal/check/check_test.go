@@ -105,19 +105,19 @@ func TestJudge(t *testing.T) {
 		w := s.send(workload.Insert, "", 0)
 		w.Outcome, w.Target, s.Copies[1].Effects[w.ID] = workload.Unknown, target, &workload.Effect{Row: true}
 	}
+	failOnFullDisk := func(s *script, w *workload.Op) {
+		w.Outcome, w.Error, s.BinlogSuspect = workload.Unknown, "Error writing file", true
+	}
 	failedWrite := func(change func(*script, *workload.Op)) func(*script) {
 		return func(s *script) {
 			w := s.commit("a")
-			w.Outcome, w.Error, s.BinlogSuspect = workload.Unknown, "Error writing file", true
+			failOnFullDisk(s, w)
 			change(s, w)
 			s.Copies[0].Heads[0], s.Copies[0].Heads[40] = 12, 12
 			s.commit("a")
 		}
 	}
-	failAndRollBack := func(s *script) {
-		w := s.send(workload.Append, "a", 12)
-		w.Outcome, w.Error, s.BinlogSuspect = workload.Unknown, "Error writing file", true
-	}
+	failAndRollBack := func(s *script) { failOnFullDisk(s, s.send(workload.Append, "a", 12)) }
 	stale := []Permit{{Until: later, StaleReads: true}}
 	for _, c := range []struct {
 		name, want string
@@ -186,11 +186,21 @@ func TestJudge(t *testing.T) {
 		{"lost update", "safety: list 0 on b breaks", func(s *script) { s.Copies[0].Heads[0] = 11; s.commit("a") }},
 		{"failed write applied", "", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 12) })},
 		{"failed write unreported", "list 0 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.BinlogSuspect = false })},
-		{"failed write without failover", "list 0 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Primaries = s.Primaries[:1] })},
+		{"failed write after the failover", "list 0 on b breaks", func(s *script) {
+			s.commit("b")
+			failOnFullDisk(s, s.commit("b"))
+			s.Copies[0].Heads[0], s.Copies[0].Heads[40] = 13, 13
+			s.commit("b")
+		}},
 		{"other failure applied", "list 0 on b breaks", failedWrite(func(_ *script, w *workload.Op) { w.Error = "EOF" })},
 		{"failed write and another broken list", "list 1 on b breaks", failedWrite(func(s *script, _ *workload.Op) { s.Copies[0].Heads[1] = 5 })},
 		{"failed write and a dirty read", "was not committed", failedWrite(func(s *script, _ *workload.Op) { s.send(workload.Read, "a", 99) })},
 		{"stale standby after a failed write", "", func(s *script) { failAndRollBack(s); standbyRead(s, 5) }},
+		{"stale standby after its clone", "older than its stated lag", func(s *script) {
+			failAndRollBack(s)
+			s.Recloned = at(s.now + 2)
+			standbyRead(s, 5)
+		}},
 		{"stale standby before it", "older than its stated lag", func(s *script) { standbyRead(s, 5); failAndRollBack(s) }},
 		{"stale primary after it", "not linearizable", func(s *script) { failAndRollBack(s); s.send(workload.Read, "a", 11) }},
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/witnessd/witnessd/test/internal/workload"
 )
@@ -111,16 +112,30 @@ func (j *judge) findFailedWrites() {
 			continue
 		}
 		j.failedWrite = cmp.Or(j.failedWrite, op.End)
-		if len(j.Primaries) > 1 && j.final.Has(op.ID) {
+		if j.final.Has(op.ID) && j.changesPrimaryAfter(op.Start) {
 			j.forked[op.Keys[0]], j.forked[op.Keys[1]] = true, true
 		}
 	}
 }
 
+// changesPrimaryAfter reports whether a host is seen as the primary after a time, at which another one was.
+func (j *judge) changesPrimaryAfter(t time.Time) bool {
+	var primary string
+	for _, op := range filterOps(j.ops, workload.Op.IsAcknowledged) {
+		if op.Start.Before(t) {
+			primary = op.Host
+		} else if op.Host != primary {
+			return true
+		}
+	}
+	return j.final.Host != primary
+}
+
 // mayShowFailedWrite reports whether that limit covers a read.
 func (j *judge) mayShowFailedWrite(read workload.Op) bool {
-	standbyMayDiffer := read.Standby && !j.failedWrite.IsZero() && read.End.After(j.failedWrite)
-	return standbyMayDiffer || j.forked[read.Keys[0]] || j.forked[read.Keys[1]]
+	afterFailure := !j.failedWrite.IsZero() && read.End.After(j.failedWrite)
+	afterClone := !j.Recloned.IsZero() && read.Start.After(j.Recloned)
+	return read.Standby && afterFailure && !afterClone || j.forked[read.Keys[0]] || j.forked[read.Keys[1]]
 }
 
 // checkLists requires that each list has every value once that was appended to it. A lost update, or a transaction that

@@ -25,6 +25,8 @@ type History struct {
 	OldClone bool `json:"old_clone,omitempty"`
 	// BinlogSuspect is set if the operator has seen the warning binlog_suspect while the pair settled.
 	BinlogSuspect bool `json:"binlog_suspect,omitempty"`
+	// Recloned is when the operator had last replaced all standbys because of it.
+	Recloned time.Time `json:"recloned,omitzero"`
 
 	Permits []Permit     `json:"permits,omitempty"`
 	Losses  []StatedLoss `json:"losses,omitempty"`

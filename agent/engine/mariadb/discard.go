@@ -83,6 +83,10 @@ func (f *rejoin) findUnique(dir string, server serverState) (u unique) {
 	}
 	u.received, errTruncated = addTruncated(dir, u.received, f.up.tables().Merge(historyOf(u.logged)))
 	u.incomplete = errors.Join(errLogged, errReceived, errTruncated)
+	if was.Role != instance.WasMirror { // The scan takes a corrupt event for the torn end of the file.
+		last, err := binlog.FindLastCommit(was.Binlog)
+		u.incomplete = errors.Join(u.incomplete, err, last.CheckReached(f.up.tables().Merge(historyOf(u.logged))))
+	}
 	if server.binlogReverted {
 		u.incomplete = errors.Join(u.incomplete, instance.ErrBinlogReverted)
 	}

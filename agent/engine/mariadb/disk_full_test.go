@@ -19,7 +19,6 @@ import (
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/hold"
 	"github.com/witnessd/witnessd/internal/agentfile"
-	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/internal/test/need"
 )
 
@@ -367,69 +366,5 @@ func TestCatchUpIgnoresPositionFromBeforeProof(t *testing.T) {
 	}
 	if !e.trackCatchUp(e.proof, observed(12, 11)) {
 		t.Error("the mirror does not count as caught up with commit 11")
-	}
-}
-
-// crashWithDamagedBinlog lets a primary commit alone behind a damaged event, at which its mirror stops, and kills it.
-// The rows are 1 to 3, and the mirror has the first.
-func crashWithDamagedBinlog(t *testing.T) (a, b *host, mark lineage.Point) {
-	t.Helper()
-	a, b = newHosts(t)
-	a.serveAlone(b)
-	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20))")
-	b.becomeMirror(a)
-	a.mustExec("insert into shop.t values (1, 'replicated')")
-	b.awaitPosition(a)
-	mark = a.awaitExact().End()
-	b.mustExec("stop slave")
-	end := binlog.InUseEnd(a.inst.ReadMeta().Binlog)
-	a.mustExec("insert into shop.t values (2, 'damaged')", "insert into shop.t values (3, 'later')", "flush engine logs")
-	a.crash()
-	f, err := os.OpenFile(end.Name, os.O_WRONLY, 0)
-	check(t, err)
-	_, err = f.WriteAt([]byte{61}, end.Size+4) // the type of an event
-	check(t, errors.Join(err, f.Close()))
-	b.mustExec("start slave")
-	return a, b, mark
-}
-
-// TestIncompleteRecovery: after a crash with a damaged binlog, both hosts have the same GTIDs but different rows. The
-// primary stays closed, and whichever copy is kept, the other is cloned.
-func TestIncompleteRecovery(t *testing.T) {
-	t.Parallel()
-	staysClosed := func(a, b *host, mark lineage.Point) {
-		if err := a.promoteWith(b, mark); !errors.Is(err, engine.ErrOlder) {
-			a.t.Fatalf("got %v, want ErrOlder", err)
-		}
-	}
-	for name, choose := range map[string]func(a, b *host, mark lineage.Point) (kept, other *host){
-		"failover": func(a, b *host, _ lineage.Point) (kept, other *host) { return b, a },
-		"failover after a restart": func(a, b *host, mark lineage.Point) (kept, other *host) {
-			staysClosed(a, b, mark)
-			return b, a
-		},
-		"forced back after manual starts": func(a, b *host, mark lineage.Point) (kept, other *host) {
-			a.startManually()
-			a.stopManually()
-			a.startManually()
-			staysClosed(a, b, mark)
-			return a, b
-		},
-		"metadata deleted": func(a, b *host, _ lineage.Point) (kept, other *host) {
-			check(a.t, os.Remove(a.inst.Path(instance.MetaFile)))
-			return a, b
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			kept, other := choose(crashWithDamagedBinlog(t))
-			kept.serveAlone(other)
-			other.awaitState("stops replicating", func(s engine.State) bool { return !s.Following })
-			if steps := other.becomeMirror(kept); !strings.Contains(steps, "clone keep-aside") {
-				t.Errorf("rejoined by %q", steps)
-			}
-			awaitSameRows(t, kept, other)
-			check(t, errors.Join(kept.inst.CheckStamps(), other.inst.CheckStamps()))
-		})
 	}
 }

@@ -11,7 +11,8 @@
 // A crashed primary's binlog may contain unacknowledged transactions. They stay if it remains the primary. If
 // another host was promoted they must be truncated, which is possible only at the first start. The server is
 // therefore not started until its role is known (follow.go), and after a truncation it is not promoted until it
-// has caught up. A copy of the truncated commits stays until then (truncated.go).
+// has caught up. A copy of the truncated commits stays until then (truncated.go). A copy whose recovery stops at a
+// corrupt event counts as reverted (recovery.go).
 //
 // # Relay log
 //

@@ -14,15 +14,16 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
-	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
 	"github.com/witnessd/witnessd/agent/internal/background"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
-// A copy's position comes from its binlog. If only the data directory or only the binlog was reverted, the contents of
-// the tables are unknown: the copy passes no mark (rule R27), and rejoins by a clone.
+// A copy's position comes from its binlog. If only the data directory or only the binlog was reverted, or crash
+// recovery was incomplete (recovery.go), the contents of the tables are unknown: the copy passes no mark (rule R27),
+// and rejoins by a clone.
 
 // stampInterval is the time between two stamps of a server that accepts writes or replicates.
 const stampInterval = time.Second
@@ -72,30 +73,6 @@ func (e *Engine) removeObsoleteStamps(ctx context.Context) error {
 	return e.inst.RemoveStamps()
 }
 
-// detectIncompleteRecovery records a former primary's binlog as reverted if crash recovery has not reached its last
-// commit. The server stops at a damaged event, as after a kill on a full disk (space_waits.go), and starts all the same.
-// Its GTIDs then go back, while its tables keep most of the later commits. Standbys would resume without them.
-func (e *Engine) detectIncompleteRecovery(ctx context.Context) error {
-	was := e.inst.ReadMeta()
-	if !was.WroteLast() && !e.inst.LossAccepted(was) {
-		return nil
-	}
-	found, err := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
-	if err != nil || found["closed"] == "0" {
-		return err
-	}
-	last, err := binlog.FindCommitBeforeCrash(was.Binlog)
-	if err != nil {
-		return fmt.Errorf("check the result of crash recovery: %w", err)
-	}
-	logged, _, err := e.adminConn.GTIDState(ctx)
-	if err != nil || logged.Has(last.GTID) {
-		return err
-	}
-	return e.inst.RecordMismatch(fmt.Sprintf("%s is damaged, so crash recovery has not reached its last commit, %v",
-		last.File, last.GTID))
-}
-
 // checkDisks refuses to promote a copy whose disks do not match. A forced failover overrules that for a former primary
 // by voiding the mark.
 func (e *Engine) checkDisks() error {
@@ -110,14 +87,18 @@ func (e *Engine) checkDisks() error {
 	return nil
 }
 
-// reconcileDisks gives a copy that is promoted despite a reverted disk an empty binlog, like a restored backup's.
+// reconcileDisks gives a copy that is promoted despite such a mismatch an empty binlog, like a restored backup's.
 // Otherwise standbys with other rows would find their position in it, and rejoin without a clone.
 func (e *Engine) reconcileDisks(ctx context.Context, p *promotion) error {
-	if matching := e.inst.CheckStamps() == nil; matching {
+	mismatch := e.inst.CheckStamps()
+	if mismatch == nil {
 		return nil
 	}
 	if err := e.checkDisks(); err != nil { // Again, because some mismatches are known only once the server runs.
 		return err
+	}
+	if p.serving && errors.Is(mismatch, instance.ErrBinlogReverted) {
+		return fmt.Errorf("%w; stop the server, so that the agent can reset its binlog", mismatch)
 	}
 	if !p.serving {
 		if err := e.saveBinlog(ctx); err != nil {
@@ -136,14 +117,18 @@ func (e *Engine) killAllDumps(ctx context.Context) error {
 	return errors.Join(err, killDumps(ctx, e.adminConn, all, func(string) bool { return true }))
 }
 
-// saveBinlog links the binlog's files into a directory beside them. They may be a commit's only copy (rule R28).
+// saveBinlog links the binlog's files into a new directory. They may be a commit's only copy (rule R28).
 func (e *Engine) saveBinlog(ctx context.Context) error {
 	base := e.inst.ReadMeta().Binlog
 	files, err := binlog.Files(base)
 	if err != nil {
 		return err
 	}
-	dir := base + strings.TrimPrefix(e.siblingDirs().AsideName(), e.cfg.DataDir)
+	prefix := base
+	if fsutil.SameFile(filepath.Dir(base), e.cfg.DataDir) { // The server would take the directory for a database.
+		prefix = e.cfg.DataDir + ".binlog"
+	}
+	dir := prefix + strings.TrimPrefix(e.siblingDirs().AsideName(), e.cfg.DataDir)
 	e.log.WarnContext(ctx, "saving and resetting the binlog, which does not match the tables",
 		slog.String("directory", dir))
 	return e.user.Do(func() error {

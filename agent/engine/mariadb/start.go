@@ -21,6 +21,7 @@ import (
 
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/facts"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/internal/owner"
 	"github.com/witnessd/witnessd/agent/engine/internal/process"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
@@ -273,12 +274,20 @@ func (e *Engine) ensureRunning(ctx context.Context, truncate bool) (*process.Run
 
 // startAndAwait starts the server, and waits until it accepts the agent's login.
 func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run, error) {
+	last, err := e.findLastOwnCommit()
+	if err != nil {
+		return nil, err
+	}
 	r, err := e.startServer(ctx, truncate)
 	if err != nil {
 		return nil, err
 	}
 	e.incident.run, e.incident.ready = r, time.Time{}
-	if err = e.awaitReady(ctx, r); err == nil {
+	err = e.awaitReady(ctx, r)
+	if err == nil && !fsutil.Exists(last.File) { // The start has purged it as expired, so awaitReady could not check it.
+		err = e.recordIfUnrecovered(ctx, last)
+	}
+	if err == nil {
 		e.incident.ready = clock.Now()
 		e.incident.settings.RecordSuccess(e.log) // Crash recovery has ended.
 		e.advanceStamps(ctx)

@@ -2,6 +2,7 @@ package binlog
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -9,71 +10,101 @@ import (
 )
 
 // This file searches a binlog from its end, and recognizes events by their checksums. Unlike the server and scan.go, it
-// can therefore find the transactions after a damaged event.
+// can therefore find the transactions after a corrupt event.
 
-// searchBlock is how many bytes are searched per read.
-const searchBlock = 64 << 10
+const (
+	// searchBlock is how many bytes are searched per read.
+	searchBlock = 64 << 10
+	// headSize covers a file's format event and the next event's header, in bytes.
+	headSize = 1 << 10
+)
 
-// Commit is a complete transaction, and the file that has it.
+// Commit is a complete transaction that begins at an offset of a file. The zero value means that none was found.
 type Commit struct {
 	GTID
-	File string
+	File   string
+	Offset int64
 }
 
-// FindCommitBeforeCrash returns the last complete transaction of a binlog, if the server has not closed its file. It
-// finds none in a binlog that is encrypted or has no checksums.
-func FindCommitBeforeCrash(base string) (Commit, error) {
+// FindLastCommit returns the last complete transaction of a binlog. It finds none in a binlog that is encrypted or has
+// no checksums.
+func FindLastCommit(base string) (Commit, error) {
 	files, err := Files(base)
 	if err != nil {
 		return Commit{}, err
 	}
 	for _, name := range slices.Backward(files) {
-		g, isEmpty, err := searchFile(name)
-		if err != nil {
+		c, err := searchFile(name)
+		switch {
+		case errors.Is(err, errNotSearchable):
+			return Commit{}, nil
+		case err != nil:
 			return Commit{}, fmt.Errorf("read %s: %w", name, err)
-		}
-		if !isEmpty {
-			return Commit{GTID: g, File: name}, nil
+		case c != Commit{}:
+			return c, nil
 		}
 	}
 	return Commit{}, nil
 }
 
-// searchFile returns a file's last transaction if the file is in use. isEmpty is true if it is known to have none.
-func searchFile(name string) (_ GTID, isEmpty bool, _ error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return GTID{}, false, err
+// CheckReached takes the history that a reader of the binlog has found, and fails if that reader has stopped before c.
+func (c Commit) CheckReached(read History) error {
+	// A server ID that the reader has never seen belongs to a stray file.
+	if read.Has(c.GTID) || read[Source{c.Domain, c.Server}] == 0 {
+		return nil
 	}
-	defer f.Close()
-	head := make([]byte, maxCommitQuerySize)
-	n, err := f.ReadAt(head, 0)
-	if ignoreEOF(err) != nil || !hasChecksums(head[:n]) {
-		return GTID{}, n <= len(magic), ignoreEOF(err) // A crash can also interrupt a start.
+	// A row can contain anything, including events. An error only ends the scan, as a corrupt event should.
+	isInRow := false
+	_ = scanTransactions([]string{c.File}, func(History) {}, func(t Transaction) {
+		isInRow = isInRow || t.Start.Offset < c.Offset && c.Offset < t.End.Offset && read.Has(t.GTID)
+	})
+	if isInRow {
+		return nil
 	}
-	g, err := findLastCommit(f)
-	if g != (GTID{}) && head[flagsOffset]&flagInUse == 0 {
-		return GTID{}, false, err
-	}
-	return g, g == GTID{}, err
+	return fmt.Errorf("%s is corrupt before its last commit, %v", c.File, c.GTID)
 }
 
-// hasChecksums reports whether a file that begins with head has unencrypted events with checksums.
-func hasChecksums(head []byte) bool {
-	const algorithmFromEnd = 5 // The format event ends with the algorithm, and with a checksum in any case.
+var errNotSearchable = errors.New("the file has no plain events with checksums")
+
+func searchFile(name string) (Commit, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return Commit{}, err
+	}
+	defer f.Close()
+	head := make([]byte, headSize)
+	n, err := f.ReadAt(head, 0)
+	switch {
+	case ignoreEOF(err) != nil:
+		return Commit{}, err
+	case n <= len(magic): // A crash has interrupted the server's start.
+		return Commit{}, nil
+	case !isSearchable(head[:n]):
+		return Commit{}, errNotSearchable
+	}
+	return searchBackward(f)
+}
+
+// isSearchable reports whether a file that begins with head has unencrypted events with checksums.
+func isSearchable(head []byte) bool {
+	// The format event ends with the checksum algorithm (1 byte) and a checksum (4), even if checksums are off.
+	const algorithmFromEnd = 5
 	if len(head) < len(magic)+eventHeader || string(head[:len(magic)]) != magic {
 		return false
 	}
-	second := len(magic) + int(binary.LittleEndian.Uint32(head[len(magic)+9:]))
-	return second >= eventHeader && second+4 < len(head) && head[second-algorithmFromEnd] != 0 &&
-		head[second+4] != eventEncrypted
+	formatEnd := len(magic) + int(binary.LittleEndian.Uint32(head[len(magic)+9:]))
+	if formatEnd < eventHeader || formatEnd+eventHeader > len(head) {
+		return false
+	}
+	checksummed, encrypted := head[formatEnd-algorithmFromEnd] != 0, head[formatEnd+4] == eventEncrypted
+	return checksummed && !encrypted
 }
 
-// findLastCommit returns the GTID of a file's last complete transaction, or the zero value.
-func findLastCommit(f *os.File) (GTID, error) {
+// searchBackward returns a file's last complete transaction, or the zero value.
+func searchBackward(f *os.File) (Commit, error) {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
-		return GTID{}, err
+		return Commit{}, err
 	}
 	var lastKind byte // of the last event of the transaction that is being searched; 0 if none was found yet
 	var lastBody []byte
@@ -82,13 +113,13 @@ func findLastCommit(f *os.File) (GTID, error) {
 		start := max(end-searchBlock, 0)
 		n, err := f.ReadAt(block, start)
 		if ignoreEOF(err) != nil {
-			return GTID{}, err
+			return Commit{}, err
 		}
 		for i := min(int(end-start), n) - 1; i >= 0; i-- {
 			switch kind, body := parseBoundary(block[i:n]); {
 			case kind == eventGTID:
-				if s := (logScanner{flags: body[12]}); s.isLastEvent(lastKind, lastBody) {
-					return parseGTID(block[i:], body), nil
+				if isLastEvent(body[12], lastKind, lastBody) {
+					return Commit{GTID: parseGTID(block[i:], body), File: f.Name(), Offset: start + int64(i)}, nil
 				}
 				lastKind = 0
 			case kind != 0 && lastKind == 0:
@@ -96,7 +127,7 @@ func findLastCommit(f *os.File) (GTID, error) {
 			}
 		}
 	}
-	return GTID{}, nil
+	return Commit{}, nil
 }
 
 // parseBoundary returns the event at the start of text, if it is intact and may begin or end a transaction. Otherwise

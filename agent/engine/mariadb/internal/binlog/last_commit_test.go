@@ -18,11 +18,9 @@ func checksummed(kind byte, body []byte) []byte {
 	return le.AppendUint32(event, crc32.ChecksumIEEE(event))
 }
 
-func fileStart(flags, checksumAlgorithm, secondEvent byte) []byte {
-	text := slices.Concat([]byte(magic), checksummed(eventFormat, []byte{checksumAlgorithm}),
+func fileStart(checksumAlgorithm, secondEvent byte) []byte {
+	return slices.Concat([]byte(magic), checksummed(eventFormat, []byte{checksumAlgorithm}),
 		checksummed(secondEvent, make([]byte, 4)))
-	text[flagsOffset] = flags
-	return text
 }
 
 func beginEvent(sequence uint64, flags byte) []byte {
@@ -36,7 +34,7 @@ func rowCommit(sequence uint64, size int) []byte {
 		checksummed(eventXID, make([]byte, 8)))
 }
 
-func findSequence(t *testing.T, files ...[]byte) uint64 {
+func findCommit(t *testing.T, files ...[]byte) Commit {
 	t.Helper()
 	base := filepath.Join(t.TempDir(), "bin")
 	for i, text := range files {
@@ -44,32 +42,31 @@ func findSequence(t *testing.T, files ...[]byte) uint64 {
 			t.Fatal(err)
 		}
 	}
-	last, err := FindCommitBeforeCrash(base)
+	last, err := FindLastCommit(base)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return last.Sequence
+	return last
 }
 
-func TestFindCommitBeforeCrash(t *testing.T) {
-	inUse, closed := fileStart(flagInUse, 1, eventGTIDList), fileStart(0, 1, eventGTIDList)
-	damaged := slices.Concat(inUse, rowCommit(1, 0), rowCommit(2, 0)[:50], bytes.Repeat([]byte{61}, 99), rowCommit(3, 0))
+func TestFindLastCommit(t *testing.T) {
+	empty := fileStart(1, eventGTIDList)
+	corrupt := slices.Concat(empty, rowCommit(1, 0), rowCommit(2, 0)[:50], bytes.Repeat([]byte{61}, 99), rowCommit(3, 0))
 	ddl := slices.Concat(beginEvent(4, flagStandalone), checksummed(eventQuery, []byte("\x00drop table t")))
 	for name, c := range map[string]struct {
 		files [][]byte
 		want  uint64
 	}{
 		"no files":           {nil, 0},
-		"behind damage":      {[][]byte{damaged}, 3},
-		"DDL":                {[][]byte{slices.Concat(damaged, ddl)}, 4},
-		"later starts":       {[][]byte{damaged, closed, nil, inUse}, 3},
-		"a later commit":     {[][]byte{damaged, slices.Concat(inUse, rowCommit(2, 0))}, 2},
-		"a later shutdown":   {[][]byte{damaged, slices.Concat(closed, rowCommit(2, 0)), inUse}, 0},
-		"later encrypted":    {[][]byte{damaged, fileStart(flagInUse, 1, eventEncrypted)}, 0},
-		"later no checksums": {[][]byte{damaged, fileStart(flagInUse, 0, eventGTIDList)}, 0},
-		"a stray file":       {[][]byte{damaged, []byte("some other text")}, 0},
+		"behind damage":      {[][]byte{corrupt}, 3},
+		"DDL":                {[][]byte{slices.Concat(corrupt, ddl)}, 4},
+		"later starts":       {[][]byte{corrupt, empty, nil, empty}, 3},
+		"a later commit":     {[][]byte{corrupt, slices.Concat(empty, rowCommit(2, 0))}, 2},
+		"later encrypted":    {[][]byte{corrupt, fileStart(1, eventEncrypted)}, 0},
+		"later no checksums": {[][]byte{corrupt, fileStart(0, eventGTIDList)}, 0},
+		"a stray file":       {[][]byte{corrupt, []byte("some other text")}, 0},
 	} {
-		if got := findSequence(t, c.files...); got != c.want {
+		if got := findCommit(t, c.files...).Sequence; got != c.want {
 			t.Errorf("%s: found %d, want %d", name, got, c.want)
 		}
 	}
@@ -77,10 +74,10 @@ func TestFindCommitBeforeCrash(t *testing.T) {
 
 // TestTornCommitIsNotFound: the server rightly ignores it, so it must not count as proof of damage.
 func TestTornCommitIsNotFound(t *testing.T) {
-	whole, last := slices.Concat(fileStart(flagInUse, 1, eventGTIDList), rowCommit(1, 0)), rowCommit(2, 0)
+	whole, last := slices.Concat(fileStart(1, eventGTIDList), rowCommit(1, 0)), rowCommit(2, 0)
 	for n := range len(last) {
 		for _, zeros := range []int{0, len(last) - n} {
-			if got := findSequence(t, slices.Concat(whole, last[:n], make([]byte, zeros))); got != 1 {
+			if got := findCommit(t, slices.Concat(whole, last[:n], make([]byte, zeros))).Sequence; got != 1 {
 				t.Fatalf("found %d in %d bytes and %d zeros", got, n, zeros)
 			}
 		}
@@ -89,8 +86,30 @@ func TestTornCommitIsNotFound(t *testing.T) {
 
 func TestCommitAcrossSearchBlocks(t *testing.T) {
 	for size := searchBlock - len(rowCommit(1, 0)); size < searchBlock; size++ {
-		if got := findSequence(t, slices.Concat(fileStart(flagInUse, 1, eventGTIDList), rowCommit(1, size))); got != 1 {
+		if got := findCommit(t, slices.Concat(fileStart(1, eventGTIDList), rowCommit(1, size))).Sequence; got != 1 {
 			t.Fatalf("found %d with %d bytes of rows", got, size)
+		}
+	}
+}
+
+func TestCheckReached(t *testing.T) {
+	start := slices.Concat(fileStart(1, eventGTIDList), rowCommit(1, 0))
+	corrupt := slices.Concat(start, bytes.Repeat([]byte{61}, 99), rowCommit(2, 0))
+	blob := slices.Concat(start, beginEvent(2, flagTransactional), checksummed(eventTableMap, rowCommit(9, 0)),
+		checksummed(eventXID, make([]byte, 8)))
+	for name, c := range map[string]struct {
+		file    []byte
+		read    History
+		reached bool
+	}{
+		"stopped early":   {corrupt, History{{0, 7}: 1}, false},
+		"read to the end": {corrupt, History{{0, 7}: 2}, true},
+		"a stray file":    {corrupt, History{{0, 8}: 1}, true},
+		"events in a row": {blob, History{{0, 7}: 2}, true},
+		"no commit":       {nil, nil, true},
+	} {
+		if err := findCommit(t, c.file).CheckReached(c.read); (err == nil) != c.reached {
+			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }

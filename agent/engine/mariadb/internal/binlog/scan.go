@@ -211,7 +211,7 @@ func (s *logScanner) scanEvents(index int, name string, in *bufio.Reader) error 
 			s.open.Time, s.flags = binary.LittleEndian.Uint32(head[:]), body[12]
 		case kind == eventTableMap && s.open != nil && s.open.Schema == "":
 			s.open.Schema = parseSchema(body)
-		case s.open != nil && s.isLastEvent(kind, body):
+		case s.open != nil && isLastEvent(s.flags, kind, body):
 			s.open.End, s.open.atomic = at, kind == eventXID && s.flags&flagTransactional != 0
 			s.endTransaction(name)
 		case s.open == nil && s.hole && mayEndTransaction(kind):
@@ -242,13 +242,13 @@ func mayEndTransaction(kind byte) bool {
 	return kind == eventXID || kind == eventXAPrepare || kind == eventQuery || kind == eventCompressedQuery
 }
 
-// isLastEvent reports whether an event is the last one of the open transaction.
-func (s *logScanner) isLastEvent(kind byte, body []byte) bool {
+// isLastEvent reports whether an event is the last one of a transaction with those flags.
+func isLastEvent(flags, kind byte, body []byte) bool {
 	switch kind {
 	case eventXID, eventXAPrepare:
 		return true
 	case eventQuery, eventCompressedQuery:
-		return s.flags&(flagStandalone|flagCompletedXA) != 0 || kind == eventQuery && endsTransaction(body)
+		return flags&(flagStandalone|flagCompletedXA) != 0 || kind == eventQuery && endsTransaction(body)
 	}
 	return false
 }

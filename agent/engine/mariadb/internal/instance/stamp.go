@@ -31,7 +31,7 @@ type stamp struct {
 	// Previous is the number that was on disk beside the binlog with the path Binlog.
 	Previous int64  `json:"previous,omitempty"`
 	Binlog   string `json:"binlog,omitempty"`
-	// Mismatch is other proof that the tables may be ahead of the binlog, wherever that is.
+	// Mismatch is the reason given to RecordMismatch. It also applies to a binlog in the data directory.
 	Mismatch string `json:"mismatch,omitempty"`
 }
 
@@ -67,7 +67,8 @@ func (in *Instance) binlogStampPath(was Meta) string {
 	return was.Binlog + layout.StampSuffix
 }
 
-// CheckStamps fails only if it is proved that either the data directory or the binlog went back without the other.
+// CheckStamps fails only after RecordMismatch, or if it is proved that either the data directory or the binlog went
+// back without the other.
 func (in *Instance) CheckStamps() error {
 	before := readStamp(in.Path(stampFile))
 	if before.Mismatch != "" {

@@ -1,0 +1,120 @@
+//go:build linux
+
+package mariadb
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/witnessd/witnessd/agent/engine"
+	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
+	"github.com/witnessd/witnessd/internal/lineage"
+)
+
+// crashWithCorruptBinlog lets a primary commit alone behind a corrupt event, at which its mirror stops, and kills it.
+// The rows are 1 to 3, and the mirror has the first.
+func crashWithCorruptBinlog(t *testing.T) (a, b *host, mark lineage.Point) {
+	t.Helper()
+	a, b = newHosts(t)
+	a.serveAlone(b)
+	a.mustExec("create database shop", "create table shop.t (n bigint primary key, who varchar(20))")
+	b.becomeMirror(a)
+	a.mustExec("insert into shop.t values (1, 'replicated')")
+	b.awaitPosition(a)
+	mark = a.awaitExact().End()
+	b.mustExec("stop slave")
+	end := binlog.InUseEnd(a.inst.ReadMeta().Binlog)
+	a.mustExec("insert into shop.t values (2, 'corrupt')", "insert into shop.t values (3, 'later')", "flush engine logs")
+	a.crash()
+	f, err := os.OpenFile(end.Name, os.O_WRONLY, 0)
+	check(t, err)
+	_, err = f.WriteAt(bytes.Repeat([]byte{61}, 19), end.Size) // the header of an event
+	check(t, errors.Join(err, f.Close()))
+	b.mustExec("start slave")
+	return a, b, mark
+}
+
+// TestIncompleteRecovery: after a crash with a corrupt binlog, both hosts have the same GTIDs but different rows. The
+// primary stays closed, and whichever copy is kept, the other is cloned.
+func TestIncompleteRecovery(t *testing.T) {
+	t.Parallel()
+	staysClosed := func(a, b *host, mark lineage.Point) {
+		if err := a.promoteWith(b, mark); !errors.Is(err, engine.ErrOlder) {
+			a.t.Fatalf("got %v, want ErrOlder", err)
+		}
+	}
+	for name, choose := range map[string]func(a, b *host, mark lineage.Point) (kept, other *host){
+		"failover": func(a, b *host, _ lineage.Point) (kept, other *host) { return b, a },
+		"failover after a restart": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			staysClosed(a, b, mark)
+			return b, a
+		},
+		"forced back after manual starts": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			a.startManually()
+			a.stopManually()
+			a.startManually()
+			staysClosed(a, b, mark)
+			return a, b
+		},
+		"forced back after the file has expired": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			name, old := binlog.InUseEnd(a.inst.ReadMeta().Binlog).Name, time.Now().AddDate(0, -1, 0)
+			files, err := binlog.Files(a.inst.ReadMeta().Binlog)
+			for _, name := range files {
+				err = errors.Join(err, os.Chtimes(name, old, old))
+			}
+			check(a.t, err)
+			staysClosed(a, b, mark)
+			if fsutil.Exists(name) {
+				a.t.Errorf("%s has not expired", name)
+			}
+			return a, b
+		},
+		"forced back after it was opened by hand": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			staysClosed(a, b, mark)
+			a.mustExec("set global read_only = off")
+			if err := a.promoteWith(b, lineage.Point{}); !errors.Is(err, instance.ErrBinlogReverted) {
+				a.t.Errorf("got %v, want ErrBinlogReverted", err)
+			}
+			a.stopManually()
+			return a, b
+		},
+		"metadata deleted": func(a, b *host, _ lineage.Point) (kept, other *host) {
+			check(a.t, os.Remove(a.inst.Path(instance.MetaFile)))
+			return a, b
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			kept, other := choose(crashWithCorruptBinlog(t))
+			kept.serveAlone(other)
+			other.awaitState("stops replicating", func(s engine.State) bool { return !s.Following })
+			if steps := other.becomeMirror(kept); !strings.Contains(steps, "clone keep-aside") {
+				t.Errorf("rejoined by %q", steps)
+			}
+			awaitSameRows(t, kept, other)
+			if found, _ := filepath.Glob(kept.inst.Path("*.diverged-*")); len(found) > 0 {
+				t.Errorf("the server takes %v for a database", found)
+			}
+			check(t, errors.Join(kept.inst.CheckStamps(), other.inst.CheckStamps()))
+		})
+	}
+}
+
+// TestCorruptBinlogIsNotExpendable: a reclone does not start the server, and must still notice the unreadable commits.
+func TestCorruptBinlogIsNotExpendable(t *testing.T) {
+	t.Parallel()
+	a, b, _ := crashWithCorruptBinlog(t)
+	b.serveAlone(a)
+	f := &rejoin{Engine: a.Engine, peer: b.asPeer()}
+	check(t, f.readUpstream(timeoutContext(t, eventTimeout)))
+	if err := f.findUnique(a.cfg.DataDir, serverState{}).incomplete; err == nil || !strings.Contains(err.Error(), "corrupt") {
+		t.Errorf("the list of unique commits is incomplete because of %v; want the corruption", err)
+	}
+}

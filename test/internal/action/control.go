@@ -308,7 +308,7 @@ func (c *Call) replaceSuspectCopies(p *witnessv1.Pair) bool {
 			return true
 		}
 	}
-	c.Clients.Record(func(h *check.History) { h.Recloned = time.Now() })
+	c.Clients.Record(func(h *check.History) { h.Reclones = append(h.Reclones, time.Now()) })
 	c.Logf("$ rm %s", record)
 	c.Must(os.Remove(record))
 	return true

@@ -74,8 +74,8 @@ type judge struct {
 	canceled []workload.Op // those that may have waited for the mirror
 
 	// Set by findFailedWrites.
-	failedWrite time.Time           // the end of the first
-	forked      [workload.Keys]bool // the lists whose order is unknown
+	failedWrites []time.Time         // their ends
+	forked       [workload.Keys]bool // the lists whose order is unknown
 }
 
 // Judge applies every rule.

@@ -198,7 +198,13 @@ func TestJudge(t *testing.T) {
 		{"stale standby after a failed write", "", func(s *script) { failAndRollBack(s); standbyRead(s, 5) }},
 		{"stale standby after its clone", "older than its stated lag", func(s *script) {
 			failAndRollBack(s)
-			s.Recloned = at(s.now + 2)
+			s.Reclones = []time.Time{at(s.now + 2)}
+			standbyRead(s, 5)
+		}},
+		{"stale standby after a second failed write", "", func(s *script) {
+			failAndRollBack(s)
+			s.Reclones = []time.Time{at(s.now + 2)}
+			failAndRollBack(s)
 			standbyRead(s, 5)
 		}},
 		{"stale standby before it", "older than its stated lag", func(s *script) { standbyRead(s, 5); failAndRollBack(s) }},

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -111,14 +110,14 @@ func (j *judge) findFailedWrites() {
 		if !j.BinlogSuspect || !strings.Contains(op.Error, "Error writing file") {
 			continue
 		}
-		j.failedWrite = cmp.Or(j.failedWrite, op.End)
+		j.failedWrites = append(j.failedWrites, op.End)
 		if j.final.Has(op.ID) && j.changesPrimaryAfter(op.Start) {
 			j.forked[op.Keys[0]], j.forked[op.Keys[1]] = true, true
 		}
 	}
 }
 
-// changesPrimaryAfter reports whether a host is seen as the primary after a time, at which another one was.
+// changesPrimaryAfter reports whether another host became the primary after t.
 func (j *judge) changesPrimaryAfter(t time.Time) bool {
 	var primary string
 	for _, op := range filterOps(j.ops, workload.Op.IsAcknowledged) {
@@ -131,11 +130,15 @@ func (j *judge) changesPrimaryAfter(t time.Time) bool {
 	return j.final.Host != primary
 }
 
-// mayShowFailedWrite reports whether that limit covers a read.
+// mayShowFailedWrite reports whether the limit of findFailedWrites covers a read. A forked list has no known order even
+// before the failure.
 func (j *judge) mayShowFailedWrite(read workload.Op) bool {
-	afterFailure := !j.failedWrite.IsZero() && read.End.After(j.failedWrite)
-	afterClone := !j.Recloned.IsZero() && read.Start.After(j.Recloned)
-	return read.Standby && afterFailure && !afterClone || j.forked[read.Keys[0]] || j.forked[read.Keys[1]]
+	isUnrepaired := func(failed time.Time) bool {
+		return failed.Before(read.End) &&
+			!slices.ContainsFunc(j.Reclones, func(t time.Time) bool { return t.After(failed) && t.Before(read.Start) })
+	}
+	standbyMayDiffer := read.Standby && slices.ContainsFunc(j.failedWrites, isUnrepaired)
+	return standbyMayDiffer || j.forked[read.Keys[0]] || j.forked[read.Keys[1]]
 }
 
 // checkLists requires that each list has every value once that was appended to it. A lost update, or a transaction that

@@ -25,8 +25,8 @@ type History struct {
 	OldClone bool `json:"old_clone,omitempty"`
 	// BinlogSuspect is set if the operator has seen the warning binlog_suspect while the pair settled.
 	BinlogSuspect bool `json:"binlog_suspect,omitempty"`
-	// Recloned is when the operator had last replaced all standbys because of it.
-	Recloned time.Time `json:"recloned,omitzero"`
+	// Reclones are the times at which the operator had replaced all standbys because of binlog_suspect.
+	Reclones []time.Time `json:"reclones,omitempty"`
 
 	Permits []Permit     `json:"permits,omitempty"`
 	Losses  []StatedLoss `json:"losses,omitempty"`

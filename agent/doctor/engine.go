@@ -18,7 +18,7 @@ const examineTimeout = time.Minute
 func (h host) examineInstance(ctx context.Context, c config.Instance, options Options) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	examiner, err := c.Examiner()
+	examiner, err := h.config.Examiner(c)
 	if err != nil {
 		return []Finding{Finding{Check: c.Name}.withError(err, "see the message")}
 	}

@@ -74,7 +74,9 @@ func postgresSpec(c *postgres.Config) Spec {
 		CheckSecrets: func(instance string) error {
 			return safefile.CheckPrivate("replication_passfile of instance "+instance, c.ReplicationPassfile)
 		},
-		NewExaminer: func(bool) (engine.Examiner, error) { return postgres.NewExaminer(*c, slog.New(slog.DiscardHandler)) },
+		NewExaminer: func(string, bool) (engine.Examiner, error) {
+			return postgres.NewExaminer(*c, slog.New(slog.DiscardHandler))
+		},
 		FreeFormerMirror: func(ctx context.Context, report func(string)) error {
 			return postgres.FreeFormerMirror(ctx, *c, report)
 		},
@@ -84,6 +86,9 @@ func postgresSpec(c *postgres.Config) Spec {
 		Setup: postgresSetup(c),
 	}
 }
+
+// mariaDBState is an extension that the engine replaces with those of its state files.
+const mariaDBState = ".mariadb"
 
 func mariaDBSpec(c *mariadb.Config) Spec {
 	printed := *c
@@ -95,7 +100,7 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 		SetDefaults:  func() { *c = mariadb.Default() },
 		Validate:     c.Validate,
 		Open: func(statePrefix string, log *slog.Logger) (engine.Engine, error) {
-			c.StateFile = statePrefix + ".mariadb"
+			c.StateFile = statePrefix + mariaDBState
 			return mariadb.New(*c, log)
 		},
 		Normalize: func() {
@@ -113,7 +118,12 @@ func mariaDBSpec(c *mariadb.Config) Spec {
 			}
 			return nil
 		},
-		NewExaminer: func(bool) (engine.Examiner, error) { return mariadb.NewExaminer(*c, slog.New(slog.DiscardHandler)) },
+		NewExaminer: func(statePrefix string, _ bool) (engine.Examiner, error) {
+			if statePrefix != "" { // The replication password and the server's saved arguments are there.
+				c.StateFile = statePrefix + mariaDBState
+			}
+			return mariadb.NewExaminer(*c, slog.New(slog.DiscardHandler))
+		},
 		Setup: &Setup{
 			Find: findInto(findMariaDB, func(s Sections) *mariadb.Config { return s.MariaDB }),
 			Values: map[string]string{
@@ -162,7 +172,7 @@ func sqlServerSpec[E engine.Engine](
 			}
 			return nil
 		},
-		NewExaminer: func(exclusiveGate bool) (engine.Examiner, error) {
+		NewExaminer: func(_ string, exclusiveGate bool) (engine.Examiner, error) {
 			return tools.NewExaminer(*c, mode, exclusiveGate), nil
 		},
 	}

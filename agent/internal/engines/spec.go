@@ -49,8 +49,9 @@ type Spec struct {
 	CheckSecrets func(instance string) error
 	// CheckConflict fails if the instance cannot share a host with another one, which is called name.
 	CheckConflict func(other Spec, name string) error
-	// NewExaminer returns the doctor checks. exclusiveGate is the instance's gate.exclusive.
-	NewExaminer func(exclusiveGate bool) (engine.Examiner, error)
+	// NewExaminer returns the doctor checks. statePrefix is as for Open, or empty if it is unknown. exclusiveGate is the
+	// instance's gate.exclusive.
+	NewExaminer func(statePrefix string, exclusiveGate bool) (engine.Examiner, error)
 	// FreeFormerMirror turns a mirror that has left its pair into a standalone database.
 	FreeFormerMirror func(ctx context.Context, report func(string)) error
 	// CleanUpUpgrade deletes the data from before a major upgrade, and returns its directory, or "" if there is none.

@@ -55,7 +55,7 @@ var harmless = []string{
 	"primary_storage", "read_only_default", "saved_data", "library_missing", "setting_incompatible",
 	"rejoin_impossible",
 	"applier_stalled", "binlog_disk_full", "diverged_data_kept", "replication_impossible", "storage_unusable",
-	"version_unsupported",
+	"binlog_incomplete", "version_unsupported",
 	"configuration_change_stuck", "configuration_replica_missing", "database_unavailable", "edition_differs",
 	"edition_unsupported", "fence_unavailable", "native_witness", "partner_timeout_short", "rescue_witness_removed",
 	"service_check_failed", "service_cluster_manager", "service_restarts_on_failure", "service_started_by_other",

@@ -18,9 +18,8 @@ import (
 	"github.com/witnessd/witnessd/internal/lineage"
 )
 
-// crashWithCorruptBinlog lets a primary commit alone behind a corrupt event, at which its mirror stops, and kills it.
-// The rows are 1 to 3, and the mirror has the first.
-func crashWithCorruptBinlog(t *testing.T) (a, b *host, mark lineage.Point) {
+// crashWithCorruptBinlog kills a primary after some commits that its mirror lacks, and corrupts the first of them.
+func crashWithCorruptBinlog(t *testing.T, commits int) (a, b *host, mark lineage.Point) {
 	t.Helper()
 	a, b = newHosts(t)
 	a.serveAlone(b)
@@ -31,7 +30,9 @@ func crashWithCorruptBinlog(t *testing.T) (a, b *host, mark lineage.Point) {
 	mark = a.awaitExact().End()
 	b.mustExec("stop slave")
 	end := binlog.InUseEnd(a.inst.ReadMeta().Binlog)
-	a.mustExec("insert into shop.t values (2, 'corrupt')", "insert into shop.t values (3, 'later')", "flush engine logs")
+	for range commits {
+		a.mustExec("insert into shop.t select max(n) + 1, 'alone' from shop.t", "flush engine logs")
+	}
 	a.crash()
 	f, err := os.OpenFile(end.Name, os.O_WRONLY, 0)
 	check(t, err)
@@ -49,6 +50,7 @@ func TestIncompleteRecovery(t *testing.T) {
 		if err := a.promoteWith(b, mark); !errors.Is(err, engine.ErrOlder) {
 			a.t.Fatalf("got %v, want ErrOlder", err)
 		}
+		a.awaitWarning("binlog_incomplete", "is corrupt before its last commit")
 	}
 	for name, choose := range map[string]func(a, b *host, mark lineage.Point) (kept, other *host){
 		"failover": func(a, b *host, _ lineage.Point) (kept, other *host) { return b, a },
@@ -92,13 +94,19 @@ func TestIncompleteRecovery(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			kept, other := choose(crashWithCorruptBinlog(t))
+			a, b, mark := crashWithCorruptBinlog(t, 2)
+			kept, other := choose(a, b, mark)
 			kept.serveAlone(other)
 			other.awaitState("stops replicating", func(s engine.State) bool { return !s.Following })
 			if steps := other.becomeMirror(kept); !strings.Contains(steps, "clone keep-aside") {
 				t.Errorf("rejoined by %q", steps)
 			}
 			awaitSameRows(t, kept, other)
+			saved, err := other.listSavedDirs()
+			check(t, err)
+			if last := saved[len(saved)-1]; last.onlyCopy() != (other == a) {
+				t.Errorf("%s has saved %+v; only the former primary has commits of its own", other.name, last.summary)
+			}
 			if found, _ := filepath.Glob(kept.inst.Path("*.diverged-*")); len(found) > 0 {
 				t.Errorf("the server takes %v for a database", found)
 			}
@@ -110,11 +118,20 @@ func TestIncompleteRecovery(t *testing.T) {
 // TestCorruptBinlogIsNotExpendable: a reclone does not start the server, and must still notice the unreadable commits.
 func TestCorruptBinlogIsNotExpendable(t *testing.T) {
 	t.Parallel()
-	a, b, _ := crashWithCorruptBinlog(t)
+	a, b, _ := crashWithCorruptBinlog(t, 2)
 	b.serveAlone(a)
 	f := &rejoin{Engine: a.Engine, peer: b.asPeer()}
 	check(t, f.readUpstream(timeoutContext(t, eventTimeout)))
 	if err := f.findUnique(a.cfg.DataDir, serverState{}).incomplete; err == nil || !strings.Contains(err.Error(), "corrupt") {
 		t.Errorf("the list of unique commits is incomplete because of %v; want the corruption", err)
+	}
+}
+
+// TestCorruptLastCommit: the only commit behind the corruption has lost its GTID.
+func TestCorruptLastCommit(t *testing.T) {
+	t.Parallel()
+	a, b, mark := crashWithCorruptBinlog(t, 1)
+	if err := a.promoteWith(b, mark); !errors.Is(err, engine.ErrOlder) {
+		t.Errorf("got %v, want ErrOlder", err)
 	}
 }

@@ -16,8 +16,10 @@ import (
 	"github.com/witnessd/witnessd/agent/engine"
 	"github.com/witnessd/witnessd/agent/engine/internal/fsutil"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
+	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/conf"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/instance"
 	"github.com/witnessd/witnessd/agent/internal/background"
+	"github.com/witnessd/witnessd/agent/internal/warning"
 	"github.com/witnessd/witnessd/internal/safefile"
 )
 
@@ -56,6 +58,9 @@ func (e *Engine) observeStamps(ctx context.Context, state *engine.State) {
 		state.History, state.Position, state.Replayed, state.Following = nil, engine.Position{}, engine.Position{}, false
 		if e.inst.ReadMeta().Role == instance.WasMirror {
 			state.NotPromotable = cmp.Or(state.NotPromotable, err.Error()+e.acceptLossAdvice())
+		} else if errors.Is(err, instance.ErrBinlogReverted) {
+			warn(state, warning.BinlogIncomplete.With(err.Error(), "if no host accepts writes, this one probably has the "+
+				"most rows: force the failover with --to this host; otherwise it rejoins by a clone"))
 		}
 	}
 }
@@ -105,11 +110,25 @@ func (e *Engine) reconcileDisks(ctx context.Context, p *promotion) error {
 			return fmt.Errorf("save the binlog, which does not match the tables: %w", err)
 		}
 		// A dump thread that has reconnected during the reset would stay on a deleted file.
-		if err := errors.Join(e.deleteBinlog(ctx), e.killAllDumps(ctx)); err != nil {
+		if err := errors.Join(e.replaceBinlog(ctx, mismatch), e.killAllDumps(ctx)); err != nil {
 			return err
 		}
 	}
 	return e.inst.RemoveStamps()
+}
+
+// replaceBinlog empties the binlog. Tables that are ahead of it keep its history, or the standbys would report all
+// their transactions as lost. One more GTID makes every position in that history count as purged.
+func (e *Engine) replaceBinlog(ctx context.Context, mismatch error) error {
+	logged, _, err := e.adminConn.GTIDState(ctx)
+	if err != nil {
+		return err
+	}
+	if err := e.deleteBinlog(ctx); err != nil || !errors.Is(mismatch, instance.ErrBinlogReverted) {
+		return err
+	}
+	state := fmt.Sprintf("%v,0-%s-%d", logged, conf.NewServerID(), logged.End()[0].Sequence+1)
+	return e.execWithoutReaders(ctx, "set global gtid_binlog_state = ?", strings.TrimPrefix(state, ","))
 }
 
 func (e *Engine) killAllDumps(ctx context.Context) error {

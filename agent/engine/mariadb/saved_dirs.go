@@ -105,6 +105,9 @@ func (s summary) describe() string {
 	if len(tables) > 0 {
 		text += " (rows: " + strings.Join(tables[:min(len(tables), 5)], ", ") + ")"
 	}
+	if s.Incomplete != "" {
+		text += ", and possibly more that could not be listed"
+	}
 	if s.CanceledWaits > 0 {
 		text += fmt.Sprintf(", after %d waits for the mirror were killed", s.CanceledWaits)
 	}

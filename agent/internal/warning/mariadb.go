@@ -21,6 +21,8 @@ var (
 		"commits succeeded without the mirror after a killed wait")
 	BinlogDiskFull = mariadb.declare("binlog_disk_full", critical|noRestart,
 		"the binlog's disk is full")
+	BinlogIncomplete = mariadb.declare("binlog_incomplete", critical,
+		"a former primary's binlog is corrupt or reverted, so its tables may have commits that its GTIDs do not show")
 	BinlogSuspect = mariadb.declare("binlog_suspect", critical|notReady|noSwitchover,
 		"a statement was killed while commits waited for disk space, so the hosts' rows may differ")
 	StorageUnusable = mariadb.declare("storage_unusable", critical|notReady|noRestart,

@@ -19,14 +19,14 @@ const (
 	headSize = 1 << 10
 )
 
-// Commit is a complete transaction that begins at an offset of a file. The zero value means that none was found.
+// Commit is a transaction that has ended. The zero value means that none was found.
 type Commit struct {
-	GTID
+	GTID   // zero if the event that had it is corrupt
 	File   string
-	Offset int64
+	Offset int64 // of its last event
 }
 
-// FindLastCommit returns the last complete transaction of a binlog. It finds none in a binlog that is encrypted or has
+// FindLastCommit returns the last commit of a binlog. It finds none in a binlog that is encrypted or has
 // no checksums.
 func FindLastCommit(base string) (Commit, error) {
 	files, err := Files(base)
@@ -49,8 +49,8 @@ func FindLastCommit(base string) (Commit, error) {
 
 // CheckReached takes the history that a reader of the binlog has found, and fails if that reader has stopped before c.
 func (c Commit) CheckReached(read History) error {
-	// A server ID that the reader has never seen belongs to a stray file.
-	if read.Has(c.GTID) || read[Source{c.Domain, c.Server}] == 0 {
+	isStray := read[Source{c.Domain, c.Server}] == 0 // The reader has never seen its server ID.
+	if c.File == "" || c.GTID != (GTID{}) && (read.Has(c.GTID) || isStray) {
 		return nil
 	}
 	// A row can contain anything, including events. An error only ends the scan, as a corrupt event should.
@@ -61,7 +61,7 @@ func (c Commit) CheckReached(read History) error {
 	if isInRow {
 		return nil
 	}
-	return fmt.Errorf("%s is corrupt before its last commit, %v", c.File, c.GTID)
+	return fmt.Errorf("%s is corrupt before its last commit, which ends at offset %d", c.File, c.Offset)
 }
 
 var errNotSearchable = errors.New("the file has no plain events with checksums")
@@ -100,14 +100,20 @@ func isSearchable(head []byte) bool {
 	return checksummed && !encrypted
 }
 
-// searchBackward returns a file's last complete transaction, or the zero value.
+// boundary is an event that may end a transaction.
+type boundary struct {
+	kind   byte
+	body   []byte
+	offset int64
+}
+
+// searchBackward returns a file's last commit, or the zero value.
 func searchBackward(f *os.File) (Commit, error) {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return Commit{}, err
 	}
-	var lastKind byte // of the last event of the transaction that is being searched; 0 if none was found yet
-	var lastBody []byte
+	var later []boundary // up to the next GTID event, the last one first
 	block := make([]byte, searchBlock+eventHeader+maxCommitQuerySize)
 	for end := size; end > 0; end -= searchBlock {
 		start := max(end-searchBlock, 0)
@@ -118,16 +124,28 @@ func searchBackward(f *os.File) (Commit, error) {
 		for i := min(int(end-start), n) - 1; i >= 0; i-- {
 			switch kind, body := parseBoundary(block[i:n]); {
 			case kind == eventGTID:
-				if isLastEvent(body[12], lastKind, lastBody) {
-					return Commit{GTID: parseGTID(block[i:], body), File: f.Name(), Offset: start + int64(i)}, nil
+				switch ends := findEnds(body[12], later); len(ends) {
+				case 0:
+					later = nil
+				case 1:
+					return Commit{GTID: parseGTID(block[i:], body), File: f.Name(), Offset: ends[0].offset}, nil
+				default:
+					return Commit{File: f.Name(), Offset: ends[0].offset}, nil
 				}
-				lastKind = 0
-			case kind != 0 && lastKind == 0:
-				lastKind, lastBody = kind, slices.Clone(body)
+			case kind != 0:
+				later = append(later, boundary{kind: kind, body: slices.Clone(body), offset: start + int64(i)})
 			}
 		}
 	}
+	if ends := findEnds(0, later); len(ends) > 0 {
+		return Commit{File: f.Name(), Offset: ends[0].offset}, nil
+	}
 	return Commit{}, nil
+}
+
+// findEnds keeps the events that end a transaction with those flags. More than one means that a GTID event is missing.
+func findEnds(flags byte, events []boundary) []boundary {
+	return slices.DeleteFunc(events, func(e boundary) bool { return !isLastEvent(flags, e.kind, e.body) })
 }
 
 // parseBoundary returns the event at the start of text, if it is intact and may begin or end a transaction. Otherwise

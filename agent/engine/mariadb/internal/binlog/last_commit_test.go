@@ -95,6 +95,7 @@ func TestCommitAcrossSearchBlocks(t *testing.T) {
 func TestCheckReached(t *testing.T) {
 	start := slices.Concat(fileStart(1, eventGTIDList), rowCommit(1, 0))
 	corrupt := slices.Concat(start, bytes.Repeat([]byte{61}, 99), rowCommit(2, 0))
+	headless := slices.Concat(bytes.Repeat([]byte{61}, eventHeader), rowCommit(2, 0)[eventHeader:])
 	blob := slices.Concat(start, beginEvent(2, flagTransactional), checksummed(eventTableMap, rowCommit(9, 0)),
 		checksummed(eventXID, make([]byte, 8)))
 	for name, c := range map[string]struct {
@@ -102,11 +103,13 @@ func TestCheckReached(t *testing.T) {
 		read    History
 		reached bool
 	}{
-		"stopped early":   {corrupt, History{{0, 7}: 1}, false},
-		"read to the end": {corrupt, History{{0, 7}: 2}, true},
-		"a stray file":    {corrupt, History{{0, 8}: 1}, true},
-		"events in a row": {blob, History{{0, 7}: 2}, true},
-		"no commit":       {nil, nil, true},
+		"stopped early":           {corrupt, History{{0, 7}: 1}, false},
+		"read to the end":         {corrupt, History{{0, 7}: 2}, true},
+		"a stray file":            {corrupt, History{{0, 8}: 1}, true},
+		"events in a row":         {blob, History{{0, 7}: 2}, true},
+		"lost its GTID":           {slices.Concat(start, headless), History{{0, 7}: 1}, false},
+		"the first lost its GTID": {slices.Concat(fileStart(1, eventGTIDList), headless), History{{0, 7}: 1}, false},
+		"no commit":               {nil, nil, true},
 	} {
 		if err := findCommit(t, c.file).CheckReached(c.read); (err == nil) != c.reached {
 			t.Errorf("%s: got %v", name, err)

@@ -135,17 +135,10 @@ func (c Config) Open(i Instance, log *slog.Logger) (engine.Engine, error) {
 	return spec.Open(filepath.Join(c.StateDir, i.Name), log.With("instance", i.Name, "engine", i.Engine))
 }
 
-// Examiner returns an instance's doctor checks, or nil if its engine has none.
-func (c Config) Examiner(i Instance) (engine.Examiner, error) {
-	return i.newExaminer(filepath.Join(c.StateDir, i.Name))
-}
-
-// Examiner is [Config.Examiner] without the agent's state, as for an instance that has never been in a pair.
-func (i Instance) Examiner() (engine.Examiner, error) { return i.newExaminer("") }
-
-func (i Instance) newExaminer(statePrefix string) (engine.Examiner, error) {
+// Examiner returns the instance's doctor checks, or nil if its engine has none. They do not read the state directory.
+func (i Instance) Examiner() (engine.Examiner, error) {
 	if spec := i.Spec(); spec.NewExaminer != nil {
-		return spec.NewExaminer(statePrefix, i.Gate.Exclusive)
+		return spec.NewExaminer("", i.Gate.Exclusive)
 	}
 	return nil, nil
 }

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -18,12 +19,13 @@ const examineTimeout = time.Minute
 func (h host) examineInstance(ctx context.Context, c config.Instance, options Options) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	examiner, err := h.config.Examiner(c)
+	newExaminer := c.Spec().NewExaminer
+	if newExaminer == nil {
+		return nil
+	}
+	examiner, err := newExaminer(filepath.Join(h.config.StateDir, c.Name), c.Gate.Exclusive)
 	if err != nil {
 		return []Finding{Finding{Check: c.Name}.withError(err, "see the message")}
-	}
-	if examiner == nil {
-		return nil
 	}
 	defer examiner.Close()
 	if timed, ok := examiner.(engine.LeaseAware); ok {

@@ -66,6 +66,7 @@ func TestIncompleteRecovery(t *testing.T) {
 			return a, b
 		},
 		"forced back after the file has expired": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			a.addOption("loose_" + purgeVariable + "=0")
 			name, old := binlog.InUseEnd(a.inst.ReadMeta().Binlog).Name, time.Now().AddDate(0, -1, 0)
 			files, err := binlog.Files(a.inst.ReadMeta().Binlog)
 			for _, name := range files {

@@ -28,7 +28,7 @@ func (e *Engine) findLastOwnCommit() (binlog.Commit, error) {
 	return last, nil
 }
 
-// detectIncompleteRecovery checks a server that has not accepted writes since its start, whoever has started it.
+// detectIncompleteRecovery checks a read-only server, including one that was started manually.
 func (e *Engine) detectIncompleteRecovery(ctx context.Context) error {
 	found, err := e.adminConn.QueryRow(ctx, "select "+sqlconn.ReadOnlyColumn)
 	if err != nil || found["closed"] == "0" {

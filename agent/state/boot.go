@@ -2,9 +2,10 @@ package state
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -33,42 +34,44 @@ func CheckBoot() error {
 // sameBoot reports whether a file's boot is known to be the current one.
 func sameBoot(stored, current string) bool { return current != "" && stored == current }
 
-// bootNamePath returns the file that holds the first boot of this release in the run directory, and that boot's name.
-func (m Store) bootNamePath() string { return filepath.Join(m.runDir, agentfile.Boot) }
+// bootNamePath returns the file that holds the first boot of this release, and that boot's name. It is in the state
+// directory, because an empty run directory would make every boot the first.
+func (m Store) bootNamePath() string { return filepath.Join(m.stateDir, agentfile.Boot) }
 
 // nameBoot returns the name of the current boot in files and in the incarnation.
 //
-// Agents up to 0.4.0 name every boot after the kernel's boot ID. A boot in which such an agent has run keeps that name
-// until it ends, because an upgrade would otherwise fence a serving primary and look like a copy of the host.
+// Agents up to 0.4.0 name every boot after the kernel's boot ID. The first boot of this release keeps that name until
+// it ends, because an upgrade would otherwise look like a copy of the host and stop its database. Such an agent leaves
+// no file on a mirror, so only the files of an earlier boot can show that the name is taken.
 func (m Store) nameBoot() string {
 	kernel := clock.BootID()
 	if m.current == "" || m.current == kernel {
 		return m.current
 	}
-	if raw, err := safefile.Read(m.bootNamePath()); err == nil {
-		if string(raw) == m.current+" "+kernel {
-			return kernel
-		}
-		return m.current
-	}
-	if m.hasFileOfThisBoot(kernel) {
+	raw, err := safefile.Read(m.bootNamePath())
+	isFirst := errors.Is(err, fs.ErrNotExist) && !m.belongsToEarlierBoot(kernel)
+	if isFirst || string(raw) == m.current+" "+kernel {
 		return kernel
 	}
 	return m.current
 }
 
-// hasFileOfThisBoot reports whether a mark or flag with that name of a boot was written during the current boot.
-func (m Store) hasFileOfThisBoot(name string) bool {
+// belongsToEarlierBoot reports whether the run directory has files with that name of a boot, none of which was written
+// during the current boot.
+func (m Store) belongsToEarlierBoot(name string) bool {
 	entries, _ := os.ReadDir(m.runDir)
+	found := false
 	for _, entry := range entries {
-		if !strings.HasSuffix(entry.Name(), agentfile.Mark) && !strings.HasSuffix(entry.Name(), agentfile.Answered) {
+		if !entry.Type().IsRegular() {
 			continue
 		}
-		raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name()))
-		info, err := entry.Info()
-		if err == nil && bytes.Contains(raw, []byte(name)) && bootIsOlderThan(clock.Since(info.ModTime())) {
-			return true
+		if raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name())); !bytes.Contains(raw, []byte(name)) {
+			continue
 		}
+		if info, err := entry.Info(); err == nil && bootIsOlderThan(clock.Since(info.ModTime())) {
+			return false
+		}
+		found = true
 	}
-	return false
+	return found
 }

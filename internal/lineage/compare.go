@@ -29,6 +29,14 @@ func (h Holding) HasExactEnd() bool {
 	return h.Position > 0 && !h.Stopped
 }
 
+// Shows reports whether the history, or else the position, includes p. A position does not prove that.
+func (h Holding) Shows(p Point) bool {
+	if p.IsZero() || !h.History.End().IsZero() {
+		return h.History.Contains(p)
+	}
+	return h.Timeline == p.Branch && h.Position >= p.Offset
+}
+
 // Relation tells whether one copy has what another is known to hold. Two copies have diverged if each lacks something.
 type Relation int
 

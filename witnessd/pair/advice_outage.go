@@ -122,9 +122,17 @@ func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
 	if !a.mayHaveMoreThanPrimary(h) {
 		return false
 	}
-	own, its := a.host(a.r.Primary).Current().Engine.History, a.host(h).Current().Engine.History.End()
-	showsMore := !own.End().IsZero() && !its.IsZero() && !own.Contains(its)
-	return showsMore || a.rankCopies().Find(a.r.Primary).Behind == h
+	if a.rankCopies().Find(a.r.Primary).Behind == h {
+		return true
+	}
+	primary, standby := a.host(a.r.Primary).Current().Engine, a.host(h).Current().Engine
+	own, its := primary.holding(), standby.holding()
+	if !own.History.End().IsZero() && !its.History.End().IsZero() {
+		return !own.History.Contains(its.History.End())
+	}
+	// After a power loss a host may know only its position. The standby's may be higher because of abandoned commits,
+	// so it counts only if the primary does not show the last acknowledged commit.
+	return !own.Shows(a.w.Marks(a.r).Acknowledged.Point) && its.End() > own.End()
 }
 
 // mayHaveMoreThanPrimary reports whether the ranking leaves room for commits that a standby has and the primary lacks.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/witnessd/witnessd/internal/advice"
+	"github.com/witnessd/witnessd/internal/lineage"
 	"github.com/witnessd/witnessd/witnessd/pair"
 )
 
@@ -47,6 +48,17 @@ func notServing(r *pair.Report) { r.Serving, r.Engine.Stopped = false, true }
 
 func refusingStart(r *pair.Report) {
 	r.Serving, r.Engine.Stopped, r.Engine.Promotable, r.Engine.NotPromotable = false, true, false, "it has rebooted"
+}
+
+// positionedAt is the report of a host that has lost power, and cannot tell what its tables hold.
+func positionedAt(timeline, position uint64) func(*pair.Report) {
+	return func(r *pair.Report) { r.Engine.History, r.Engine.Timeline, r.Engine.Position = nil, timeline, position }
+}
+
+func markedAt(branch, offset uint64) func(*pair.Report) {
+	return func(r *pair.Report) {
+		r.Marks.Acknowledged = lineage.Mark{Epoch: 1, Point: lineage.Point{Branch: branch, Offset: offset}}
+	}
 }
 
 func complaining(r *pair.Report) { r.Complaint, r.Engine.Following = "refused", false }
@@ -148,6 +160,18 @@ func TestAdviceForRefusedStart(t *testing.T) {
 			reportChanges{holding(1, 90)}, reportChanges{holding(1, 60), orMore, refusingStart}, []string{"fix_start_alone a>b"}},
 		"unfit mirror with less": {
 			reportChanges{holding(1, 90)}, reportChanges{holding(1, 60), refusingStart}, []string{"fix_start_alone a"}},
+		"both have only a position": {
+			reportChanges{positionedAt(1, 40)}, reportChanges{positionedAt(2, 90), markedAt(2, 80), refusingStart},
+			[]string{"fix_better_mirror b>a"}},
+		"only the primary has no history": {
+			reportChanges{positionedAt(1, 40)}, reportChanges{holding(1, 50, 2, 90), markedAt(2, 80)},
+			[]string{"fix_start a>b+", "promote b!"}},
+		"the mirror has a lower position": {
+			reportChanges{positionedAt(1, 70)}, reportChanges{positionedAt(2, 60), markedAt(2, 80), refusingStart},
+			[]string{"fix_start_alone a>b"}},
+		"abandoned commits, and only a position": {
+			reportChanges{positionedAt(2, 80)}, reportChanges{positionedAt(1, 90), markedAt(2, 80), refusingStart},
+			[]string{"fix_start_alone a>b"}},
 		"former primary with abandoned commits": {
 			reportChanges{holding(1, 50, 2, 60), withReplicaFields, inLaterEpoch}, reportChanges{holding(1, 90), refusingStart},
 			[]string{"fix_start_alone a"}},

@@ -25,7 +25,7 @@ type outageWatch struct {
 	cause string
 	// expected means that the gap precedes the first service of a new primary, and is no outage of its own.
 	expected     bool
-	lossAccepted bool // the gap ends with a primary that is older than the pair
+	lossAccepted bool // the gap ends with a primary that may be older than the pair
 	reported     bool // FactPrimaryDown was proposed
 	ended        Note // the note that awaits recording, if any
 
@@ -62,6 +62,9 @@ func trackOutage(r Record, w Watch, e *ReportReceived) Watch {
 	}
 	if o.open && (o.cause == "" || o.cause == causeUnexplained) {
 		o.cause = cmp.Or(outageCause(r, w, e, restarted), o.cause)
+	}
+	if o.open && report.Engine.Run != o.run { // a host repeats the acceptance for the whole run that it has opened
+		o.lossAccepted = o.lossAccepted || report.Engine.acceptsLoss()
 	}
 	if report.Serving && (!o.open || o.ended.Kind == "") {
 		*o = outageWatch{run: report.Engine.Run, ended: o.closingNote(r, e.Receipt), waitingSince: o.waitingSince}
@@ -140,8 +143,11 @@ func (o *outageWatch) closingNote(r Record, now Instant) Note {
 		return o.ended
 	}
 	t := &Toll{Outage: now.Sub(o.since), OutageMore: o.more, LossMore: o.lossAccepted}
-	return Note{Kind: FactOutage, Host: r.Primary, Toll: t,
-		Cause: fmt.Sprintf("%s serves again, without a failover: %s; %s", r.Primary, t.outageText(), o.cause)}
+	cause := fmt.Sprintf("%s serves again, without a failover: %s; %s", r.Primary, t.outageText(), o.cause)
+	if o.lossAccepted {
+		cause += "; an operator accepted the loss of any commits that it lacks"
+	}
+	return Note{Kind: FactOutage, Host: r.Primary, Toll: t, Cause: cause}
 }
 
 // outageApplied updates the outage state after a command. It nudges a primary whose request was dropped while the

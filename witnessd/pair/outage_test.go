@@ -136,6 +136,25 @@ func TestOutages(t *testing.T) {
 	}
 }
 
+// TestOutageEndsWithAcceptedLoss: a loss that was accepted on the host belongs to that outage, and to no later one.
+func TestOutageEndsWithAcceptedLoss(t *testing.T) {
+	l := formedLeader(t)
+	l.reportRun("1", true)
+	accepted := func(r *pair.Report) { r.Engine.Run, r.Engine.History.LossAccepted = "2", true }
+	for i, want := range []bool{true, false} {
+		l.advanceTime(5*time.Second, func(h pair.HostID) {
+			l.sendReports(h)
+			l.sendReport("a", holding(1, 50), accepted, func(r *pair.Report) { r.Serving = false })
+		})
+		l.sendReport("a", holding(1, 50), accepted)
+		l.tick()
+		got := l.factsOf(pair.FactOutage)
+		if len(got) != i+1 || strings.Contains(got[i], "accepted the loss") != want || l.r.Cost.LossMore != want {
+			t.Fatalf("outage %d: events %q, cost %+v, want a loss: %v", i, got, l.r.Cost, want)
+		}
+	}
+}
+
 // TestLongOutage: an ongoing outage is recorded once, and eventually misses its target.
 func TestLongOutage(t *testing.T) {
 	l := formedLeader(t)

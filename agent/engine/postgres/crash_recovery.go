@@ -70,10 +70,10 @@ func (e *Engine) recoverIfNeeded(
 	return false, nil
 }
 
-// mayNeedRecovery reports whether such a primary has exited by itself after a start as a standby.
+// mayNeedRecovery reports whether such a primary has exited by itself after a start as a standby. A busy host can miss
+// that its recovery had begun, so any failed start counts, and the repeated one shows the cause.
 func (e *Engine) mayNeedRecovery(ctx context.Context) bool {
-	last := e.lastRun()
-	return e.earlyCrash != earlyCrash{} && ctx.Err() == nil && last != nil && last.FailedInRecovery()
+	return e.earlyCrash != earlyCrash{} && ctx.Err() == nil && e.lastStartFailed()
 }
 
 // repeatFailedStart starts the standby once more, and returns all that it has logged until it has exited or replayed

@@ -77,6 +77,11 @@ func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 			crashBeforeCheckpoint(t, a, b, true)
 			b.failToStart()
 			if as == "primary" {
+				b.lastRun().BeganRecovery.Store(false) // A busy host can miss it.
+				_, err := b.startStandby(timeoutContext(t, eventTimeout), pgconf.RunSettings{})
+				if check(t, err); fsutil.Exists(b.earlyCrashFile()) {
+					t.Error("the next start has not recovered the data")
+				}
 				b.becomePrimary(a)
 				b.awaitRows("2")
 				return

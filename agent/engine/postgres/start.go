@@ -127,9 +127,9 @@ func (e *Engine) treatFailedStart(ctx context.Context, raised []pgconf.Setting) 
 		return nil, err
 	}
 	e.updateEarlyCrash(c)
-	last := e.lastRun()
+	failed := e.lastStartFailed() // The recovery starts another run.
 	recovered, err := e.recoverIfNeeded(ctx, c, raised)
-	if err != nil || recovered || last == nil || !last.FailedToStart() && !last.FailedInRecovery() {
+	if err != nil || recovered || !failed {
 		return nil, err
 	}
 	diagnostic := e.diagnosticSettings(ctx)
@@ -138,6 +138,12 @@ func (e *Engine) treatFailedStart(ctx context.Context, raised []pgconf.Setting) 
 			slog.Any("settings", diagnostic))
 	}
 	return diagnostic, nil
+}
+
+// lastStartFailed reports whether the last server has exited by itself before it accepted connections, or in recovery.
+func (e *Engine) lastStartFailed() bool {
+	last := e.lastRun()
+	return last != nil && (last.FailedToStart() || last.FailedInRecovery())
 }
 
 // clearFormerServer removes the processes and lock files that would keep a new server from starting, and

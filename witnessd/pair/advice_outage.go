@@ -132,7 +132,7 @@ func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
 	}
 	// After a power loss a host may know only its position. The standby's may be higher because of abandoned commits,
 	// so it counts only if the primary does not show the last acknowledged commit.
-	return !own.Shows(a.w.Marks(a.r).Acknowledged.Point) && its.End() > own.End()
+	return own.End() > 0 && its.End() > own.End() && !own.Shows(a.w.Marks(a.r).Acknowledged.Point)
 }
 
 // mayHaveMoreThanPrimary reports whether the ranking leaves room for commits that a standby has and the primary lacks.

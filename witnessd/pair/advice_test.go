@@ -169,6 +169,9 @@ func TestAdviceForRefusedStart(t *testing.T) {
 		"the mirror has a lower position": {
 			reportChanges{positionedAt(1, 70)}, reportChanges{positionedAt(2, 60), markedAt(2, 80), refusingStart},
 			[]string{"fix_start_alone a>b"}},
+		"the primary's position is unknown": {
+			reportChanges{positionedAt(0, 0), withReplicaFields}, reportChanges{holding(1, 60), markedAt(1, 80)},
+			[]string{"fix_start a>b", "promote b!"}},
 		"abandoned commits, and only a position": {
 			reportChanges{positionedAt(2, 80)}, reportChanges{positionedAt(1, 90), markedAt(2, 80), refusingStart},
 			[]string{"fix_start_alone a>b"}},

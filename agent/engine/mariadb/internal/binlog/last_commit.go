@@ -49,16 +49,18 @@ func FindLastCommit(base string) (Commit, error) {
 
 // CheckReached takes the history that a reader of the binlog has found, and fails if that reader has stopped before c.
 func (c Commit) CheckReached(read History) error {
-	isStray := read[Source{c.Domain, c.Server}] == 0 // The reader has never seen its server ID.
-	if c.File == "" || c.GTID != (GTID{}) && (read.Has(c.GTID) || isStray) {
+	if c.File == "" || c.GTID != (GTID{}) && read.Has(c.GTID) {
 		return nil
 	}
-	// A row can contain anything, including events. An error only ends the scan, as a corrupt event should.
-	isInRow := false
+	// A row can contain anything, including events. An intact file with a server ID that the reader has never seen is
+	// not part of the binlog. An error only ends the scan, as a corrupt event should.
+	isExplained := false
 	_ = scanTransactions([]string{c.File}, func(History) {}, func(t Transaction) {
-		isInRow = isInRow || t.Start.Offset < c.Offset && c.Offset < t.End.Offset && read.Has(t.GTID)
+		if t.Start.Offset < c.Offset && c.Offset < t.End.Offset {
+			isExplained = read.Has(t.GTID) || read[Source{t.Domain, t.Server}] == 0
+		}
 	})
-	if isInRow {
+	if isExplained {
 		return nil
 	}
 	return fmt.Errorf("%s is corrupt before its last commit, which ends at offset %d", c.File, c.Offset)

@@ -105,7 +105,8 @@ func TestCheckReached(t *testing.T) {
 	}{
 		"stopped early":           {corrupt, History{{0, 7}: 1}, false},
 		"read to the end":         {corrupt, History{{0, 7}: 2}, true},
-		"a stray file":            {corrupt, History{{0, 8}: 1}, true},
+		"a stray file":            {start, History{{0, 8}: 1}, true},
+		"a new ID behind damage":  {corrupt, History{{0, 8}: 1}, false},
 		"events in a row":         {blob, History{{0, 7}: 2}, true},
 		"lost its GTID":           {slices.Concat(start, headless), History{{0, 7}: 1}, false},
 		"the first lost its GTID": {slices.Concat(fileStart(1, eventGTIDList), headless), History{{0, 7}: 1}, false},

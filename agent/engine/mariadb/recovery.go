@@ -5,9 +5,12 @@ package mariadb
 import (
 	"context"
 	"fmt"
+	"os"
+	"time"
 
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/binlog"
 	"github.com/witnessd/witnessd/agent/engine/mariadb/internal/sqlconn"
+	"github.com/witnessd/witnessd/internal/clock"
 )
 
 // Crash recovery stops at a corrupt event, as after a kill on a full disk (space_waits.go), but the server still
@@ -26,6 +29,14 @@ func (e *Engine) findLastOwnCommit() (binlog.Commit, error) {
 		return last, fmt.Errorf("check the binlog for corruption: %w", err)
 	}
 	return last, nil
+}
+
+// postponeExpiry keeps the next start from purging the file of a commit, however long the host was down. The file may
+// be that commit's only copy, and the only proof of corruption.
+func (e *Engine) postponeExpiry(last binlog.Commit) {
+	if last.File != "" { // A server cannot purge a file on a disk that refuses this.
+		_ = e.user.Do(func() error { return os.Chtimes(last.File, time.Time{}, clock.Now()) })
+	}
 }
 
 // detectIncompleteRecovery checks a read-only server, including one that was started manually.

@@ -74,9 +74,21 @@ func TestIncompleteRecovery(t *testing.T) {
 			}
 			check(a.t, err)
 			staysClosed(a, b, mark)
-			if fsutil.Exists(name) {
-				a.t.Errorf("%s has not expired", name)
+			if !fsutil.Exists(name) {
+				a.t.Errorf("%s was purged", name)
 			}
+			return a, b
+		},
+		"forced back with a limit on the binlog's size": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			a.addOption("loose_" + purgeVariable + "=0")
+			a.addOption("loose_max_binlog_total_size=1") // Only MariaDB 11.4 and later have it.
+			staysClosed(a, b, mark)
+			return a, b
+		},
+		"forced back after an interrupted reset": func(a, b *host, mark lineage.Point) (kept, other *host) {
+			staysClosed(a, b, mark)
+			ctx := timeoutContext(a.t, eventTimeout)
+			check(a.t, errors.Join(a.replaceBinlog(ctx, instance.ErrBinlogReverted), a.deleteBinlog(ctx)))
 			return a, b
 		},
 		"forced back after it was opened by hand": func(a, b *host, mark lineage.Point) (kept, other *host) {

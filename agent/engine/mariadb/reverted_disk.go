@@ -121,15 +121,21 @@ func (e *Engine) reconcileDisks(ctx context.Context, p *promotion) error {
 // replaceBinlog empties the binlog. Tables that are ahead of it keep its history, or the standbys would report all
 // their transactions as lost. One more GTID makes every position in that history count as purged.
 func (e *Engine) replaceBinlog(ctx context.Context, mismatch error) error {
+	if !errors.Is(mismatch, instance.ErrBinlogReverted) {
+		return e.deleteBinlog(ctx)
+	}
 	logged, _, err := e.adminConn.GTIDState(ctx)
 	if err != nil {
 		return err
 	}
-	if err := e.deleteBinlog(ctx); err != nil || !errors.Is(mismatch, instance.ErrBinlogReverted) {
+	state := fmt.Sprintf("%v,0-%s-%d", logged, conf.NewServerID(), logged.End()[0].Sequence+1)
+	if state, err = e.inst.KeepBinlogState(strings.TrimPrefix(state, ",")); err != nil {
+		return fmt.Errorf("save the binlog's GTIDs before its reset: %w", err)
+	}
+	if err := e.deleteBinlog(ctx); err != nil {
 		return err
 	}
-	state := fmt.Sprintf("%v,0-%s-%d", logged, conf.NewServerID(), logged.End()[0].Sequence+1)
-	return e.execWithoutReaders(ctx, "set global gtid_binlog_state = ?", strings.TrimPrefix(state, ","))
+	return e.execWithoutReaders(ctx, "set global gtid_binlog_state = ?", state)
 }
 
 func (e *Engine) killAllDumps(ctx context.Context) error {

@@ -278,13 +278,14 @@ func (e *Engine) startAndAwait(ctx context.Context, truncate bool) (*process.Run
 	if err != nil {
 		return nil, err
 	}
+	e.postponeExpiry(last)
 	r, err := e.startServer(ctx, truncate)
 	if err != nil {
 		return nil, err
 	}
 	e.incident.run, e.incident.ready = r, time.Time{}
 	err = e.awaitReady(ctx, r)
-	if err == nil && !fsutil.Exists(last.File) { // The start has purged it as expired, so awaitReady could not check it.
+	if err == nil && !fsutil.Exists(last.File) { // It was purged for its size, so awaitReady could not check it.
 		err = e.recordIfUnrecovered(ctx, last)
 	}
 	if err == nil {

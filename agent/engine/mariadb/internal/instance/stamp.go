@@ -3,6 +3,7 @@
 package instance
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,6 +34,8 @@ type stamp struct {
 	Binlog   string `json:"binlog,omitempty"`
 	// Mismatch is the reason given to RecordMismatch. It also applies to a binlog in the data directory.
 	Mismatch string `json:"mismatch,omitempty"`
+	// State is the gtid_binlog_state with which a binlog that is being replaced continues.
+	State string `json:"state,omitempty"`
 }
 
 // The results of CheckStamps.
@@ -120,6 +123,16 @@ func (in *Instance) RecordMismatch(reason string) error {
 	s := readStamp(in.Path(stampFile))
 	s.Mismatch = reason
 	return in.writeStamp(in.Path(stampFile), s)
+}
+
+// KeepBinlogState stores a gtid_binlog_state until the stamps are removed, and returns it. If one is stored already, it
+// returns that one, because the binlog may have been reset since.
+func (in *Instance) KeepBinlogState(state string) (string, error) {
+	in.stampMu.Lock()
+	defer in.stampMu.Unlock()
+	s := readStamp(in.Path(stampFile))
+	s.State = cmp.Or(s.State, state)
+	return s.State, in.writeStamp(in.Path(stampFile), s)
 }
 
 // RemoveStamps declares that the binlog belongs to the data directory.

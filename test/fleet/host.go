@@ -183,7 +183,11 @@ func (h *Host) Start() error {
 			}
 			h.poweredOff = false
 		}
-		var err error
+		// Like a machine or a container, the host has a process as old as its boot. An upgraded agent dates files by it.
+		_, err := startProcess(program{space: h.space, log: os.DevNull, path: "sleep", args: []string{"infinity"}})
+		if err != nil {
+			return fmt.Errorf("boot %s: %w", h.Name, err)
+		}
 		h.supervisor, err = startSupervisor(h)
 		return err
 	}

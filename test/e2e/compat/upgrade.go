@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/witnessd/witnessd/internal/view"
 	witnessv1 "github.com/witnessd/witnessd/proto/gen/witness/v1"
 	"github.com/witnessd/witnessd/test/fleet"
 	"github.com/witnessd/witnessd/test/internal/poll"
@@ -146,13 +147,20 @@ func (u *upgrade) upgradeMirror(ctx context.Context) error {
 	}
 	u.SetPrograms(mirror.Name, u.next.bin)
 	mirror.RestartAgent()
+	exited := time.Now()
 	return poll.Until(ctx, stepTimeout, func() error {
+		sinceExit := time.Since(exited)
 		after, err := u.Get(ctx, pairName)
+		isFromNewAgent := func(h *witnessv1.HostState) bool {
+			return h.GetHost() == mirror.Name && h.GetHeard() && h.GetAge().AsDuration() < sinceExit
+		}
 		switch {
 		case err != nil:
 			return err
 		case after.GetEpoch() != before.GetEpoch():
 			return fmt.Errorf("the epoch went from %d to %d", before.GetEpoch(), after.GetEpoch())
+		case !slices.ContainsFunc(view.AllHosts(after), isFromNewAgent):
+			return errors.New("the witness has no report from the new agent")
 		case !mirror.Probe("/mirror"):
 			return errors.New("the new agent does not report a replicating mirror")
 		}

@@ -2,10 +2,9 @@ package state
 
 import (
 	"bytes"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/witnessd/witnessd/internal/agentfile"
 	"github.com/witnessd/witnessd/internal/clock"
@@ -34,44 +33,42 @@ func CheckBoot() error {
 // sameBoot reports whether a file's boot is known to be the current one.
 func sameBoot(stored, current string) bool { return current != "" && stored == current }
 
-// bootNamePath returns the file that holds the first boot of this release, and that boot's name. It is in the state
-// directory, because an empty run directory would make every boot the first.
-func (m Store) bootNamePath() string { return filepath.Join(m.stateDir, agentfile.Boot) }
+// bootNamePath returns the file that holds the first boot of this release in the run directory, and that boot's name.
+func (m Store) bootNamePath() string { return filepath.Join(m.runDir, agentfile.Boot) }
 
 // nameBoot returns the name of the current boot in files and in the incarnation.
 //
-// Agents up to 0.4.0 name every boot after the kernel's boot ID. The first boot of this release keeps that name until
-// it ends, because an upgrade would otherwise look like a copy of the host and stop its database. Such an agent leaves
-// no file on a mirror, so only the files of an earlier boot can show that the name is taken.
+// Agents up to 0.4.0 name every boot after the kernel's boot ID. A boot in which such an agent has run keeps that name
+// until it ends, because an upgrade would otherwise fence a serving primary and look like a copy of the host.
 func (m Store) nameBoot() string {
 	kernel := clock.BootID()
 	if m.current == "" || m.current == kernel {
 		return m.current
 	}
-	raw, err := safefile.Read(m.bootNamePath())
-	isFirst := errors.Is(err, fs.ErrNotExist) && !m.belongsToEarlierBoot(kernel)
-	if isFirst || string(raw) == m.current+" "+kernel {
+	if raw, err := safefile.Read(m.bootNamePath()); err == nil {
+		if string(raw) == m.current+" "+kernel {
+			return kernel
+		}
+		return m.current
+	}
+	if m.hasFileOfThisBoot(kernel) {
 		return kernel
 	}
 	return m.current
 }
 
-// belongsToEarlierBoot reports whether the run directory has files with that name of a boot, none of which was written
-// during the current boot.
-func (m Store) belongsToEarlierBoot(name string) bool {
+// hasFileOfThisBoot reports whether a mark or flag with that name of a boot was written during the current boot.
+func (m Store) hasFileOfThisBoot(name string) bool {
 	entries, _ := os.ReadDir(m.runDir)
-	found := false
 	for _, entry := range entries {
-		if !entry.Type().IsRegular() {
+		if !strings.HasSuffix(entry.Name(), agentfile.Mark) && !strings.HasSuffix(entry.Name(), agentfile.Answered) {
 			continue
 		}
-		if raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name())); !bytes.Contains(raw, []byte(name)) {
-			continue
+		raw, _ := safefile.Read(filepath.Join(m.runDir, entry.Name()))
+		info, err := entry.Info()
+		if err == nil && bytes.Contains(raw, []byte(name)) && bootIsOlderThan(clock.Since(info.ModTime())) {
+			return true
 		}
-		if info, err := entry.Info(); err == nil && bootIsOlderThan(clock.Since(info.ModTime())) {
-			return false
-		}
-		found = true
 	}
-	return found
+	return false
 }

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"regexp"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"unsafe"
@@ -23,7 +22,6 @@ const (
 	bootTestDir     = "STATE_TEST_DIR"
 	bootTestRelease = "STATE_TEST_RELEASE"
 	bootTestKernel  = "STATE_TEST_KERNEL"
-	bootTestMirror  = "STATE_TEST_MIRROR"
 )
 
 // bootScript defines the commands of TestBoot's scripts. Each start of an agent is a process of this test's binary.
@@ -32,11 +30,9 @@ agent() { "$TEST" -test.run='^TestBoot$'; }
 old_agent() { sleep 0.05; ` + bootTestRelease + `=0.4.0 agent; sleep 0.05; }
 within() { local flags=$1; shift; unshare $flags bash -ec "$*; true"; }
 container() { within '-pfn --mount-proc' "$@"; }
-mirror() { ` + bootTestMirror + `=1 "$@"; }
-empty_run_dir() { rm -r "$` + bootTestDir + `/run"; }
 hide_pids() { mount -t proc -o hidepid=2,gid=65534 proc /proc; }
 confined_agent() { setpriv --bounding-set -all --inh-caps -all "$TEST" -test.run='^TestBoot$'; }
-export -f agent old_agent within container mirror empty_run_dir hide_pids confined_agent
+export -f agent old_agent within container hide_pids confined_agent
 `
 
 // TestBoot starts agents in real namespaces, all with the same directories. Each must find either the mark, the flags
@@ -64,14 +60,10 @@ func TestBoot(t *testing.T) {
 		"upgrade in a network":         {"within -n 'old_agent; agent'; within -n agent", "new same new"},
 		"upgrade by a new container":   {"container old_agent; container 'agent; agent'", "new new same"},
 		"upgrade by a new network":     {"within -n old_agent; within -n agent", "new new"},
-		"upgrade of a mirror":          {"container 'mirror old_agent; mirror agent; mirror agent'", "new same same"},
-		"a mirror's container restarts": {"container 'mirror old_agent; mirror agent'; container 'mirror agent'",
-			"new same new"},
-		"the run directory is a tmpfs": {"container agent; empty_run_dir; container 'agent; agent'", "new new same"},
-		"upgrade, then a clock step": {`container 'old_agent; agent; touch -d yesterday $` + bootTestDir + `/run/*; agent'`,
+		"upgrade, then a clock step": {`container 'old_agent; agent; touch -d yesterday $` + bootTestDir + `/main.*; agent'`,
 			"new same same"},
 		"upgrade, restart, clock step": {`container 'old_agent; agent'; container 'sleep 0.1; touch $` + bootTestDir +
-			`/run/*; agent'`, "new same new"},
+			`/main.*; agent'`, "new same new"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), "bash", "-ec", bootScript+c.script)
@@ -136,26 +128,23 @@ func rejectSocketOptions(t *testing.T) {
 
 // startLikeAnAgent prints what it finds of the previous agent, and leaves the same for the next.
 func startLikeAnAgent(t *testing.T, dir string) {
-	store := In(dir, dir+"/run")
+	store := In(dir, dir)
 	if os.Getenv(bootTestRelease) != "" {
-		store = Store{stateDir: dir, runDir: dir + "/run", boot: clock.BootID()}
+		store = Store{stateDir: dir, runDir: dir, boot: clock.BootID()}
 	}
 	incarnation, err := store.Incarnation()
 	former, _ := os.ReadFile(dir + "/seen")
-	found := []bool{string(former) == incarnation}
-	err = errors.Join(err, os.WriteFile(dir+"/seen", []byte(incarnation), 0o600), os.MkdirAll(store.runDir, 0o700))
-	if m := store.Mark("main"); os.Getenv(bootTestMirror) == "" {
-		found = append(found, m.Load().Endless, m.WasAnswered(), m.WasStopped())
-		err = errors.Join(err, m.Write(hold.Renew{Epoch: 1, Endless: true}), m.NoteAnswered(true), m.NoteStopped(true))
-	}
-	switch {
-	case !slices.Contains(found, false):
+	m := store.Mark("main")
+	switch found := [...]bool{m.Load().Endless, m.WasAnswered(), m.WasStopped(), string(former) == incarnation}; found {
+	case [...]bool{true, true, true, true}:
 		fmt.Println("boot: same")
-	case !slices.Contains(found, true):
+	case [len(found)]bool{}:
 		fmt.Println("boot: new")
 	default:
-		t.Errorf("incarnation, mark and flags disagree: %v", found)
+		t.Errorf("mark, flags and incarnation disagree: %v", found)
 	}
+	err = errors.Join(err, m.Write(hold.Renew{Epoch: 1, Endless: true}), m.NoteAnswered(true), m.NoteStopped(true),
+		os.WriteFile(dir+"/seen", []byte(incarnation), 0o600))
 	if err != nil {
 		t.Error(err)
 	}

@@ -18,9 +18,6 @@ const (
 	// Duplicate marks a cloned machine.
 	// If lost: The clone may be taken for the host.
 	Duplicate = "duplicate"
-	// Boot tells a container's first boot with this release from later ones.
-	// If lost: In a container, the agent's next restart can count as a reboot.
-	Boot = "boot"
 	// WitnessNodes lists the nodes that the agent has discovered, and the witness's generation. Delete it when the host
 	// moves to a newly installed witness.
 	// If lost: Only `witness.endpoints` is used.
@@ -198,6 +195,9 @@ const (
 
 // Files of a host that end with a reboot: "run_dir/".
 const (
+	// Boot records how this boot is recognized.
+	// If lost: In a container, the agent's next restart can count as a reboot.
+	Boot = "boot"
 	// Incarnation identifies this boot on Windows.
 	// If lost: The agent's next restart counts as a reboot.
 	Incarnation = "incarnation"

@@ -125,10 +125,12 @@ func TestFormerMirror(t *testing.T) {
 	if st := a.observeState(); st.Mirror.Attached {
 		t.Errorf("the new mirror counts as attached before it streams: %+v", st.Mirror)
 	}
-	if slots := a.queryValue("select string_agg(slot_name, ' ') from pg_replication_slots"); slots !=
-		pgconf.ReceiverName("Sales-DB", "another") {
-		t.Errorf("slots %s", slots)
-	}
+	// A call gives the drop only formerSlotTimeout, which a busy machine can exceed. The next call retries it.
+	a.awaitState("has only the new mirror's slot", func(engine.State) bool {
+		check(t, a.HoldCommits(timeoutContext(t, eventTimeout), next))
+		return a.queryValue("select string_agg(slot_name, ' ') from pg_replication_slots") ==
+			pgconf.ReceiverName("Sales-DB", "another")
+	})
 }
 
 // TestFormerMirrorUntilTheNext checks that the former mirror acknowledges commits until they can be held for the

@@ -79,7 +79,8 @@ func TestCrashBeforeFirstCheckpoint(t *testing.T) {
 			if as == "primary" {
 				b.lastRun().BeganRecovery.Store(false) // A busy host can miss it.
 				_, err := b.startStandby(timeoutContext(t, eventTimeout), pgconf.RunSettings{})
-				if check(t, err); fsutil.Exists(b.earlyCrashFile()) {
+				check(t, err)
+				if fsutil.Exists(b.earlyCrashFile()) {
 					t.Error("the next start has not recovered the data")
 				}
 				b.becomePrimary(a)

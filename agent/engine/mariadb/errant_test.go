@@ -47,6 +47,37 @@ func TestErrantStatements(t *testing.T) {
 	}
 }
 
+// TestInterruptedReset: a mirror crashes between the reset of its binlog and the statement that restores the GTIDs of
+// its earlier branches. It resumes, and after a failover the former primary finds that nothing was lost.
+func TestInterruptedReset(t *testing.T) {
+	t.Parallel()
+	b, a := newPair(t)
+	failOver := func(from, to *host) {
+		awaitSameRows(t, from, to)
+		from.crash()
+		to.serveAlone(from)
+		to.mustExec("insert into shop.t select count(*), 'new branch' from shop.t")
+		if steps := from.becomeMirror(to); strings.Contains(steps, "clone") {
+			t.Errorf("%s has rejoined by %q", from.name, steps)
+		}
+		awaitSameRows(t, from, to)
+	}
+	failOver(b, a)
+
+	b.mustExec("stop slave")
+	check(t, b.deleteBinlog(timeoutContext(t, eventTimeout)))
+	b.crash()
+	a.mustExec("insert into shop.t select count(*), 'meanwhile' from shop.t")
+	if steps := b.becomeMirror(a); strings.Contains(steps, "clone") {
+		t.Errorf("the mirror has resumed by %q", steps)
+	}
+
+	failOver(a, b)
+	if saved, err := a.listSavedDirs(); err != nil || len(saved) > 0 {
+		t.Errorf("the former primary has saved %+v: %v", saved, err)
+	}
+}
+
 // TestResetWaitsForReaders checks the answers of MariaDB 12.3, which refuses a reset while a dump thread lingers.
 func TestResetWaitsForReaders(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

@@ -104,6 +104,8 @@ type Step struct {
 type Facts struct {
 	Drained []string // the hosts that an operator has drained
 	Working []string // the hosts whose engine is at some step of a start or a rejoin
+	// BinlogIncomplete lists the hosts whose tables may have commits that their position does not show.
+	BinlogIncomplete []string
 	// CloneBlocked is set if a clone cannot finish while commits wait.
 	CloneBlocked bool
 }

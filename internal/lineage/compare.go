@@ -21,6 +21,14 @@ func (h Holding) End() uint64 {
 	return h.Position
 }
 
+// Branch returns the branch on which the data ends; 0: unknown.
+func (h Holding) Branch() uint64 {
+	if end := h.History.End(); !end.IsZero() {
+		return end.Branch
+	}
+	return h.Timeline
+}
+
 // HasExactEnd reports whether the data ended at End when it was reported.
 func (h Holding) HasExactEnd() bool {
 	if !h.History.End().IsZero() {
@@ -29,7 +37,8 @@ func (h Holding) HasExactEnd() bool {
 	return h.Position > 0 && !h.Stopped
 }
 
-// Shows reports whether the history, or else the position, includes p. A position does not prove that.
+// Shows reports whether the history, or else the position, includes p. A position does not prove that: in MariaDB it
+// also counts the GTID domains that p does not.
 func (h Holding) Shows(p Point) bool {
 	if p.IsZero() || !h.History.End().IsZero() {
 		return h.History.Contains(p)

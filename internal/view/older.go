@@ -23,6 +23,13 @@ func isOlder(p *witnessv1.Pair, name string) bool {
 		(name == p.GetPrimary() || name == p.GetMirror() && p.GetRight() == witnessv1.Right_RIGHT_LEASED)
 }
 
+// hasIncompleteBinlog reports whether a host's tables may have commits that its position does not show.
+func hasIncompleteBinlog(p *witnessv1.Pair, name string) bool {
+	return slices.ContainsFunc(HostWarnings(findHost(p, name)), func(w *witnessv1.Warning) bool {
+		return w.GetCode() == "binlog_incomplete"
+	})
+}
+
 // findKeepers returns the standbys that refuse to rejoin an older primary, the best first.
 func findKeepers(p *witnessv1.Pair) (hosts []string) {
 	for _, c := range p.GetCopies() {
@@ -63,6 +70,8 @@ func olderCause(p *witnessv1.Pair) string {
 	switch keepers := findKeepers(p); {
 	case len(keepers) > 0:
 		return primary + older + "; " + keepers[0] + " has them and does not rejoin"
+	case isOlder(p, primary) && hasIncompleteBinlog(p, primary):
+		return primary + " is older than the pair: its binlog is corrupt or was restored, but its tables may have the commits"
 	case isOlder(p, primary):
 		return primary + older
 	case isOlder(p, mirror):

@@ -148,6 +148,9 @@ func wordBringBack(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	host, effect := s.GetHost(), ""
 	switch advice.Code(s.GetCode()) {
 	case advice.BringBackDisks:
+		if hasIncompleteBinlog(p, host) {
+			return NextStep{Text: "if a disk of " + host + " was restored, bring back the one from before, which loses nothing"}
+		}
 		return NextStep{Text: "bring " + host + " back with the disks from before the revert, which loses nothing"}
 	case advice.BringBackCopy:
 		return NextStep{Text: "start " + host + " and its agent: it may have the commits"}

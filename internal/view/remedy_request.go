@@ -55,6 +55,10 @@ func wordRequest(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	case advice.Promote:
 		return promotionStep(p, s, describePromotion(p, host))
 	case advice.KeepOlderPrimary:
+		if hasIncompleteBinlog(p, host) && p.GetRight() == witnessv1.Right_RIGHT_SOLE {
+			return promotionStep(p, s, "unless its data directory was restored, keep "+host+
+				", which probably has the most rows; the standbys are then cloned")
+		}
 		return promotionStep(p, s, "keep the older data of "+host+", as after an intended restore")
 	case advice.RecloneKeeper:
 		return NextStep{Text: describeKeptCopy(p, p.GetPrimary(), host, host+" saves its whole data directory"),

@@ -131,8 +131,10 @@ func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
 		return !own.History.Contains(its.History.End())
 	}
 	// After a power loss a host may know only its position. The standby's may be higher because of abandoned commits,
-	// so it counts only if the primary does not show the last acknowledged commit.
-	return own.End() > 0 && its.End() > own.End() && !own.Shows(a.w.Marks(a.r).Acknowledged.Point)
+	// so it counts only if it is on the branch of the last acknowledged commit, or the primary does not show that commit.
+	mark := a.w.Marks(a.r).Acknowledged.Point
+	onMarkedBranch := !mark.IsZero() && its.Branch() == mark.Branch
+	return own.End() > 0 && its.End() > own.End() && (onMarkedBranch || !own.Shows(mark))
 }
 
 // mayHaveMoreThanPrimary reports whether the ranking leaves room for commits that a standby has and the primary lacks.
@@ -189,6 +191,12 @@ func (a *adviser) adviseChoiceOfData() {
 		case a.host(c.Host).Current().Engine.SystemID == "":
 			a.add(advice.Fix, advice.CheckDisk, c.Host)
 		}
+	}
+	// The mirror of an exposed pair may lack any number of commits, and tables that are ahead of the binlog only a few.
+	if r.Right == RightSole && slices.Contains(a.facts.BinlogIncomplete, string(r.Primary)) {
+		a.addPromotion(advice.KeepOlderPrimary, r.Primary)
+		a.addBestPromotion(advice.Promote)
+		return
 	}
 	a.addBestPromotion(advice.Promote)
 	a.addPromotion(advice.KeepOlderPrimary, r.Primary)

@@ -166,6 +166,9 @@ func TestAdviceForRefusedStart(t *testing.T) {
 		"only the primary has no history": {
 			reportChanges{positionedAt(1, 40)}, reportChanges{holding(1, 50, 2, 90), markedAt(2, 80)},
 			[]string{"fix_start a>b+", "promote b!"}},
+		"other GTID domains raise the primary's position above the mark": {
+			reportChanges{withReplicaFields, positionedAt(2, 500)},
+			reportChanges{positionedAt(2, 590), markedAt(2, 80), refusingStart}, []string{"fix_better_mirror b>a"}},
 		"the mirror has a lower position": {
 			reportChanges{positionedAt(1, 70)}, reportChanges{positionedAt(2, 60), markedAt(2, 80), refusingStart},
 			[]string{"fix_start_alone a>b"}},
@@ -193,6 +196,9 @@ func TestAdviceForOlderData(t *testing.T) {
 	l.sendReport("a", holding(1, 50), lackingMark, steppedDown)
 	l.reportCutOff("b", holding(1, 90))
 	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!", "keep_older_primary a!")
+	incomplete := func(host string) advice.Facts { return advice.Facts{BinlogIncomplete: []string{host}} }
+	l.wantAdvice(incomplete("a"), "bring_back_disks a", "keep_older_primary a!", "promote b!")
+	l.wantAdvice(incomplete("b"), "bring_back_disks a", "promote b!", "keep_older_primary a!")
 	l.reportCutOff("b", holding(1, 90), afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_disks a", "fix_best_copy b", "keep_older_primary a!")
 	l.reportCutOff("b", withoutData)

@@ -59,9 +59,9 @@ func (e *Engine) observeStamps(ctx context.Context, state *engine.State) {
 		if e.inst.ReadMeta().Role == instance.WasMirror {
 			state.NotPromotable = cmp.Or(state.NotPromotable, err.Error()+e.acceptLossAdvice())
 		} else if errors.Is(err, instance.ErrBinlogReverted) {
-			warn(state, warning.BinlogIncomplete.With(err.Error(), "if this host is still the primary and the pair is "+
-				"exposed, it probably has the most rows: force the failover with --to this host; otherwise keep the "+
-				"other host's data, and this one rejoins by a clone"))
+			warn(state, warning.BinlogIncomplete.With(err.Error(), "if this host is still the primary of an exposed pair, "+
+				"and its data directory was not restored, it probably has the most rows: force the failover with --to "+
+				"this host; otherwise keep the other host's data, and this one rejoins by a clone"))
 		}
 	}
 }

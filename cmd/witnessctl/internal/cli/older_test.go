@@ -44,6 +44,16 @@ func TestOlderThanThePair(t *testing.T) {
 	})
 }
 
+func TestIncompleteBinlogIsNotBlamedOnARestore(t *testing.T) {
+	withHarness(t, func(c *harness) {
+		c.setPair(nodetest.Pair("sales", nodetest.OlderPrimary, func(p *witnessv1.Pair) {
+			p.GetHosts()[0].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Code: "binlog_incomplete", Host: "db1"}}
+		}))
+		c.expect("pair show sales", exitDone, "its binlog is corrupt", "if a disk of db1 was restored",
+			"unless its data directory was restored, keep db1")
+	})
+}
+
 func TestFailoverToANamedMember(t *testing.T) {
 	const command = "pair failover sales --force --epoch 7 --accept-loss --no-wait "
 	withHarness(t, func(c *harness) {

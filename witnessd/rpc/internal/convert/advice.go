@@ -37,6 +37,9 @@ func toAdviceFacts(m *witnessv1.Pair) (facts advice.Facts) {
 		}
 		for _, w := range e.GetWarnings() {
 			facts.CloneBlocked = facts.CloneBlocked || w.GetCode() == "clone_blocked"
+			if w.GetCode() == "binlog_incomplete" {
+				facts.BinlogIncomplete = append(facts.BinlogIncomplete, h.GetHost())
+			}
 		}
 	}
 	return facts

@@ -10,10 +10,12 @@ import (
 
 func TestAdviceFactsComeFromFreshReports(t *testing.T) {
 	cloning := &witnessv1.PairReport{
-		Engine: &witnessv1.EngineState{Step: "clone", Warnings: []*witnessv1.Warning{{Code: "clone_blocked"}}},
+		Engine: &witnessv1.EngineState{Step: "clone", Warnings: []*witnessv1.Warning{
+			{Code: "clone_blocked"}, {Code: "binlog_incomplete"},
+		}},
 	}
 	for fresh, want := range map[bool]advice.Facts{
-		true:  {Drained: []string{"a"}, Working: []string{"b"}, CloneBlocked: true},
+		true:  {Drained: []string{"a"}, Working: []string{"b"}, BinlogIncomplete: []string{"b"}, CloneBlocked: true},
 		false: {Drained: []string{"a"}},
 	} {
 		got := toAdviceFacts(&witnessv1.Pair{

@@ -82,7 +82,13 @@ func TestIncompleteRecovery(t *testing.T) {
 		"forced back with a limit on the binlog's size": func(a, b *host, mark lineage.Point) (kept, other *host) {
 			a.addOption("loose_" + purgeVariable + "=0")
 			a.addOption("loose_max_binlog_total_size=1") // Only MariaDB 11.4 and later have it.
+			name := binlog.InUseEnd(a.inst.ReadMeta().Binlog).Name
 			staysClosed(a, b, mark)
+			limited := a.queryValue("select count(*) from information_schema.global_variables "+
+				"where variable_name = 'max_binlog_total_size'") == "1"
+			if purged := !fsutil.Exists(name); purged != limited {
+				a.t.Errorf("%s was purged: %t, want %t", name, purged, limited)
+			}
 			return a, b
 		},
 		"forced back after an interrupted reset": func(a, b *host, mark lineage.Point) (kept, other *host) {

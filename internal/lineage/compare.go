@@ -37,8 +37,8 @@ func (h Holding) HasExactEnd() bool {
 	return h.Position > 0 && !h.Stopped
 }
 
-// Shows reports whether the history, or else the position, includes p. A position does not prove that: in MariaDB it
-// also counts the GTID domains that p does not.
+// Shows reports whether the history includes p or, without a history, the position reaches p. A position is no proof:
+// MariaDB's also counts other GTID domains.
 func (h Holding) Shows(p Point) bool {
 	if p.IsZero() || !h.History.End().IsZero() {
 		return h.History.Contains(p)

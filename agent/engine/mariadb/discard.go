@@ -81,11 +81,12 @@ func (f *rejoin) findUnique(dir string, server serverState) (u unique) {
 	if !was.WroteLast() || was.Behind { // Its role changes only when it has caught up.
 		u.received, errReceived = f.findReceived(was, server, historyOf(u.logged))
 	}
-	u.received, errTruncated = addTruncated(dir, u.received, f.up.tables().Merge(historyOf(u.logged)))
+	known := f.up.tables().Merge(historyOf(u.logged))
+	u.received, errTruncated = addTruncated(dir, u.received, known)
 	u.incomplete = errors.Join(errLogged, errReceived, errTruncated)
 	if was.Role != instance.WasMirror { // The scan takes a corrupt event for the torn end of the file.
 		last, err := binlog.FindLastCommit(was.Binlog)
-		u.incomplete = errors.Join(u.incomplete, err, last.CheckReached(f.up.tables().Merge(historyOf(u.logged))))
+		u.incomplete = errors.Join(u.incomplete, err, last.CheckReached(known))
 	}
 	if server.binlogReverted {
 		u.incomplete = errors.Join(u.incomplete, instance.ErrBinlogReverted)

@@ -34,7 +34,7 @@ func (e *Engine) findLastOwnCommit() (binlog.Commit, error) {
 // postponeExpiry keeps the next start from purging the file of a commit, however long the host was down. The file may
 // be that commit's only copy, and the only proof of corruption.
 func (e *Engine) postponeExpiry(last binlog.Commit) {
-	if last.File != "" { // A server cannot purge a file on a disk that refuses this.
+	if last.File != "" { // If Chtimes fails, the server cannot purge the file either.
 		_ = e.user.Do(func() error { return os.Chtimes(last.File, time.Time{}, clock.Now()) })
 	}
 }

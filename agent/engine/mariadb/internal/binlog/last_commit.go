@@ -52,8 +52,8 @@ func (c Commit) CheckReached(read History) error {
 	if c.File == "" || c.GTID != (GTID{}) && read.Has(c.GTID) {
 		return nil
 	}
-	// A row can contain anything, including events. An intact file with a server ID that the reader has never seen is
-	// not part of the binlog. An error only ends the scan, as a corrupt event should.
+	// c proves no corruption if it is only row data inside a transaction that was read, or is in an intact stray file,
+	// whose server ID the reader has never seen. An error ends the scan and leaves c unexplained.
 	isExplained := false
 	_ = scanTransactions([]string{c.File}, func(History) {}, func(t Transaction) {
 		if t.Start.Offset < c.Offset && c.Offset < t.End.Offset {
@@ -124,18 +124,20 @@ func searchBackward(f *os.File) (Commit, error) {
 			return Commit{}, err
 		}
 		for i := min(int(end-start), n) - 1; i >= 0; i-- {
-			switch kind, body := parseBoundary(block[i:n]); {
-			case kind == eventGTID:
-				switch ends := findEnds(body[12], later); len(ends) {
-				case 0:
-					later = nil
-				case 1:
-					return Commit{GTID: parseGTID(block[i:], body), File: f.Name(), Offset: ends[0].offset}, nil
-				default:
-					return Commit{File: f.Name(), Offset: ends[0].offset}, nil
-				}
-			case kind != 0:
+			kind, body := parseBoundary(block[i:n])
+			if kind == 0 {
+				continue
+			}
+			if kind != eventGTID {
 				later = append(later, boundary{kind: kind, body: slices.Clone(body), offset: start + int64(i)})
+				continue
+			}
+			later = findEnds(body[12], later)
+			switch {
+			case len(later) == 1:
+				return Commit{GTID: parseGTID(block[i:], body), File: f.Name(), Offset: later[0].offset}, nil
+			case len(later) > 1:
+				return Commit{File: f.Name(), Offset: later[0].offset}, nil
 			}
 		}
 	}

@@ -77,7 +77,7 @@ const (
 	AdoptWithoutFile  Code = "adopt_without_file" // likewise, although Host has lost its epoch file
 	ConsiderPromotion Code = "consider_promotion" // promote Host as a last resort, after a dry run
 	Promote           Code = "promote"            // promote Host, because the primary may have lost data
-	KeepOlderPrimary  Code = "keep_older_primary" // let Host open without the commits that it lacks
+	KeepOlderPrimary  Code = "keep_older_primary" // let Host open as it is; Other, if set, probably has fewer rows
 	RecloneKeeper     Code = "reclone_keeper"     // give up the commits that Host keeps and the primary lacks
 	PromoteKeeper     Code = "promote_keeper"     // keep those, and give up what the primary has committed since
 	LeaveSickPrimary  Code = "leave_sick_primary" // switch over from Host, whose disk is slow or hung, to Other

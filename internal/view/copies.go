@@ -68,6 +68,9 @@ func (v View) Copies(p *witnessv1.Pair) string {
 	if len(findKeepers(p)) > 0 {
 		return "copies, of which none is known to have every acknowledged commit:\n" + v.renderFacts(rows)
 	}
+	if hasIncompleteBinlog(p, p.GetPrimary()) {
+		return "copies by their GTIDs, which may not show all rows of " + p.GetPrimary() + ":\n" + v.renderFacts(rows)
+	}
 	return "copies, the best first:\n" + v.renderFacts(rows)
 }
 

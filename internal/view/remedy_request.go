@@ -55,9 +55,9 @@ func wordRequest(p *witnessv1.Pair, s *witnessv1.AdviceStep) NextStep {
 	case advice.Promote:
 		return promotionStep(p, s, describePromotion(p, host))
 	case advice.KeepOlderPrimary:
-		if hasIncompleteBinlog(p, host) && p.GetRight() == witnessv1.Right_RIGHT_SOLE {
-			return promotionStep(p, s, "unless its data directory was restored, keep "+host+
-				", which probably has the most rows; the standbys are then cloned")
+		if s.GetOther() != "" {
+			return promotionStep(p, s, "keep "+host+", which probably has the most rows, unless its data directory was "+
+				"restored or "+s.GetOther()+" was in sync; the standbys are then cloned")
 		}
 		return promotionStep(p, s, "keep the older data of "+host+", as after an intended restore")
 	case advice.RecloneKeeper:

@@ -56,11 +56,13 @@ func TestWordingOfSteps(t *testing.T) {
 	off.HostsOff = []string{"db1"}
 	behind := safeStep(advice.Fix, advice.FixStart, "db1")
 	behind.Other, behind.OtherHasMore = "db2", true
+	restored := lossyStep(advice.KeepOlderPrimary, "db1")
 	doubtful := safeStep(advice.Wait, advice.AwaitFailover, "db2")
 	doubtful.Lossless = false
 	for step, want := range map[*witnessv1.AdviceStep]string{
 		off:      `^before you give up any data.*--dry-run; or MAY LOSE COMMITS: .*first switch off db1.*--accept-loss$`,
 		behind:   `db2 reports more data, so accept no loss on db1`,
+		restored: `^MAY LOSE COMMITS: keep the older data of db1, as after an intended restore`,
 		doubtful: `^wait: db2 takes over automatically; the new primary may lack commits`,
 		// A node of a later release, and a field that was forgotten.
 		lossyStep("new_step", "db2"):                 `^MAY LOSE COMMITS: upgrade witnessctl.*\(new_step db2\)$`,

@@ -183,6 +183,12 @@ func (a *adviser) adviseChoiceOfData() {
 	if !a.isReporting(r.Mirror) {
 		a.add(advice.BringBack, advice.BringBackCopy, r.Mirror)
 	}
+	// Tables that are ahead of their binlog lack few commits, while a lagging mirror may lack any number. The ranking
+	// cannot see that, because it compares positions.
+	prefersPrimary := slices.Contains(a.facts.BinlogIncomplete, string(r.Primary)) && !a.w.mirrorWasComplete(r)
+	if prefersPrimary && a.addPromotion(advice.KeepOlderPrimary, r.Primary) {
+		a.steps[len(a.steps)-1].Other = string(r.Mirror)
+	}
 	for rank, c := range a.rankCopies() {
 		switch {
 		case c.Promotable || !c.Reachable || c.Host == r.Primary:
@@ -192,14 +198,10 @@ func (a *adviser) adviseChoiceOfData() {
 			a.add(advice.Fix, advice.CheckDisk, c.Host)
 		}
 	}
-	// The mirror of an exposed pair may lack any number of commits, and tables that are ahead of the binlog only a few.
-	if r.Right == RightSole && slices.Contains(a.facts.BinlogIncomplete, string(r.Primary)) {
-		a.addPromotion(advice.KeepOlderPrimary, r.Primary)
-		a.addBestPromotion(advice.Promote)
-		return
-	}
 	a.addBestPromotion(advice.Promote)
-	a.addPromotion(advice.KeepOlderPrimary, r.Primary)
+	if !prefersPrimary {
+		a.addPromotion(advice.KeepOlderPrimary, r.Primary)
+	}
 }
 
 // adviseKeepers lists the choices between an older primary that has opened and the standbys that keep what it lacks

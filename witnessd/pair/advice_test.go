@@ -197,10 +197,11 @@ func TestAdviceForOlderData(t *testing.T) {
 	l.reportCutOff("b", holding(1, 90))
 	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!", "keep_older_primary a!")
 	incomplete := func(host string) advice.Facts { return advice.Facts{BinlogIncomplete: []string{host}} }
-	l.wantAdvice(incomplete("a"), "bring_back_disks a", "keep_older_primary a!", "promote b!")
+	l.wantAdvice(incomplete("a"), "bring_back_disks a", "keep_older_primary a>b!", "promote b!")
 	l.wantAdvice(incomplete("b"), "bring_back_disks a", "promote b!", "keep_older_primary a!")
 	l.reportCutOff("b", holding(1, 90), afterPowerLoss)
 	l.wantAdvice(noFacts, "bring_back_disks a", "fix_best_copy b", "keep_older_primary a!")
+	l.wantAdvice(incomplete("a"), "bring_back_disks a", "keep_older_primary a>b!", "fix_best_copy b")
 	l.reportCutOff("b", withoutData)
 	l.wantAdvice(noFacts, "bring_back_disks a", "check_disk b", "keep_older_primary a!")
 	l.after(5 * time.Second)
@@ -213,6 +214,11 @@ func TestAdviceForOlderData(t *testing.T) {
 	l.after(5 * time.Second)
 	l.reportCutOff("b", lackingMark)
 	l.wantAdvice(noFacts, "bring_back_disks a", "promote b!")
+
+	l = armedLeader(t)
+	l.reportCutOff("b", holding(1, 90), afterPowerLoss)
+	l.sendReport("a", holding(1, 50), lackingMark, steppedDown)
+	l.wantAdvice(incomplete("a"), "bring_back_disks a", "fix_best_copy b", "keep_older_primary a!")
 
 	l = formedLeader(t)
 	l.sendReport("a", withReplicaFields, holding(1, 50, 2, 99))

@@ -59,9 +59,9 @@ func (e *Engine) observeStamps(ctx context.Context, state *engine.State) {
 		if e.inst.ReadMeta().Role == instance.WasMirror {
 			state.NotPromotable = cmp.Or(state.NotPromotable, err.Error()+e.acceptLossAdvice())
 		} else if errors.Is(err, instance.ErrBinlogReverted) {
-			warn(state, warning.BinlogIncomplete.With(err.Error(), "if this host is still the primary of an exposed pair, "+
-				"and its data directory was not restored, it probably has the most rows: force the failover with --to "+
-				"this host; otherwise keep the other host's data, and this one rejoins by a clone"))
+			warn(state, warning.BinlogIncomplete.With(err.Error(), "follow witnessctl pair show: this host probably has "+
+				"the most rows only if it is still the primary, its mirror was not in sync, and its data directory was "+
+				"not restored"))
 		}
 	}
 }
@@ -118,8 +118,8 @@ func (e *Engine) reconcileDisks(ctx context.Context, p *promotion) error {
 	return e.inst.RemoveStamps()
 }
 
-// replaceBinlog empties the binlog. Tables that are ahead of it keep its history, or the standbys would report all
-// their transactions as lost. One more GTID makes every position in that history count as purged.
+// replaceBinlog empties the binlog. If the tables are ahead, the new binlog keeps the old GTIDs; otherwise the standbys
+// would report all their transactions as lost. An extra GTID makes every old position count as purged.
 func (e *Engine) replaceBinlog(ctx context.Context, mismatch error) error {
 	if !errors.Is(mismatch, instance.ErrBinlogReverted) {
 		return e.deleteBinlog(ctx)

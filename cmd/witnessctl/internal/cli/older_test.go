@@ -48,9 +48,10 @@ func TestIncompleteBinlogIsNotBlamedOnARestore(t *testing.T) {
 	withHarness(t, func(c *harness) {
 		c.setPair(nodetest.Pair("sales", nodetest.OlderPrimary, func(p *witnessv1.Pair) {
 			p.GetHosts()[0].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Code: "binlog_incomplete", Host: "db1"}}
+			p.GetAdvice().GetSteps()[2].Other = "db2"
 		}))
 		c.expect("pair show sales", exitDone, "its binlog is corrupt", "if a disk of db1 was restored",
-			"unless its data directory was restored, keep db1")
+			"keep db1, which probably has the most rows", "copies by their GTIDs")
 	})
 }
 

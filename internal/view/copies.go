@@ -83,6 +83,8 @@ func copyContent(p *witnessv1.Pair, c *witnessv1.CopyState) table.Cell {
 		text = "has every acknowledged commit"
 	case c.GetComplete():
 		text = "is synchronous, but its engine may have acknowledged the last commits without it"
+	case c.GetHost() == p.GetPrimary() && prefersPrimary(p):
+		text = "probably has the most rows, unless its data directory was restored or the mirror was in sync"
 	case c.GetBehind() != "":
 		text, style = "lacks "+missingCommits(p, c)+" that "+c.GetBehind()+" has", table.Bad
 	case c.GetDiverged() != "":

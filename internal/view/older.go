@@ -30,6 +30,13 @@ func hasIncompleteBinlog(p *witnessv1.Pair, name string) bool {
 	})
 }
 
+// prefersPrimary reports whether the witness advises keeping an older primary, although no position shows its lead.
+func prefersPrimary(p *witnessv1.Pair) bool {
+	return slices.ContainsFunc(adviceOf(p), func(s *witnessv1.AdviceStep) bool {
+		return advice.Code(s.GetCode()) == advice.KeepOlderPrimary && s.GetOther() != ""
+	})
+}
+
 // findKeepers returns the standbys that refuse to rejoin an older primary, the best first.
 func findKeepers(p *witnessv1.Pair) (hosts []string) {
 	for _, c := range p.GetCopies() {

@@ -47,7 +47,7 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 	text := v.renderHeader(p.GetAsOf()) + "\n\n" + v.renderTitle(p, StateOf(p)) + "\n" + v.Promotion(a, target) +
 		v.Beforehand(p, target) + "\n"
 	var choices string
-	if len(findKeepers(p)) > 0 {
+	if len(findKeepers(p)) > 0 || prefersPrimary(p) {
 		choices = v.renderChoices(p)
 	}
 	if b := a.GetBlocked(); b != nil {
@@ -63,6 +63,9 @@ func (v View) PromotionPlan(a *witnessv1.ExplainPromotionResponse, named string)
 				commandLine("witnessctl pair failover "+p.GetName()+" --to "+best+" --dry-run")
 		}
 		return text
+	}
+	if prefersPrimary(p) && named == "" { // The mirror is only the default, so its command must not be the last word.
+		return text + choices
 	}
 	command := forceCommand(p, named)
 	return text + choices + v.renderParagraph("this was a dry run; to promote "+target+":", "", table.Plain) +

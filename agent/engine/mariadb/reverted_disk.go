@@ -59,9 +59,8 @@ func (e *Engine) observeStamps(ctx context.Context, state *engine.State) {
 		if e.inst.ReadMeta().Role == instance.WasMirror {
 			state.NotPromotable = cmp.Or(state.NotPromotable, err.Error()+e.acceptLossAdvice())
 		} else if errors.Is(err, instance.ErrBinlogReverted) {
-			warn(state, warning.BinlogIncomplete.With(err.Error(), "follow witnessctl pair show: this host probably has "+
-				"the most rows only if it is still the primary, its mirror was not in sync, and its data directory was "+
-				"not restored"))
+			warn(state, warning.BinlogIncomplete.With(err.Error(), "keep this host's data only if it is still the primary, "+
+				"its mirror was not in sync, and its data directory was not restored; see docs/engines/mariadb.md"))
 		}
 	}
 }

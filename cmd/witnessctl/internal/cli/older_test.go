@@ -44,14 +44,19 @@ func TestOlderThanThePair(t *testing.T) {
 	})
 }
 
-func TestIncompleteBinlogIsNotBlamedOnARestore(t *testing.T) {
+func TestPrimaryWithIncompleteBinlog(t *testing.T) {
+	p := nodetest.Pair("sales", nodetest.OlderPrimary)
+	p.GetHosts()[0].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Code: "binlog_incomplete", Host: "db1"}}
+	p.GetAdvice().GetSteps()[2].Other = "db2"
+	const keep, copies = "keep db1, which probably has the most rows", "(primary)  probably has the most rows"
 	withHarness(t, func(c *harness) {
-		c.setPair(nodetest.Pair("sales", nodetest.OlderPrimary, func(p *witnessv1.Pair) {
-			p.GetHosts()[0].GetReport().GetEngine().Warnings = []*witnessv1.Warning{{Code: "binlog_incomplete", Host: "db1"}}
-			p.GetAdvice().GetSteps()[2].Other = "db2"
-		}))
-		c.expect("pair show sales", exitDone, "its binlog is corrupt", "if a disk of db1 was restored",
-			"keep db1, which probably has the most rows", "copies by their GTIDs")
+		c.setPair(p)
+		c.expect("pair show sales", exitDone, "its binlog is corrupt", "if a disk of db1 was restored", keep, copies)
+		c.Say("ExplainPromotion", &witnessv1.ExplainPromotionResponse{Pair: p, Mirror: "db1"})
+		c.expect("pair failover sales --dry-run", exitDone, "copies by their GTIDs", copies, keep, "--to db1 --force")
+		if strings.Contains(c.allOutput(), "to promote db2") {
+			t.Errorf("the dry run ends with the mirror's promotion:\n%s", c.allOutput())
+		}
 	})
 }
 

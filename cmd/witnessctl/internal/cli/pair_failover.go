@@ -138,7 +138,7 @@ func (r *runner) acceptOlderPrimary(
 	if err != nil {
 		return err
 	}
-	const saved = "each standby saves its later commits when it rejoins, and the event COMMITS_SAVED says where"
+	const saved = "a standby saves its later commits when it rejoins; if it has any, the event COMMITS_SAVED says where"
 	if noWait {
 		return r.printResponse(a, func(view.View) string {
 			return "accepted: " + q.GetTarget() + " is opening with its older data\n" + saved + "\n"

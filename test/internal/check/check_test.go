@@ -60,6 +60,13 @@ func (s *script) readAfterLossOf12(seen int64) {
 	s.send(workload.Read, "b", seen)
 }
 
+func (s *script) readReplicaAfterLossOf12(seen int64) {
+	s.Lags = []StatedLag{{Host: "c", At: at(s.now), Has: at(s.now + 50)}}
+	s.readAfterLossOf12(seen)
+	read := &s.Ops[len(s.Ops)-1]
+	read.Host, read.Standby = "c", true
+}
+
 func newScript() *script {
 	s := &script{History: History{Engine: "postgres", First: 1, Primaries: []string{"a", "b"}}}
 	for _, host := range []string{"b", "a"} {
@@ -225,6 +232,12 @@ func TestJudge(t *testing.T) {
 			s.commit("b")
 			s.readAfterLossOf12(11)
 			s.Permits[1].Until = at(1450)
+		}},
+		{"the same, on a replica", "", func(s *script) { s.readReplicaAfterLossOf12(11) }},
+		{"the same, on an older replica", "stated lag", func(s *script) { s.readReplicaAfterLossOf12(10) }},
+		{"the same, on a replica, after only one failover", "stated lag", func(s *script) {
+			s.readReplicaAfterLossOf12(11)
+			s.Permits = s.Permits[:1]
 		}},
 		{"aborted read", "not committed", func(s *script) { s.send(workload.Rollback, "a", 12); s.send(workload.Read, "a", 13) }},
 		{"waiting commit is read and vanishes", "not committed", func(s *script) { unansweredRead(s, 0) }},

@@ -67,27 +67,27 @@ func (j *judge) accessOf(op workload.Op, i int) (access, bool) {
 		return access{j.final.Effects[op.ID].Prior[op.Keys[i]], op.ID}, true
 	default:
 		return access{seen: op.Seen[i]}, isRead(op) && !op.Standby && !permit.StaleReads && !j.hasVanished(op.Seen[i]) &&
-			!j.followsUndoneLoss(op, i)
+			!j.followsUndoneLoss(op, i, op.Host)
 	}
 }
 
 // followsUndoneLoss reports whether a read may lack a commit to its list i that one forced failover gave up, and that
-// came back when a second one gave up the reader's host.
-func (j *judge) followsUndoneLoss(read workload.Op, i int) bool {
+// came back when a second one gave up the primary whose data the read shows.
+func (j *judge) followsUndoneLoss(read workload.Op, i int, primary string) bool {
 	givenUp := slices.ContainsFunc(j.Permits, func(p Permit) bool {
-		return p.covers(read) && p.Primary != "" && p.Primary != read.Host
+		return p.covers(read) && p.Primary != "" && p.Primary != primary
 	})
 	return givenUp && slices.ContainsFunc(j.ops, func(w workload.Op) bool {
-		return w.Keys[i] == read.Keys[i] && w.Host != read.Host && j.final.Has(w.ID) &&
+		return w.Keys[i] == read.Keys[i] && w.Host != primary && j.final.Has(w.ID) &&
 			j.final.Effects[w.ID].Prior[w.Keys[i]] == read.Seen[i] &&
 			slices.ContainsFunc(j.Permits, func(p Permit) bool {
 				// Clients can reach the new primary before Until, which is when the lab saw the promotion.
-				return p.Primary == read.Host && p.From.Before(read.End) &&
+				return p.Primary == primary && p.From.Before(read.End) &&
 					(p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until))
 			}) &&
-			// A commit that was kept shows that the reader's host had all earlier ones.
+			// A commit that was kept shows that this primary had all earlier ones.
 			!slices.ContainsFunc(j.ops, func(c workload.Op) bool {
-				return c.Host == read.Host && c.IsAcknowledged() && j.final.Has(c.ID) &&
+				return c.Host == primary && c.IsAcknowledged() && j.final.Has(c.ID) &&
 					c.Start.After(w.End) && c.End.Before(read.Start)
 			})
 	})
@@ -123,15 +123,20 @@ func (j *judge) checkReads(at positions) {
 		return value >= j.First &&
 			(lacks(read, 1-i, j.byID[value].Start) || at[element{other, read.Seen[1-i]}] < at[element{other, value}])
 	}
+	// isStale reports whether a standby lacks a commit that it has promised, and that its primary had at the time.
+	isStale := func(read workload.Op, i int) bool {
+		return lacks(read, i, j.promisedTo(read)) &&
+			!slices.ContainsFunc(j.Primaries, func(primary string) bool { return j.followsUndoneLoss(read, i, primary) })
+	}
 	for _, read := range filterOps(j.ops, isRead) {
-		switch has := j.promisedTo(read); {
+		switch {
 		case j.isDirty(read, 0) || j.isDirty(read, 1):
 			dirty = append(dirty, read)
 		case j.hasVanished(read.Seen[0]) || j.hasVanished(read.Seen[1]):
 		case j.mayShowFailedWrite(read):
 		case isTorn(read, 0) || isTorn(read, 1):
 			torn = append(torn, read)
-		case lacks(read, 0, has) || lacks(read, 1, has):
+		case isStale(read, 0) || isStale(read, 1):
 			stale = append(stale, read)
 		}
 	}

@@ -253,6 +253,11 @@ func operate(c *Call) {
 		if step.Loses && len(view.Options(p)) == 0 && p.GetStage() == witnessv1.Stage_STAGE_READY {
 			advised = strings.TrimPrefix(step.Command, "witnessctl ")
 		}
+		// With nodes that send no advice, only the dry run prints the command that follows a failed promotion.
+		command, isDryRun := strings.CutSuffix(strings.TrimPrefix(step.Command, "witnessctl "), " --dry-run")
+		if isDryRun && p.GetAdvice() == nil && !c.hasRun("revert") {
+			advised = fmt.Sprintf("%s --force --epoch %d --accept-loss", command, p.GetEpoch())
+		}
 	}
 	// Without a node's advice, the steps end with a dry run, and the manual has the command.
 	asksForDecision := strings.Contains(text, "--accept-loss") || p.GetAdvice() == nil && len(view.Options(p)) > 0

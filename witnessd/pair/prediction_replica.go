@@ -79,7 +79,12 @@ func predictWithReplicas(r Record, w Watch, now Instant, l Lost, p Prediction) P
 	if spare := nextSpare(r, w, now, l.Hosts); spare != "" && !l.Witness && p.To == "" {
 		relief = fmt.Sprintf("spare %s becomes the mirror after %v", spare, r.Policy.SpareTimeout())
 	}
+	mirror := w.Host(&r, r.Mirror, now)
+	mirrorReturns := p.Fate == FateServes && !l.Hosts[r.Mirror] && mirror.Contact == Reporting &&
+		mirror.Current().Complaint == ""
 	switch {
+	case r.Policy.Strict && mirrorReturns:
+		return unknownFate(ReasonStrict, fmt.Sprintf("the pair is strict, so commits wait until %s has caught up", r.Mirror))
 	case r.Policy.Strict:
 		return Prediction{Fate: FateDown, Reason: ReasonStrict,
 			Detail: "the pair is strict, so commits wait until " + cmp.Or(relief, "it has a mirror again")}

@@ -230,6 +230,27 @@ func TestStrictPairWithADowngradedAgent(t *testing.T) {
 	}
 }
 
+func TestPredictionWhileAStrictPairsMirrorReturns(t *testing.T) {
+	for name, tt := range map[string]struct {
+		mirror reportChanges
+		lost   pair.HostID
+		want   pair.Fate
+	}{
+		"it catches up":   {want: pair.FateUnknown},
+		"it has an error": {mirror: reportChanges{complaining}, want: pair.FateDown},
+		"it is lost":      {lost: "b", want: pair.FateDown},
+	} {
+		l := formedLeader(t)
+		l.r.Policy.Strict = true
+		l.sendReport("a", withReplicaFields, func(r *pair.Report) { r.CommitsWait = true })
+		l.sendReport("b", append(tt.mirror, withReplicaFields)...)
+		got := pair.Predict(l.r, l.w, l.now, pair.Lost{Hosts: map[pair.HostID]bool{tt.lost: true}})
+		if got.Fate != tt.want || got.Reason != pair.ReasonStrict {
+			t.Errorf("%s: predicted %+v, want fate %d", name, got, tt.want)
+		}
+	}
+}
+
 func TestReplicaRestartHoldsNothingUp(t *testing.T) {
 	l := leaderWithSpare(t, "c")
 	l.mustSubmit(pair.RestartRequest{Replica: "c"})

@@ -21,8 +21,8 @@ func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
 				"with %[1]s as primary, or, to give those commits up, empty the data directory of %[1]s", r.Mirror, r.Primary)
 		case lineage.Unknown:
 		}
-		if p.Stopped && p.Position == 0 {
-			text = fmt.Sprintf("%s is stopped and has no position, so start it first; %s", r.Primary, text)
+		if p.Stopped && !p.holding().HasExactEnd() {
+			text = fmt.Sprintf("%s is stopped and has no exact position, so start it first; %s", r.Primary, text)
 		}
 		return fmt.Sprintf("%s, which does not show who has more; nothing was touched: if this lasts, and %s was the "+
 			"last to accept writes, move the data directory of %s away; otherwise remove the pair and create it with %[3]s "+

@@ -66,10 +66,13 @@ func TestMeasureFirstGap(t *testing.T) {
 }
 
 func TestStoppedPrimaryIsToldToStart(t *testing.T) {
-	q := newChecklist(QuestionFailover, "")
-	q.checkPrimaryIsNewer(&Record{Primary: "a", Mirror: "b"}, &Engine{Stopped: true},
-		&Engine{Timeline: 1, Position: 20, Commits: "alone"})
-	if bad := q.verdict.Refusal(); bad == nil || !strings.Contains(bad.Detail, "a is stopped and has no position") {
-		t.Errorf("refusal %v", bad)
+	// After a crash, the position is that of the last health check.
+	for _, primary := range []Engine{{Stopped: true}, {Stopped: true, Timeline: 1, Position: 19}} {
+		q := newChecklist(QuestionFailover, "")
+		q.checkPrimaryIsNewer(&Record{Primary: "a", Mirror: "b"}, &primary,
+			&Engine{Timeline: 1, Position: 20, Commits: "alone"})
+		if bad := q.verdict.Refusal(); bad == nil || !strings.Contains(bad.Detail, "a is stopped and has no exact position") {
+			t.Errorf("%+v: refusal %v", primary, bad)
+		}
 	}
 }

@@ -320,8 +320,8 @@ func (c *Call) replaceSuspectCopies(p *witnessv1.Pair) bool {
 }
 
 // awaitsStoppedPrimary reports whether a new pair cannot begin because a fault has stopped its MariaDB primary, which
-// then has no position. Nothing restarts it, so the operator follows the advice for the case that this lasts, and moves
-// the mirror's data away.
+// then has no exact position. Nothing restarts it, so the operator follows the advice for the case that this lasts, and
+// moves the mirror's data away.
 func (r *Run) awaitsStoppedPrimary(p *witnessv1.Pair) bool {
 	primary := r.Lab.Host(p.GetPrimary())
 	var removed time.Time
@@ -335,7 +335,7 @@ func (r *Run) awaitsStoppedPrimary(p *witnessv1.Pair) bool {
 	})
 	return r.Config.Engine == "mariadb" && p.GetStage() == witnessv1.Stage_STAGE_FORMING && wasHit &&
 		time.Since(r.Repaired) > operatorDelay && !primary.IsServerRunning() &&
-		strings.Contains(p.GetFailoverBlocked().GetDetail(), "has no position") // the reason is just "forming"
+		strings.Contains(p.GetFailoverBlocked().GetDetail(), "so start it first") // the reason is just "forming"
 }
 
 // mayRefuseToOpen reports whether a host has a documented reason to stay closed as the primary: it was reverted, or it

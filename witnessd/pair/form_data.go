@@ -21,7 +21,8 @@ func (q *checklist) checkPrimaryIsNewer(r *Record, p, m *Engine) {
 				"with %[1]s as primary, or, to give those commits up, empty the data directory of %[1]s", r.Mirror, r.Primary)
 		case lineage.Unknown:
 		}
-		if p.Stopped && !p.holding().HasExactEnd() {
+		// A start by hand accepts writes, so it must not be advised beside a host that does too.
+		if p.Stopped && !p.holding().HasExactEnd() && !m.runsAsPrimary() {
 			text = fmt.Sprintf("%s is stopped and has no exact position, so start it first; %s", r.Primary, text)
 		}
 		return fmt.Sprintf("%s, which does not show who has more; nothing was touched: if this lasts, and %s was the "+

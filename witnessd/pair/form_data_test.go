@@ -65,14 +65,16 @@ func TestMeasureFirstGap(t *testing.T) {
 	}
 }
 
-func TestStoppedPrimaryIsToldToStart(t *testing.T) {
+func TestStoppedPrimaryIsToldToStartUnlessMirrorWrites(t *testing.T) {
 	// After a crash, the position is that of the last health check.
 	for _, primary := range []Engine{{Stopped: true}, {Stopped: true, Timeline: 1, Position: 19}} {
-		q := newChecklist(QuestionFailover, "")
-		q.checkPrimaryIsNewer(&Record{Primary: "a", Mirror: "b"}, &primary,
-			&Engine{Timeline: 1, Position: 20, Commits: "alone"})
-		if bad := q.verdict.Refusal(); bad == nil || !strings.Contains(bad.Detail, "a is stopped and has no exact position") {
-			t.Errorf("%+v: refusal %v", primary, bad)
+		for commits, want := range map[string]bool{"": true, "alone": false, "held": false} {
+			q := newChecklist(QuestionFailover, "")
+			q.checkPrimaryIsNewer(&Record{Primary: "a", Mirror: "b"}, &primary,
+				&Engine{Timeline: 1, Position: 20, Commits: commits})
+			if bad := q.verdict.Refusal(); bad == nil || strings.Contains(bad.Detail, "so start it first") != want {
+				t.Errorf("%+v, and the mirror's commits are %q: refusal %v", primary, commits, bad)
+			}
 		}
 	}
 }

@@ -131,10 +131,9 @@ func (a *adviser) reportsMoreThanPrimary(h HostID) bool {
 		return !own.History.Contains(its.History.End())
 	}
 	// After a power loss a host may know only its position. The standby's may be higher because of abandoned commits,
-	// so it counts only if both are on the branch of the last acknowledged commit, or the primary does not show that one.
-	mark := a.w.Marks(a.r).Acknowledged.Point
-	onMarkedBranch := !mark.IsZero() && own.Branch() == mark.Branch && its.Branch() == mark.Branch
-	return own.End() > 0 && its.End() > own.End() && (onMarkedBranch || !own.Shows(mark))
+	// so it counts only if both are on the same branch, or the primary does not show the last acknowledged commit.
+	sameBranch := own.Branch() != 0 && own.Branch() == its.Branch()
+	return own.End() > 0 && its.End() > own.End() && (sameBranch || !own.Shows(a.w.Marks(a.r).Acknowledged.Point))
 }
 
 // mayHaveMoreThanPrimary reports whether the ranking leaves room for commits that a standby has and the primary lacks.

@@ -172,6 +172,9 @@ func TestAdviceForRefusedStart(t *testing.T) {
 		"abandoned commits, and no mark since the promotion": {
 			reportChanges{withReplicaFields, holding(1, 50, 2, 60), orMore},
 			reportChanges{positionedAt(1, 90), markedAt(1, 50), refusingStart}, []string{"fix_start_alone a>b"}},
+		"further on the same branch, and no mark since the promotion": {
+			reportChanges{withReplicaFields, holding(1, 50, 2, 60), orMore},
+			reportChanges{positionedAt(2, 90), markedAt(1, 50), refusingStart}, []string{"fix_better_mirror b>a"}},
 		"the mirror has a lower position": {
 			reportChanges{positionedAt(1, 70)}, reportChanges{positionedAt(2, 60), markedAt(2, 80), refusingStart},
 			[]string{"fix_start_alone a>b"}},

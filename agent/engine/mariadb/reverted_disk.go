@@ -59,8 +59,8 @@ func (e *Engine) observeStamps(ctx context.Context, state *engine.State) {
 		if e.inst.ReadMeta().Role == instance.WasMirror {
 			state.NotPromotable = cmp.Or(state.NotPromotable, err.Error()+e.acceptLossAdvice())
 		} else if errors.Is(err, instance.ErrBinlogReverted) {
-			warn(state, warning.BinlogIncomplete.With(err.Error(), "keep this host's data only if it is still the primary, "+
-				"its mirror was not in sync, and its data directory was not restored; see docs/engines/mariadb.md"))
+			warn(state, warning.BinlogIncomplete.With(err.Error(), "this host may have rows that no other host has, so do "+
+				"not delete its data; to choose which copy to keep, see docs/engines/mariadb.md, A corrupt binlog"))
 		}
 	}
 }

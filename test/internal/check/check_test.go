@@ -62,9 +62,9 @@ func (s *script) readAfterLossOf12(seen int64) {
 
 func (s *script) readReplicaAfterLossOf12(seen int64) {
 	s.Lags = []StatedLag{{Host: "c", At: at(s.now), Has: at(s.now + 50)}}
-	s.readAfterLossOf12(seen)
-	read := &s.Ops[len(s.Ops)-1]
-	read.Host, read.Standby = "c", true
+	s.readAfterLossOf12(11)
+	s.Permits[1].Until = at(1450)
+	s.send(workload.Read, "c", seen).Standby = true
 }
 
 func newScript() *script {
@@ -237,7 +237,11 @@ func TestJudge(t *testing.T) {
 		{"the same, on an older replica", "stated lag", func(s *script) { s.readReplicaAfterLossOf12(10) }},
 		{"the same, on a replica, after only one failover", "stated lag", func(s *script) {
 			s.readReplicaAfterLossOf12(11)
-			s.Permits = s.Permits[:1]
+			s.Permits, s.Ops[12].Seen = s.Permits[:1], [2]int64{12, 12}
+		}},
+		{"the same, on a replica, before the first", "stated lag", func(s *script) {
+			s.readReplicaAfterLossOf12(11)
+			s.Ops[12].Host, s.Ops[12].Seen = "a", [2]int64{12, 12}
 		}},
 		{"aborted read", "not committed", func(s *script) { s.send(workload.Rollback, "a", 12); s.send(workload.Read, "a", 13) }},
 		{"waiting commit is read and vanishes", "not committed", func(s *script) { unansweredRead(s, 0) }},

@@ -85,6 +85,11 @@ func (j *judge) followsUndoneLoss(read workload.Op, i int, primary string) bool 
 				return p.Primary == primary && p.From.Before(read.End) &&
 					(p.covers(w) || j.mayBeCanceled(w) && w.Start.Before(p.Until))
 			}) &&
+			// A standby can show the data of that primary only once it has served.
+			(!read.Standby || slices.ContainsFunc(j.ops, func(op workload.Op) bool {
+				return op.Host == primary && !op.Standby && op.Outcome == workload.OK &&
+					op.Start.After(w.End) && op.Start.Before(read.End)
+			})) &&
 			// A commit that was kept shows that this primary had all earlier ones.
 			!slices.ContainsFunc(j.ops, func(c workload.Op) bool {
 				return c.Host == primary && c.IsAcknowledged() && j.final.Has(c.ID) &&

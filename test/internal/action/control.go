@@ -250,12 +250,13 @@ func operate(c *Call) {
 	best, text := p.GetCopies()[0], c.Ctl("pair show sales")
 	var advised string // the way past a primary that refuses to start
 	for _, step := range view.Diagnose(p, nil).Steps {
-		if step.Loses && len(view.Options(p)) == 0 && p.GetStage() == witnessv1.Stage_STAGE_READY {
-			advised = strings.TrimPrefix(step.Command, "witnessctl ")
-		}
-		// With nodes that send no advice, only the dry run prints the command that follows a failed promotion.
 		command, isDryRun := strings.CutSuffix(strings.TrimPrefix(step.Command, "witnessctl "), " --dry-run")
-		if isDryRun && p.GetAdvice() == nil && !c.hasRun("revert") {
+		switch {
+		case len(view.Options(p)) > 0 || p.GetStage() != witnessv1.Stage_STAGE_READY:
+		case step.Loses:
+			advised = command
+		case isDryRun && p.GetAdvice() == nil && !c.hasRun("revert"):
+			// With nodes that send no advice, only the dry run prints the command that follows a failed promotion.
 			advised = fmt.Sprintf("%s --force --epoch %d --accept-loss", command, p.GetEpoch())
 		}
 	}

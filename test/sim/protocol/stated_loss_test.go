@@ -199,7 +199,7 @@ func (w *world) checkEstimate(l *leader) {
 	r, now := w.record, l.instant()
 	estimate := pair.EstimateOf(r, l.watch, now, nil).Loss
 	mirror := w.hosts[string(r.Mirror)]
-	if estimate.Open != "" || mirror.db.bound > 0 || mirror.db.damagedAt > observedAt(l, &r, r.Mirror) {
+	if estimate.Open != "" || mirror.db.bound > 0 || wasDamagedSinceReport(l, &r, mirror) {
 		return
 	}
 	asOf := observedAt(l, &r, r.Primary)
@@ -207,6 +207,14 @@ func (w *world) checkEstimate(l *leader) {
 	if len(lost) > 0 && (estimate.AtLeast == 0 || measureSpan(lost) > estimate.AtLeast) {
 		w.violate("estimated loss: %v, but %s lacks %d writes of %v", estimate.AtLeast, r.Mirror, len(lost), measureSpan(lost))
 	}
+}
+
+// wasDamagedSinceReport reports whether a host's disk was wiped or reverted after the health check that the leader has
+// last received. The last check of one boot, a revert and the first check of the next boot can share an instant.
+func wasDamagedSinceReport(l *leader, r *pair.Record, h *host) bool {
+	report, _, _ := l.watch.SeenOf(*r, h.id(), 0)
+	observed := observedAt(l, r, h.id())
+	return h.db.damagedAt > observed || h.db.damagedAt == observed && report.Incarnation != h.incarnation()
 }
 
 // observedAt returns when a host made the health check that the leader has last received.

@@ -10,7 +10,17 @@ const Never = Instant(math.MaxInt64)
 // compares with the current time must be listed here; TestNothingHappensBeforeItIsDue finds omissions.
 func Due(r Record, w Watch, now Instant) Instant {
 	next := Never
-	deadlines := []Instant{
+	consider := func(deadlines ...Instant) {
+		for _, at := range deadlines {
+			switch { // some deadlines are inclusive, others exclusive
+			case at > now:
+				next = min(next, at)
+			case at == now:
+				next = now + 1
+			}
+		}
+	}
+	consider(
 		w.LeaseUntil, w.Since.Add(r.LongestLease),
 		w.Seen[0].freshUntil(&r.Policy), w.Seen[1].freshUntil(&r.Policy), w.Since.Add(w.InitialInterval),
 		w.Seen[0].nextNudge(&r.Policy), w.Seen[1].nextNudge(&r.Policy), w.slot.until,
@@ -21,29 +31,21 @@ func Due(r Record, w Watch, now Instant) Instant {
 		w.step.Since.Add(r.Policy.ReleaseTimeout), w.stepDeadline(r), w.drillDeadline(r), w.earliestFailback(r),
 		w.downDue(r), w.idleSince.Add(r.Policy.Lease),
 		w.unservedSince(r).Add(r.Policy.RTO), w.rtoDeadline(r), w.risks[0].nextDeadline(), w.risks[1].nextDeadline(),
-	}
+	)
 	for i := range w.replicas {
 		s := &w.replicas[i].seen
-		deadlines = append(deadlines, s.freshUntil(&r.Policy), s.nextNudge(&r.Policy), w.SpareDue(r))
+		consider(s.freshUntil(&r.Policy), s.nextNudge(&r.Policy), w.SpareDue(r))
 	}
 	if awaitsAdoption(r, w) {
 		for _, e := range takeRollCall(r, w, now).hosts {
 			if e.timeLeft > 0 {
-				deadlines = append(deadlines, now.Add(e.timeLeft))
+				consider(now.Add(e.timeLeft))
 			}
 		}
 	}
 	if r.Procedure != nil {
 		for _, m := range r.Hosts() {
-			deadlines = append(deadlines, w.lostAt(r, m.Host))
-		}
-	}
-	for _, at := range deadlines {
-		switch { // some deadlines are inclusive, others exclusive
-		case at > now:
-			next = min(next, at)
-		case at == now:
-			next = now + 1
+			consider(w.lostAt(r, m.Host))
 		}
 	}
 	return next

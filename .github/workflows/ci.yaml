@@ -28,7 +28,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: make ${{ matrix.tier }}
 
   debian:
@@ -37,7 +37,7 @@ jobs:
     timeout-minutes: 60
     # make tools needs Debian. The labs need network namespaces, nftables and loop devices.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --volume /dev:/dev
     strategy:
       fail-fast: false

@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - id: list
         shell: bash
         run: make nightly LIST=1 | jq -Rnr '"jobs=\([inputs | split(" ")[0]] | unique)"' >>"$GITHUB_OUTPUT"
@@ -33,7 +33,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --volume /dev:/dev
     strategy:
       fail-fast: false

@@ -1,6 +1,6 @@
 module github.com/witnessd/witnessd/deploy/tools/grpcurl
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/fullstorydev/grpcurl/cmd/grpcurl
 

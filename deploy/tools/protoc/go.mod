@@ -1,7 +1,7 @@
 // The plugins that write proto/gen, at the versions of the libraries that the generated code is built with.
 module github.com/witnessd/witnessd/deploy/tools/protoc
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	google.golang.org/grpc/cmd/protoc-gen-go-grpc

@@ -83,7 +83,7 @@ func (l *lab) buildImages(ctx context.Context) error {
 		}
 	}
 	build := []string{"build", "--pull=never", "--network=none", "--layers", "--format=docker"}
-	for target, tag := range map[string]string{l.name: l.base, "haproxy": "haproxy:lts", "golang": "golang:1.26"} {
+	for target, tag := range map[string]string{l.name: l.base, "haproxy": "haproxy:lts", "golang": "golang:1.27"} {
 		if err := podman(ctx, append(build, "--target", target, "--tag", "docker.io/library/"+tag,
 			"test/platform/compose/testdata")...); err != nil {
 			return err

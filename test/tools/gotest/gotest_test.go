@@ -33,7 +33,7 @@ func TestTiers(t *testing.T) {
 	err = errors.Join(err, errSlow)
 	if t.Chdir(t.TempDir()); err == nil {
 		err = os.CopyFS(".", fstest.MapFS{
-			"go.mod":       {Data: []byte("module github.com/witnessd/witnessd\ngo 1.26")},
+			"go.mod":       {Data: []byte("module github.com/witnessd/witnessd\ngo 1.27")},
 			"need/need.go": {Data: source},
 			"need/time.go": {Data: slow},
 			"a/a_test.go":  {Data: []byte(sample)},

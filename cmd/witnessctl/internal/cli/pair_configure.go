@@ -191,8 +191,8 @@ func (r *runner) rollbackCause(ctx context.Context, p *witnessv1.Pair) string {
 	q := &witnessv1.ListEventsRequest{Pair: p.GetId(), Limit: 20}
 	a, err := callAdmin(ctx, r, witnessv1.AdminServiceClient.ListEvents, q)
 	if err == nil {
-		for i := len(a.GetEvents()) - 1; i >= 0; i-- {
-			if event := a.GetEvents()[i]; event.GetKind() == "CONFIGURATION_TAKEN_BACK" {
+		for _, event := range slices.Backward(a.GetEvents()) {
+			if event.GetKind() == "CONFIGURATION_TAKEN_BACK" {
 				return event.GetCause()
 			}
 		}

@@ -140,6 +140,11 @@ func (d *description) formatType(t types.Type) string {
 			params += "..."
 		}
 		return "func(" + params + ") (" + d.formatTuple(t.Results()) + ")"
+	case *types.Interface:
+		if t.Empty() { // go/types prints what the alias stands for: interface{}
+			return "any"
+		}
+		return types.TypeString(t, shortPath)
 	default:
 		return types.TypeString(t, shortPath)
 	}
